@@ -79,7 +79,8 @@ var may = map[string]string{
 	"store/rafttransport": ".",
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
 	"store/state": ". api audit policy taskspec secrets/recipe internal/fieldrule internal/releases internal/shellword " +
-		"store/state/internal/describe",
+		"store/state/internal/describe store/state/internal/check",
+	"store/state/internal/check":    ". api audit",
 	"store/state/internal/describe": ". api internal/fieldrule",
 	"store/storetest":               ". api identity secrets store internal/keyset internal/sensitive",
 	"door":                          ". ca",

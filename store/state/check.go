@@ -5,24 +5,17 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
 // Limits that only the checks of records use.
 const (
-	hashBytes          = 32
-	sealedKeyMax       = 8 << 10  // bytes of a sealed CA key
-	keysetMax          = 64 << 10 // bytes of the cluster keyset
-	distrustedMax      = 1024     // number of distrusted issuers
-	addressMax         = 300      // bytes of host:port
-	ipMax              = 64       // bytes
-	actorNameMax       = 255      // bytes
-	wrappedKeyMax      = 4 << 10  // bytes of a sealed data key
-	sealOverheadMax    = 4 << 10  // bytes that sealing adds to a value
-	tombstoneHashesMax = 16
-	statusTextMax      = 1 << 10 // bytes; longer text is cut
-	resourceMax        = 1 << 50 // nano CPUs or bytes, so that sums over a node can't overflow
-	usersShown         = 5       // users that an in-use error lists by name
+	actorNameMax    = 255     // bytes
+	wrappedKeyMax   = 4 << 10 // bytes of a sealed data key
+	sealOverheadMax = 4 << 10 // bytes that sealing adds to a value
+	statusTextMax   = 1 << 10 // bytes; longer text is cut
+	usersShown      = 5       // users that an in-use error lists by name
 )
 
 // CheckCommand checks the parts that every command needs: a request ID, an actor, and no more than
@@ -50,120 +43,6 @@ func invalid(format string, args ...any) error {
 	return warden.Errorf(warden.CodeInvalid, "", format, args...)
 }
 
-// checkID returns an error if id is not a valid ID. The argument what names the field in the
-// message.
-func checkID(what, id string) error {
-	if !warden.ValidID(id) {
-		return invalid("%s is not an ID of %d characters", what, warden.IDLength)
-	}
-	return nil
-}
-
-// checkHash returns an error unless h has the length of a SHA-256 sum. If optional is true, h may
-// also be empty.
-func checkHash(what string, h []byte, optional bool) error {
-	if len(h) != hashBytes && !(optional && len(h) == 0) {
-		return invalid("%s has %d bytes, want %d", what, len(h), hashBytes)
-	}
-	return nil
-}
-
-// checkBytes refuses byte strings that are empty or too long.
-func checkBytes(what string, b []byte, bytesMax int) error {
-	if len(b) == 0 || len(b) > bytesMax {
-		return invalid("%s has %d bytes, want 1 to %d", what, len(b), bytesMax)
-	}
-	return nil
-}
-
-func checkRole(what string, r api.Role) error {
-	if r != api.Role_ROLE_WORKER && r != api.Role_ROLE_MANAGER {
-		return invalid("%s is neither worker nor manager", what)
-	}
-	return nil
-}
-
-func checkCluster(c *api.Cluster) error {
-	ttl := c.GetLeafTtlNs()
-	switch {
-	case ttl < int64(warden.LeafTTLMin) || ttl > int64(warden.LeafTTLMax):
-		return invalid("the lifetime of node certificates is %d s; it must be from %d to %d s", ttl/1e9, int64(warden.LeafTTLMin)/1e9, int64(warden.LeafTTLMax)/1e9)
-	case len(c.GetSealedRootKey()) > sealedKeyMax:
-		return invalid("the sealed root key is too long")
-	case c.GetIssuingGeneration() == 0 || c.GetKeysetGeneration() == 0 || c.GetApplyVersion() == 0:
-		return invalid("generations and the apply version start at 1")
-	case c.GetAutolock() != (len(c.GetUnlockRecipient()) > 0), c.GetAutolock() != (c.GetUnlockKeyId() != ""):
-		return invalid("an unlock recipient and its key ID are required with autolock, and not allowed without it")
-	case len(c.GetDistrustedIssuers())%hashBytes != 0 || len(c.GetDistrustedIssuers()) > distrustedMax*hashBytes:
-		return invalid("the list of distrusted issuers must have up to %d hashes of %d bytes", distrustedMax, hashBytes)
-	}
-	return cmp.Or(
-		checkID("the cluster's ID", c.GetId()),
-		checkBytes("the root certificate", c.GetRootCert(), warden.CertBytesMax),
-		checkBytes("the issuing certificate", c.GetIssuingCert(), warden.CertBytesMax),
-		checkBytes("the sealed issuing key", c.GetSealedIssuingKey(), sealedKeyMax),
-		checkBytes("the keyset", c.GetKeyset(), keysetMax),
-		checkHash("the unlock recipient", c.GetUnlockRecipient(), true),
-		warden.CheckText("the unlock key's ID", c.GetUnlockKeyId(), warden.NameMax))
-}
-
-func checkNode(n *api.Node) error {
-	if n.GetAvailability() < api.Availability_AVAILABILITY_ACTIVE || n.GetAvailability() > api.Availability_AVAILABILITY_DRAIN {
-		return invalid("its availability is not active, pause or drain")
-	}
-	if n.GetLeafRole() != api.Role_ROLE_UNSPECIFIED {
-		if err := checkRole("the role of its leaf", n.GetLeafRole()); err != nil {
-			return err
-		}
-	}
-	if len(n.GetLeaf()) > warden.CertBytesMax {
-		return invalid("its leaf has %d bytes; the limit is %d", len(n.GetLeaf()), warden.CertBytesMax)
-	}
-	return cmp.Or(
-		checkID("the node's ID", n.GetId()),
-		warden.CheckText("the host name", n.GetHostname(), warden.HostnameMax),
-		checkRole("its role", n.GetRole()),
-		checkRole("its desired role", n.GetDesiredRole()),
-		warden.CheckLabels("labels", n.GetLabels()),
-		warden.CheckText("the address", n.GetAddress(), addressMax),
-		warden.CheckText("the IP address", n.GetIp(), ipMax),
-		checkHash("the hash of its key", n.GetKeyHash(), false),
-		checkHash("the hash of its next key", n.GetNextKeyHash(), true),
-		checkHash("the hash of its first key", n.GetJoinKeyHash(), true),
-		warden.CheckText("the zone of its leaf", n.GetLeafZone(), warden.NameMax),
-		checkDescription(n.GetDescription()))
-}
-
-func checkDescription(d *api.NodeDescription) error {
-	if d.GetNanoCpus() < 0 || d.GetNanoCpus() > resourceMax || d.GetMemoryBytes() < 0 || d.GetMemoryBytes() > resourceMax {
-		return invalid("the resources that the node reports are out of range")
-	}
-	return cmp.Or(
-		warden.CheckText("the described host name", d.GetHostname(), warden.HostnameMax),
-		warden.CheckText("the operating system", d.GetOs(), warden.NameMax),
-		warden.CheckText("the architecture", d.GetArch(), warden.NameMax),
-		warden.CheckText("the version", d.GetVersion(), warden.LabelKeyMax),
-		warden.CheckText("the executor", d.GetExecutor(), warden.NameMax),
-		warden.CheckText("the kind of secret mounts", d.GetSecretMounts(), warden.NameMax),
-		warden.CheckLabels("engine labels", d.GetEngineLabels()))
-}
-
-func checkTombstone(t *api.Tombstone) error {
-	if len(t.GetKeyHashes()) > tombstoneHashesMax {
-		return invalid("%d hashes of keys; the limit is %d", len(t.GetKeyHashes()), tombstoneHashesMax)
-	}
-	for _, h := range t.GetKeyHashes() {
-		if err := checkHash("the hash of a key", h, false); err != nil {
-			return err
-		}
-	}
-	return cmp.Or(
-		checkID("the node's ID", t.GetId()),
-		warden.CheckText("the host name", t.GetHostname(), warden.HostnameMax),
-		checkRole("its role", t.GetRole()),
-		warden.CheckText("the zone", t.GetZone(), warden.NameMax))
-}
-
 func checkSecretVersion(v *api.SecretVersion) error {
 	if v.GetVersion() == 0 || v.GetId() != SecretVersionID(v.GetSecretId(), v.GetVersion()) {
 		return invalid("its ID does not match its secret and version")
@@ -172,7 +51,7 @@ func checkSecretVersion(v *api.SecretVersion) error {
 		if v.GetSizeBytes() != uint64(len(v.GetData())) || len(v.GetCiphertext())+len(v.GetWrappedKey()) > 0 || v.GetKeysetGeneration() != 0 {
 			return invalid("a config must have an unsealed value and a size that matches the value")
 		}
-		return checkBytes("the value", v.GetData(), warden.ConfigBytesMax)
+		return check.Bytes("the value", v.GetData(), warden.ConfigBytesMax)
 	}
 	if v.GetSizeBytes() > warden.SecretBytesMax {
 		return warden.Errorf(warden.CodeTooLarge, "", "the value has %d bytes; the limit is %d", v.GetSizeBytes(), warden.SecretBytesMax)
@@ -181,8 +60,8 @@ func checkSecretVersion(v *api.SecretVersion) error {
 		return invalid("generations start at 1")
 	}
 	return cmp.Or(
-		checkBytes("the sealed value", v.GetCiphertext(), warden.SecretBytesMax+sealOverheadMax),
-		checkBytes("the sealed data key", v.GetWrappedKey(), wrappedKeyMax))
+		check.Bytes("the sealed value", v.GetCiphertext(), warden.SecretBytesMax+sealOverheadMax),
+		check.Bytes("the sealed data key", v.GetWrappedKey(), wrappedKeyMax))
 }
 
 // checkTaskSpec checks the task spec of a service or task. It does not check that the referenced
@@ -196,7 +75,7 @@ func checkTaskSpec(x *tx, s *api.TaskSpec) error {
 		refs = s.Files()
 	}
 	for _, r := range refs {
-		if err := checkID("the ID of a referenced secret or config", r.GetSecretId()); err != nil {
+		if err := check.ID("the ID of a referenced secret or config", r.GetSecretId()); err != nil {
 			return err
 		}
 	}

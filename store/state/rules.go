@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
@@ -131,7 +132,7 @@ func someUsers(users []string) string {
 }
 
 func ruleCluster(x *tx, old, next *api.Cluster) error {
-	if err := checkCluster(next); err != nil {
+	if err := check.Cluster(next); err != nil {
 		return err
 	}
 	if next.GetApplyVersion() >= warden.ContainersVersion && !next.GetPlacementStrategy().Known() {
@@ -150,8 +151,8 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	if err := ruleShares(x, old, next); err != nil {
 		return err
 	}
-	if err := cmp.Or(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next),
-		ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
+	if err := cmp.Or(check.AutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), check.AuditKey(old, next),
+		check.APICA(next), check.BackupRecipients(next), check.WorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
 		return err
 	}
 	if old == nil {
@@ -182,7 +183,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 		return invalid("a new unlock key needs a new DEK generation")
 	}
 	if old.GetApplyVersion() >= warden.RootsVersion {
-		if err := ruleRoot(old, next); err != nil {
+		if err := check.Root(old, next); err != nil {
 			return err
 		}
 	}
@@ -253,7 +254,7 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 		revokeTokensOfZone(x, next.GetName())
 	}
 	return cmp.Or(
-		checkID("the zone's ID", next.GetId()),
+		check.ID("the zone's ID", next.GetId()),
 		x.unique(api.Kind_KIND_ZONE, next.GetName()),
 		x.room(api.Kind_KIND_ZONE, warden.ZonesMax))
 }
@@ -344,8 +345,8 @@ func ruleToken(x *tx, old, next *api.Token) error {
 	return cmp.Or(
 		checkPurpose(x, next),
 		warden.CheckText("the host name", next.GetHostname(), warden.HostnameMax),
-		checkHash("its key", next.GetKey(), false),
-		checkHash("the hash of the root", next.GetRootHash(), false))
+		check.Hash("its key", next.GetKey(), false),
+		check.Hash("the hash of the root", next.GetRootHash(), false))
 }
 
 // useToken counts one use of a join token, or returns an error if the token cannot be used.

@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/policy"
+	"warden/store/state/internal/check"
 )
 
 // The rules in this file concern what Docker's clients need: the API CA, the subjects that are
@@ -24,19 +25,6 @@ const (
 	subjectsMax     = 16 // of an operator
 	exportedKeysMax = 8  // of one key
 )
-
-// ruleAPICA bounds the API CA in the cluster's record.
-func ruleAPICA(next *api.Cluster) error {
-	cert, key := len(next.GetApiCaCert()), len(next.GetSealedApiCaKey())
-	switch {
-	case next.GetApplyVersion() < warden.DockerTLSVersion:
-	case cert > warden.CertBytesMax || key > sealedKeyMax:
-		return invalid("the API CA is too long")
-	case (cert == 0) != (key == 0):
-		return invalid("the API CA needs both its certificate and its sealed key")
-	}
-	return nil
-}
 
 // checkSubjects requires that the operator's subjects are sorted, and bound to nobody else.
 func checkSubjects(x *tx, o *api.Operator) error {
@@ -96,7 +84,7 @@ func exportKey(x *tx, e *api.ExportKey) error {
 	case old.Key(e.GetId()) != nil:
 		return warden.Errorf(warden.CodeExists, op, "the operator has a key with this ID")
 	}
-	if err := cmp.Or(checkID("the key's ID", e.GetId()), checkKeyUnused(x, e.GetHash())); err != nil {
+	if err := cmp.Or(check.ID("the key's ID", e.GetId()), checkKeyUnused(x, e.GetHash())); err != nil {
 		return warden.Wrap(op, err)
 	}
 	next := api.Clone(old)

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/check"
 )
 
 // This file has the rules for networks. They apply from warden.NetworksVersion on.
@@ -19,7 +20,7 @@ var ReservedNetworks = []string{"host", "none", "bridge"}
 
 func ruleNetwork(x *tx, old, next *api.Network) error {
 	if err := cmp.Or(
-		checkID("the network's ID", next.GetId()),
+		check.ID("the network's ID", next.GetId()),
 		warden.CheckLabels("labels", next.GetLabels()),
 		zonesExist(x, next.GetZones())); err != nil {
 		return err

@@ -10,11 +10,12 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
 func ruleNode(x *tx, old, next *api.Node) error {
-	if err := checkNode(next); err != nil {
+	if err := check.Node(next); err != nil {
 		return err
 	}
 	cutGeneric(x, next)
@@ -202,7 +203,7 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 		}
 		return frozen(old, next, func(c *api.Tombstone) { c.Compromised = old.GetCompromised() })
 	}
-	if err := checkTombstone(next); err != nil {
+	if err := check.Tombstone(next); err != nil {
 		return err
 	}
 	node := x.node(next.GetId())
@@ -270,7 +271,7 @@ func withdrawJoin(x *tx, id string) error {
 func describeNode(x *tx, d *api.DescribeNode) {
 	old := x.node(d.GetNodeId())
 	if old == nil || x.find(api.Kind_KIND_TOMBSTONE, d.GetNodeId()) != nil ||
-		checkDescription(d.GetDescription()) != nil || warden.CheckText("", d.GetIp(), ipMax) != nil {
+		check.Description(d.GetDescription()) != nil || warden.CheckText("", d.GetIp(), check.IPMax) != nil {
 		return
 	}
 	next := api.Shallow(old)

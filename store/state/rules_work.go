@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
@@ -16,7 +17,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	zone := spec.GetTask().GetZone()
 	if err := cmp.Or(
-		checkID("the service's ID", next.GetId()),
+		check.ID("the service's ID", next.GetId()),
 		warden.CheckLabels("labels", spec.GetLabels()),
 		checkTaskSpec(x, spec.GetTask()),
 		taskspec.CheckService(spec.Orders(), x.version()),
@@ -140,7 +141,7 @@ func ruleTask(x *tx, old, next *api.Task) error {
 		if service == nil || service.GetSpec().GetName() != next.GetServiceName() {
 			return warden.Errorf(warden.CodeNotFound, "", "there is no service %s (%s)", warden.Clip(next.GetServiceName()), warden.Clip(next.GetServiceId()))
 		}
-		if err := cmp.Or(checkID("the task's ID", next.GetId()), checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec())); err != nil {
+		if err := cmp.Or(check.ID("the task's ID", next.GetId()), checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec())); err != nil {
 			return err
 		}
 		if x.version() >= warden.NetworksVersion {

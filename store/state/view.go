@@ -419,3 +419,6 @@ func collectIDs(records iter.Seq[Record]) (ids []string) {
 	}
 	return ids
 }
+
+// LastBackup returns the time at which the last backup was stored, in Unix nanoseconds, or 0.
+func (v *View) LastBackup() int64 { return v.lastBackup }

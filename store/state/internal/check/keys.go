@@ -1,0 +1,127 @@
+package check
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/audit"
+)
+
+// Root allows the root certificate to change only through a rotation that nodes can follow. It
+// also prevents a retired root from being trusted again.
+func Root(old, next *api.Cluster) error {
+	roots, rotation := next.GetOldRoots(), next.GetRootRotation()
+	switch issuers := len(next.GetDistrustedIssuers()); {
+	case len(roots) > warden.HandoversMax:
+		return invalid("it has %d old roots; the limit is %d", len(roots), warden.HandoversMax)
+	case len(next.GetDistrustedKeys())%hashBytes != 0 || len(next.GetDistrustedKeys()) > issuers || int64(rotation.GetLeavingIssuers())*hashBytes > int64(issuers):
+		return invalid("it refers to more distrusted issuers than its list contains")
+	}
+	for _, o := range roots {
+		for _, der := range [][]byte{o.GetCert(), o.GetIssuingCert(), o.GetHandover()} {
+			if err := Bytes("a certificate of an old root", der, warden.CertBytesMax); err != nil {
+				return err
+			}
+		}
+		if bytes.Equal(o.GetCert(), next.GetRootCert()) || o.GetLeftNs() == 0 && !rotation.UnderWay() {
+			return invalid("an old root is trusted only until its rotation ends")
+		}
+		for _, was := range old.GetOldRoots() {
+			if was.GetLeftNs() != 0 && o.GetLeftNs() == 0 && bytes.Equal(was.GetCert(), o.GetCert()) {
+				return invalid("a retired root cannot be trusted again")
+			}
+		}
+	}
+	if bytes.Equal(old.GetRootCert(), next.GetRootCert()) {
+		return nil
+	}
+	if len(roots) == 0 || !bytes.Equal(roots[len(roots)-1].GetCert(), old.GetRootCert()) || roots[len(roots)-1].GetLeftNs() != 0 ||
+		next.GetIssuingGeneration() == old.GetIssuingGeneration() || rotation.GetGeneration() != next.GetIssuingGeneration() {
+		return invalid("the root certificate changes only by a rotation, with a new issuing CA")
+	}
+	return nil
+}
+
+// APICA bounds the API CA in the cluster's record.
+func APICA(next *api.Cluster) error {
+	cert, key := len(next.GetApiCaCert()), len(next.GetSealedApiCaKey())
+	switch {
+	case next.GetApplyVersion() < warden.DockerTLSVersion:
+	case cert > warden.CertBytesMax || key > sealedKeyMax:
+		return invalid("the API CA is too long")
+	case (cert == 0) != (key == 0):
+		return invalid("the API CA needs both its certificate and its sealed key")
+	}
+	return nil
+}
+
+// WorkloadCA checks the settings and the CA for the identities of tasks.
+func WorkloadCA(next *api.Cluster) error {
+	const textMax = 255
+	w, ttl := next.GetWorkloadCa(), time.Duration(next.GetIdentityTtlNs())
+	announced, r := len(w.GetNextCert()) > 0, w.GetRotation()
+	switch {
+	case next.GetApplyVersion() < warden.IdentityVersion:
+		return nil
+	case ttl < 0 || ttl > warden.IdentityTTLMax:
+		return invalid("the lifetime of SVIDs is out of range")
+	case len(next.GetTrustDomain()) > textMax:
+		return invalid("the trust domain is too long")
+	case next.GetApplyVersion() >= warden.AudiencesVersion && !next.HasValidTokenSettings(sealedKeyMax):
+		return invalid("the issuer of tokens is too long, or their keys do not match the workload CAs")
+	case w == nil:
+		return nil
+	case len(w.Cert) == 0 || len(w.SealedKey) == 0 || announced != (len(w.SealedNextKey) > 0):
+		return invalid("a workload CA needs both its certificate and its sealed key")
+	case (r != nil) != (announced || len(w.OldCerts) > 0):
+		return invalid("the trust bundle must have several CAs during a rotation, and otherwise one")
+	case r.GetOverlapNs() < 0 || r.GetOverlapNs() > int64(warden.IdentityOverlapMax):
+		return invalid("the overlap of the rotation is out of range")
+	case len(w.OldCerts) >= warden.IdentityBundleMax || len(w.Externals) > warden.ExternalsMax || max(len(w.SealedKey), len(w.SealedNextKey)) > sealedKeyMax:
+		return invalid("the record of the workload CA is too large")
+	}
+	for _, der := range append([][]byte{w.Cert, w.NextCert}, w.OldCerts...) {
+		if len(der) > warden.CertBytesMax {
+			return invalid("the certificate of a workload CA is too long")
+		}
+	}
+	return warden.CheckText("the reason of the rotation", r.GetReason(), 2*textMax)
+}
+
+// AuditKey checks the audit key and the epoch in the cluster's record. Keys are only appended,
+// so an auditor always finds an earlier key again, and a replaced key never returns. old is nil for
+// a new cluster.
+func AuditKey(old, next *api.Cluster) error {
+	if next.GetApplyVersion() < warden.AuditVersion {
+		return nil
+	}
+	was, is := old.GetAuditKeys(), next.GetAuditKeys()
+	switch {
+	case next.GetAuditEpoch() < old.GetAuditEpoch():
+		return invalid("the epoch of the audit log cannot decrease")
+	case len(next.GetSealedAuditKey()) > sealedKeyMax:
+		return invalid("the sealed audit key is too long")
+	case (len(is) == 0) != (len(next.GetSealedAuditKey()) == 0):
+		return invalid("the audit key needs both its public and its sealed part")
+	case slices.EqualFunc(was, is, sameAuditKey):
+		if next.GetAuditEpoch() != old.GetAuditEpoch() {
+			return invalid("a new epoch of the audit log needs a new audit key")
+		}
+		return nil
+	case len(is) == 0 || !slices.EqualFunc(was[max(0, len(was)+1-audit.KeysMax):], is[:len(is)-1], sameAuditKey):
+		return invalid("audit keys can only be appended, one at a time")
+	}
+	added := is[len(is)-1]
+	if key, err := audit.ParseKey(added.GetVerifier()); err != nil || key.Cluster() != next.GetId() || key.Epoch() != next.GetAuditEpoch() {
+		return invalid("the new audit key is not a key for this cluster and epoch")
+	}
+	if slices.ContainsFunc(was, func(k *api.AuditKey) bool { return sameAuditKey(k, added) }) {
+		return invalid("a replaced audit key cannot return")
+	}
+	return nil
+}
+
+func sameAuditKey(a, b *api.AuditKey) bool { return a.GetVerifier() == b.GetVerifier() }
