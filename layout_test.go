@@ -248,8 +248,10 @@ var ctlMay = map[string]string{
 	"audit":    "opt ui cli",
 	"backup":   "opt ui cli",
 	"ca":       "opt ui cli await nodes",
-	"cluster":  "opt ui cli signing nodes ca",
+	"cluster":  "opt ui cli signing nodes ca production",
 	"docker":   "opt ui cli",
+
+	"production": "ui cli",
 }
 
 func init() {

@@ -172,6 +172,12 @@ func (p Policy) lacks(c Container, had *Program) []string {
 // Each node adds the paths that it really uses, such as that of --docker-socket (mounts.Node).
 var guarded = append([]string{warden.DefaultStateDir, warden.DefaultSocket}, engineSockets...)
 
+// GivesRoot reports whether a zone that allows the bind mount path gives its tasks one of the
+// guarded paths, or a part of one. Pure.
+func GivesRoot(path string) bool {
+	return slices.ContainsFunc(guarded, func(g string) bool { return Within(path, g) })
+}
+
 // LacksPaths returns the paths that a zone must still allow before its tasks can mount source. If
 // source contains a guarded path or lies within one, that guarded path must be allowed explicitly.
 // Pure.

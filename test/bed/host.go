@@ -224,6 +224,9 @@ func (b *Bed) AwaitReady(at *Host, n int) {
 // Address is where the daemon serves as a manager.
 func (h *Host) Address() string { return h.IP + ":2377" }
 
+// Setenv adds variables of the form NAME=VALUE to the environment of the daemon's next starts.
+func (h *Host) Setenv(variables ...string) { h.env = append(h.env, variables...) }
+
 // Start starts the daemon and waits until it answers.
 func (h *Host) Start() {
 	h.b.t.Helper()

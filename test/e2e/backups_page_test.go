@@ -5,7 +5,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,60 +12,6 @@ import (
 	"warden/test/bed"
 	"warden/test/testcluster"
 )
-
-// backupsPage runs the commands of docs/operate/backups.md. All hosts share one working directory.
-type backupsPage struct {
-	t         *testing.T
-	text, dir string
-	hosts     map[string]*bed.Host
-}
-
-var (
-	pageCommand = regexp.MustCompile("(?m)^([mw]\\d)# (.+)\n((?:(?:[^mw`\n]|[mw]\\D|[mw]\\d[^#]).*\n)*)")
-	// pageVarying matches IDs, and the slots and nodes that the scheduler chooses.
-	pageVarying = regexp.MustCompile(`\b[0-9a-z]{25}\b|\b[0-9a-z]{12}\b|web\.\d( +w[12])?`)
-	// pageWaits matches the commands that a person repeats until the cluster has caught up.
-	pageWaits = regexp.MustCompile(`status$| ls |reconnect|demote|--dry-run`)
-)
-
-// run runs the commands of one section, and wants the lines that the page shows in their output.
-func (p backupsPage) run(heading string) {
-	p.t.Helper()
-	_, section, _ := strings.Cut(p.text, "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	commands := pageCommand.FindAllStringSubmatch(section, -1)
-	if len(commands) == 0 {
-		p.t.Fatalf("the page has no commands under %q", heading)
-	}
-	steady := func(s string) string { return strings.Join(strings.Fields(pageVarying.ReplaceAllString(s, "*")), " ") }
-	for _, c := range commands {
-		h, command := p.hosts[c[1]], strings.ReplaceAll(c[2], "10.0.0.4", p.hosts["m4"].IP)
-		try := func() error {
-			out, err := h.Shell(p.dir, command)
-			for line := range strings.Lines(c[3]) {
-				if !strings.Contains(steady(out), steady(line)) {
-					return fmt.Errorf("%s# %s printed\n%s\nwant the line %q", h.Name, command, out, line)
-				}
-			}
-			if strings.Contains(c[3], "evicted") { // The exit code of status says so too.
-				return nil
-			}
-			return err
-		}
-		switch {
-		case command == "systemctl stop warden":
-			h.Stop()
-		case command == "systemctl start warden":
-			h.Start()
-		case pageWaits.MatchString(command):
-			testcluster.Await(p.t, 2*limit, try)
-		default:
-			if err := try(); err != nil {
-				p.t.Fatal(err)
-			}
-		}
-	}
-}
 
 // passwords returns the value of the secret db-password in each process of the service web.
 func passwords(hosts ...*bed.Host) map[string]string {
@@ -113,19 +58,12 @@ func serveWeb(t *testing.T, b *bed.Bed, m *bed.Host, workers []*bed.Host) {
 // the renewed node keeps its identity, and the removed node gets nothing.
 func TestBackupsPage(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/operate/backups.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	b := bed.New(t)
 	client := b.Client("client")
 	b.Echo(client)
 	m, w := b.Cluster(3, 3)
 	m4 := b.Hosts([]string{"m4"})[0]
-	page := backupsPage{t, string(text), t.TempDir(), map[string]*bed.Host{"m4": m4}}
-	for _, h := range slices.Concat(m, w) {
-		page.hosts[h.Name] = h
-	}
+	page := openPage(t, "operate/backups.md", append(slices.Concat(m, w), m4))
 	serveWeb(t, b, m[0], w)
 	known := awaitPasswords(t, 2, "old", w[:2]...)
 	id := m[0].Ctl("node", "ls", "-q", "--filter", "name=w1")

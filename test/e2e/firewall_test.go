@@ -10,8 +10,18 @@ import (
 	"warden/test/bed"
 )
 
-// firewallFiles is where `make setup` puts them.
-const firewallFiles = "../../bin/firewalls"
+// needFirewalls returns the folder into which `make setup` puts the files of ufw and firewalld.
+func needFirewalls(t *testing.T) string {
+	t.Helper()
+	files, err := filepath.Abs("../../bin/firewalls")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(files); err != nil {
+		t.Skipf("needs the files of ufw and firewalld (`make setup`): %v", err)
+	}
+	return files
+}
 
 // unpack gives a host the files of the firewalls, as if their packages were installed there. What
 // the host changes of its settings is on a tmpfs.
@@ -33,13 +43,7 @@ firewall-cmd --permanent --add-port=2377/tcp --add-port=51820-51821/udp && firew
 // Docker, and a firewall that is loaded anew breaks no connection. A rule of the operator holds.
 func TestBesideFirewalls(t *testing.T) {
 	t.Parallel()
-	files, err := filepath.Abs(firewallFiles)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(files); err != nil {
-		t.Skipf("needs the files of ufw and firewalld (`make setup`): %v", err)
-	}
+	files := needFirewalls(t)
 	_, hosts, client := networkBed(t)
 	m := hosts[0]
 	reloads := map[*bed.Host]string{}

@@ -20,6 +20,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/nodes"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/production"
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
@@ -29,7 +30,8 @@ import (
 
 func StatusCommand(c *cli.Run) *cobra.Command {
 	var format string
-	var asJSON bool
+	var asJSON, forProduction bool
+	var accepted []string
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the cluster and of this daemon",
@@ -37,12 +39,30 @@ func StatusCommand(c *cli.Run) *cobra.Command {
 expire soon, and tasks that do not run, with the reason. The exit code is 1 if something is unwell; a locked manager counts as
 unwell.
 
---json prints the status as JSON. "Facts" has the daemon's counters, which ` + "`warden run --metrics`" + ` also exports to Prometheus.`,
-		Example: "  wardenctl status\n  wardenctl status --format '{{.State}} {{.Leader}}'\n  wardenctl status --json",
-		Args:    opt.Takes(0, 0),
+--json prints the status as JSON. "Facts" has the daemon's counters, which ` + "`warden run --metrics`" + ` also exports to Prometheus.
+
+--production instead compares the cluster with the manual's page "Going to production", and prints each difference with the command
+that removes it. The exit code is 1 if there is a difference that you have not named with --accept. It needs the role auditor or admin.`,
+		Example: "  wardenctl status\n  wardenctl status --format '{{.State}} {{.Leader}}'\n  wardenctl status --json\n" +
+			"  wardenctl status --production --accept host-network/monitoring",
+		Args: opt.Takes(0, 0),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			switch err := production.CheckAccepted(accepted); {
+			case len(accepted) > 0 && !forProduction:
+				return opt.Usage(cmd, "--accept needs --production")
+			case forProduction && format != "":
+				return opt.Usage(cmd, "--production has no --format; use --json")
+			case err != nil:
+				return opt.Usage(cmd, "%w", err)
+			}
+			return nil
+		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			if asJSON && format != "" {
 				return warden.Errorf(warden.CodeUsage, "reading flags", "use either --json or --format, not both")
+			}
+			if forProduction {
+				return production.Run(ctx, d, c.Stdout, accepted, asJSON)
 			}
 			health, err := readHealth(ctx, d)
 			if err != nil {
@@ -65,6 +85,9 @@ unwell.
 	}
 	ui.FormatFlag(cmd, &format)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the status and the daemon's counters as JSON")
+	cmd.Flags().BoolVar(&forProduction, "production", false, "show how the cluster differs from the setup for production")
+	cmd.Flags().StringSliceVar(&accepted, "accept", nil,
+		"with --production, ignore the difference `NAME`, such as host-network/monitoring, or all of one kind, such as token (repeatable)")
 	return cmd
 }
 

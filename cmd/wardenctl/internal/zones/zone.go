@@ -41,10 +41,10 @@ func createCommand(c *cli.Run) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
 		Short: "Create a zone",
-		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.
-
-` + hostNetworkHelp + taskPolicyHelp + logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp,
+		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.` +
+			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp,
 		Example: `  wardenctl zone create pci
+  wardenctl zone create --hardened prod
   wardenctl zone create --host-network forbid --host-port 53/udp pci
   wardenctl zone create --confinement strict --image registry.example/pci/* pci
   wardenctl zone create --offline-limit 12h shops`,
@@ -85,6 +85,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 	lostVolumeFlag(cmd.Flags(), &wait, " (default empty)")
 	execFlag(cmd.Flags(), &noExec)
 	readAPIFlag(cmd.Flags(), &readAPI)
+	hardenedFlag(cmd)
 	return cmd
 }
 
@@ -97,9 +98,8 @@ func updateCommand(c *cli.Run) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update [flags] ZONE",
 		Short: "Change what may run in a zone, what tasks can reach on their nodes, and how long they run without a manager",
-		Long: `Change what may run in a zone, what its tasks can reach on their nodes, and how long they run without a manager.
-
-` + hostNetworkHelp + taskPolicyHelp + `
+		Long: `Change what may run in a zone, what its tasks can reach on their nodes, and how long they run without a manager.` +
+			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + `
 
 Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` +
 			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
@@ -172,6 +172,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 		"remove `SERVER` from those whose shares new tasks may mount (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
+	hardenedFlag(cmd)
 	rules.addFlags(cmd)
 	c.SignFlags(cmd)
 	offlineFlag(cmd.Flags(), &offline)

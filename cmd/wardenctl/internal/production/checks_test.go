@@ -1,0 +1,107 @@
+package production
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"warden/api"
+)
+
+var now = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+
+func in(d time.Duration) int64 { return now.Add(d).UnixNano() }
+
+func manager(id string) *api.Node {
+	return &api.Node{Id: id, Hostname: id, Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER,
+		Availability: api.Availability_AVAILABILITY_DRAIN, Description: &api.NodeDescription{Version: "1"}}
+}
+
+// ready returns a cluster without differences.
+func ready() facts {
+	return facts{
+		now: now, lastBackup: now.Add(-backupAgeMax),
+		cluster: &api.Cluster{Autolock: true, BackupRecipients: []*api.BackupRecipient{{}}},
+		nodes:   []*api.Node{manager("m1"), manager("m2"), manager("m3"), {Id: "w1", Role: api.Role_ROLE_WORKER}},
+		zones: []*api.Zone{{Name: "prod", HostNetworkForbidden: true, WaitForLostVolumes: true,
+			TaskPolicy: &api.TaskPolicy{SecretEnvForbidden: true, LogForward: "journald"}}},
+		tokens:    []*api.Token{{Id: "t", Role: api.Role_ROLE_WORKER, UsesMax: 1, ExpiresNs: in(tokenLifeMax)}},
+		operators: []*api.Operator{{Name: "alice", Grants: []*api.Grant{{Role: "admin"}}}},
+	}
+}
+
+func TestEachDifferenceHasItsCommand(t *testing.T) {
+	const revoke, mint = "token/t: swarm token revoke t", "managers: swarm join-token --uses 1 manager"
+	static := func(k *api.OperatorKey) func(*facts) {
+		return func(f *facts) { k.Id, k.Static, f.operators[0].Keys = "k", true, []*api.OperatorKey{k} }
+	}
+	for name, c := range map[string]struct {
+		change func(*facts)
+		want   string
+	}{
+		"nothing":           {func(*facts) {}, ""},
+		"one manager":       {func(f *facts) { f.nodes = f.nodes[2:] }, mint},
+		"a demoted manager": {func(f *facts) { f.nodes[0].DesiredRole = api.Role_ROLE_WORKER }, mint},
+		"four managers":     {func(f *facts) { f.nodes[3] = manager("m4") }, mint},
+		"a paused manager": {func(f *facts) { f.nodes[1].Availability = api.Availability_AVAILABILITY_PAUSE },
+			"manager-tasks/m2: node update --availability drain m2"},
+		"no autolock":            {func(f *facts) { f.cluster.Autolock = false }, "autolock: swarm update --autolock=true"},
+		"a long token":           {func(f *facts) { f.tokens[0].ExpiresNs++ }, revoke},
+		"an endless token":       {func(f *facts) { f.tokens[0].ExpiresNs = 0 }, revoke},
+		"a token for all":        {func(f *facts) { f.tokens[0].UsesMax = 0 }, revoke},
+		"a token for two":        {func(f *facts) { f.tokens[0].UsesMax = 2 }, revoke},
+		"a token with a use":     {func(f *facts) { f.tokens[0].UsesMax, f.tokens[0].Uses = 2, 1 }, ""},
+		"a revoked token":        {func(f *facts) { f.tokens[0].UsesMax, f.tokens[0].RevokedNs = 0, 1 }, ""},
+		"a long invitation":      {func(f *facts) { f.tokens[0].OperatorId, f.tokens[0].ExpiresNs = "o", in(48*time.Hour) }, revoke},
+		"the host's network":     {func(f *facts) { f.zones[0].HostNetworkForbidden = false }, "host-network/prod: zone update --host-network forbid prod"},
+		"empty databases":        {func(f *facts) { f.zones[0].WaitForLostVolumes = false }, "lost-volume/prod: zone update --lost-volume wait prod"},
+		"secrets as variables":   {func(f *facts) { f.zones[0].TaskPolicy.SecretEnvForbidden = false }, "secret-env/prod: zone update --secret-env forbid prod"},
+		"a standard capability":  {func(f *facts) { f.zones[0].TaskPolicy.CapabilityAdd = []string{"CHOWN"} }, ""},
+		"an ordinary bind mount": {func(f *facts) { f.zones[0].TaskPolicy.BindMounts = []string{"/srv"} }, ""},
+		"privileges": {func(f *facts) {
+			p := f.zones[0].TaskPolicy
+			p.CapabilityAdd, p.SetuidAllowed, p.BindMounts = []string{"SYS_ADMIN"}, true, []string{"/", "/var/lib/warden/a b"}
+		}, "privileges/prod: zone update --cap-drop SYS_ADMIN --setuid forbid --bind-mount-rm / --bind-mount-rm '/var/lib/warden/a b' prod"},
+		"no admin":          {func(f *facts) { f.operators[0].Grants[0].Role = "auditor" }, "admin: operator invite NAME --role admin"},
+		"a static key":      {static(&api.OperatorKey{ExpiresNs: in(1)}), "static-admin/alice: operator update alice --key-rm k"},
+		"an expired key":    {static(&api.OperatorKey{ExpiresNs: in(0)}), ""},
+		"an exported key":   {static(&api.OperatorKey{ExpiresNs: in(1), ParentId: "p"}), ""},
+		"no backup key":     {func(f *facts) { f.cluster.BackupRecipients = nil }, "backup: backup key"},
+		"no backup":         {func(f *facts) { f.lastBackup = time.Time{} }, "backup: backup create cluster.age"},
+		"an old backup":     {func(f *facts) { f.lastBackup = f.lastBackup.Add(-1) }, "backup: backup create cluster.age"},
+		"logs on the nodes": {func(f *facts) { f.zones[0].TaskPolicy.LogForward = "" }, "logs: zone update --log-forward tcp+tls://HOST:6514 ZONE"},
+		"two versions":      {func(f *facts) { f.nodes[0].Description.Version = "2" }, "versions: node ls"},
+	} {
+		f := ready()
+		c.change(&f)
+		var got []string
+		for _, d := range compare(f, nil) {
+			got = append(got, d.ID+": "+strings.TrimPrefix(d.Command, "wardenctl "))
+		}
+		if got := strings.Join(got, "\n"); got != c.want {
+			t.Errorf("compare(%s) = %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAcceptNamesOneDifferenceOrOneCheck(t *testing.T) {
+	f := ready()
+	f.zones = append(f.zones, &api.Zone{Name: "lab"}, &api.Zone{Name: "lab2"})
+	accepted := []string{"lost-volume", "secret-env", "host-network/lab"}
+	var open []string
+	for _, d := range compare(f, accepted) {
+		if !d.Accepted {
+			open = append(open, d.ID)
+		}
+	}
+	if want := []string{"host-network/lab2"}; !slices.Equal(open, want) {
+		t.Errorf("the differences that %q leaves = %q, want %q", accepted, open, want)
+	}
+	if err := CheckAccepted(accepted); err != nil {
+		t.Errorf("CheckAccepted(%q) = %v", accepted, err)
+	}
+	if err := CheckAccepted([]string{"tokens"}); err == nil || !strings.Contains(err.Error(), "autolock, token,") {
+		t.Errorf("CheckAccepted(tokens) = %v, want a refusal that lists the checks", err)
+	}
+}

@@ -1,0 +1,27 @@
+package zones
+
+import (
+	"github.com/spf13/cobra"
+)
+
+// hardened has the flags for which --hardened stands. Package production checks the same settings.
+var hardened = map[string]string{"host-network": "forbid", "lost-volume": "wait", "secret-env": "forbid"}
+
+const hardenedHelp = `
+
+--hardened stands for --host-network forbid --lost-volume wait --secret-env forbid, which "wardenctl status --production" asks for.
+If you also give one of these flags, it wins. --hardened keeps ordinary confinement, because most public images need it to start.`
+
+func hardenedFlag(cmd *cobra.Command) {
+	on := cmd.Flags().Bool("hardened", false, "use the settings for production")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		for name, value := range hardened {
+			if *on && !cmd.Flags().Changed(name) {
+				if err := cmd.Flags().Set(name, value); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+}
