@@ -1,17 +1,3 @@
-// Package liveness tracks which nodes and managers are alive, and whether their clocks agree.
-//
-// Every manager has a Reporter, which sends the leader its sessions, the descriptions of its nodes,
-// and its alarms. The leader's answers renew the manager's Lease, which proves that its replica is
-// up to date. On the leader, a Leader receives these reports. It keeps short-lived facts in a Table
-// in memory, and commits the rest to the log. Clocks compares the clocks of the managers, and
-// timestamps commands.
-//
-// Other packages act on this knowledge: manager decides who may connect, orchestrator which tasks
-// move, and membership who is a member of raft.
-//
-// Invariants: only the newest session of a node is valid. A manager without a lease sends nothing
-// to nodes. With more than one voter, a majority of the managers agrees with the timestamp of each
-// command.
 package liveness
 
 import (

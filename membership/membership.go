@@ -1,16 +1,3 @@
-// Package membership keeps raft's configuration in line with the records of nodes, and checks
-// whether the removal of a manager would lose the quorum.
-//
-// A manager is added as a non-voter after its first session, and becomes a voter when it has caught
-// up. A demoted or removed manager is taken out of raft, and a demoted one is then recorded as a
-// worker. If the majority could depend on that manager, the manager loses its vote beforehand. The
-// package also raises the apply version to the newest one that every manager supports.
-//
-// Package control decides who becomes or stops being a manager. Package liveness tracks the current
-// state of the managers.
-//
-// Invariants: a new leader can continue from the records alone. No manager becomes a voter if that
-// would lose the quorum.
 package membership
 
 import (

@@ -1,15 +1,3 @@
-// Package store replicates the state of a cluster among its managers. Commands go in through raft,
-// package store/state applies them, and readers get immutable views and bounded watches.
-//
-// The package does not decide who may ask for a change (packages policy and control) or what should
-// run (packages orchestrator and scheduler). The rules in store/state refuse an invalid command
-// whoever proposed it. Packages store/sealedlog and store/auditlog encrypt everything that the
-// store writes to disk.
-//
-// The store trusts its Transport to authenticate the other managers, and its Sealer to bind sealed
-// data to the place where the data is stored.
-//
-// References: Ongaro, "Consensus: Bridging Theory and Practice" (2014), and hashicorp/raft v1.8.
 package store
 
 import (
