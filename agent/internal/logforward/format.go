@@ -56,8 +56,14 @@ func newFormat(journal bool, s source, nodeID, hostname string) *format {
 	f := &format{journal: journal}
 	f.facility, _ = taskspec.ParseLogFacility(s.Facility) // The node has checked the spec.
 	tag := cmp.Or(s.Tag, s.Service, "warden")
+	// The records come from the daemon's process and unit, so a task must not have the name of the
+	// daemon or of its helpers.
+	identifier := tag
+	if s.Task != "" && strings.HasPrefix(strings.ToLower(tag), "warden") {
+		identifier = "task/" + tag
+	}
 	if !journal {
-		f.fields = fmt.Sprintf(" %s %s - - [%s", word(hostname, 255), word(tag, 48), elementID)
+		f.fields = fmt.Sprintf(" %s %s - - [%s", word(hostname, 255), word(identifier, 48), elementID)
 	}
 	add := func(form, name, value string) {
 		if value != "" {
@@ -72,7 +78,7 @@ func newFormat(journal bool, s source, nodeID, hostname string) *format {
 		}
 	}
 	if journal {
-		add("%s=%s\n", "SYSLOG_IDENTIFIER", tag)
+		add("%s=%s\n", "SYSLOG_IDENTIFIER", identifier)
 		add("%s=%s\n", "CONTAINER_TAG", tag)
 		add("%s=%s\n", "CONTAINER_NAME", s.Name)
 	}

@@ -81,3 +81,19 @@ func TestNoLineForgesARecord(t *testing.T) {
 		}
 	})
 }
+
+func TestNoTaskHasTheDaemonsName(t *testing.T) {
+	for s, want := range map[source]string{
+		{Task: "t1", Service: "web", Tag: "my-warden"}: "my-warden",
+		{Task: "t1", Service: "web", Tag: "warden"}:    "task/warden",
+		{Task: "t1", Service: "WARDEN-network"}:        "task/WARDEN-network",
+		{Task: "t1"}:                                   "task/warden",
+		{Zone: "pci"}:                                  "warden", // the node's own notice
+	} {
+		for journal, field := range map[bool]string{false: " h " + want + " - - ", true: "\nSYSLOG_IDENTIFIER=" + want + "\n"} {
+			if got := string(newFormat(journal, s, "n1", "h").line(nil, executor.Line{})); !strings.Contains(got, field) {
+				t.Errorf("a record of %+v is %q, want %q in it", s, got, field)
+			}
+		}
+	}
+}
