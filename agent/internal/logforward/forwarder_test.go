@@ -385,3 +385,11 @@ func TestRemovalWaitsForALimitedTime(t *testing.T) {
 		}
 	})
 }
+
+// TestTheUnitHasNoRateLimit checks that journald drops no line, which no feed could notice.
+func TestTheUnitHasNoRateLimit(t *testing.T) {
+	const want = "\nLogRateLimitIntervalSec=1us\n"
+	if unit, err := os.ReadFile("../../../dist/warden.service"); err != nil || !strings.Contains(string(unit), want) {
+		t.Errorf("the daemon's unit lacks %q (error: %v)", want, err)
+	}
+}
