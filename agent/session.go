@@ -392,7 +392,7 @@ func (a *Agent) put(record *api.Task) {
 		a.attachAgain(t)
 	}
 	if t.exec != nil && !t.dropping {
-		a.logs.Add(record, t.exec, false)
+		a.logs.Add(record, t.exec)
 	}
 	if record.GetDesiredState() == api.TaskState_TASK_SHUTDOWN {
 		t.order(false)

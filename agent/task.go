@@ -174,7 +174,7 @@ func (t *task) begin(ctx context.Context) {
 		_ = t.readExposed(ctx, started) // task.expose retries after an error
 		t.a.mu.Lock()
 		t.exec, t.health = started, health
-		t.a.logs.Add(t.record, started, true)
+		t.a.logs.Add(t.record, started)
 		if t.attached && t.plane != t.a.planes {
 			t.a.attachAgain(t)
 		}

@@ -37,7 +37,7 @@ type position struct {
 	Time   int64 // the time of the last line; 0 before the first line
 	Run    int   // how many lines in a row have had this time
 	Oldest int64 // the time of the log's oldest line at the last look
-	Whole  bool  `json:",omitempty"` // the destination expects the task's very first line
+	Since  int64 `json:",omitempty"` // the destination expects all lines from this time on
 	Done   bool  `json:",omitempty"` // the log has ended here
 }
 
@@ -180,11 +180,18 @@ func (fd *feed) scan(ctx context.Context, more func(executor.Line) bool) error {
 	return err
 }
 
-// begin is the first look. There is no earlier place to compare, so only the log's size can tell
-// that the log may have lost its beginning.
+// begin is the look before the first line. Unless an earlier daemon has seen the log's oldest line,
+// only the log's size can tell that the log may have lost its beginning.
 func (fd *feed) begin(ctx context.Context, first executor.Line) error {
+	seen := fd.at.Oldest
 	fd.safe, fd.at.Oldest, fd.looked = first.Time.UnixNano(), first.Time.UnixNano(), time.Now()
-	if !fd.at.Whole {
+	switch {
+	case seen == 0: // The link has nothing of this feed yet, so it does not set delivered.
+		fd.delivered.Store(new(fd.at))
+	case seen != fd.safe:
+		return fd.gap(ctx, rotated, 0, fd.safe)
+	}
+	if fd.safe <= fd.at.Since {
 		return nil
 	}
 	room := fd.kept() * 9 / 10
@@ -195,7 +202,7 @@ func (fd *feed) begin(ctx context.Context, first executor.Line) error {
 	if err != nil || room > 0 {
 		return err
 	}
-	return fd.gap(ctx, rotated, 0, fd.safe)
+	return fd.gap(ctx, rotated, fd.at.Since, fd.safe)
 }
 
 const rotated = "the log was rotated faster than the node could send it"

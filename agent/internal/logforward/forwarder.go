@@ -127,7 +127,7 @@ func (f *Forwarder) Start(logs map[string]Log) (stop func()) {
 				f.startFeed(t, destination, at)
 			}
 		}
-		f.align(t, false)
+		f.align(t, 0)
 	}
 	f.workers.Go(func() { f.keepSaving(life) })
 	return func() {
@@ -147,16 +147,21 @@ func (f *Forwarder) Rule(zone string, policy *api.TaskPolicy) {
 	if zone == f.zone && proto.Equal(policy, f.policy) {
 		return
 	}
+	var since int64 // The node cannot know since when the first policy that it gets has applied.
+	if zone == f.zone {
+		since = time.Now().UnixNano()
+	}
 	f.zone, f.policy = zone, policy
 	for _, t := range f.tasks {
-		f.align(t, false)
+		f.align(t, since)
 	}
 	f.wake()
 }
 
-// Add makes a task known, unless it is known already. isNew says that the task has just started, so
-// that the destinations expect its very first line. Otherwise they get what the log still holds.
-func (f *Forwarder) Add(record *api.Task, log Log, isNew bool) {
+// Add makes a task known, unless it is known already. The destinations expect its very first line.
+// That also holds for an adopted task, because a full disk may have kept its position from being
+// stored.
+func (f *Forwarder) Add(record *api.Task, log Log) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	spec, id := record.GetSpec(), record.GetId()
@@ -169,7 +174,7 @@ func (f *Forwarder) Add(record *api.Task, log Log, isNew bool) {
 		Own: own.GetDestination(), Tag: taskspec.ExpandLogTag(own.GetTag(), id, name, spec.GetImage()), Facility: own.GetFacility(),
 		Limits: taskspec.LogLimits{FileBytes: spec.GetLogs().GetFileBytes(), Files: spec.GetLogs().GetFiles()},
 	}}
-	f.align(f.tasks[id], isNew)
+	f.align(f.tasks[id], 0)
 }
 
 // wants reports whether a feed of the task may go on. Without the policy of the task's zone, the
@@ -180,8 +185,8 @@ func (f *Forwarder) wants(t *task, destination string) bool {
 }
 
 // align starts and ends the task's feeds according to the policy. It forgets a removed task that
-// has nothing left to send. The caller holds mu.
-func (f *Forwarder) align(t *task, isNew bool) {
+// has nothing left to send. since is the position.Since of new feeds. The caller holds mu.
+func (f *Forwarder) align(t *task, since int64) {
 	if f.life == nil {
 		return
 	}
@@ -193,7 +198,7 @@ func (f *Forwarder) align(t *task, isNew bool) {
 	}
 	for _, destination := range []string{t.Own, f.policy.GetLogForward()} {
 		if t.log != nil && f.zone == t.Zone && t.feeds[destination] == nil && f.wants(t, destination) {
-			f.startFeed(t, destination, position{Whole: isNew})
+			f.startFeed(t, destination, position{Since: since})
 			chans.Notify(f.grown)
 		}
 	}
@@ -238,7 +243,7 @@ func (f *Forwarder) startFeed(t *task, destination string, at position) {
 			fd.link.cancel()
 			delete(f.links, destination)
 		}
-		f.align(t, false)
+		f.align(t, 0)
 		f.wake()
 	})
 }
@@ -314,7 +319,7 @@ func (f *Forwarder) Release(ctx context.Context, id string) {
 			delete(t.feeds, destination)
 		}
 	}
-	f.align(t, false)
+	f.align(t, 0)
 }
 
 // await waits until holds returns true, the limit has passed, or ctx ends. The caller holds mu,

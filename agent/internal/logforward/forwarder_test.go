@@ -207,7 +207,7 @@ func TestOnlyTheZoneChoosesDestinations(t *testing.T) {
 	f, _ := start(t, "", nil)
 	log := newLog()
 	f.Rule("pci", nil)
-	f.Add(record("t1", own.destination()), log, true)
+	f.Add(record("t1", own.destination()), log)
 	log.print(0, "a")
 	f.Rule("other", &api.TaskPolicy{LogForward: own.destination()})
 	if s := f.state(); len(s.Tasks) > 0 {
@@ -228,7 +228,7 @@ func TestAReceiverThatIsAwayBlocksNothingAndMissesNothing(t *testing.T) {
 	f, _ := start(t, "", nil)
 	f.Rule("pci", &api.TaskPolicy{LogForward: here.destination(), LogDestinations: []string{away.destination()}})
 	log, lines := newLog(), numbered(10_000)
-	f.Add(record("t1", away.destination()), log, true)
+	f.Add(record("t1", away.destination()), log)
 	log.print(0, lines...)
 	log.end()
 	here.await(lines...)
@@ -246,7 +246,7 @@ func TestRestart(t *testing.T) {
 	r, path, log := newReceiver(t).start(), filepath.Join(t.TempDir(), "state"), newLog()
 	f, stop := start(t, path, nil)
 	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
-	f.Add(record("t1", ""), log, true)
+	f.Add(record("t1", ""), log)
 	log.print(0, "a", "b")
 	awaitDelivered(t, f, "t1", r.destination(), 2)
 	stop()
@@ -282,7 +282,7 @@ func TestRotationIsAGap(t *testing.T) {
 	f, _ := start(t, "", nil)
 	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
 	log := newLog()
-	f.Add(record("t1", ""), log, true)
+	f.Add(record("t1", ""), log)
 	log.print(0, numbered(10_000)...)
 	awaitFullQueue(t, f, r.destination())
 	log.print(1, "last")
@@ -298,8 +298,57 @@ func TestRotationIsAGap(t *testing.T) {
 	small.Spec.Logs = &api.LogLimits{FileBytes: 10_000}
 	log = newLog()
 	log.print(30, lines...)
-	f.Add(small, log, true)
+	f.Add(small, log)
 	r.await(append([]string{"gap"}, lines[70:]...)...)
+}
+
+// TestRotationBeforeTheFirstDelivery turns forwarding on for a running task. The log then rotates
+// while no daemon runs, and before the receiver has got any line.
+func TestRotationBeforeTheFirstDelivery(t *testing.T) {
+	t.Parallel()
+	for name, row := range map[string]struct {
+		stored, printed bool // whether the first daemon can store its state, and sees a line
+		keep            int
+	}{
+		"a full log":  {stored: true, keep: 30},
+		"a short log": {stored: true, printed: true, keep: 1},
+		"a full disk": {printed: true, keep: 30},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r, path, log, small, lines := newReceiver(t), "", newLog(), record("t1", ""), numbered(100)
+			small.Spec.Logs = &api.LogLimits{FileBytes: 10_000}
+			if row.stored {
+				path = filepath.Join(t.TempDir(), "state")
+			}
+			policy := &api.TaskPolicy{LogForward: r.destination()}
+			f, stop := start(t, path, nil)
+			f.Rule("pci", nil)
+			f.Add(small, log)
+			if f.Rule("pci", policy); row.printed {
+				log.print(0, "lost")
+				testcluster.Until(t, "the feed has seen the line", func() bool { return f.state().Tasks[0].Positions[r.destination()].Oldest != 0 })
+			}
+			stop()
+			log.print(row.keep, lines...)
+			f, _ = start(t, path, map[string]Log{"t1": log})
+			f.Rule("pci", policy)
+			f.Add(small, log)
+			r.start().await(append([]string{"gap"}, lines[100-row.keep:]...)...)
+		})
+	}
+}
+
+func TestRotationBeforeForwardingIsNoGap(t *testing.T) {
+	t.Parallel()
+	r, log, small, lines := newReceiver(t).start(), newLog(), record("t1", ""), numbered(100)
+	small.Spec.Logs = &api.LogLimits{FileBytes: 10_000}
+	f, _ := start(t, "", nil)
+	f.Rule("pci", nil)
+	f.Add(small, log)
+	log.print(30, lines...)
+	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
+	r.await(lines[70:]...)
 }
 
 // engineLog hides the lines "skipped" from a follower that began before they were written.
@@ -324,7 +373,7 @@ func TestAFollowerThatJumpsIsRestarted(t *testing.T) {
 	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
 	log, lines, many := newLog(), numbered(10_000), record("t1", "")
 	many.Spec.Logs = &api.LogLimits{FileBytes: 100_000, Files: 100}
-	f.Add(many, engineLog{log}, false)
+	f.Add(many, engineLog{log})
 	log.print(0, lines...)
 	awaitFullQueue(t, f, r.destination())
 	log.print(0, "skipped")
@@ -341,7 +390,7 @@ func TestAReceiverThatDropsUnreadLines(t *testing.T) {
 	f, _ := start(t, "", nil)
 	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
 	log := newLog()
-	f.Add(record("t1", ""), log, true)
+	f.Add(record("t1", ""), log)
 	log.print(0, "acknowledged")
 	conn, err := l.Accept()
 	if l.Close(); err != nil {
@@ -366,7 +415,7 @@ func TestRemovalWaitsForALimitedTime(t *testing.T) {
 			log, began := newLog(), time.Now()
 			log.print(0, "a")
 			log.end()
-			f.Add(record(id, ""), log, true)
+			f.Add(record(id, ""), log)
 			f.Release(t.Context(), id)
 			return time.Since(began)
 		}
