@@ -95,7 +95,8 @@ type Forwarder struct {
 	life    context.Context // nil unless the Forwarder is started
 	zone    string          // the zone of policy; empty before the first Rule
 	policy  *api.TaskPolicy
-	tasks   map[string]*task
+	tasks   map[string]*task // the tasks that have a log, by ID
+	removed []*task          // those whose gaps are not delivered yet; their IDs may be in use again
 	links   map[string]*link // by destination
 	gaps    map[string]gap   // by destination
 	held    int              // calls of Release that have waited longer than lastWait
@@ -118,10 +119,15 @@ func (f *Forwarder) Start(logs map[string]Log) (stop func()) {
 	defer f.mu.Unlock()
 	f.life = life
 	clear(f.tasks)
+	f.removed = nil
 	maps.Copy(f.gaps, stored.Gaps)
 	for _, s := range stored.Tasks {
-		t := &task{source: s.Source, log: logs[s.Source.Task], feeds: map[string]*feed{}}
-		f.tasks[t.Task] = t
+		t := &task{source: s.Source, feeds: map[string]*feed{}}
+		if log := logs[t.Task]; log != nil && !s.Removed {
+			t.log, f.tasks[t.Task] = log, t
+		} else {
+			f.removed = append(f.removed, t)
+		}
 		for destination, at := range s.Positions {
 			if f.wants(t, destination) {
 				f.startFeed(t, destination, at)
@@ -152,7 +158,7 @@ func (f *Forwarder) Rule(zone string, policy *api.TaskPolicy) {
 		since = time.Now().UnixNano()
 	}
 	f.zone, f.policy = zone, policy
-	for _, t := range f.tasks {
+	for _, t := range f.all() {
 		f.align(t, since)
 	}
 	f.wake()
@@ -175,6 +181,12 @@ func (f *Forwarder) Add(record *api.Task, log Log) {
 		Limits: taskspec.LogLimits{FileBytes: spec.GetLogs().GetFileBytes(), Files: spec.GetLogs().GetFiles()},
 	}}
 	f.align(f.tasks[id], 0)
+}
+
+// all returns a new list of all tasks, in a stable order. The caller holds mu.
+func (f *Forwarder) all() []*task {
+	byID := func(a, b *task) int { return cmp.Compare(a.Task, b.Task) }
+	return append(slices.SortedFunc(maps.Values(f.tasks), byID), f.removed...)
 }
 
 // wants reports whether a feed of the task may go on. Without the policy of the task's zone, the
@@ -202,8 +214,8 @@ func (f *Forwarder) align(t *task, since int64) {
 			chans.Notify(f.grown)
 		}
 	}
-	if t.log == nil && t.delivered() && f.tasks[t.Task] == t {
-		delete(f.tasks, t.Task)
+	if t.log == nil && t.delivered() {
+		f.removed = slices.DeleteFunc(f.removed, func(other *task) bool { return other == t })
 	}
 }
 
@@ -306,15 +318,10 @@ func (f *Forwarder) Release(ctx context.Context, id string) {
 	if ctx.Err() != nil {
 		return
 	}
-	t.log = nil
-	removed := 0
-	for _, other := range f.tasks {
-		if other.log == nil {
-			removed++
-		}
-	}
+	delete(f.tasks, id)
+	t.log, f.removed = nil, append(f.removed, t)
 	for destination, fd := range t.feeds {
-		if fd.abandon(); removed > removedMax {
+		if fd.abandon(); len(f.removed) > removedMax {
 			fd.cancel()
 			delete(t.feeds, destination)
 		}
@@ -353,7 +360,7 @@ func (f *Forwarder) Hurry() (end func()) {
 // must have no tasks.
 func (f *Forwarder) Clear() {
 	f.mu.Lock()
-	for _, t := range f.tasks {
+	for _, t := range f.all() {
 		for destination, fd := range t.feeds {
 			if fd.cancel(); !fd.delivered.Load().Done {
 				f.cfg.Logger.Warn("wiped a log before its end was forwarded", "task_id", t.Task, "destination", destination)
@@ -361,6 +368,7 @@ func (f *Forwarder) Clear() {
 		}
 	}
 	clear(f.tasks)
+	f.removed = nil
 	f.await(context.Background(), lastWait, func() bool { return len(f.links) == 0 })
 	clear(f.gaps)
 	f.mu.Unlock()

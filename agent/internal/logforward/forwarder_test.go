@@ -276,6 +276,34 @@ func TestRestart(t *testing.T) {
 	}
 }
 
+// loseTask returns a Forwarder whose task t1 was removed before r could get its line.
+func loseTask(t *testing.T, r *receiver, path string) (f *Forwarder, stop func()) {
+	f, stop = start(t, path, nil)
+	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
+	log := newLog()
+	log.print(0, "lost")
+	f.Add(record("t1", ""), log)
+	stop()
+	f, stop = start(t, path, nil)
+	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
+	return f, stop
+}
+
+func TestANewTaskWithTheIDOfARemovedOne(t *testing.T) {
+	t.Parallel()
+	r, path, log := newReceiver(t), filepath.Join(t.TempDir(), "state"), newLog()
+	f, stop := loseTask(t, r, path)
+	f.Add(record("t1", ""), log)
+	if got := f.state().Tasks; len(got) != 2 {
+		t.Fatalf("the tasks with feeds are %v, want the new and the removed one", got)
+	}
+	stop()
+	log.print(0, "new")
+	start(t, path, map[string]Log{"t1": log})
+	r.start().awaitLast("gap")
+	r.awaitLast("new")
+}
+
 func TestRotationIsAGap(t *testing.T) {
 	t.Parallel()
 	r := newReceiver(t)

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -34,6 +33,7 @@ type state struct {
 type storedTask struct {
 	Source    source
 	Positions map[string]position // by destination
+	Removed   bool                `json:",omitempty"` // a log with this ID belongs to another task
 }
 
 // keepSaving stores the state until ctx ends. It stores a new feed soon, because the next daemon
@@ -51,13 +51,13 @@ func (f *Forwarder) state() state {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := state{Gaps: maps.Clone(f.gaps)}
-	for _, id := range slices.Sorted(maps.Keys(f.tasks)) {
-		if t := f.tasks[id]; len(t.feeds) > 0 {
+	for _, t := range f.all() {
+		if len(t.feeds) > 0 {
 			positions := map[string]position{}
 			for destination, fd := range t.feeds {
 				positions[destination] = *fd.delivered.Load()
 			}
-			s.Tasks = append(s.Tasks, storedTask{t.source, positions})
+			s.Tasks = append(s.Tasks, storedTask{t.source, positions, t.log == nil})
 		}
 	}
 	return s
