@@ -17,7 +17,7 @@ func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply,
 		}
 		if left == 0 {
 			s.a.ruleView()
-			s.a.logs.Clear()
+			s.a.logs.Wipe()
 			// Images are removed because they may have been pulled with a login of the old zone. An
 			// engine that is down does not block the move, because `wardenctl image prune` can
 			// remove them later.

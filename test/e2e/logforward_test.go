@@ -156,7 +156,7 @@ func TestLogsOutliveTheirNode(t *testing.T) {
 }
 
 // TestLogsOfAGuardedZone checks that the charter decides where a guarded node sends logs, and that
-// a node which changes its zone keeps nothing for a receiver that is away.
+// a node which changes its zone keeps only the gap for a receiver that is away.
 func TestLogsOfAGuardedZone(t *testing.T) {
 	w := newWorkday(t)
 	m, address := w.manager, testcluster.Address(5514)
@@ -198,7 +198,7 @@ func TestLogsOfAGuardedZone(t *testing.T) {
 	testcluster.Until(t, "the node has stored its feed", func() bool { _, err := os.Stat(positions); return err == nil })
 	m.Ctl("node", "update", "--zone", "other", "w2")
 	testcluster.AwaitOutput(t, m, `w2 other`, "node", "ls", "--format", "{{.Hostname}} {{.Zone}}")
-	if _, err := os.Stat(positions); !os.IsNotExist(err) {
-		t.Errorf("after the move, Stat(%s) = %v, want no such file", positions, err)
+	if stored, err := os.ReadFile(positions); err != nil || strings.Contains(string(stored), `"job`) {
+		t.Errorf("after the move, %s holds %s, %v, want a gap without the service's name", positions, stored, err)
 	}
 }

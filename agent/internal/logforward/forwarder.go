@@ -68,6 +68,7 @@ type source struct {
 	Task, Name, Service, Zone string
 	Own, Tag, Facility        string // from the task's api.LogForward
 	Limits                    taskspec.LogLimits
+	Wiped                     time.Time `json:",omitzero"` // when Wipe has removed the names
 }
 
 // task is a task with its feeds. It is guarded by Forwarder.mu.
@@ -84,7 +85,7 @@ type gap struct {
 }
 
 // Forwarder forwards the logs of one node. It is safe for concurrent use. Only Start, its stop
-// function, Release and Clear wait for anything.
+// function, Release, Wipe and Clear wait for anything.
 type Forwarder struct {
 	cfg     Config
 	workers sync.WaitGroup // feeds, links and the saver, which all end with life
@@ -244,14 +245,15 @@ func (f *Forwarder) startFeed(t *task, destination string, at position) {
 		abandon()
 	}
 	fd.logger = f.cfg.Logger.With("task_id", t.Task, "destination", destination)
-	fd.link, fd.noteGap = f.joinLink(destination, t.Zone), func() { f.noteGap(destination, t.Service) }
+	fd.link, fd.noteGap = f.joinLink(destination, t.Zone), func() { f.noteGap(destination, t) }
+	s := t.source         // Wipe changes it
 	f.workers.Go(func() { // ends with ctx, or when the log's end is delivered
 		defer cancel()
-		fd.format = f.formatOf(destination, t.source)
+		fd.format = f.formatOf(destination, s)
 		fd.run(ctx, reading)
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if fd.link.feeds--; fd.link.feeds == 0 {
+		if fd.link.feeds--; fd.link.feeds == 0 && f.links[destination] == fd.link {
 			fd.link.cancel()
 			delete(f.links, destination)
 		}
@@ -269,7 +271,7 @@ func (f *Forwarder) joinLink(destination, zone string) *link {
 		f.links[destination] = l
 		f.workers.Go(func() { // ends with its last feed
 			l.run(ctx, func() (connection, error) { return dial(ctx, destination, f.cfg) }, func() []byte {
-				f.noteGap(destination, "")
+				f.noteGap(destination, &task{})
 				return f.formatOf(destination, source{Zone: zone}).gap(nil, "the receiver has reset the connection, "+
 					"so the last lines that the node sent on it may be missing")
 			})
@@ -286,11 +288,11 @@ func (f *Forwarder) formatOf(destination string, s source) *format {
 	return newFormat(destination == taskspec.Journald, s, f.cfg.NodeID, f.cfg.Hostname())
 }
 
-func (f *Forwarder) noteGap(destination, service string) {
+func (f *Forwarder) noteGap(destination string, t *task) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if time.Since(f.gaps[destination].At).Abs() > gapStep {
-		f.gaps[destination] = gap{Service: service, At: time.Now()}
+		f.gaps[destination] = gap{Service: t.Service, At: time.Now()}
 	}
 }
 
@@ -356,34 +358,17 @@ func (f *Forwarder) Hurry() (end func()) {
 	}
 }
 
-// Clear drops the queued lines and all that is known about tasks, in memory and on disk. The node
-// must have no tasks.
-func (f *Forwarder) Clear() {
-	f.mu.Lock()
-	for _, t := range f.all() {
-		for destination, fd := range t.feeds {
-			if fd.cancel(); !fd.delivered.Load().Done {
-				f.cfg.Logger.Warn("wiped a log before its end was forwarded", "task_id", t.Task, "destination", destination)
-			}
-		}
-	}
-	clear(f.tasks)
-	f.removed = nil
-	f.await(context.Background(), lastWait, func() bool { return len(f.links) == 0 })
-	clear(f.gaps)
-	f.mu.Unlock()
-	f.file.save(f.state)
-}
-
 // Troubles returns the destinations that fail or have had a gap, sorted. Those in use have
 // priority if there are more than api.LogTroublesMax. The texts are not bounded.
 func (f *Forwarder) Troubles() (troubles []*api.LogTrouble) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.gaps, func(_ string, g gap) bool { return time.Since(g.At) > gapShown })
+	all := f.all()
 	for _, destination := range slices.Concat(slices.Sorted(maps.Keys(f.links)), slices.Sorted(maps.Keys(f.gaps))) {
 		trouble := &api.LogTrouble{Destination: destination}
-		if l := f.links[destination]; l != nil {
+		uses := func(t *task) bool { return t.feeds[destination] != nil && !f.hasLeft(t) }
+		if l := f.links[destination]; l != nil && slices.ContainsFunc(all, uses) {
 			trouble.Failure = l.trouble()
 		}
 		if g, had := f.gaps[destination]; had {

@@ -433,6 +433,49 @@ func TestAReceiverThatDropsUnreadLines(t *testing.T) {
 	awaitTrouble(t, f, "the gap is reported", func(t *api.LogTrouble) bool { return t.GapNs != 0 })
 }
 
+func TestWipeDropsLinesAndKeepsGaps(t *testing.T) {
+	t.Parallel()
+	r, path, log := newReceiver(t), filepath.Join(t.TempDir(), "state"), newLog()
+	f, _ := start(t, path, nil)
+	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
+	log.print(0, "secret")
+	log.end()
+	f.Add(record("t1", ""), log)
+	defer f.Hurry()()
+	f.Release(t.Context(), "t1")
+	f.Wipe()
+	f.Rule("other", nil)
+	awaitTrouble(t, f, "only the gap is reported", func(t *api.LogTrouble) bool { return t.GapNs != 0 && t.GapService+t.Failure == "" })
+	if stored, err := os.ReadFile(path); err != nil || strings.Contains(string(stored), "web") {
+		t.Errorf("after Wipe, the state is %s, %v, want one without the service's name", stored, err)
+	}
+	r.start().await("gap")
+	testcluster.Until(t, "the task is forgotten", func() bool { return f.state().Tasks == nil })
+}
+
+func TestWipedGapsExpireOnlyInAnotherZone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := start(t, "", nil)
+		f.Rule("pci", &api.TaskPolicy{LogForward: "journald"})
+		f.Add(record("t1", ""), newLog())
+		f.Release(t.Context(), "t1")
+		synctest.Wait()
+		f.Wipe()
+		if got := f.Troubles(); len(got) != 1 || got[0].GapNs == 0 || got[0].GapService != "" {
+			t.Errorf("after Wipe, Troubles() = %v, want a gap without a service", got)
+		}
+		time.Sleep(gapShown + 2*savePeriod)
+		if got := f.Troubles(); len(got) != 1 || got[0].Failure == "" {
+			t.Errorf("a day later in the same zone, Troubles() = %v, want a failure", got)
+		}
+		f.Rule("other", nil)
+		time.Sleep(2 * savePeriod)
+		if got := f.state().Tasks; got != nil {
+			t.Errorf("a day later in another zone, the tasks are %v, want none", got)
+		}
+	})
+}
+
 // TestRemovalWaitsForALimitedTime uses a journal that does not exist, because the clock of a bubble
 // stands still while a goroutine waits for the network.
 func TestRemovalWaitsForALimitedTime(t *testing.T) {

@@ -43,6 +43,7 @@ func (f *Forwarder) keepSaving(ctx context.Context) {
 		period, cancel := context.WithTimeout(ctx, savePeriod-savePause)
 		_ = executor.Await(period, f.grown) // Either way, it is time to save.
 		cancel()
+		f.expire()
 		f.file.save(f.state)
 	}
 }
