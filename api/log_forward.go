@@ -81,10 +81,23 @@ func (p *TaskPolicy) checkLogForward(spec, had *TaskSpec) error {
 
 // changeLogs is the part of Changed about the destinations of logs. It changes p.
 func (p *TaskPolicy) changeLogs(r *UpdateZoneRequest) (err error) {
+	before := p.LogForward
+	if r.LogForward != nil {
+		p.LogForward = ""
+	}
+	if r.GetLogForward() != "" {
+		if p.LogForward, err = taskspec.ParseLogDestination(r.GetLogForward()); err != nil {
+			return err
+		}
+	}
 	for _, text := range r.GetLogDestinationsRemove() {
 		gone, err := taskspec.ParseLogDestination(text)
 		if err != nil {
 			return err
+		}
+		if gone == before && gone == p.LogForward {
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s stays allowed while the zone forwards the output of all tasks there", gone),
+				"to stop that too, add --log-forward none")
 		}
 		p.LogDestinations = slices.DeleteFunc(p.LogDestinations, func(have string) bool { return have == gone })
 	}
@@ -97,11 +110,5 @@ func (p *TaskPolicy) changeLogs(r *UpdateZoneRequest) (err error) {
 	}
 	slices.Sort(p.LogDestinations)
 	p.LogDestinations = slices.Compact(p.LogDestinations)
-	if r.LogForward != nil {
-		p.LogForward = ""
-	}
-	if r.GetLogForward() != "" {
-		p.LogForward, err = taskspec.ParseLogDestination(r.GetLogForward())
-	}
-	return cmp.Or(err, p.CheckLogDestinations())
+	return p.CheckLogDestinations()
 }
