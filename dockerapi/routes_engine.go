@@ -34,7 +34,7 @@ var engineAdvice = map[string]string{
 	"images":             "nodes pull images themselves, and `wardenctl image prune` removes them; " + adviceBuilds,
 	"images/create":      "each node pulls an image when a task needs it, so use `docker run` or `docker service create`",
 	"volumes":            "a volume is created when a container first names it; otherwise use `wardenctl volume create` and `wardenctl volume rm`",
-	"plugins":            "Warden has no plugins; the driver local mounts NFS and CIFS, and forward logs from `docker service logs`",
+	"plugins":            "Warden has no plugins; the driver local mounts NFS and CIFS, and the log drivers are journald and syslog",
 	"system":             "see `docker images` and `docker volume ls`",
 }
 
