@@ -25,7 +25,7 @@ func reportLogs(r report.Status, v *store.View, nodes []*api.Node, states []*api
 	for i, n := range nodes {
 		for _, t := range n.GetDescription().GetLogTroubles() {
 			if t.GetFailure() != "" && states[i].GetLiveness() == api.Liveness_LIVENESS_READY {
-				text := fmt.Sprintf("logs do not reach %s: %q. They wait on these nodes: ", t.GetDestination(), t.GetFailure())
+				text := fmt.Sprintf("logs do not reach %s: %q. These nodes keep the unsent lines: ", t.GetDestination(), t.GetFailure())
 				failures[text] = append(failures[text], n.Hostname)
 			}
 			if t.GetGapNs() != 0 {
@@ -56,7 +56,7 @@ func aboutGap(t *api.LogTrouble) string {
 	if t.GetGapService() != "" {
 		whose = "service " + t.GetGapService()
 	}
-	return fmt.Sprintf("%s may lack lines of %s, as noticed at %s. Its records of the stream \"gap\" say which. Nodes: ",
+	return fmt.Sprintf("%s may lack lines of %s, as noticed at %s. Search the receiver for stream=\"gap\" to see the periods. Nodes: ",
 		t.GetDestination(), whose, time.Unix(0, t.GetGapNs()).UTC().Format("2006-01-02 15:04 UTC"))
 }
 
