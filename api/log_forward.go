@@ -96,7 +96,7 @@ func (p *TaskPolicy) changeLogs(r *UpdateZoneRequest) (err error) {
 			return err
 		}
 		if gone == before && gone == p.LogForward {
-			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s stays allowed while the zone forwards the output of all tasks there", gone),
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the zone still forwards the output of all tasks to %s", gone),
 				"to stop that too, add --log-forward none")
 		}
 		p.LogDestinations = slices.DeleteFunc(p.LogDestinations, func(have string) bool { return have == gone })
