@@ -10,6 +10,10 @@
 // users saw (watch_test.go) with what the events explain (excuses_test.go). The story has no Docker
 // Engine and no images, and its reboots lose no unsynced writes.
 //
+// Six verdicts check that no stored row is lost, nothing broke without a cause, `status` told the
+// truth, removed nodes get nothing, no old secret returned, and nothing keeps growing.
+// `make test-stories` also damages the cluster on purpose, and checks that each verdict objects.
+//
 // To cover a new feature, add a row to one of these tables: services, events, advice or verdicts.
 //
 // TestYear is the short run. `make life` runs one year after the other, each with a new seed. A
@@ -18,4 +22,8 @@
 // the leader:
 //
 //	WARDEN_BED_SEED=N make life
+//
+// To repeat episodes from a failure's timeline:
+//
+//	make life EVENTS='full disk + wrong clock for 8s, remove a host for 0s'
 package life
