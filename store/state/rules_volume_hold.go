@@ -27,7 +27,7 @@ func holdVolume(x *tx, h *api.HoldVolume) error {
 		if h.GetStep() == api.HoldVolume_RELEASE {
 			return nil
 		}
-		return warden.Errorf(warden.CodeConflict, "", "the managers have given up waiting, or the node of volume %s was removed",
+		return warden.Errorf(warden.CodeConflict, "", "the hold on volume %s has expired, or its node was removed",
 			warden.Clip(h.GetName()))
 	}
 	next := api.Shallow(old)

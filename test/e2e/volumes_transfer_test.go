@@ -238,7 +238,7 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	alice.says(0, "allow one restore of volume data.*without --propose", restore+" --node w1 --propose "+change+" data", file)
 	alice.does("zone sign --yes", change)
 	alice.says(0, "^Restored", restore+" --node w1 data", file)
-	alice.says(3, "already done", restore+" --node w1 data", file)
+	alice.says(3, "already been carried out", restore+" --node w1 data", file)
 	bob.says(3, "have not signed", "volume move --to w2 data")
 	alice.says(0, "allow one move of volume data.*still has the old copy.*drained", "volume move --drain w1 --to w2")
 	testcluster.AwaitOutput(t, z.m, "run [45] of db", "service", "logs", "db")

@@ -151,7 +151,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	replace := t.Start.Replace
 	if t.Permit != nil {
 		if old.Origin == t.Permit.origin() {
-			return warden.Hint(warden.Errorf(warden.CodeUsedUp, "", "the node has already done what the signers have signed"),
+			return warden.Hint(warden.Errorf(warden.CodeUsedUp, "", "this signed restore or move has already been carried out"),
 				"to do it again, have it signed again with --propose FILE")
 		}
 		replace = t.Permit.restores()

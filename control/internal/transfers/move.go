@@ -245,7 +245,7 @@ func (j *job) checkFit(v *store.View, s *api.Service, to *api.Node) error {
 		return nil
 	}
 	return warden.Hint(warden.Errorf(warden.CodeNoFit, "", "service %s cannot run on node %s: %s", s.Spec.Name, to.Hostname, why),
-		"choose another node, or change the service or the node first; a task waits for the move if its present node does not fit")
+		"choose another node, or change the node; you can change the service first: its task then waits until the volume has moved")
 }
 
 // makeRoom refuses if the node has a volume with the name. It deletes the old copy of a moved

@@ -143,7 +143,7 @@ If the volume's node is lost, remove that node, and name another one with --node
 		defer clear(file.key)
 		return restore(cmd, args)
 	}
-	t.addFlags(cmd, "`NODE` that has the volume or is to get it, unless exactly one node has it")
+	t.addFlags(cmd, "`NODE` to restore on; required unless exactly one node has the volume")
 	backupcmd.IdentityFlag(cmd, &identities)
 	cmd.Flags().StringVar(&t.request.Owner, "for", "", "`SERVICE[.SLOT]` that gets a new volume, if several slots lack one")
 	return cmd

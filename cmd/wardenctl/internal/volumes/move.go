@@ -26,7 +26,8 @@ there. The old copy is deleted last. The data passes through a manager, and not 
 
 With --drain, all volumes of a node move, and the node is drained. The volumes of global services stay.
 
-If the command or a daemon is interrupted, the tasks start again where the whole data is. Repeat the command to finish the move.`,
+If the command or a daemon is interrupted, the tasks restart on the old node, or on the new one if the move was complete.
+Repeat the command to finish the move.`,
 		Example:           "  wardenctl volume move --to w2 data\n  wardenctl volume move --drain w1 --to w2",
 		Args:              opt.Takes(0, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_VOLUME),
