@@ -28,8 +28,8 @@ const pageBytes = 4096
 // error, dir has a part of the files.
 //
 // Errors: CodeCorrupt if the archive is cut, empty or malformed; CodeInvalid for a device node, and
-// for a path or a hard link that leaves dir or leads through a symbolic link; those of the disk,
-// of ctx and of from.
+// for a path or a hard link that leaves dir or leads through a symbolic link; CodeTooLarge past
+// pathMax or aclsMax; those of the disk, of ctx and of from.
 func Unpack(ctx context.Context, dir string, from io.Reader) error {
 	root, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -93,6 +93,7 @@ func (t *trailing) Read(p []byte) (int, error) {
 
 type unpacker struct {
 	open   []folder // the root, and the folders from there to the last entry
+	acls   int      // the bytes of their default ACLs
 	buffer []byte
 }
 
@@ -171,7 +172,8 @@ func (u *unpacker) enter(dir string) (*folder, error) {
 func (u *unpacker) leave(depth int) (err error) {
 	for len(u.open) > depth && err == nil {
 		f := u.open[len(u.open)-1]
-		u.open = u.open[:len(u.open)-1]
+		u.open = slices.Delete(u.open, len(u.open)-1, len(u.open)) // This also frees the ACL.
+		u.acls -= len(f.acl)
 		if f.acl != "" {
 			err = unix.Fsetxattr(f.fd, defaultACL, []byte(f.acl), 0)
 		}
@@ -203,7 +205,12 @@ func (u *unpacker) create(ctx context.Context, h *tar.Header, content io.Reader)
 		if err != nil {
 			return err
 		}
-		f.times, f.acl = times, strings.Clone(h.PAXRecords[xattrPrefix+defaultACL])
+		acl := strings.Clone(h.PAXRecords[xattrPrefix+defaultACL])
+		if u.acls += len(acl) - len(f.acl); u.acls > aclsMax {
+			return warden.Errorf(warden.CodeTooLarge, "", "the default ACLs of the folder and its parents have more than %d MiB",
+				aclsMax>>20)
+		}
+		f.times, f.acl = times, acl
 		return describe(f.fd, ".", h)
 	}
 	parent, err := u.enter(path.Dir(name))

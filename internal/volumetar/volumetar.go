@@ -27,6 +27,8 @@ const (
 	pathMax = 4095
 	// specialMax is the most that archive/tar reads as a pax header, or as a map of holes.
 	specialMax = 1 << 20
+	// aclsMax bounds the default ACLs of the open folders, which Unpack keeps in memory.
+	aclsMax = 8 << 20
 
 	xattrPrefix = "SCHILY.xattr."
 	defaultACL  = "system.posix_acl_default"

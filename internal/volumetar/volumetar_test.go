@@ -295,3 +295,15 @@ func FuzzUnpack(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, archive []byte) { _ = beside(t, archive) })
 }
+
+func TestDefaultACLsAreBounded(t *testing.T) {
+	needsRoot(t)
+	var folders []tar.Header
+	for depth := range 20 {
+		folders = append(folders, tar.Header{Typeflag: tar.TypeDir, Name: strings.Repeat("a/", depth+1),
+			PAXRecords: map[string]string{"SCHILY.xattr.system.posix_acl_default": strings.Repeat("x", 512<<10)}})
+	}
+	if err := beside(t, tarOf(t, folders...)); warden.CodeOf(err) != warden.CodeTooLarge {
+		t.Errorf("Unpack(nested folders with 10 MiB of ACLs) = %v, want the code %q", err, warden.CodeTooLarge)
+	}
+}
