@@ -135,3 +135,23 @@ func TestRestoreEndsALoss(t *testing.T) {
 	b.runAll(db)
 	b.wantLosses(db, "")
 }
+
+func TestMoveGivesNoVolumeToANamesake(t *testing.T) {
+	b, nodes := volumeBed(t, "a")
+	db := b.service("db", 1, mountsData)
+	b.settle()
+	b.runAll(db)
+	b.apply(store.Delete(b.s.View().Service(db)))
+	b.settle()
+	b.endAll()
+	b.later()
+	b.service("db", 0, func(s *api.Service) { s.Spec.Task.Zone = "pci" })
+	from, to := nodes["a"], b.node("b", b.token)
+	b.later()
+	b.apply(b.holdStep(api.HoldVolume_TAKE, from), b.holdStep(api.HoldVolume_TAKE, to))
+	b.apply(b.finishMove(from, to))
+	v := b.s.View()
+	if moved := v.Volume(to.Id, "data"); store.KeepsVolume(v.ServiceByName(moved.ServiceName), moved, v.ApplyVersion()) {
+		t.Errorf("a service of another zone keeps the moved volume %v", moved)
+	}
+}

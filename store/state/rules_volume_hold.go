@@ -106,7 +106,12 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	if err := inUse(volumeUsers(x, from.Id)); err != nil {
 		return err
 	}
-	to.Labels, to.ServiceName, to.Slot, to.Fresh, to.Confirmed = from.Labels, from.ServiceName, from.Slot, from.Fresh, from.Confirmed
+	to.Labels, to.Fresh, to.Confirmed = from.Labels, from.Fresh, from.Confirmed
+	// The new record is younger than a namesake in another zone, which would become its owner. A
+	// removed service stays the owner, so that its slots find their data if it is created again.
+	if s := first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, from.ServiceName); s == nil || KeepsVolume(s, from, x.version()) {
+		to.ServiceName, to.Slot = from.ServiceName, from.Slot
+	}
 	for _, t := range slotsOn(x.txn, x.node(from.NodeId), x.version())[to.Name] {
 		if !to.Shares(t.ServiceName, t.Slot) {
 			to.Sharers = append(to.Sharers, &api.VolumeSlot{ServiceName: t.ServiceName, Slot: t.Slot})
