@@ -5,10 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"google.golang.org/grpc"
+
 	"warden"
 	"warden/api"
 	"warden/control"
 	"warden/store"
+	"warden/store/storetest"
 )
 
 const someRecipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
@@ -51,6 +54,87 @@ func TestVolumeTransferRefusals(t *testing.T) {
 		}
 		if after := w.store.View().Index(); after != before {
 			t.Errorf("the refusals have moved the index from %d to %d", before, after)
+		}
+	})
+}
+
+// copier returns a worker that can copy volumes.
+func copier(hostname string) *api.Node {
+	n := worker(hostname)
+	n.Description.ApplyVersion = warden.VolumeTransferVersion
+	return n
+}
+
+// nodeCall is a node's end of a transfer that succeeds.
+type nodeCall struct {
+	grpc.ClientStream
+	ctx context.Context
+	out chan *api.TransferOutput
+}
+
+func (c *nodeCall) Send(in *api.TransferInput) error {
+	for step, due := range []bool{api.VolumeReceipt_READY: in.Start != nil, api.VolumeReceipt_SENT: len(in.Start.GetRecipients()) > 0,
+		api.VolumeReceipt_STORED: in.End} {
+		if due {
+			c.out <- &api.TransferOutput{Receipt: &api.VolumeReceipt{Step: api.VolumeReceipt_Step(step)}}
+		}
+	}
+	return nil
+}
+
+func (c *nodeCall) Recv() (*api.TransferOutput, error) {
+	select {
+	case out := <-c.out:
+		return out, nil
+	case <-c.ctx.Done():
+		return nil, c.ctx.Err()
+	}
+}
+
+// copying returns a world whose nodes are ready. They accept each transfer that ask allows.
+func copying(t *testing.T, records ...store.Record) *copyWorld {
+	w := &copyWorld{world: newWorld(t, records...), t: t, ask: func(*api.TransferStart) error { return nil }}
+	for _, n := range w.store.View().Nodes() {
+		w.cluster.liveness[n.Id] = api.Liveness_LIVENESS_READY
+	}
+	w.cluster.remove = func(nodeID, name string) error {
+		w.deleted = append(w.deleted, w.store.View().Node(nodeID).GetHostname()+"/"+name)
+		return nil
+	}
+	w.config.OpenTransfer = func(ctx context.Context, start *api.TransferStart) (*api.TransferCall, error) {
+		if err := w.ask(start); err != nil {
+			return nil, err
+		}
+		return api.OpenTransfer(ctx, start,
+			func(ctx context.Context, _ ...grpc.CallOption) (grpc.BidiStreamingClient[api.TransferInput, api.TransferOutput], error) {
+				return &nodeCall{ctx: ctx, out: make(chan *api.TransferOutput, 2)}, nil
+			})
+	}
+	w.Server = control.New(w.config)
+	return w
+}
+
+type copyWorld struct {
+	*world
+	t       *testing.T
+	ask     func(*api.TransferStart) error
+	deleted []string // as HOST/VOLUME
+}
+
+func (w *copyWorld) output() *stream[api.TransferOutput] {
+	return &stream[api.TransferOutput]{ctx: w.t.Context(), send: func(*api.TransferOutput) error { return nil }}
+}
+
+func TestNoTaskStopsOnAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w1, db := copier("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
+		w1.Description.ShortDisks = []*api.ShortDisk{{Path: "/var/lib/warden", SizeBytes: 1 << 30}}
+		w := copying(t, w1, db, storetest.Placed(storetest.Task(db, 1), w1.Id), volumeOn(w1, "data", "db", 1))
+		r := &api.VolumeTransferRequest{References: []string{"data"}, Recipients: []string{someRecipient}}
+		wantError(t, "a backup", api.FromError(w.As(root).BackUpVolume(r, w.output())), warden.CodeNoFit, "could not start again", "--live")
+		r.Live = true
+		if err := w.As(root).BackUpVolume(r, w.output()); err != nil {
+			t.Errorf("a live backup = %v", err)
 		}
 	})
 }

@@ -112,6 +112,7 @@ func (h *hold) finish(ops []*api.Operation) error {
 // checkStop refuses to stop a task of the volume that would not start again as it was. home is the
 // node of the next tasks.
 func checkStop(v *store.View, volume *api.Volume, home *api.Node) error {
+	disk := home.GetDescription().WorstDisk()
 	for _, t := range v.TasksByVolume(volume.Id) {
 		switch s := v.Service(t.ServiceId); {
 		case t.DesiredState != api.TaskState_TASK_RUNNING:
@@ -123,6 +124,10 @@ func checkStop(v *store.View, volume *api.Volume, home *api.Node) error {
 				"task %s could not start again, because the availability of node %s is %s",
 				t.Name(), home.Hostname, home.Availability.Word()),
 				"run `wardenctl node update --availability active "+shellword.Quote(home.Hostname)+"`; a backup also works with --live")
+		case disk != nil && disk.Full():
+			return warden.Hint(warden.Errorf(warden.CodeNoFit, "", "task %s could not start again on node %s: %s",
+				t.Name(), home.Hostname, disk.Text()),
+				"make room on the node; a backup also works with --live")
 		}
 	}
 	return nil
