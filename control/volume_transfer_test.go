@@ -138,3 +138,34 @@ func TestNoTaskStopsOnAFullDisk(t *testing.T) {
 		}
 	})
 }
+
+func (w *copyWorld) move(to string, volumes ...string) error {
+	return api.FromError(w.As(root).MoveVolumes(&api.VolumeTransferRequest{References: volumes, To: to}, w.output()))
+}
+
+func (w *copyWorld) removeNode(name string) {
+	do[*api.RemoveNodeReply](w.t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: name, Force: true})
+}
+
+// withGroup returns a world in which w1 has the volumes data and logs of one slot.
+func withGroup(t *testing.T) *copyWorld {
+	w1, db := copier("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
+	db.Spec.Task.Mounts = append(db.Spec.Task.Mounts, &api.Mount{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "logs", Target: "/logs"})
+	return copying(t, w1, copier("w2"), db, volumeOn(w1, "data", "db", 1), volumeOn(w1, "logs", "db", 1))
+}
+
+func TestOldNodeIsRemovedDuringAMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := withGroup(t)
+		w.ask = func(start *api.TransferStart) error {
+			if start.Volume == "data" && len(start.Recipients) > 0 {
+				w.removeNode("w1")
+			}
+			return nil
+		}
+		wantError(t, "the move", w.move("w2", "data", "logs"), warden.CodeConflict, "node w1 was removed")
+		if len(w.deleted) > 0 {
+			t.Errorf("the move has deleted %v, which is the last copy", w.deleted)
+		}
+	})
+}

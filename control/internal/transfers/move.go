@@ -286,7 +286,11 @@ func (j *job) moveGroup(from, to *api.Node, group []string) error {
 	err := j.holding(held, func(h *hold) error {
 		var ops []*api.Operation
 		for _, name := range group {
-			last, err := j.copy(from, to, j.Seen().Volume(from.Id, name))
+			volume := j.Seen().Volume(from.Id, name)
+			if volume == nil {
+				return warden.Errorf(warden.CodeConflict, "", "node %s was removed", from.Hostname)
+			}
+			last, err := j.copy(from, to, volume)
 			if err != nil {
 				return warden.Hint(err, strings.TrimSuffix("nothing has moved; "+warden.HintOf(err), "; "))
 			}
@@ -313,7 +317,7 @@ func (j *job) moveGroup(from, to *api.Node, group []string) error {
 
 // copy passes a volume's archive from one node to the other, and returns the last receipt.
 func (j *job) copy(from, to *api.Node, volume *api.Volume) (*api.TransferOutput, error) {
-	receiver, err := j.open(to, &api.TransferStart{Volume: volume.GetName(), Labels: volume.GetLabels()})
+	receiver, err := j.open(to, &api.TransferStart{Volume: volume.Name, Labels: volume.Labels})
 	if err != nil {
 		return nil, err
 	}
