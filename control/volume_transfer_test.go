@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -168,4 +169,28 @@ func TestOldNodeIsRemovedDuringAMove(t *testing.T) {
 			t.Errorf("the move has deleted %v, which is the last copy", w.deleted)
 		}
 	})
+}
+
+func TestFailedMoveDeletesWhatItHasStored(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		removed bool
+		want    []string
+	}{{"the old node stays", false, []string{"w2/data"}}, {"the old node is removed", true, nil}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := withGroup(t)
+			w.ask = func(start *api.TransferStart) error {
+				if start.Volume == "data" {
+					return nil
+				} else if c.removed {
+					w.removeNode("w1")
+				}
+				return warden.Errorf(warden.CodeTooLarge, "", "the disk is full")
+			}
+			wantError(t, c.name, w.move("w2", "data", "logs"), warden.CodeTooLarge, "nothing has moved")
+			if !slices.Equal(w.deleted, c.want) {
+				t.Errorf("%s: the move has deleted %v, want %v", c.name, w.deleted, c.want)
+			}
+		})
+	}
 }

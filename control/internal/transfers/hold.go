@@ -73,8 +73,7 @@ func (j *job) holding(volumes []*api.Volume, work func(*hold) error) error {
 	renewals.Go(func() {
 		for warden.Sleep(renewing, renewPeriod) {
 			// Other errors pass, or end in the loss of the hold.
-			renew := store.Command(system, h.steps(api.HoldVolume_RENEW)...)
-			if err := j.Submit(renewing, renew); warden.CodeOf(err) == warden.CodeConflict {
+			if err := h.renew(renewing); warden.CodeOf(err) == warden.CodeConflict {
 				j.cancel(err)
 			}
 		}
@@ -90,6 +89,11 @@ func (j *job) holding(volumes []*api.Volume, work func(*hold) error) error {
 		return warden.Errorf(warden.CodeTimeout, "", "task %s has not stopped", user.Name())
 	}
 	return work(h)
+}
+
+// renew starts the hold's lease again. Errors: CodeConflict if a volume has lost the hold.
+func (h *hold) renew(ctx context.Context) error {
+	return h.job.Submit(ctx, store.Command(store.System("volumes", h.job.NodeID), h.steps(api.HoldVolume_RENEW)...))
 }
 
 // commit commits the operations in the operator's name, and waits until this replica has them.

@@ -292,6 +292,7 @@ func (j *job) moveGroup(from, to *api.Node, group []string) error {
 			}
 			last, err := j.copy(from, to, volume)
 			if err != nil {
+				j.discard(h, to, receipts)
 				return warden.Hint(err, strings.TrimSuffix("nothing has moved; "+warden.HintOf(err), "; "))
 			}
 			op := holdStep(api.HoldVolume_FINISH, &api.Volume{NodeId: to.Id, Name: name}, &api.VolumeHold{Id: h.id})
@@ -313,6 +314,24 @@ func (j *job) moveGroup(from, to *api.Node, group []string) error {
 		j.dropCopy(from, name)
 	}
 	return context.Cause(j.ctx)
+}
+
+// discard deletes the copies that a failed move has stored, so that no task starts with one later.
+// The caller must not have submitted FINISH, because a submission that fails may still take effect.
+func (j *job) discard(h *hold, to *api.Node, receipts []*api.TransferOutput) {
+	for _, last := range receipts {
+		if last.Receipt.GetStep() != api.VolumeReceipt_STORED {
+			continue
+		}
+		// The renewal proves that the old node is still in the cluster, and that no task and no
+		// other move gets the copy before the deadline.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(j.ctx), warden.VolumeHoldLease/2)
+		gone := guarded.FirstGuarded(j.Seen(), to.Zone) == "" && h.renew(ctx) == nil && j.Cluster.DeleteVolume(ctx, to.Id, last.Moved) == nil
+		if cancel(); !gone {
+			j.warn(fmt.Sprintf("node %s keeps a copy of volume %s from this attempt, and a new volume there would begin with it",
+				to.Hostname, last.Moved))
+		}
+	}
 }
 
 // copy passes a volume's archive from one node to the other, and returns the last receipt.
