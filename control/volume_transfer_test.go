@@ -3,6 +3,7 @@ package control_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -193,4 +194,60 @@ func TestFailedMoveDeletesWhatItHasStored(t *testing.T) {
 			}
 		})
 	}
+}
+
+// restoreStream asks for a restore, and has no archive.
+type restoreStream struct {
+	*stream[api.TransferOutput]
+	start *api.VolumeTransferRequest
+}
+
+func (s restoreStream) Recv() (*api.RestoreVolumeInput, error) {
+	return &api.RestoreVolumeInput{Start: s.start}, nil
+}
+
+func (w *copyWorld) wantStatus(want, unwanted string) {
+	w.t.Helper()
+	if got := do[*api.StatusReply](w.t, w.Server, "Status", &api.StatusRequest{}).String(); !strings.Contains(got, want) ||
+		strings.Contains(got, unwanted) {
+		w.t.Errorf("Status = %s, want %q and not %q", got, want, unwanted)
+	}
+}
+
+func TestLastCopyOfAMovedVolumeStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w1, w3, db := copier("w1"), copier("w3"), storetest.Mount(storetest.Service("db", "default"), "data")
+		w := copying(t, w1, copier("w2"), w3, db, volumeOn(w1, "data", "db", 1))
+		record := w.cluster.remove
+		w.cluster.remove = func(nodeID, name string) error {
+			if nodeID == w1.Id {
+				return warden.Errorf(warden.CodeUnavailable, "", "the node is away")
+			}
+			return nil
+		}
+		for _, to := range []string{"w2", "w3"} {
+			if err := w.move(to, "data"); err != nil {
+				t.Fatal(err)
+			}
+			w.wantStatus("volume rm --node w1 data", "last copy")
+		}
+		w.cluster.remove = record
+		w.ask = func(*api.TransferStart) error { return warden.Errorf(warden.CodeCorrupt, "", "the archive is damaged") }
+		confirm := &api.CreateVolumeRequest{Name: "data", Node: "w1", Claimed: true}
+		_, err := call(t.Context(), w.Server, "CreateVolume", confirm)
+		wantError(t, "confirming an outdated copy", err, warden.CodeInUse, "moved to node w3")
+
+		for _, lose := range []func(){func() { w.cluster.liveness[w3.Id] = api.Liveness_LIVENESS_DOWN }, func() { w.removeNode("w3") }} {
+			lose()
+			w.wantStatus("volume confirm --node w1 data", "volume rm")
+			err := w.As(root).RestoreVolume(restoreStream{w.output(), &api.VolumeTransferRequest{References: []string{"data"}, Node: "w1"}})
+			wantError(t, "restoring onto the last copy", api.FromError(err), warden.CodeExists, "last copy")
+		}
+		do[*api.ChangeReply](t, w.Server, "CreateVolume", confirm)
+		v := w.store.View()
+		if o, lost := v.Volume(w1.Id, "data"), v.Service(db.Id).LostVolumes; len(w.deleted) > 0 || o.Removing || o.MovedTo != "" ||
+			o.ServiceName != "db" || len(lost) != 1 || lost[0].NodeId != w1.Id {
+			t.Errorf("deleted = %v, volume = %v, losses = %v; want the copy on w1 back for db", w.deleted, o, lost)
+		}
+	})
 }

@@ -17,6 +17,11 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 			return errHeld(warden.CodeInUse, old)
 		}
 		next.Hold, next.MovedTo, next.Sharers = nil, old.GetMovedTo(), old.GetSharers()
+		if next.MovedTo != "" && next.Confirmed { // An operator goes back to the old copy.
+			old = api.Shallow(old)
+			old.MovedTo, old.Removing, next.MovedTo, next.Confirmed = "", false, "", false
+			return ruleOwner(x, old, next)
+		}
 		next.Removing = next.Removing || next.MovedTo != ""
 	}
 	if old != nil {

@@ -130,6 +130,14 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 			}
 		}
 	}
+	// The copies that earlier moves have left name the node that has the data.
+	for _, o := range list[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byName, to.Name) {
+		if o.MovedTo == from.NodeId && from.GetMeta().GetCreatedNs() <= o.GetMeta().GetUpdatedNs() {
+			next := api.Shallow(o)
+			next.MovedTo = to.NodeId
+			x.store(api.Kind_KIND_VOLUME, o, next)
+		}
+	}
 	x.store(api.Kind_KIND_VOLUME, from,
 		&api.Volume{Id: from.Id, Name: from.Name, NodeId: from.NodeId, Zone: from.Zone, Labels: from.Labels, Removing: true,
 			MovedTo: to.NodeId})

@@ -124,7 +124,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	secrets.ReportStolen(out, v)
 	renewal.Describe(ctx, s, v).Report(out)
 	volumes.Report(out, v)
-	transfers.Report(out, v)
+	transfers.Report(out, v, states)
 	authority.ReportIdentities(out, v, now)
 	reportEngines(out, v)
 	if !v.SeesAllZones() {

@@ -232,7 +232,7 @@ func ExpireHolds(ctx context.Context, s *core.Server) {
 }
 
 // Report names the volumes that have a hold, and the old copies of moved volumes.
-func Report(r report.Status, v *store.View) {
+func Report(r report.Status, v *store.View, states []*api.NodeState) {
 	var notes []string
 	for _, o := range v.Volumes() {
 		switch node := v.Node(o.NodeId); {
@@ -240,7 +240,7 @@ func Report(r report.Status, v *store.View) {
 			notes = append(notes, fmt.Sprintf("%s on node %s, by %s since %s. The volume's tasks are stopped until it ends",
 				o.Hold.Text(o.Name), node.GetHostname(), o.Hold.By, warden.FormatTime(time.Unix(0, o.Meta.GetUpdatedNs()))))
 		case o.MovedTo != "":
-			notes = append(notes, oldCopy(v, node, o.Name))
+			notes = append(notes, cmp.Or(lastCopy(v, o, states), oldCopy(v, node, o.Name)))
 		}
 	}
 	r.Notes = append(r.Notes, report.First(notes, report.ProblemsMax, "and %d more such volumes: see `wardenctl volume ls`")...)

@@ -263,6 +263,9 @@ func (j *job) makeRoom(node *api.Node, name string) error {
 	if err := j.allow(v, node); err != nil {
 		return err
 	}
+	if why := j.needed(v, old); why != "" {
+		return warden.Errorf(warden.CodeExists, "", "%s", why)
+	}
 	if !j.dropCopy(node, name) {
 		return warden.Errorf(warden.CodeExists, "", "node %s still has an old copy of volume %s", node.Hostname, name)
 	}
@@ -393,6 +396,10 @@ func (j *job) dropCopy(node *api.Node, name string) bool {
 	if old.GetMovedTo() == "" {
 		return old == nil
 	}
+	if why := j.needed(v, old); why != "" {
+		j.warn(why)
+		return false
+	}
 	if guarded.FirstGuarded(v, node.Zone) == "" && j.Cluster.DeleteVolume(j.ctx, node.Id, name) == nil {
 		err := j.Submit(j.ctx, store.NamedCommand("remove volume", j.Actor, store.Delete(old)))
 		if (err == nil || warden.CodeOf(err) == warden.CodeNotFound) && j.CatchUp(j.ctx) == nil {
@@ -401,6 +408,30 @@ func (j *job) dropCopy(node *api.Node, name string) bool {
 	}
 	j.warn(oldCopy(v, node, name))
 	return false
+}
+
+// needed is like lastCopy, and asks for the state of the volume's new node.
+func (j *job) needed(v *store.View, old *api.Volume) string {
+	states, _ := j.StatesOf(j.ctx, []string{old.MovedTo}) // Without a state, the copy stays.
+	return lastCopy(v, old, states)
+}
+
+// lastCopy returns why the old copy of a moved volume must stay, and how to use it, or "".
+func lastCopy(v *store.View, old *api.Volume, states []*api.NodeState) string {
+	node := v.Node(old.NodeId)
+	text := fmt.Sprintf("node %s may have the last copy of volume %s, because ", node.GetHostname(), old.Name)
+	args := " --node " + shellword.Quote(volumes.NodeRef(v, node)) + " " + old.Name + "`"
+	switch {
+	case !volumes.Superseded(v, old):
+		return text + "the volume is gone from the node to which it was moved. The copy lacks all changes since the move. " +
+			"To use, replace or remove it, first run `wardenctl volume confirm" + args
+	case !slices.ContainsFunc(states, func(s *api.NodeState) bool {
+		return s.GetNodeId() == old.MovedTo && s.GetLiveness() == api.Liveness_LIVENESS_READY
+	}):
+		return text + "its new node " + v.Node(old.MovedTo).GetHostname() + " does not answer. " +
+			"If that node is lost, remove it, and run `wardenctl volume confirm" + args
+	}
+	return ""
 }
 
 // oldCopy says how to remove what a move has left on a node.

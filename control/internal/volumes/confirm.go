@@ -235,3 +235,33 @@ func OwnerOfRestored(v *store.View, n *api.Node, volume *api.Volume, ref string)
 	}
 	return nil, warnings, nil
 }
+
+// Superseded reports whether the node to which the data of old has moved still has that data, as
+// far as the records tell. Otherwise old may be the last copy.
+func Superseded(v *store.View, old *api.Volume) bool {
+	next := v.Volume(old.MovedTo, old.Name)
+	// A record that is younger than the move belongs to another volume.
+	if next == nil || next.Removing || next.Meta.GetCreatedNs() > old.Meta.GetUpdatedNs() || v.Node(next.NodeId).GetZone() != old.Zone {
+		return false
+	}
+	return !slices.ContainsFunc(v.ServiceByName(next.ServiceName).GetLostVolumes(), func(l *api.LostVolume) bool {
+		return l.Name == old.Name && l.NodeId == next.NodeId && l.Cause == api.LossCause_LOSS_CAUSE_MISSING
+	})
+}
+
+// revived returns the record that makes the old copy of a moved volume a volume again. ref is as in
+// ownedBy, or empty.
+func revived(v *store.View, n *api.Node, old *api.Volume, ref string) (*api.Volume, error) {
+	next := api.Clone(old)
+	next.MovedTo, next.Removing, next.Confirmed = "", false, true
+	switch {
+	case old.Zone != n.Zone:
+		return nil, warden.Errorf(warden.CodeWrongZone, "", "node %s has left zone %s", n.Hostname, old.Zone)
+	case Superseded(v, old):
+		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "", "it has moved to node %s", v.Node(old.MovedTo).GetHostname()),
+			"if that node is lost, remove it first with `wardenctl node rm`")
+	case ref != "":
+		return ownedBy(v, n, next, ref)
+	}
+	return next, needsOwner(v, n, old.Name)
+}

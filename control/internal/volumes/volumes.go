@@ -58,6 +58,13 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 		c.ID = store.VolumeID(node.Id, r.Name)
 		was := v.Volume(node.Id, r.Name)
 		switch {
+		case r.Claimed && was.GetMovedTo() != "":
+			next, err := revived(v, node, was, r.Owner)
+			if err == nil {
+				c.Audited, c.Create, c.Warnings = "update volume", false, otherCopies(v, next)
+				c.Ops = []*api.Operation{store.Put(next, was.Meta.Version)}
+			}
+			return c, warden.Wrap(op, err)
 		case was.GetRemoving():
 			return c, warden.Hint(warden.Errorf(warden.CodeInUse, op, "node %s still has the last one, which is being removed", node.Hostname),
 				finishRemoval(was, node))
