@@ -193,6 +193,10 @@ func newWorldOf(t *testing.T, version uint32, records ...store.Record) *world {
 	all := append([]store.Record{c, storetest.Zone(warden.DefaultZone), storetest.Zone("pci"), storetest.Manager(self)}, records...)
 	var objects []*api.Object
 	for _, r := range all {
+		if given, is := r.(*api.Cluster); is && given != c { // Only its restore counts.
+			c.Restore = given.Restore
+			continue
+		}
 		objects = append(objects, store.Wrap(r))
 	}
 	w := &world{store: storetest.Open(t, clusterID, self, objects...), log: &lockedBuffer{}, keyset: c.Keyset, self: self}

@@ -251,3 +251,24 @@ func TestLastCopyOfAMovedVolumeStays(t *testing.T) {
 		}
 	})
 }
+
+// The cluster is restored from a backup that is older than the move of a volume from w1 to w2.
+func TestWayBackToAMovedVolume(t *testing.T) {
+	w1, w2 := worker("w1"), claiming("w2", &api.ClaimedVolume{Name: "data"})
+	db := storetest.Mount(storetest.Service("db", "default"), "data")
+	db.Spec.Replicas = 0
+	db.LostVolumes = []*api.LostVolume{{Slot: 1, Name: "data", Source: "data", NodeId: w1.Id, Hostname: "w1", Zone: "default",
+		Cause: api.LossCause_LOSS_CAUSE_MISSING}}
+	w := copying(t, w1, w2, db, volumeOn(w1, "data", "db", 1))
+	w.wantStatus("claims to have volumes", "volume rm")
+
+	w = copying(t, &api.Cluster{Restore: &api.Restore{}}, w1, w2, db, volumeOn(w1, "data", "db", 1))
+	w.wantStatus("`wardenctl volume rm --force --node w1 data`, which deletes what is there. "+
+		"Then run `wardenctl volume confirm --node w2 --for db.1 data`", "SERVICE")
+	do[*api.ChangeReply](t, w.Server, "RemoveVolume", &api.RemoveVolumeRequest{Reference: "data", Node: "w1", Force: true})
+	do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: "w2", Claimed: true, Owner: "db.1"})
+	waits := &api.Zone{WaitForLostVolumes: true}
+	if why := w.store.View().Service(db.Id).VolumeWait(waits, storetest.Task(db, 1), "data", w2.Id); why != "" {
+		t.Errorf("the task does not start on w2: %s", why)
+	}
+}

@@ -39,7 +39,7 @@ func reopenLosses(x *tx, v *api.Volume) {
 	var sent []slotLoss
 	for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {
 		for _, l := range s.GetLostVolumes() {
-			if l.Name == v.Name && l.NodeId == v.NodeId && l.ReplacedOn == "" && l.Cause != api.LossCause_LOSS_CAUSE_MISSING {
+			if l.Name == v.Name && l.NodeId == v.NodeId && l.ReplacedOn == "" {
 				sent = append(sent, slotLoss{&api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: l.Slot}, l})
 			}
 		}
@@ -112,12 +112,12 @@ func checkOwner(db source, node *api.Node, v *api.Volume) error {
 }
 
 // openLosses returns the open losses of the named volume in the zone's services. A loss is open
-// until its slot gets another volume or gets its data back. A missing folder does not count.
+// until its slot gets another volume or gets its data back. A missing folder counts only after its
+// record was removed.
 func openLosses(db source, zone, name string) (open []slotLoss) {
 	for s := range every[*api.Service](db, api.Kind_KIND_SERVICE) {
 		for _, l := range s.GetLostVolumes() {
-			if l.Name == name && l.ReplacedOn == "" && l.Cause != api.LossCause_LOSS_CAUSE_MISSING &&
-				s.GetSpec().GetTask().GetZone() == zone &&
+			if l.Name == name && l.ReplacedOn == "" && s.GetSpec().GetTask().GetZone() == zone &&
 				!usableIn(db, zone, first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(l.NodeId, name))) {
 				open = append(open, slotLoss{&api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: l.Slot}, l})
 			}

@@ -181,7 +181,7 @@ func unendedLosses(v *store.View, volume *api.Volume) (warnings []string) {
 	}
 	for _, s := range v.Services() {
 		for _, l := range s.LostVolumes {
-			if l.Name == volume.Name && l.ReplacedOn == "" && l.NodeId != volume.NodeId && l.Cause != api.LossCause_LOSS_CAUSE_MISSING &&
+			if l.Name == volume.Name && l.ReplacedOn == "" && l.NodeId != volume.NodeId && !awaitsFolder(v, l) &&
 				s.Spec.Task.GetZone() == volume.Zone && (!owned(v, volume) || belongsTo(volume, s.Spec.Name, l.Slot)) {
 				warnings = append(warnings, "the volume is confirmed already. "+confirmOffer(v, s, l, volume))
 			}

@@ -94,7 +94,34 @@ func Report(r report.Status, v *store.View) {
 				n.Hostname, report.Some(names), confirmCommand(v, n, names[0])))
 		}
 	}
-	r.Unwell, r.Notes = append(r.Unwell, firstLines(unwell)...), append(r.Notes, firstLines(notes)...)
+	r.Unwell, r.Notes = append(r.Unwell, firstLines(unwell)...), append(r.Notes, firstLines(append(movedClaims(v), notes...))...)
+}
+
+// movedClaims returns a line for each claim in a restored cluster whose name a service has on
+// another node. If the volume was moved after the backup, the service's record is outdated.
+func movedClaims(v *store.View) (lines []string) {
+	if v.Whole().Cluster().GetRestore() == nil {
+		return nil
+	}
+	for _, n := range v.Nodes() {
+		for _, name := range claimsOf(v, n) {
+			others := slices.DeleteFunc(v.VolumesByName(name), func(o *api.Volume) bool {
+				return o.Zone != n.Zone || !owned(v, o) || v.ServiceByName(o.ServiceName).GetSpec().GetMode().Global()
+			})
+			if len(others) == 0 {
+				continue
+			}
+			old, slot := "NODE", "SERVICE.SLOT"
+			if o := others[0]; len(others) == 1 {
+				old, slot = NodeRef(v, v.Node(o.NodeId)), slotName(o.ServiceName, o.Slot)
+			}
+			lines = append(lines, fmt.Sprintf("node %s claims volume %s, which the restored cluster expects on node %s. "+
+				"If the volume was moved after the backup, its task does not get the data. Check that on both nodes, "+
+				"scale the service to 0, and run `wardenctl volume rm --force --node %s %s`, which deletes what is there. Then run %s",
+				n.Hostname, name, HostsOf(v, others), old, name, confirmCommand(v, n, "--for "+slot+" "+name)))
+		}
+	}
+	return lines
 }
 
 func lossesText(s *api.Service, losses []*api.LostVolume) string {
@@ -246,14 +273,15 @@ func HoldClaimed(ctx context.Context, s *core.Call) error {
 	return nil
 }
 
-// ClaimWarnings names the services that HoldClaimed would hold.
+// ClaimWarnings names the services that HoldClaimed would hold, and volumes that may have moved.
 func ClaimWarnings(v *store.View) []string {
 	var names []string
 	for _, s := range claimedServices(v) {
 		names = append(names, s.Spec.Name)
 	}
-	return report.Line("nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: ",
+	held := report.Line("nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: ",
 		names, "; see `wardenctl status`")
+	return append(held, firstLines(movedClaims(v))...)
 }
 
 // VolumeLosses returns one line for each service that loses volumes when the node leaves its zone.
@@ -311,11 +339,16 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 	return ", and starts with other data: " + text + ". Check the data, and then run " + accept
 }
 
+// awaitsFolder reports whether the loss is a missing folder whose record still binds the slot.
+func awaitsFolder(v *store.View, l *api.LostVolume) bool {
+	return l.Cause == api.LossCause_LOSS_CAUSE_MISSING && v.Volume(l.NodeId, l.Name) != nil
+}
+
 // spareCopy returns the volume that the slot would get in place of the lost one, or nil. That is
 // the slot's own newest copy, or else a confirmed copy that belongs to no slot. Copies on the nodes
 // in gone do not count.
 func spareCopy(v *store.View, s *api.Service, l *api.LostVolume, gone []*api.Node) *api.Volume {
-	if l.Empty || l.Cause == api.LossCause_LOSS_CAUSE_MISSING {
+	if l.Empty || awaitsFolder(v, l) {
 		return nil
 	}
 	var own, free *api.Volume
