@@ -10,4 +10,6 @@ const (
 	LabelStanza = "warden-backup"
 	// FileStart begins every backup that a manager writes.
 	FileStart = AgeMagic + "-> " + LabelStanza + " "
+	// VolumeStanza is the type of the first stanza in the archive of a volume.
+	VolumeStanza = "warden-volume"
 )

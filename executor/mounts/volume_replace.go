@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,7 +18,7 @@ import (
 )
 
 const (
-	unusedFile = "unused" // exists from a replacement of the data until a task gets the volume
+	unusedFile = "unused" // has Stored.CopyOf, until a task gets the volume
 	originFile = "origin" // has Stored.Origin
 )
 
@@ -26,8 +27,12 @@ type Stored struct {
 	// Data is the folder that tasks mount. It is empty if the volume is missing, or has no data
 	// because no program has run with it yet.
 	Data string
-	// Unused is true if no task has had the data since Replacement.Commit.
-	Unused bool
+	// ID tells the folder from all others, also from earlier ones with the same path. It is empty
+	// if the file system does not record when a folder was made.
+	ID string
+	// CopyOf names the source of the data, in the words of the caller of Commit. It is empty once a
+	// task has had the data.
+	CopyOf string
 	// Origin names what has last replaced the data, in the words of the caller of Commit.
 	Origin string
 	// Maker names the service that has made the volume, on a guarded node; see admitService.
@@ -52,7 +57,11 @@ func (n Node) Look(m taskspec.Mount) (s Stored, err error) {
 		}
 		return string(text)
 	}
-	s = Stored{Data: filepath.Join(path, dataDir), Unused: has(unusedFile), Origin: read(originFile), Maker: read(serviceFile)}
+	s = Stored{Data: filepath.Join(path, dataDir), CopyOf: read(unusedFile), Origin: read(originFile), Maker: read(serviceFile)}
+	var stat unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, s.Data, 0, unix.STATX_INO|unix.STATX_BTIME, &stat) == nil && stat.Mask&unix.STATX_BTIME != 0 {
+		s.ID = fmt.Sprintf("%x.%x.%x", stat.Ino, stat.Btime.Sec, stat.Btime.Nsec)
+	}
 	if has(fillingFile) || has(newFile) && isEmpty(s.Data) {
 		s.Data = ""
 	}
@@ -62,7 +71,7 @@ func (n Node) Look(m taskspec.Mount) (s Stored, err error) {
 	return s, err
 }
 
-// markUsed ends Stored.Unused.
+// markUsed clears Stored.CopyOf.
 func markUsed(path string) error {
 	if err := os.Remove(filepath.Join(path, unusedFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -108,14 +117,14 @@ func (n Node) Replace(m taskspec.Mount) (r *Replacement, err error) {
 	return r, nil
 }
 
-// Commit syncs the new data, and puts it in the volume's place. No task may use the volume. origin
-// and maker become the fields of Stored.
-func (r *Replacement) Commit(ctx context.Context, origin, maker string) error {
+// Commit syncs the new data, and puts it in the volume's place. No task may use the volume. copyOf,
+// origin and maker become the fields of Stored.
+func (r *Replacement) Commit(ctx context.Context, copyOf, origin, maker string) error {
 	labels, err := json.Marshal(r.mount.Labels)
 	if err != nil {
 		return err
 	}
-	files := map[string]string{labelsFile: string(labels), ownerFile: r.mount.Cluster + "/" + r.mount.Zone, unusedFile: "",
+	files := map[string]string{labelsFile: string(labels), ownerFile: r.mount.Cluster + "/" + r.mount.Zone, unusedFile: copyOf,
 		originFile: origin}
 	if maker != "" {
 		files[serviceFile] = maker

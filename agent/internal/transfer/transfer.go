@@ -5,6 +5,7 @@
 // Invariants:
 //   - The data leaves and reaches the node only encrypted.
 //   - A volume keeps its data unless a whole and verified archive is on disk.
+//   - A move replaces only an unused copy of the folder that it sends; see source.go.
 //   - A guarded node does only what a line of its charter allows.
 package transfer
 
@@ -96,6 +97,7 @@ func (t *Transfer) send(stored mounts.Stored) error {
 		return err
 	}
 	out := &sender{stream: t.Stream, sum: t.newSum()}
+	recipients[0] = naming{recipients[0], stored.ID}
 	plain, err := age.Encrypt(out, recipients...)
 	if err != nil {
 		return warden.Recode(warden.CodeInvalid, "encrypting the archive", err)
@@ -147,6 +149,9 @@ func (s *sender) flush() error {
 	return err
 }
 
+var errOtherData = warden.Hint(warden.Errorf(warden.CodeExists, "", "the node has other data under the name of this volume"),
+	"see `wardenctl volume ls`; confirm that volume, and remove it if nobody needs it")
+
 func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	replace := t.Start.Replace
 	if t.Permit != nil {
@@ -156,9 +161,9 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 		}
 		replace = t.Permit.restores()
 	}
-	if old.Data != "" && !old.Unused && !replace {
-		return warden.Hint(warden.Errorf(warden.CodeExists, "", "the node has other data under the name of this volume"),
-			"see `wardenctl volume ls`; confirm that volume, and remove it if nobody needs it")
+	keep := old.Data != "" && !replace
+	if keep && old.CopyOf == "" {
+		return errOtherData
 	}
 	own, err := age.GenerateHybridIdentity()
 	if err != nil {
@@ -175,6 +180,9 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	}
 	in := &receiver{stream: t.Stream, sum: t.newSum()}
 	plain, err := in.decrypt(own)
+	if err == nil && keep && in.source != old.CopyOf {
+		return errOtherData
+	}
 	if err == nil {
 		err = volumetar.Unpack(ctx, next.Data, plain)
 	}
@@ -184,7 +192,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 		maker, err = t.Permit.verify(in.sum.Sum(nil), in.last.GetStatement(), recipient, old.Maker)
 	}
 	if err == nil {
-		err = next.Commit(ctx, origin, maker)
+		err = next.Commit(ctx, in.source, origin, maker)
 	}
 	if err != nil {
 		return err
@@ -199,6 +207,7 @@ type receiver struct {
 	sum    hash.Hash          // may be nil
 	last   *api.TransferInput // the newest message, without the data that was read
 	err    error              // why the stream has broken
+	source string             // of the archive; set by decrypt
 }
 
 func (r *receiver) next() error {
@@ -235,7 +244,9 @@ func (r *receiver) decrypt(own age.Identity) (plain io.Reader, err error) {
 			key, err = io.ReadAll(plain)
 		}
 		defer clear(key)
-		own = age.NewInjectedFileKeyIdentity(key)
+		own, r.source = age.NewInjectedFileKeyIdentity(key), fromBackup
+	} else {
+		own = noting{own, &r.source}
 	}
 	if err == nil {
 		plain, err = age.Decrypt(r, own)

@@ -309,3 +309,35 @@ func TestGuardedMove(t *testing.T) {
 	wantCode(t, "move(again)", err, warden.CodeUsedUp)
 	b.want("new")
 }
+
+// No task has had the data since it was moved or restored, and yet it may be the only copy.
+func TestMoveKeepsTheDataOfAFinishedMove(t *testing.T) {
+	for _, z := range []*guardtest.Zone{nil, guardtest.New(t, "pci")} {
+		a, b, c := newHost(t, "a", z), newHost(t, "b", z), newHost(t, "c", z)
+		move := func(from *host) error {
+			if z != nil {
+				allow(z, &api.VolumeLine{From: from.name, To: "b"}, time.Hour)
+			}
+			_, err := from.moveTo(b)
+			return err
+		}
+		a.write("interrupted")
+		must(t, move(a))
+		a.write("real")
+		must(t, move(a))
+		c.write("of c")
+		wantCode(t, "move(from another host)", move(c), warden.CodeExists)
+		must(t, os.RemoveAll(filepath.Join(a.node.Volumes, "data")))
+		a.write("a new volume")
+		wantCode(t, "move(a new volume of the old host)", move(a), warden.CodeExists)
+		b.want("real")
+	}
+	a, b := newHost(t, "a", nil), newHost(t, "b", nil)
+	a.write("restored")
+	file, err := a.backUp()
+	must(t, err, b.restore(file, true))
+	a.write("other")
+	_, err = a.moveTo(b)
+	wantCode(t, "move(onto restored data)", err, warden.CodeExists)
+	b.want("restored")
+}

@@ -1,0 +1,49 @@
+package transfer
+
+import (
+	"slices"
+
+	"filippo.io/age"
+
+	"warden/backup/backupkey"
+)
+
+// An archive's header begins with a stanza that names the folder from which the archive was made.
+// age authenticates the header, and ignores the stanza.
+//
+// A node cannot know whether the managers have committed a move. A move therefore replaces a copy
+// only if no task has had it, and if it was made from the very folder that is being sent again. The
+// copy then is not the only one.
+
+// fromBackup is the source of restored data. It differs from each mounts.Stored.ID.
+const fromBackup = "backup"
+
+// naming is a recipient that puts the stanza before its own.
+type naming struct {
+	age.Recipient
+	source string // may be empty
+}
+
+// WrapWithLabels implements age.RecipientWithLabels.
+func (n naming) WrapWithLabels(key []byte) (own []*age.Stanza, labels []string, err error) {
+	if r, has := n.Recipient.(age.RecipientWithLabels); has {
+		own, labels, err = r.WrapWithLabels(key)
+	} else {
+		own, err = n.Wrap(key)
+	}
+	return slices.Insert(own, 0, &age.Stanza{Type: backupkey.VolumeStanza, Args: []string{"v1"}, Body: []byte(n.source)}), labels, err
+}
+
+// noting is an identity that keeps the source that the stanza names.
+type noting struct {
+	age.Identity
+	source *string
+}
+
+// Unwrap implements age.Identity.
+func (n noting) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
+	if len(stanzas) > 0 && stanzas[0].Type == backupkey.VolumeStanza {
+		*n.source = string(stanzas[0].Body)
+	}
+	return n.Identity.Unwrap(stanzas)
+}
