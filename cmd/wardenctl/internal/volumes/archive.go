@@ -29,7 +29,7 @@ func backupCommand(c *cli.Run) *cobra.Command {
 		Use:   "backup --recipient KEY [flags] VOLUME FILE|-",
 		Short: "Write an encrypted archive of a volume to a file",
 		Long: `Write a volume as a tar archive to a file on this machine, or with - to standard output. The node encrypts the archive
-with age. The file gets its name only when it is complete. It may replace an earlier backup of a volume, but no other file.
+with age. The file gets its name only when it is complete. It may replace an earlier backup of any volume, but no other file.
 
 The tasks that use the volume are stopped meanwhile. With --live they keep running, and the archive is not a snapshot: a database
 may not be able to start from it.
@@ -64,9 +64,9 @@ To read the archive without Warden: age -d -i KEYFILE FILE | tar -x --numeric-ow
 	return cmd
 }
 
-// isVolumeBackup tells from the start of a file whether it may be the backup of a volume.
+// isVolumeBackup tells from the start of a file whether it is the backup of a volume.
 func isVolumeBackup(start string) bool {
-	return strings.HasPrefix(start, backupkey.AgeMagic) && start != backupkey.FileStart
+	return strings.HasPrefix(start, backupkey.AgeMagic+"-> "+backupkey.VolumeStanza+" ")
 }
 
 func (t *transfer) backUp(ctx context.Context, volume, path string) error {
