@@ -240,13 +240,13 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	alice.says(0, "^Restored", restore+" --node w1 data", file)
 	alice.says(3, "already been carried out", restore+" --node w1 data", file)
 	bob.says(3, "have not signed", "volume move --to w2 data")
-	alice.says(0, "allow one move of volume data.*still has the old copy.*drained", "volume move --drain w1 --to w2")
+	alice.says(0, "allow one move of volume data.*w2 has signed that it has stored.*drained", "volume move --drain w1 --to w2")
 	testcluster.AwaitOutput(t, z.m, "run [45] of db", "service", "logs", "db")
 	if _, err := os.Stat(volumePath(w2, "data/runs")); err != nil {
 		t.Error(err)
 	}
 	w1.Ctl("volume", "rm", "data")
-	z.m.Ctl(awaitStatus(t, z.m, true, "on that node, and then `wardenctl (volume rm --force [^`]*)`")...)
+	z.m.Ctl(awaitStatus(t, z.m, true, "on w1, and then `wardenctl (volume rm --force [^`]*)`")...)
 	alice.says(0, "remove one restore.*remove one move", "zone tidy pci")
 }
 

@@ -313,8 +313,11 @@ func (j *job) moveGroup(from, to *api.Node, group []string) error {
 		}
 	}
 	j.awaitTasks(to.Id, group...)
-	for _, name := range group {
-		j.dropCopy(from, name)
+	// In a guarded zone, the client says how to delete the old copies.
+	if guarded.FirstGuarded(j.Seen(), from.Zone) == "" {
+		for _, name := range group {
+			j.dropCopy(from, name)
+		}
 	}
 	return context.Cause(j.ctx)
 }
@@ -436,10 +439,11 @@ func lastCopy(v *store.View, old *api.Volume, states []*api.NodeState) string {
 
 // oldCopy says how to remove what a move has left on a node.
 func oldCopy(v *store.View, node *api.Node, name string) string {
-	text := fmt.Sprintf("node %s still has the old copy of volume %s, which has moved: run ", node.GetHostname(), name)
+	text := fmt.Sprintf("node %s still has the old copy of volume %s, which has moved", node.GetHostname(), name)
 	remove := "--node " + shellword.Quote(volumes.NodeRef(v, node)) + " " + name + "`"
 	if guarded.FirstGuarded(v, node.GetZone()) != "" {
-		return text + "`wardenctl volume rm " + name + "` on that node, and then `wardenctl volume rm --force " + remove
+		return text + ". Managers cannot prove that, so check the data on the new node, unless `volume move` has shown its receipt. " +
+			"Only then run `wardenctl volume rm " + name + "` on " + node.GetHostname() + ", and then `wardenctl volume rm --force " + remove
 	}
-	return text + "`wardenctl volume rm " + remove
+	return text + ": run `wardenctl volume rm " + remove
 }

@@ -3,6 +3,7 @@ package volumes
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/guard"
 	"warden/internal/shellword"
 )
 
@@ -62,14 +64,18 @@ func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err e
 	r := t.request
 	r.References = volumes
 	var lines []*api.VolumeLine
+	due := slices.Clone(volumes)
 	if t.zone != nil {
 		there, err := t.volumesOf(ctx)
 		if err != nil {
 			return false, err
 		}
-		for _, name := range there { // An earlier command may have moved the others.
-			if len(volumes) == 0 || slices.Contains(volumes, name) {
-				lines = append(lines, &api.VolumeLine{Volume: name, From: r.Node, To: r.To})
+		for _, v := range there { // An earlier command may have moved the others.
+			if len(volumes) == 0 || slices.Contains(volumes, v.GetName()) {
+				lines = append(lines, &api.VolumeLine{Volume: v.GetName(), From: r.Node, To: r.To})
+			}
+			if len(volumes) == 0 && !staysOnNode(t.zone.Charter(), v) {
+				due = append(due, v.GetName())
 			}
 		}
 	}
@@ -80,7 +86,30 @@ func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err e
 	if err != nil {
 		return false, err
 	}
-	err = t.follow(stream, func(out *api.TransferOutput) (err error) {
+	if err = t.d.Explain(ctx, t.followMove(stream, due)); cli.Lost(err) {
+		err = warden.Hint(err, "no data is lost, and the tasks start again by themselves; repeat the command to finish the move")
+	}
+	return err == nil, err
+}
+
+// staysOnNode reports whether a drain may leave the volume behind: it is of another zone, of a
+// global service, or named after its node.
+func staysOnNode(c *guard.Charter, v *api.Volume) bool {
+	for _, o := range c.AllOrders() {
+		task := &api.Task{ServiceName: o.Service, Slot: v.GetSlot(), Spec: o.Spec.GetTask()}
+		perNode := slices.ContainsFunc(task.Spec.GetMounts(), func(m *api.Mount) bool { return strings.Contains(task.VolumeName(m), "{{") })
+		if o.Service == v.GetServiceName() && (o.Spec.GetMode().Global() || perNode && !task.HasVolume(v.GetName())) {
+			return true
+		}
+	}
+	return v.GetZone() != c.Zone()
+}
+
+// followMove prints the volumes that have moved. In a guarded zone, it fails unless each volume in
+// due has a signed receipt, and only such a receipt leads to the advice to delete the old copy.
+func (t *transfer) followMove(stream outputs, due []string) error {
+	r := t.request
+	err := t.follow(stream, func(out *api.TransferOutput) (err error) {
 		if out.Moved == "" {
 			t.progress.Add(int(out.Copied))
 			return nil
@@ -96,24 +125,31 @@ func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err e
 		if t.progress.End(); err != nil {
 			return err
 		}
+		due = slices.DeleteFunc(due, func(name string) bool { return name == out.Moved })
+		if name := shellword.Quote(out.Moved); t.zone != nil && !out.Receipt.Blank {
+			t.c.Note("host %s has signed that it has stored volume %s. To delete the old copy, run `wardenctl volume rm %s` on host %s, "+
+				"and then `wardenctl volume rm --force --node %s %s`", r.To, name, name, r.Node, shellword.Quote(r.Node), name)
+		}
 		return t.c.Println(ui.Clean(out.Moved))
 	}, nil)
-	if err = t.d.Explain(ctx, err); cli.Lost(err) {
-		err = warden.Hint(err, "no data is lost, and the tasks start again by themselves; repeat the command to finish the move")
+	if err == nil && t.zone != nil && len(due) > 0 {
+		return warden.Hint(warden.Errorf(warden.CodeUnauthentic, "moving volume "+warden.Clip(due[0]),
+			"host %s has signed no receipt", r.To),
+			"whatever the managers say, delete nothing on host "+r.Node+" until you have seen the data on host "+r.To)
 	}
-	return err == nil, err
+	return err
 }
 
-// volumesOf returns the names of the volumes that the request's node has, without old copies.
-func (t *transfer) volumesOf(ctx context.Context) (names []string, err error) {
+// volumesOf returns the volumes that the request's node has, without old copies.
+func (t *transfer) volumesOf(ctx context.Context) (volumes []*api.Volume, err error) {
 	lines, err := t.d.AllLines(ctx,
 		&api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Filters: []*api.Filter{{Key: "node", Values: []string{t.request.Node}}}})
 	for _, line := range lines {
 		if v := line.GetObject().GetVolume(); !v.GetRemoving() && (t.zone == nil || line.Hostname == t.request.Node) {
-			names = append(names, v.GetName())
+			volumes = append(volumes, v)
 		}
 	}
-	return names, err
+	return volumes, err
 }
 
 // drain drains the node after its volumes have moved. The other order would stop all tasks at once,

@@ -82,11 +82,14 @@ func (t *transfer) say(format string, args ...any) {
 	}
 }
 
+// outputs is the stream of a manager's messages.
+type outputs interface {
+	Recv() (*api.TransferOutput, error)
+}
+
 // follow passes the manager's messages to take until the call ends, and prints the warnings. If
 // finished is not nil, it says whether the work is done, which a later error does not change.
-func (t *transfer) follow(stream interface {
-	Recv() (*api.TransferOutput, error)
-}, take func(*api.TransferOutput) error, finished func() bool) error {
+func (t *transfer) follow(stream outputs, take func(*api.TransferOutput) error, finished func() bool) error {
 	defer t.progress.End()
 	for {
 		out, err := t.next(stream.Recv)

@@ -6,9 +6,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"warden"
+	"warden/api"
 	"warden/backup/backupkey"
 	"warden/cmd/wardenctl/internal/backup"
 	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/guard/signer"
+	"warden/test/guardtest"
 	"warden/test/leaktest"
 )
 
@@ -23,6 +28,46 @@ func TestBackupReplacesOnlyABackupOfAVolume(t *testing.T) {
 		}
 		if err := backup.CheckTarget(cli.New(nil, io.Discard, io.Discard), path, isVolumeBackup); (err == nil) != want {
 			t.Errorf("CheckTarget(an age file with the stanza %q) = %v, want it replaced: %v", stanza, err, want)
+		}
+	}
+}
+
+// ended is a stream that its manager has ended without an error.
+type ended struct{}
+
+func (ended) Recv() (*api.TransferOutput, error) { return nil, io.EOF }
+
+func TestGuardedMoveNeedsReceipts(t *testing.T) {
+	move := newTransfer(cli.New(nil, io.Discard, io.Discard))
+	move.d, move.progress = &cli.Daemon{}, ui.NewByteProgress(io.Discard, "Copied", true)
+	for zone, want := range map[*signer.Zone]warden.Code{nil: "", {}: warden.CodeUnauthentic} {
+		move.zone = zone
+		if err := move.followMove(ended{}, []string{"data"}); warden.CodeOf(err) != want {
+			t.Errorf("followMove(no receipt, guarded: %v) = %v, want the code %q", zone != nil, err, want)
+		}
+	}
+}
+
+// A drain needs no receipt for a volume that a signed order binds to its node.
+func TestVolumesThatStayOnTheirNode(t *testing.T) {
+	z := guardtest.New(t, "pci")
+	for service, source := range map[string]string{"db": "data", "agent": "data", "cache": "data-{{.Node.Hostname}}"} {
+		spec := z.Spec(service, "true")
+		spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: source, Target: "/data"}}
+		if spec.Task.Templates = service == "cache"; service == "agent" {
+			spec.Mode, spec.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 0
+		}
+		z.Order(spec)
+	}
+	for v, want := range map[*api.Volume]bool{
+		{Name: "data", Zone: "pci", ServiceName: "db", Slot: 1}:       false,
+		{Name: "data", Zone: "pci"}:                                   false,
+		{Name: "data", Zone: "former", ServiceName: "db", Slot: 1}:    true,
+		{Name: "data", Zone: "pci", ServiceName: "agent", Slot: 1}:    true,
+		{Name: "data-w1", Zone: "pci", ServiceName: "cache", Slot: 1}: true,
+	} {
+		if got := staysOnNode(z.Charter, v); got != want {
+			t.Errorf("staysOnNode(%v) = %v, want %v", v, got, want)
 		}
 	}
 }
