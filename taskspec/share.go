@@ -93,7 +93,7 @@ func (m Mount) checkDriver() error {
 		return err
 	}
 	if !slices.Contains([]string{"none", "bind", "local", "volume", ""}, m.DriverOptions["type"]) || m.DriverOptions[SecretOption] != "" {
-		return warden.Hint(invalid("o=bind mounts a folder of the node, and does not fit the other options"), "write type=none")
+		return warden.Hint(invalid("o=bind needs type=none, and cannot have %s", SecretOption), "write type=none")
 	}
 	if device := m.DriverOptions["device"]; !cleanPath(path.Clean(device)) {
 		return warden.Hint(invalid("the device %q is not an absolute path", warden.Clip(device)), "write the path that the nodes have")

@@ -157,7 +157,11 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 		isFile[s.Target] = !s.IsDir
 		steps[s.Target] = func() error {
 			if s.FillsEmpty {
-				if err := mounts.Seed(tree, s.Target, root[0], root[1], spec.Container.IsStrict()); err != nil {
+				writer := root
+				if s.Type != taskspec.MountBind { // A share's server usually gives root no rights.
+					writer = [2]int{int(g.uid), int(g.gid)}
+				}
+				if err := mounts.Seed(tree, s.Target, writer[0], writer[1], spec.Container.IsStrict()); err != nil {
 					return err
 				}
 			}

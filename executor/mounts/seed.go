@@ -1,6 +1,7 @@
 package mounts
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -13,13 +14,20 @@ import (
 	"warden"
 )
 
+// unfinished is a folder that exists while a copy is not complete. Each file is written in there,
+// and gets its real name only when it is whole.
+const unfinished = ".warden-copying"
+
+// errOvertaken means that another task has completed the copy.
+var errOvertaken = errors.New("another task has completed the copy")
+
 // Seed copies the files that the task has at target into the detached mount tree, if that is an
 // empty folder. Docker does so for a share, and for a volume that is a folder of the node. The
 // calling thread must be as for Point.
 //
 // Others use such a folder too. So Seed writes as uid and gid, and for a strict task without
 // capabilities. It replaces no file, and copies no set-uid bit. Where that user may not change
-// owners, the copies stay with the user. Errors: CodeInvalid.
+// owners, the copies stay with the user. A copy that was interrupted, or that another task is making, is completed first, so that no task starts with a part of the files. Errors: CodeInvalid.
 func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
 	image, err := os.OpenRoot(target)
 	if err != nil { // The target is a file.
@@ -32,7 +40,10 @@ func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
 	}
 	defer s.folder.Close()
 	defer syscall.Umask(syscall.Umask(0))
-	if err := fs.WalkDir(image.FS(), ".", s.copy); err != nil {
+	if err = fs.WalkDir(image.FS(), ".", s.copy); s.begun && (err == nil || errors.Is(err, errOvertaken)) {
+		err = s.asWriter(s.finish)
+	}
+	if err != nil {
 		return warden.Errorf(warden.CodeInvalid, "copying the image's files into the empty volume at "+warden.Clip(target),
 			"%w; let the task's user write there, or set volume-nocopy", err)
 	}
@@ -43,6 +54,7 @@ func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
 type seeder struct {
 	image, folder *os.Root
 	uid, gid      int
+	begun         bool // the folder unfinished was made or found
 	isStrict      bool
 }
 
@@ -78,7 +90,9 @@ func (s *seeder) openIfEmpty(tree *os.File) error {
 		return err
 	}
 	defer dir.Close()
-	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
+	_, err = os.Lstat(unfinished)
+	s.begun = err == nil
+	if _, err := dir.Readdirnames(1); !s.begun && !errors.Is(err, io.EOF) {
 		return err
 	}
 	s.folder, err = os.OpenRoot(".")
@@ -118,18 +132,17 @@ func (s *seeder) copy(path string, _ fs.DirEntry, err error) error {
 			return err
 		}
 		defer in.Close()
-		create = func() error {
-			out, err := s.folder.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode.Perm())
-			if err != nil {
-				return err
-			}
-			_, err = io.Copy(out, in)
-			return errors.Join(err, out.Close())
-		}
+		create = func() error { return s.write(path, in, mode.Perm()) }
 	default:
 		return nil
 	}
 	return s.asWriter(func() error {
+		if !s.begun && path != "." {
+			if err := s.folder.Mkdir(unfinished, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+				return err
+			}
+			s.begun = true
+		}
 		err := create()
 		if errors.Is(err, fs.ErrExist) { // Another task was faster.
 			return nil
@@ -138,4 +151,41 @@ func (s *seeder) copy(path string, _ fs.DirEntry, err error) error {
 		}
 		return err
 	})
+}
+
+// write creates a whole file at path, or nothing. It returns fs.ErrExist if the path is taken.
+func (s *seeder) write(path string, content io.Reader, mode fs.FileMode) error {
+	if _, err := s.folder.Lstat(path); err == nil {
+		return fs.ErrExist
+	}
+	draft := unfinished + "/" + rand.Text()
+	out, err := s.folder.OpenFile(draft, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err == nil {
+		_, err = io.Copy(out, content)
+		if err = errors.Join(err, out.Close()); err == nil {
+			// NFS cannot rename without replacing. At worst, this replaces another task's equal copy.
+			err = s.folder.Rename(draft, path)
+		}
+	}
+	if err == nil {
+		return nil
+	}
+	_ = s.folder.Remove(draft) // It may not exist.
+	// The task that finishes first removes all drafts.
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) {
+		if _, again := s.folder.Lstat(path); again == nil {
+			return errOvertaken
+		}
+	}
+	return err
+}
+
+// finish removes the folder unfinished. The open draft of a slower task can prevent that, and that
+// task then removes the folder.
+func (s *seeder) finish() error {
+	err := s.folder.RemoveAll(unfinished)
+	if errors.Is(err, syscall.ENOTEMPTY) || errors.Is(err, syscall.EBUSY) {
+		return nil
+	}
+	return err
 }

@@ -143,7 +143,8 @@ func (m *mounted) release(gone <-chan struct{}) {
 	for !chans.IsClosed(synced) {
 		answered := make(chan struct{})
 		go func() { // ends when the server has answered, or the call is cancelled
-			if unix.Fstatfs(int(m.root.Fd()), new(unix.Statfs_t)) == nil {
+			switch unix.Fstatfs(int(m.root.Fd()), new(unix.Statfs_t)) {
+			case nil, unix.EACCES, unix.EPERM, unix.ENOENT, unix.ESTALE: // A refusal is an answer too.
 				time.Sleep(time.Second)
 				close(answered)
 			}

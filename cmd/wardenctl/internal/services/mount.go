@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,12 +51,18 @@ mount's target:
   {{.Task.ID}}  {{.Task.Name}}  {{.Task.Slot}}
 Other text in braces stays as it is. {{"{{"}} stands for two braces.`
 
+var inlinePassword = regexp.MustCompile(`(?is)volume-opt.*[=,"\s]pass(word2?)?=`)
+
 // mountKeys maps the aliases of keys to their canonical names.
 var mountKeys = map[string]string{"src": "source", "dst": "target", "destination": "target", "ro": "readonly"}
 
 // parseMount parses a mount as `docker service create` does: one CSV line of KEY=VALUE fields. As
 // in Docker, a source that is "." or starts with "./" is relative to the current directory.
 func parseMount(text string) (*api.Mount, error) {
+	if inlinePassword.MatchString(text) { // Any other error of a flag would quote the password.
+		return nil, opt.Refuse("mount", "it has a password, which everyone who sees the service could read",
+			"give the service the password with --secret NAME, and write volume-opt="+taskspec.SecretOption+"=NAME")
+	}
 	if strings.ContainsAny(text, "\r\n") {
 		return nil, fmt.Errorf("%q has a line break", warden.Clip(text))
 	}

@@ -1,0 +1,61 @@
+package mounts
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestSeedCompletesAnInterruptedCopy fills the folder's disk in the middle of a file.
+func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
+	needsRoot(t)
+	image, folder := t.TempDir(), t.TempDir()
+	files := map[string][]byte{"a": []byte("small"), "b": bytes.Repeat([]byte("x"), 1<<20), "c": []byte("last")}
+	for name, content := range files {
+		if err := os.WriteFile(filepath.Join(image, name), content, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := unix.Mount("t", folder, "tmpfs", 0, "size=256k"); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Unmount(folder, unix.MNT_DETACH)
+	tree, err := os.Open(folder)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tree.Close()
+	t.Chdir("/") // Seed changes the working directory.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+
+	for range 2 {
+		if err := Seed(tree, image, 0, 0, false); err == nil {
+			t.Fatal("Seed(a full folder) = nil, want an error")
+		}
+	}
+	if err := unix.Mount("t", folder, "", unix.MS_REMOUNT, "size=4m"); err != nil {
+		t.Fatal(err)
+	}
+	if err := Seed(tree, image, 0, 0, false); err != nil {
+		t.Fatalf("Seed(a folder with room) = %v", err)
+	}
+	for name, want := range files {
+		if got, err := os.ReadFile(filepath.Join(folder, name)); !bytes.Equal(got, want) {
+			t.Errorf("the copy of %s has %d bytes (%v), want %d", name, len(got), err, len(want))
+		}
+	}
+
+	// What a task has deleted from a complete copy stays deleted.
+	if err := os.Remove(filepath.Join(folder, "c")); err != nil {
+		t.Fatal(err)
+	}
+	err = Seed(tree, image, 0, 0, false)
+	if left, _ := os.ReadDir(folder); err != nil || len(left) != 2 {
+		t.Errorf("Seed(a folder in use) = %v, and leaves %v; want a and b", err, left)
+	}
+}
