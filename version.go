@@ -184,6 +184,7 @@ const (
 	VolumeTransferVersion = 13
 	// CountsVersion counts the restarts and the memory kills of each service.
 	CountsVersion = 13
-	// NetworkSharesVersion adds volumes on NFS and CIFS servers, and the servers that a zone allows.
+	// NetworkSharesVersion adds volumes on NFS and CIFS servers, and the servers that a zone
+	// allows.
 	NetworkSharesVersion = 13
 )

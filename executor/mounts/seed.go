@@ -27,7 +27,8 @@ var errOvertaken = errors.New("another task has completed the copy")
 //
 // Others use such a folder too. So Seed writes as uid and gid, and for a strict task without
 // capabilities. It replaces no file, and copies no set-uid bit. Where that user may not change
-// owners, the copies stay with the user. A copy that was interrupted, or that another task is making, is completed first, so that no task starts with a part of the files. Errors: CodeInvalid.
+// owners, the copies stay with the user. A copy that was interrupted, or that another task is
+// making, is completed first, so that no task starts with a part of the files. Errors: CodeInvalid.
 func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
 	image, err := os.OpenRoot(target)
 	if err != nil { // The target is a file.
@@ -114,7 +115,8 @@ func (s *seeder) copy(path string, _ fs.DirEntry, err error) error {
 	}
 	var create func() error
 	switch mode := info.Mode(); {
-	case path == "." && owner.Uid == 0: // The image may lack the folder, and then says nothing about it.
+	case path == "." && owner.Uid == 0:
+		// The image may lack the folder, and then says nothing about it.
 		return nil
 	case path == ".":
 		create = func() error { return nil }
@@ -163,7 +165,8 @@ func (s *seeder) write(path string, content io.Reader, mode fs.FileMode) error {
 	if err == nil {
 		_, err = io.Copy(out, content)
 		if err = errors.Join(err, out.Close()); err == nil {
-			// NFS cannot rename without replacing. At worst, this replaces another task's equal copy.
+			// NFS cannot rename without replacing. At worst, this replaces another task's equal
+			// copy.
 			err = s.folder.Rename(draft, path)
 		}
 	}

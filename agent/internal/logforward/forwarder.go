@@ -92,12 +92,13 @@ type Forwarder struct {
 	file    stateFile
 	grown   chan struct{} // signals a new feed; capacity 1
 
-	mu      sync.Mutex      // guards the fields below; locked before link.mu
-	life    context.Context // nil unless the Forwarder is started
-	zone    string          // the zone of policy; empty before the first Rule
-	policy  *api.TaskPolicy
-	tasks   map[string]*task // the tasks that have a log, by ID
-	removed []*task          // those whose gaps are not delivered yet; their IDs may be in use again
+	mu     sync.Mutex      // guards the fields below; locked before link.mu
+	life   context.Context // nil unless the Forwarder is started
+	zone   string          // the zone of policy; empty before the first Rule
+	policy *api.TaskPolicy
+	tasks  map[string]*task // the tasks that have a log, by ID
+	// those whose gaps are not delivered yet; their IDs may be in use again
+	removed []*task
 	links   map[string]*link // by destination
 	gaps    map[string]gap   // by destination
 	held    int              // calls of Release that have waited longer than lastWait

@@ -60,8 +60,8 @@ func (f *Forwarder) expire() {
 	})
 }
 
-// Clear drops the queued lines and all that is known about tasks, in memory and on disk. It is for a
-// node that leaves its cluster, and has no tasks.
+// Clear drops the queued lines and all that is known about tasks, in memory and on disk. It is for
+// a node that leaves its cluster, and has no tasks.
 func (f *Forwarder) Clear() {
 	f.mu.Lock()
 	for _, t := range f.all() {

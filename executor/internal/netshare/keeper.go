@@ -111,7 +111,8 @@ func isEnding(pid string) bool {
 	const flagsField, pendingField, exiting, killed = 9, 31, 0x4, 1 << (unix.SIGKILL - 1)
 	ends := func(path string) bool {
 		stat, _ := os.ReadFile(path)
-		fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:])) // from field 3 on
+		// from field 3 on
+		fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 		if len(fields) <= pendingField-3 {
 			return true // the thread is gone
 		}
@@ -144,7 +145,8 @@ func (m *mounted) release(gone <-chan struct{}) {
 		answered := make(chan struct{})
 		go func() { // ends when the server has answered, or the call is cancelled
 			switch unix.Fstatfs(int(m.root.Fd()), new(unix.Statfs_t)) {
-			case nil, unix.EACCES, unix.EPERM, unix.ENOENT, unix.ESTALE: // A refusal is an answer too.
+			case nil, unix.EACCES, unix.EPERM, unix.ENOENT, unix.ESTALE:
+				// A refusal is an answer too.
 				time.Sleep(time.Second)
 				close(answered)
 			}

@@ -181,7 +181,8 @@ func (m *mounted) sync() {
 // abort makes all calls that wait for the share's server fail, until done is closed. The unmount
 // itself always fails, because the keeper has the mount open.
 func (m *mounted) abort(done <-chan struct{}) {
-	_ = privately(int(m.root.Fd()), func() error { // without it, the task ends when the server is back
+	// without it, the task ends when the server is back
+	_ = privately(int(m.root.Fd()), func() error {
 		for {
 			_ = unix.Unmount(point, unix.MNT_FORCE)
 			select {
