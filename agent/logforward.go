@@ -19,7 +19,7 @@ func newForwarder(cfg Config) *logforward.Forwarder {
 		StateFile: cfg.Logs.StateFile, TLSDir: cfg.Logs.TLSDir, Journal: cfg.Logs.Journal, Logger: cfg.Logger})
 }
 
-// resumeForwarding goes on to forward the logs of the tasks that have started, until stop is
+// resumeForwarding resumes forwarding the logs of the tasks that have started, until stop is
 // called.
 func (a *Agent) resumeForwarding() (stop func()) {
 	logs := map[string]logforward.Log{}

@@ -20,7 +20,7 @@ func (c *cluster) held(t *api.Task) string {
 	return ""
 }
 
-// awaitHolds adds the tasks to found.waits whose volume has a hold. A task without a home waits for
+// awaitHolds adds each task whose volume has a hold to found.waits. A task without a home waits for
 // each volume of the name, because it might otherwise have got that volume's data.
 func (c *cluster) awaitHolds(found *volumes, waits []*api.Task, copies map[string][]*api.Volume) {
 	held := map[string][]*api.Volume{}

@@ -30,10 +30,10 @@ type Stored struct {
 	// ID tells the folder from all others, also from earlier ones with the same path. It is empty
 	// if the file system does not record when a folder was made.
 	ID string
-	// CopyOf names the source of the data, in the words of the caller of Commit. It is empty once a
-	// task has had the data.
+	// CopyOf names the source of the data, as it was passed to Commit. It is empty once a task has
+	// had the data.
 	CopyOf string
-	// Origin names what has last replaced the data, in the words of the caller of Commit.
+	// Origin names what has last replaced the data, as it was passed to Commit.
 	Origin string
 	// Maker names the service that has made the volume, on a guarded node; see admitService.
 	Maker string

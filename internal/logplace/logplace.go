@@ -48,7 +48,7 @@ func (p *Place) Resume(tail int64) (sinceNs int64) {
 	return p.from
 }
 
-// Passed reports whether the line lies before the place. Otherwise it moves the place behind the
+// Passed reports whether the line lies before the place. Otherwise it moves the place past the
 // line. The sender may begin earlier than Resume has said.
 func (p *Place) Passed(c *api.LogChunk) bool {
 	at := &p.at[0]

@@ -23,9 +23,9 @@ import (
 // pageBytes is the size of the smallest hole that Unpack makes.
 const pageBytes = 4096
 
-// Unpack reads from to its end, and creates the archive's files in dir. That folder must be empty,
-// and no other process may change it. Of two entries with one path, the later one counts. After an
-// error, dir has a part of the files.
+// Unpack reads the whole archive, and creates its files in dir. That folder must be empty, and no
+// other process may change it. Of two entries with one path, the later one counts. After an error,
+// dir has a part of the files.
 //
 // Errors: CodeCorrupt if the archive is cut, empty or malformed; CodeInvalid for a device node, and
 // for a path or a hard link that leaves dir or leads through a symbolic link; CodeTooLarge past
@@ -235,7 +235,7 @@ func (u *unpacker) create(ctx context.Context, h *tar.Header, content io.Reader)
 	return unix.UtimesNanoAt(parent.fd, base, times, unix.AT_SYMLINK_NOFOLLOW)
 }
 
-// make creates a file that is no folder. It fails with EEXIST if the name is taken.
+// make creates a file other than a folder. It fails with EEXIST if the name is taken.
 func (u *unpacker) make(ctx context.Context, parent int, name string, h *tar.Header, content io.Reader) error {
 	switch h.Typeflag {
 	case tar.TypeReg, tar.TypeGNUSparse:

@@ -239,7 +239,7 @@ func (w *writer) content(e *entry, f *os.File) error {
 // extent is a part of a file between holes.
 type extent struct{ offset, length int64 }
 
-// extentsOf returns the parts of the file's first size bytes that are no holes.
+// extentsOf returns the parts of the file's first size bytes that are not holes.
 func extentsOf(f *os.File, size int64) (extents []extent, err error) {
 	for at := int64(0); at < size; {
 		if len(extents) == extentsMax-1 {

@@ -36,9 +36,8 @@
 //
 // # The log store
 //
-// The log is a bbolt file with sealed values. bbolt syncs twice for each write,
-// so appends first go to a journal that takes one sync. hashicorp/raft-wal syncs once too, but its
-// entries cannot be sealed again when the DEK changes.
+// bbolt syncs twice for each write, so appends first go to a journal that takes one sync.
+// hashicorp/raft-wal syncs once too, but its entries cannot be sealed again when the DEK changes.
 //
 // A manager refuses a log, journal or snapshot that is missing or damaged, because it would have
 // forgotten its votes and entries. Some damage goes unnoticed: after a crash, damage to the

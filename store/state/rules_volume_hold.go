@@ -98,7 +98,7 @@ func takeHold(x *tx, old *api.Volume, h *api.HoldVolume) error {
 	return nil
 }
 
-// moveVolume makes to the successor of the volume on the node that h names.
+// moveVolume replaces the volume on the node that h names with its successor, to.
 func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	from := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, VolumeID(h.GetFromNodeId(), to.Name)))
 	if !hasHold(from, h) || from.Hold.Incoming || from.Zone != to.Zone || from.Id == to.Id {

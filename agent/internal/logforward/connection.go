@@ -177,7 +177,7 @@ func (s *server) write(records []byte) (int64, error) {
 }
 
 func (s *server) acknowledged() (offset int64) {
-	// Counting first errs on the safe side if a write comes in between.
+	// Load the count before asking the kernel, so a concurrent write can only lower the result.
 	written := s.tcp.written.Load()
 	if raw, err := s.tcp.Conn.(*net.TCPConn).SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // After an error, nothing counts as acknowledged.

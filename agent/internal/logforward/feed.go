@@ -21,8 +21,8 @@ import (
 const (
 	// lineCost is about the number of bytes that a log file needs for a line, besides its text.
 	lineCost = 30
-	// lagMax is the age of a line from which its feed counts as behind. Such a feed looks for gaps
-	// at this interval.
+	// A feed counts as behind if its line is older than lagMax. Such a feed looks for gaps at this
+	// interval.
 	lagMax = time.Second
 	// clockStep is how far the node's clock can be set back without a loss of lines.
 	clockStep = time.Hour
@@ -180,8 +180,8 @@ func (fd *feed) scan(ctx context.Context, more func(executor.Line) bool) error {
 	return err
 }
 
-// begin is the look before the first line. Unless an earlier daemon has seen the log's oldest line,
-// only the log's size can tell that the log may have lost its beginning.
+// begin looks for a gap before the first line. Unless an earlier daemon has seen the log's oldest
+// line, only the log's size can tell that the log may have lost its beginning.
 func (fd *feed) begin(ctx context.Context, first executor.Line) error {
 	seen := fd.at.Oldest
 	fd.safe, fd.at.Oldest, fd.looked = first.Time.UnixNano(), first.Time.UnixNano(), time.Now()

@@ -25,8 +25,8 @@ const (
 	stampLayout = "2006-01-02T15:04:05.000000Z"
 )
 
-// A stream is the origin of a record, with its syslog severity. Those of stdout and stderr are
-// Docker's. No task can write to gaps.
+// A stream is the origin of a record, with its syslog severity. The severities of stdout and stderr
+// are Docker's. No task can write to the stream of gaps.
 type stream struct {
 	name     string
 	severity int

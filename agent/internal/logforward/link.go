@@ -111,8 +111,9 @@ func (l *link) run(ctx context.Context, dial func() (connection, error), wasRese
 	}
 }
 
-// carry sends the queue on a connection until that or ctx ends, and closes the connection. It
-// returns the number of bytes that count as delivered, and why the connection has ended.
+// carry sends the queue on a connection until the connection or ctx ends, and closes the
+// connection. It returns the number of bytes that count as delivered, and why the connection has
+// ended.
 func (l *link) carry(ctx context.Context, c connection) (delivered int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var both sync.WaitGroup
@@ -190,7 +191,7 @@ func (l *link) confirm(offset int64) (bytes int64, due bool) {
 	return bytes, l.taken > 0
 }
 
-// fail notes why a dial has failed, or that it has succeeded.
+// fail records the result of a dial, which may be a success.
 func (l *link) fail(err error) {
 	failure := reason(err)
 	l.mu.Lock()

@@ -64,8 +64,8 @@ func (f *Forwarder) state() state {
 	return s
 }
 
-// stateFile reads and writes a state. Its errors are only logged, because a lost or old state does
-// no more harm than that lines arrive twice.
+// stateFile reads and writes a state. Its errors are only logged, because a lost or old state at
+// worst makes lines arrive twice.
 type stateFile struct {
 	path   string
 	logger *slog.Logger

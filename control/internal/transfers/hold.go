@@ -72,7 +72,7 @@ func (j *job) holding(volumes []*api.Volume, work func(*hold) error) error {
 	}
 	renewals.Go(func() {
 		for warden.Sleep(renewing, renewPeriod) {
-			// Other errors pass, or end in the loss of the hold.
+			// Other errors are temporary, or lead to the loss of the hold.
 			if err := h.renew(renewing); warden.CodeOf(err) == warden.CodeConflict {
 				j.cancel(err)
 			}

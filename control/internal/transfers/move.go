@@ -99,8 +99,8 @@ func (j *job) move() error {
 	return nil
 }
 
-// sources returns the volumes that the request names and that are not on the node to yet. The node
-// from may be nil if there are none.
+// sources returns the volumes that the request names and that have not reached the destination. If
+// there are none, from may be nil.
 func (j *job) sources(v *store.View, to *api.Node) (from *api.Node, names []string, err error) {
 	if j.request.Node != "" {
 		if from, err = lookup.NodeOf(v, j.request.Node); err != nil {
@@ -167,7 +167,7 @@ func together(names []string, slots map[string][]*api.Task) (groups [][]string) 
 	return groups
 }
 
-// bound returns why no task would use the volumes on the node to, or "". Pure.
+// bound returns why no task would use the volumes on the destination node, or "". Pure.
 func bound(to *api.Node, group []string, slots map[string][]*api.Task) string {
 	for _, name := range group {
 		for _, t := range slots[name] {

@@ -32,8 +32,8 @@ type sample struct {
 	done chan struct{} // closed when the other fields are set; they never change afterwards
 	// at is when the node answered, or when the call failed.
 	at time.Time
-	// usage is the last answer that was possible in itself, and takenAt the time when the node was
-	// asked for it. The next answer is compared with it.
+	// usage is the last answer that passed vet, and takenAt the time when the node was asked for
+	// it. The next answer is compared with it.
 	usage   *api.NodeUsage
 	takenAt time.Time
 	trouble string // why callers get no figures, or ""

@@ -20,9 +20,9 @@ const (
 )
 
 // vet returns the IDs and the figures in a node's answer, sorted by ID, or why no honest node gives
-// that answer. foreign reports whether a task belongs to another node. A task that the state does
-// not know is no lie, because a node may still be stopping it. The errors name no task, because
-// callers of all zones get them. Pure.
+// that answer. foreign reports whether a task belongs to another node. An answer may have a task
+// that the state does not know, because a node may still be stopping it. The errors name no task,
+// because callers of all zones get them. Pure.
 func vet(answer *api.NodeUsage, foreign func(taskID string) bool) (*api.NodeUsage, error) {
 	if len(answer.GetTasks()) > warden.AssignTasksMax {
 		return nil, fmt.Errorf("it lists more than %d tasks", warden.AssignTasksMax)

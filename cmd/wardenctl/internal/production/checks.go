@@ -114,7 +114,7 @@ func countManagers(f facts, add report) {
 func managerTasks(f facts, add report) {
 	for _, n := range f.nodes {
 		if isManager(n) && n.GetAvailability() != api.Availability_AVAILABILITY_DRAIN {
-			// Host names need not be unique, so the difference goes by the ID.
+			// Host names need not be unique, so the difference is named after the node's ID.
 			add(n.GetId(), fmt.Sprintf("manager %s can run tasks, and a task that escapes there gets every key", n.GetHostname()),
 				"wardenctl node update --availability drain "+shellword.Quote(n.GetId()))
 		}
@@ -232,7 +232,7 @@ func backups(f facts, add report) {
 	}
 }
 
-// logs is content with one zone that forwards, because the logs of other zones may not matter.
+// logs passes if any zone forwards its logs, because the logs of other zones may not matter.
 func logs(f facts, add report) {
 	if !slices.ContainsFunc(f.zones, func(z *api.Zone) bool { return z.GetTaskPolicy().GetLogForward() != "" }) {
 		add("", "no zone forwards its logs, so they are lost with their nodes", "wardenctl zone update --log-forward tcp+tls://HOST:6514 ZONE")

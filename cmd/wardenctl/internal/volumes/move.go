@@ -58,8 +58,8 @@ Repeat the command to finish the move.`,
 	return cmd
 }
 
-// move moves the volumes, or without any all volumes of the request's node. It returns false if it
-// has only written a proposal.
+// move moves the named volumes, or all volumes of the request's node if none is named. It returns
+// false if it has only written a proposal.
 func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err error) {
 	r := t.request
 	r.References = volumes

@@ -184,8 +184,8 @@ func (t *transfer) sign(ctx context.Context, lines ...*api.VolumeLine) (goOn boo
 	for _, line := range lines {
 		listed := charter.Volume(line.Volume, line.To)
 		line.ExpiresNs = listed.GetExpiresNs()
-		// A node obeys a restore or a move only once. A listed one is therefore used only if it was
-		// proposed, which shows in its long life or in the threshold.
+		// A node obeys a restore or a move only once. A line that the charter lists is therefore
+		// reused only if it was proposed. A late expiry or a threshold above 1 shows that.
 		left := time.Until(time.Unix(0, line.ExpiresNs))
 		proposed := !signing.Proposes(t.c) && (left > signedFor || left > 0 && charter.Rules().Deployers.Threshold > 1)
 		if t.lines[line.Volume] = line; proto.Equal(line, listed) && (line.To == "" || proposed) {
