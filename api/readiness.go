@@ -4,17 +4,25 @@ package api
 // include those of the service's tasks that have not been told to stop.
 //
 // A slot wants no task if its task has done its work, or if it pauses between two successful runs.
-// A slot that waits for a restart after a failure still wants its task. Pure.
+// A slot that waits for a restart after a failure still wants its task. A global service also
+// wants the tasks of its silent nodes, and at least one task. Pure.
 func ReadinessOf(s *Service, tasks []*Task, now int64) *Readiness {
-	var ready, idle uint64
+	var present, ready, idle uint64
 	for _, t := range tasks {
+		if t.GetDesiredState() != TaskState_TASK_RUNNING {
+			continue
+		}
+		present++
 		switch {
-		case t.GetDesiredState() != TaskState_TASK_RUNNING:
 		case t.Serves():
 			ready++
 		case s.Exited(t), Finished(s.GetSpec().GetTask(), t), t.GetRestarts() == 0 && t.GetStartAfterNs() > now:
 			idle++
 		}
 	}
-	return &Readiness{Wanted: s.Wanted() - min(idle, s.Wanted()), Ready: ready}
+	wanted := s.Wanted()
+	if s.GetSpec().GetMode() == ServiceMode_SERVICE_MODE_GLOBAL {
+		wanted = max(wanted, present, 1)
+	}
+	return &Readiness{Wanted: wanted - min(idle, wanted), Ready: ready}
 }

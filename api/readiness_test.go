@@ -42,3 +42,14 @@ func TestReadinessOf(t *testing.T) {
 		}
 	}
 }
+
+// The count of nodes in a global service's record leaves out those that are down.
+func TestGlobalServiceWantsTheTasksOfSilentNodes(t *testing.T) {
+	s := &api.Service{Spec: &api.ServiceSpec{Mode: api.ServiceMode_SERVICE_MODE_GLOBAL, Task: &api.TaskSpec{}}}
+	absent := &api.Task{DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING}, AbsentSinceNs: 1}
+	for want, tasks := range map[uint64][]*api.Task{1: nil, 2: {absent, absent}} {
+		if got := api.ReadinessOf(s, tasks, 100); got.Wanted != want || got.Ready != 0 {
+			t.Errorf("ReadinessOf(%d tasks on silent nodes) = %v, want %d wanted and none ready", len(tasks), got, want)
+		}
+	}
+}
