@@ -281,7 +281,7 @@ type TaskUsage struct {
 	MemoryKills *uint64 `protobuf:"varint,10,opt,name=memory_kills,json=memoryKills,proto3,oneof" json:"memory_kills,omitempty"`
 	// The number of processes and threads.
 	Processes *uint64 `protobuf:"varint,11,opt,name=processes,proto3,oneof" json:"processes,omitempty"`
-	// Counters of the traffic with block devices. They fall if a device is removed.
+	// Counters of the traffic with block devices.
 	DiskReadBytes    *uint64 `protobuf:"varint,12,opt,name=disk_read_bytes,json=diskReadBytes,proto3,oneof" json:"disk_read_bytes,omitempty"`
 	DiskWrittenBytes *uint64 `protobuf:"varint,13,opt,name=disk_written_bytes,json=diskWrittenBytes,proto3,oneof" json:"disk_written_bytes,omitempty"`
 	// Counters of the traffic on all network devices but loopback. They fall if a device is removed.

@@ -33,7 +33,21 @@ type Meter struct {
 	cpu, memory, pids group
 	members           members
 	reader            reader
+	read, written     rising
 	idle              *time.Timer // closes the open files
+}
+
+// rising keeps a sum of counters from falling when one of them goes away, as that of a process
+// which is reaped outside the task. Prometheus would take a fall for a new start from 0.
+type rising struct{ last, gone uint64 }
+
+func (r *rising) next(sum *uint64) *uint64 {
+	if sum == nil {
+		return nil
+	}
+	r.gone += r.last - min(r.last, *sum)
+	r.last = *sum
+	return new(r.last + r.gone)
 }
 
 // group is the directory of a task in one hierarchy, or "" if the task has none there.
@@ -67,6 +81,7 @@ func (m *Meter) Read(locate func() map[string]string, netPID int) (u executor.Us
 			u.ReceivedBytes, u.SentBytes = traffic(r.file("/proc/"+strconv.Itoa(netPID), "net/dev"))
 		}
 	})
+	u.DiskReadBytes, u.DiskWrittenBytes = m.read.next(u.DiskReadBytes), m.written.next(u.DiskWrittenBytes)
 	if m.idle == nil {
 		m.idle = time.AfterFunc(openFor, m.rest)
 	} else {

@@ -58,3 +58,15 @@ func TestFilesStayOpenOnlyWhileSomebodyAsks(t *testing.T) {
 		}
 	})
 }
+
+func TestDiskCountersDoNotFall(t *testing.T) {
+	var r rising
+	for _, c := range []struct{ sum, want uint64 }{{100, 100}, {104, 104}, {100, 104}, {110, 114}} {
+		if got := *r.next(&c.sum); got != c.want {
+			t.Errorf("next(%d) = %d, want %d", c.sum, got, c.want)
+		}
+		if got := r.next(nil); got != nil {
+			t.Errorf("next(no figure) = %d, want no figure", *got)
+		}
+	}
+}
