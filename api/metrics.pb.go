@@ -27,7 +27,7 @@ const (
 // restored from a backup.
 type ServiceCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The tasks that the restart policy has created in place of tasks that ended by themselves.
+	// The tasks that the restart policy has created in place of tasks that have failed.
 	// Requires apply version 13.
 	Restarts uint64 `protobuf:"varint,1,opt,name=restarts,proto3" json:"restarts,omitempty"`
 	// The tasks that have failed with TaskStatus.out_of_memory.

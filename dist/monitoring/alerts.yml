@@ -22,7 +22,6 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Service {{ $labels.service }} has only {{ $value }} ready tasks. Run `wardenctl service ps {{ $labels.service }}`.'
-      # A task that exits with 0 and is started again counts, too.
       - alert: WardenServiceRestarts
         expr: max without (instance) (increase(warden_service_restarts_total[15m])) > 3
         for: 5m

@@ -13,7 +13,7 @@ import (
 
 func restartOf(s *api.Service) *api.Operation {
 	t := storetest.Task(s, 2)
-	t.StartAfterNs = 1
+	t.StartAfterNs, t.Restarts = 1, 1
 	return store.Put(t, 0)
 }
 
@@ -34,6 +34,11 @@ func TestCounts(t *testing.T) {
 	}
 	told := func() bool { return slices.Contains(w.lastKeys, state.Key{Kind: api.Kind_KIND_SERVICE, ID: w.web.Id}) }
 	want("the first tasks", 0, 0)
+
+	afterSuccess := storetest.Task(w.web, 3)
+	afterSuccess.StartAfterNs = 1
+	w.ok(store.Put(afterSuccess, 0))
+	want("a restart after a successful run", 0, 0)
 
 	before := web()
 	w.ok(killOf(w.running), killOf(w.running), restartOf(w.web), restartOf(w.web))

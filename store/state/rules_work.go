@@ -149,7 +149,8 @@ func ruleTask(x *tx, old, next *api.Task) error {
 				return err
 			}
 		}
-		if next.GetStartAfterNs() != 0 { // Only a restart has a delay.
+		// Only a restart after a failure has both.
+		if next.GetStartAfterNs() != 0 && next.GetRestarts() != 0 {
 			count(x, next, func(c *api.ServiceCounts) { c.Restarts++ })
 		}
 	} else {
