@@ -29,12 +29,13 @@ ZSHDIR ?= $(PREFIX)/share/zsh/site-functions
 TO      = $(DESTDIR)$(PREFIX)
 # `make install` needs no Go if the programs are already built. `make build install` installs the
 # new build.
-install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,$(MAKECMDGOALS)) ## programs, systemd units, manual pages, shell completion and the files for monitoring, below PREFIX
+install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,$(MAKECMDGOALS)) ## programs, systemd units, manual pages, shell completion, examples and the files for monitoring, below PREFIX
 	@set -e; umask 022; mkdir -p $(TO)/bin $(TO)/lib/systemd/system $(TO)/share/man/man1 $(TO)/share/bash-completion/completions $(TO)/share/fish/vendor_completions.d $(DESTDIR)$(ZSHDIR); \
 		install -m 755 $(BIN)/warden $(BIN)/wardenctl $(TO)/bin/; \
 		if [ -e $(BIN)/warden-kms ]; then install -m 755 $(BIN)/warden-kms $(TO)/bin/; fi; \
 		install -D -m 755 dist/unlock-tpm2 $(TO)/lib/warden/unlock-tpm2; \
 		install -D -m 644 -t $(TO)/share/warden/monitoring dist/monitoring/*; \
+		for e in examples/*; do install -D -m 644 -t $(TO)/share/warden/$$e $$e/*; done; \
 		for u in warden warden-tasks; do sed 's|/usr/bin/|$(PREFIX)/bin/|' dist/$$u.service >$(TO)/lib/systemd/system/$$u.service; done; \
 		for p in warden wardenctl; do \
 			$(BIN)/$$p man --dir $(TO)/share/man/man1; \

@@ -28,7 +28,7 @@ var (
 	// pageWaits matches the commands that a person repeats until the cluster has caught up.
 	pageWaits     = regexp.MustCompile(`status( --production)?$| (ls|ps) |reconnect|demote|--dry-run|^curl `)
 	pageAddress   = regexp.MustCompile(`10\.0\.0\.\d\b`)
-	pageToken     = regexp.MustCompile(`--token (\S+)`)
+	pageToken     = regexp.MustCompile(`--(?:token|invitation) (\S+)`)
 	pageUnlockKey = regexp.MustCompile(`WDNKEY-\S+`)
 )
 

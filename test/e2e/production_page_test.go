@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -29,12 +28,11 @@ func TestProductionPage(t *testing.T) {
 		}
 	}
 	examples, err := filepath.Abs("../../examples")
-	if err == nil {
-		err = os.Symlink(examples, filepath.Join(page.dir, "examples"))
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
+	// where the package puts them
+	page.text = strings.ReplaceAll(page.text, "/usr/share/warden/examples", examples)
 	shell(t, m1, page.dir, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=www.example.org "+
 		"-keyout key.pem -out chain.pem")
 
@@ -67,7 +65,7 @@ wardenctl zone create --hardened --host-network allow --cap-add SYS_ADMIN --bind
 		invited := shell(t, m1, "/", "wardenctl operator invite "+name+" --role "+role)
 		return "unset WARDEN_HOST; " + regexp.MustCompile(`wardenctl login .*`).FindString(invited) + " && wardenctl status --production"
 	}
-	if out, err := hosts[3].Shell("/", login("victor", "viewer --zone prod")); err == nil || !strings.Contains(out, "auditor or admin") {
+	if out, err := hosts[2].Shell("/", login("victor", "viewer --zone prod")); err == nil || !strings.Contains(out, "auditor or admin") {
 		t.Errorf("status --production as a viewer = %v, %s; want a refusal", err, out)
 	}
 	asAuditor := login("audrey", "auditor")

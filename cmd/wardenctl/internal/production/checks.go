@@ -198,8 +198,12 @@ func privileges(f facts, add report) {
 func isAdmin(o *api.Operator) bool { return policy.Holds(o.GetGrants(), policy.Administer, "") }
 
 func namedAdmin(f facts, add report) {
-	if !slices.ContainsFunc(f.operators, isAdmin) {
-		add("", "no operator is an admin, so admins work at a manager's socket, and the audit log cannot name them",
+	isValid := func(k *api.OperatorKey) bool { return k.GetExpiresNs() > f.now.UnixNano() }
+	canAct := func(o *api.Operator) bool {
+		return isAdmin(o) && (len(o.GetSubjects()) > 0 || slices.ContainsFunc(o.GetKeys(), isValid))
+	}
+	if !slices.ContainsFunc(f.operators, canAct) {
+		add("", "no admin is logged in as an operator, so admins work at a manager's socket, and the audit log cannot name them",
 			"wardenctl operator invite NAME --role admin")
 	}
 }
@@ -232,10 +236,17 @@ func backups(f facts, add report) {
 	}
 }
 
-// logs passes if any zone forwards its logs, because the logs of other zones may not matter.
+// logs wants a zone with workers that forwards to another host. One such zone is enough, because
+// the logs of other zones may not matter.
 func logs(f facts, add report) {
-	if !slices.ContainsFunc(f.zones, func(z *api.Zone) bool { return z.GetTaskPolicy().GetLogForward() != "" }) {
-		add("", "no zone forwards its logs, so they are lost with their nodes", "wardenctl zone update --log-forward tcp+tls://HOST:6514 ZONE")
+	forwards := map[string]bool{}
+	for _, z := range f.zones {
+		to := z.GetTaskPolicy().GetLogForward()
+		forwards[z.GetName()] = to != "" && to != taskspec.Journald
+	}
+	if !slices.ContainsFunc(f.nodes, func(n *api.Node) bool { return !isManager(n) && forwards[n.GetZone()] }) {
+		add("", "no zone with workers forwards its logs to another host, so they are lost with their nodes",
+			"wardenctl zone update --log-forward tcp+tls://HOST:6514 ZONE")
 	}
 }
 

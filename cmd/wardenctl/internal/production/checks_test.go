@@ -23,18 +23,19 @@ func ready() facts {
 	return facts{
 		now: now, lastBackup: now.Add(-backupAgeMax),
 		cluster: &api.Cluster{Autolock: true, BackupRecipients: []*api.BackupRecipient{{}}},
-		nodes:   []*api.Node{manager("m1"), manager("m2"), manager("m3"), {Id: "w1", Role: api.Role_ROLE_WORKER}},
+		nodes:   []*api.Node{manager("m1"), manager("m2"), manager("m3"), {Id: "w1", Role: api.Role_ROLE_WORKER, Zone: "prod"}},
 		zones: []*api.Zone{{Name: "prod", HostNetworkForbidden: true, WaitForLostVolumes: true,
-			TaskPolicy: &api.TaskPolicy{SecretEnvForbidden: true, LogForward: "journald"}}},
+			TaskPolicy: &api.TaskPolicy{SecretEnvForbidden: true, LogForward: "tcp://logs.example:514"}}},
 		tokens:    []*api.Token{{Id: "t", Role: api.Role_ROLE_WORKER, UsesMax: 1, ExpiresNs: in(tokenLifeMax)}},
-		operators: []*api.Operator{{Name: "alice", Grants: []*api.Grant{{Role: "admin"}}}},
+		operators: []*api.Operator{{Name: "alice", Grants: []*api.Grant{{Role: "admin"}}, Keys: []*api.OperatorKey{{ExpiresNs: in(1)}}}},
 	}
 }
 
 func TestEachDifferenceHasItsCommand(t *testing.T) {
 	const revoke, mint = "token/t: swarm token revoke t", "managers: swarm join-token --uses 1 manager"
+	const forward = "logs: zone update --log-forward tcp+tls://HOST:6514 ZONE"
 	static := func(k *api.OperatorKey) func(*facts) {
-		return func(f *facts) { k.Id, k.Static, f.operators[0].Keys = "k", true, []*api.OperatorKey{k} }
+		return func(f *facts) { k.Id, k.Static, f.operators[0].Keys = "k", true, append(f.operators[0].Keys, k) }
 	}
 	for name, c := range map[string]struct {
 		change func(*facts)
@@ -43,7 +44,7 @@ func TestEachDifferenceHasItsCommand(t *testing.T) {
 		"nothing":           {func(*facts) {}, ""},
 		"one manager":       {func(f *facts) { f.nodes = f.nodes[2:] }, mint},
 		"a demoted manager": {func(f *facts) { f.nodes[0].DesiredRole = api.Role_ROLE_WORKER }, mint},
-		"four managers":     {func(f *facts) { f.nodes[3] = manager("m4") }, mint},
+		"four managers":     {func(f *facts) { f.nodes = append(f.nodes, manager("m4")) }, mint},
 		"a paused manager": {func(f *facts) { f.nodes[1].Availability = api.Availability_AVAILABILITY_PAUSE },
 			"manager-tasks/m2: node update --availability drain m2"},
 		"no autolock":            {func(f *facts) { f.cluster.Autolock = false }, "autolock: swarm update --autolock=true"},
@@ -63,15 +64,18 @@ func TestEachDifferenceHasItsCommand(t *testing.T) {
 			p := f.zones[0].TaskPolicy
 			p.CapabilityAdd, p.SetuidAllowed, p.BindMounts = []string{"SYS_ADMIN"}, true, []string{"/", "/var/lib/warden/a b"}
 		}, "privileges/prod: zone update --cap-drop SYS_ADMIN --setuid forbid --bind-mount-rm / --bind-mount-rm '/var/lib/warden/a b' prod"},
-		"no admin":          {func(f *facts) { f.operators[0].Grants[0].Role = "auditor" }, "admin: operator invite NAME --role admin"},
-		"a static key":      {static(&api.OperatorKey{ExpiresNs: in(1)}), "static-admin/alice: operator update alice --key-rm k"},
-		"an expired key":    {static(&api.OperatorKey{ExpiresNs: in(0)}), ""},
-		"an exported key":   {static(&api.OperatorKey{ExpiresNs: in(1), ParentId: "p"}), ""},
-		"no backup key":     {func(f *facts) { f.cluster.BackupRecipients = nil }, "backup: backup key"},
-		"no backup":         {func(f *facts) { f.lastBackup = time.Time{} }, "backup: backup create cluster.age"},
-		"an old backup":     {func(f *facts) { f.lastBackup = f.lastBackup.Add(-1) }, "backup: backup create cluster.age"},
-		"logs on the nodes": {func(f *facts) { f.zones[0].TaskPolicy.LogForward = "" }, "logs: zone update --log-forward tcp+tls://HOST:6514 ZONE"},
-		"two versions":      {func(f *facts) { f.nodes[0].Description.Version = "2" }, "versions: node ls"},
+		"no admin":               {func(f *facts) { f.operators[0].Grants[0].Role = "auditor" }, "admin: operator invite NAME --role admin"},
+		"a static key":           {static(&api.OperatorKey{ExpiresNs: in(1)}), "static-admin/alice: operator update alice --key-rm k"},
+		"an expired key":         {static(&api.OperatorKey{ExpiresNs: in(0)}), ""},
+		"an exported key":        {static(&api.OperatorKey{ExpiresNs: in(1), ParentId: "p"}), ""},
+		"no backup key":          {func(f *facts) { f.cluster.BackupRecipients = nil }, "backup: backup key"},
+		"no backup":              {func(f *facts) { f.lastBackup = time.Time{} }, "backup: backup create cluster.age"},
+		"an old backup":          {func(f *facts) { f.lastBackup = f.lastBackup.Add(-1) }, "backup: backup create cluster.age"},
+		"logs on the nodes":      {func(f *facts) { f.zones[0].TaskPolicy.LogForward = "" }, forward},
+		"logs in the journal":    {func(f *facts) { f.zones[0].TaskPolicy.LogForward = "journald" }, forward},
+		"logs of no worker":      {func(f *facts) { f.nodes[3].Zone = "lab" }, forward},
+		"an admin without a key": {func(f *facts) { f.operators[0].Keys[0].ExpiresNs = in(0) }, "admin: operator invite NAME --role admin"},
+		"two versions":           {func(f *facts) { f.nodes[0].Description.Version = "2" }, "versions: node ls"},
 	} {
 		f := ready()
 		c.change(&f)
