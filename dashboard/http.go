@@ -60,8 +60,8 @@ func (s *Server) handler() http.Handler {
 	mux.HandleFunc("GET /api/stream", s.inSession(s.serveStream))
 	mux.HandleFunc("GET /api/theft", s.inSession(s.serveTheft))
 	mux.HandleFunc("GET /api/history", s.aboutService(serveHistory))
-	// It adds a record to the audit log.
 	mux.HandleFunc("GET /api/usage", s.aboutService(s.serveUsage))
+	// POST, because it adds a record to the audit log
 	mux.HandleFunc("POST /api/log", s.aboutService(s.serveLog))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for name, value := range headers {

@@ -64,7 +64,7 @@ func (j *job) holding(volumes []*api.Volume, work func(*hold) error) error {
 		}
 		release := store.NamedCommand("release volume", system, h.steps(api.HoldVolume_RELEASE)...)
 		if err := j.Submit(context.WithoutCancel(j.ctx), release); err != nil {
-			j.warn(fmt.Sprintf("the tasks stay stopped until the managers have had a leader for %s: %v", warden.VolumeHoldLease, err))
+			j.warn(fmt.Sprintf("the tasks restart once a leader has been up for %s: %v", warden.VolumeHoldLease, err))
 		}
 	}()
 	if err := h.commit("reserve volume", h.steps(api.HoldVolume_TAKE)); err != nil {

@@ -112,11 +112,6 @@ func rowsOf(by grouping, now, last sample) []*row {
 
 // table returns the table of a sample.
 func (w *watch) table(now, last sample) ui.Listing {
-	second := "Tasks"
-	if w.rows == byTask {
-		second = "Node"
-	}
-	shown := []string{"Name", second, "CPU", "Memory", "PIDs", "DiskRead", "DiskWrite", "NetIn", "NetOut"}
 	var rows []ui.Row
 	for _, r := range rowsOf(w.rows, now, last) {
 		cells := ui.Row{"ID": r.id, "Name": r.name, "Tasks": strconv.Itoa(r.tasks),
@@ -143,5 +138,12 @@ func (w *watch) table(now, last sample) ui.Listing {
 		}
 		rows = append(rows, cells)
 	}
-	return ui.Listing{Fields: slices.Concat([]string{"ID"}, shown, []string{"MemoryKills"}), Shown: shown, Rows: ui.RowsOf(rows)}
+	if w.rows == byTask {
+		return ui.Listing{Rows: ui.RowsOf(rows),
+			Fields: []string{"ID", "Name", "Node", "CPU", "Memory", "PIDs", "DiskRead", "DiskWrite", "NetIn", "NetOut", "MemoryKills"},
+			Shown:  []string{"Name", "Node", "CPU", "Memory", "PIDs", "DiskRead", "DiskWrite", "NetIn", "NetOut"}}
+	}
+	return ui.Listing{Rows: ui.RowsOf(rows),
+		Fields: []string{"ID", "Name", "Tasks", "CPU", "Memory", "PIDs", "DiskRead", "DiskWrite", "NetIn", "NetOut", "MemoryKills"},
+		Shown:  []string{"Name", "Tasks", "CPU", "Memory", "PIDs", "DiskRead", "DiskWrite", "NetIn", "NetOut"}}
 }

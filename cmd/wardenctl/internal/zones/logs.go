@@ -30,7 +30,7 @@ func parseLogForward(text string) (string, error) {
 	return taskspec.ParseLogDestination(text)
 }
 
-const logForwardHelp = "send the output of all tasks to journald, tcp://HOST:PORT or tcp+tls://HOST:PORT, or to none"
+const logForwardHelp = "send the output of all tasks to journald, tcp://HOST:PORT or tcp+tls://HOST:PORT; none turns forwarding off"
 
 // newLogFlags are the flags of a new zone or charter.
 func newLogFlags(flags *pflag.FlagSet, policy *api.TaskPolicy) {
