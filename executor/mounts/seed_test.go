@@ -1,4 +1,4 @@
-package mounts
+package mounts_test
 
 import (
 	"bytes"
@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"warden/executor/mounts"
 )
 
 // TestSeedCompletesAnInterruptedCopy fills the folder's disk in the middle of a file.
@@ -34,14 +36,14 @@ func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
 	defer runtime.UnlockOSThread()
 
 	for range 2 {
-		if err := Seed(tree, image, 0, 0, false); err == nil {
+		if err := mounts.Seed(tree, image, 0, 0, false); err == nil {
 			t.Fatal("Seed(a full folder) = nil, want an error")
 		}
 	}
 	if err := unix.Mount("t", folder, "", unix.MS_REMOUNT, "size=4m"); err != nil {
 		t.Fatal(err)
 	}
-	if err := Seed(tree, image, 0, 0, false); err != nil {
+	if err := mounts.Seed(tree, image, 0, 0, false); err != nil {
 		t.Fatalf("Seed(a folder with room) = %v", err)
 	}
 	for name, want := range files {
@@ -54,7 +56,7 @@ func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
 	if err := os.Remove(filepath.Join(folder, "c")); err != nil {
 		t.Fatal(err)
 	}
-	err = Seed(tree, image, 0, 0, false)
+	err = mounts.Seed(tree, image, 0, 0, false)
 	if left, _ := os.ReadDir(folder); err != nil || len(left) != 2 {
 		t.Errorf("Seed(a folder in use) = %v, and leaves %v; want a and b", err, left)
 	}
