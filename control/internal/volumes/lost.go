@@ -100,7 +100,7 @@ func Report(r report.Status, v *store.View) {
 // movedClaims returns a line for each claim in a restored cluster whose name a service has on
 // another node. If the volume was moved after the backup, the service's record is outdated.
 func movedClaims(v *store.View) (lines []string) {
-	if v.Whole().Cluster().GetRestore() == nil {
+	if v.Cluster().GetRestore() == nil {
 		return nil
 	}
 	for _, n := range v.Nodes() {
