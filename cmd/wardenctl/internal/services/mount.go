@@ -60,7 +60,7 @@ var mountKeys = map[string]string{"src": "source", "dst": "target", "destination
 // in Docker, a source that is "." or starts with "./" is relative to the current directory.
 func parseMount(text string) (*api.Mount, error) {
 	if inlinePassword.MatchString(text) { // Any other error of a flag would quote the password.
-		return nil, opt.Refuse("mount", "it has a password, which everyone who sees the service could read",
+		return nil, opt.Refuse("mount", "the options have a password, which everyone who sees the service could read",
 			"give the service the password with --secret NAME, and write volume-opt="+taskspec.SecretOption+"=NAME")
 	}
 	if strings.ContainsAny(text, "\r\n") {
