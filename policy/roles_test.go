@@ -47,7 +47,8 @@ func TestWhoMayCallWhat(t *testing.T) {
 		"viewer deployer maintainer auditor admin":             "Browse Events ExplainPlacement IdentityStatus Images List Status Usage VerifyZone",
 		"deployer maintainer admin": "AcceptEmptyVolumes Attach BackUpVolume CheckPlan CreateConfig CreateNetwork CreateSecret CreateService " +
 			"CreateVolume DiagnoseNetwork Exec LogIn Logs MoveVolumes PushCharter ReadCharter RebalanceService " +
-			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveTask RemoveVolume ResolveImage RestoreVolume RollBackService RotateConfig RotateSecret ScaleService SignalTask UpdateConfig UpdateSecret UpdateService",
+			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveTask RemoveVolume ResolveImage RestoreVolume " +
+			"RollBackService RotateConfig RotateSecret ScaleService SignalTask UpdateConfig UpdateSecret UpdateService",
 		"maintainer admin": "ApproveNode CreateToken RemoveNode RevokeToken UpdateNode",
 		"auditor admin":    "CheckAudit ExportAudit RevocationList SearchAudit",
 		"backup admin":     "CreateBackup",

@@ -146,7 +146,7 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 }
 
 // VolumeSlots returns, by the name of each of the node's volumes, one task for each slot that uses
-// the volume or would return to it. The tasks are not stored.
+// the volume or would return to it. These tasks only describe slots, and have no record.
 func (v *View) VolumeSlots(node *api.Node) map[string][]*api.Task {
 	return slotsOn(v.txn(), node, v.ApplyVersion())
 }

@@ -130,7 +130,8 @@ func (l *link) carry(ctx context.Context, c connection) (delivered int64, err er
 	last := c.acknowledged()
 	c.close()
 	both.Wait()
-	// After a reset, it is safer to repeat the last batches.
+	// A receiver that resets the connection may not have read its last batches, so they are
+	// repeated.
 	if err = errors.Join(writeErr, watchErr); !errors.Is(err, syscall.ECONNRESET) {
 		l.confirm(last)
 	}

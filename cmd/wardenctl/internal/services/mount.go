@@ -59,7 +59,8 @@ var mountKeys = map[string]string{"src": "source", "dst": "target", "destination
 // parseMount parses a mount as `docker service create` does: one CSV line of KEY=VALUE fields. As
 // in Docker, a source that is "." or starts with "./" is relative to the current directory.
 func parseMount(text string) (*api.Mount, error) {
-	if inlinePassword.MatchString(text) { // Any other error of a flag would quote the password.
+	// This check comes first, because the flag parser prints the whole value with any other error.
+	if inlinePassword.MatchString(text) {
 		return nil, opt.Refuse("mount", "the options have a password, which everyone who sees the service could read",
 			"give the service the password with --secret NAME, and write volume-opt="+taskspec.SecretOption+"=NAME")
 	}

@@ -19,7 +19,7 @@ import (
 const (
 	resumePause = 500 * time.Millisecond
 	resumeFor   = 2 * time.Minute // how long the managers may be away
-	// A call that has lasted settledAfter was being served, even if no task has printed a line.
+	// If a call lasts longer than settledAfter, its manager counts as working, even without a line.
 	settledAfter = 30 * time.Second
 	// placesMax bounds the request. For further tasks, the manager only repeats more lines.
 	placesMax = 1024
