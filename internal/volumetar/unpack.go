@@ -41,54 +41,21 @@ func Unpack(ctx context.Context, dir string, from io.Reader) error {
 			unix.Close(f.fd)
 		}
 	}()
-	source := &trailing{from: from}
-	archive := tar.NewReader(source)
+	archive := newReader(from)
 	for entries := 0; ; entries++ {
-		source.zeros, source.counts = 0, true
-		h, err := archive.Next()
-		source.counts = false
+		h, data, err := archive.next()
 		switch {
-		// archive/tar also accepts an archive that ends between two entries.
-		case err == io.EOF && source.zeros < 2*blockBytes:
-			return damaged(io.ErrUnexpectedEOF)
 		case err == io.EOF && entries == 0:
 			return warden.Errorf(warden.CodeCorrupt, "", "the archive has no entries")
 		case err == io.EOF:
 			return errors.Join(u.readEnd(from), u.leave(0))
 		case err != nil:
-			return damaged(err)
+			return err
 		}
-		if err := u.create(ctx, h, archive); err != nil {
+		if err := u.create(ctx, h, data); err != nil {
 			return warden.Wrap(fmt.Sprintf("unpacking %q", warden.Clip(h.Name)), err)
 		}
 	}
-}
-
-// damaged explains an error of the archive's reader. An error that has a code stays as it is.
-func damaged(err error) error {
-	if _, coded := errors.AsType[*warden.Error](err); coded {
-		return err
-	}
-	return warden.Errorf(warden.CodeCorrupt, "", "the archive is cut or damaged: %w", err)
-}
-
-// trailing counts the zeros at the end of what was read while counts was set.
-type trailing struct {
-	from   io.Reader
-	counts bool
-	zeros  int
-}
-
-func (t *trailing) Read(p []byte) (int, error) {
-	n, err := t.from.Read(p)
-	if t.counts {
-		rest := len(bytes.TrimRight(p[:n], "\x00"))
-		if rest > 0 {
-			t.zeros = 0
-		}
-		t.zeros += n - rest
-	}
-	return n, err
 }
 
 type unpacker struct {
@@ -187,7 +154,7 @@ func (u *unpacker) leave(depth int) (err error) {
 }
 
 // create creates the file of one entry.
-func (u *unpacker) create(ctx context.Context, h *tar.Header, content io.Reader) error {
+func (u *unpacker) create(ctx context.Context, h *tar.Header, data content) error {
 	if h.Typeflag == tar.TypeXGlobalHeader {
 		return nil
 	}
@@ -218,12 +185,12 @@ func (u *unpacker) create(ctx context.Context, h *tar.Header, content io.Reader)
 		return err
 	}
 	base := path.Base(name)
-	if err = u.make(ctx, parent.fd, base, h, content); errors.Is(err, unix.EEXIST) {
+	if err = u.make(ctx, parent.fd, base, h, data); errors.Is(err, unix.EEXIST) {
 		if h.Typeflag == tar.TypeLink && path.Clean(h.Linkname) == name {
 			return nil
 		}
 		if err = unix.Unlinkat(parent.fd, base, 0); err == nil {
-			err = u.make(ctx, parent.fd, base, h, content)
+			err = u.make(ctx, parent.fd, base, h, data)
 		}
 	}
 	if err != nil || h.Typeflag == tar.TypeLink {
@@ -236,7 +203,7 @@ func (u *unpacker) create(ctx context.Context, h *tar.Header, content io.Reader)
 }
 
 // make creates a file other than a folder. It fails with EEXIST if the name is taken.
-func (u *unpacker) make(ctx context.Context, parent int, name string, h *tar.Header, content io.Reader) error {
+func (u *unpacker) make(ctx context.Context, parent int, name string, h *tar.Header, data content) error {
 	switch h.Typeflag {
 	case tar.TypeReg, tar.TypeGNUSparse:
 		fd, err := unix.Openat(parent, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
@@ -244,7 +211,7 @@ func (u *unpacker) make(ctx context.Context, parent int, name string, h *tar.Hea
 			return err
 		}
 		f := os.NewFile(uintptr(fd), "the file")
-		return errors.Join(u.fill(ctx, f, h, content), f.Close())
+		return errors.Join(u.fill(ctx, f, h.Size, data), f.Close())
 	case tar.TypeSymlink:
 		return unix.Symlinkat(h.Linkname, parent, name)
 	case tar.TypeFifo:
@@ -266,34 +233,43 @@ func (u *unpacker) make(ctx context.Context, parent int, name string, h *tar.Hea
 	return warden.Errorf(warden.CodeInvalid, "", "the entry has the unknown type %q", h.Typeflag)
 }
 
-// fill writes the content of a regular file. archive/tar returns holes as zeros, so in a file that
-// had holes, each page of zeros becomes one.
-func (u *unpacker) fill(ctx context.Context, f *os.File, h *tar.Header, content io.Reader) error {
-	sparse := h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.major"] != "" || h.PAXRecords["GNU.sparse.numblocks"] != ""
-	if sparse {
-		if err := f.Truncate(h.Size); err != nil {
+// fill writes the content of a regular file.
+func (u *unpacker) fill(ctx context.Context, f *os.File, size int64, from content) error {
+	if from.sparse {
+		if err := f.Truncate(size); err != nil {
 			return err
 		}
 	}
-	for at := int64(0); at < h.Size && ctx.Err() == nil; {
-		data := u.buffer[:min(h.Size-at, bufferBytes)]
-		if _, err := io.ReadFull(content, data); err != nil {
-			return damaged(err)
-		}
-		for len(data) > 0 {
-			n, hole := len(data), false
-			if sparse {
-				n, hole = run(data)
+	for _, x := range from.extents {
+		for at, end := x.offset, x.offset+x.length; at < end && ctx.Err() == nil; {
+			data := u.buffer[:min(end-at, bufferBytes)]
+			if _, err := io.ReadFull(from, data); err != nil {
+				return damaged(err)
 			}
-			if !hole {
-				if _, err := f.WriteAt(data[:n], at); err != nil {
-					return err
-				}
+			if err := writeAt(f, data, at, from.sparse); err != nil {
+				return err
 			}
-			data, at = data[n:], at+int64(n)
+			at += int64(len(data))
 		}
 	}
 	return ctx.Err()
+}
+
+// writeAt writes data at an offset. In a sparse file, each page of zeros stays a hole.
+func writeAt(f *os.File, data []byte, at int64, sparse bool) error {
+	for len(data) > 0 {
+		n, hole := len(data), false
+		if sparse {
+			n, hole = run(data)
+		}
+		if !hole {
+			if _, err := f.WriteAt(data[:n], at); err != nil {
+				return err
+			}
+		}
+		data, at = data[n:], at+int64(n)
+	}
+	return nil
 }
 
 // run returns the length of the first pages of data, which are either all zero or all not.

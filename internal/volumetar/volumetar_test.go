@@ -152,11 +152,7 @@ func TestEverythingComesBack(t *testing.T) {
 
 func TestFileWithMoreHolesThanTheMapTakes(t *testing.T) {
 	needsRoot(t)
-	dir, copy := t.TempDir(), t.TempDir()
-	for _, at := range []string{dir, copy} { // A disk may take a minute to delete such a file.
-		must(t, unix.Mount("test", at, "tmpfs", 0, ""))
-		defer unix.Unmount(at, unix.MNT_DETACH)
-	}
+	dir, copy := inMemory(t), inMemory(t) // A disk may take a minute to delete such a file.
 	f, err := os.Create(filepath.Join(dir, "comb"))
 	must(t, err)
 	for i := range int64(27_000) {
@@ -172,6 +168,40 @@ func TestFileWithMoreHolesThanTheMapTakes(t *testing.T) {
 	}()
 	must(t, volumetar.Unpack(t.Context(), copy, r))
 	wantSame(t, copy, dir)
+}
+
+// Reading these holes as zeros would take years, so the test would time out.
+func TestHolesAreNotRead(t *testing.T) {
+	needsRoot(t)
+	const size = 1 << 62
+	dir, copy := inMemory(t), inMemory(t)
+	f, err := os.Create(filepath.Join(dir, "huge"))
+	must(t, err)
+	_, err = f.WriteAt([]byte("x"), size/2)
+	must(t, err, f.Truncate(size), f.Close())
+	archive := archiveOf(t, dir)
+	must(t, volumetar.Unpack(t.Context(), copy, bytes.NewReader(archive)))
+	f, err = os.Open(filepath.Join(copy, "huge"))
+	must(t, err)
+	defer f.Close()
+	got := make([]byte, 3)
+	_, err = f.ReadAt(got, size/2-1)
+	if end, _ := f.Seek(0, io.SeekEnd); err != nil || string(got) != "\x00x\x00" || end != size {
+		t.Errorf("the copy has %q in its middle and %d bytes (%v), want the x and %d bytes", got, end, err, size)
+	}
+	for n := 0; n < len(archive); n += 256 {
+		if err := volumetar.Unpack(t.Context(), copy, bytes.NewReader(archive[:n])); warden.CodeOf(err) != warden.CodeCorrupt {
+			t.Errorf("Unpack(%d of %d bytes) = %v, want the code %q", n, len(archive), err, warden.CodeCorrupt)
+		}
+	}
+}
+
+// inMemory returns a new folder on tmpfs.
+func inMemory(t *testing.T) string {
+	dir := t.TempDir()
+	must(t, unix.Mount("test", dir, "tmpfs", 0, ""))
+	t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir
 }
 
 func TestDevicesAreCounted(t *testing.T) {

@@ -1,0 +1,122 @@
+package volumetar
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"warden"
+)
+
+// reader returns the entries of an archive. It adds two things to archive/tar: it notices an archive
+// that is cut between two entries, and it tells where a file's holes are. archive/tar returns holes
+// as zeros, which would take minutes for each terabyte.
+type reader struct {
+	from io.Reader
+	tar  *tar.Reader
+	// tail ends with the bytes that tar has last read for headers. It grows only while inHeader is
+	// set.
+	tail     []byte
+	inHeader bool
+	// direct is the rest of an entry that is read without tar, including its padding. It may be nil.
+	direct *io.LimitedReader
+}
+
+// content is the data of a regular file.
+type content struct {
+	io.Reader // returns the bytes of the extents
+	extents   []extent
+	sparse    bool // the file had holes
+}
+
+func newReader(from io.Reader) *reader {
+	r := &reader{from: from}
+	r.tar = tar.NewReader(r)
+	return r
+}
+
+// Read is the source of r.tar.
+func (r *reader) Read(p []byte) (int, error) {
+	const keep = specialMax + blockBytes // a header and the largest map of holes
+	n, err := r.from.Read(p)
+	if r.inHeader {
+		if r.tail = append(r.tail, p[:n]...); len(r.tail) > 2*keep {
+			r.tail = append(r.tail[:0], r.tail[len(r.tail)-keep:]...)
+		}
+	}
+	return n, err
+}
+
+// next returns the next entry, or io.EOF at the archive's end. Errors: CodeCorrupt, and those of
+// the source.
+func (r *reader) next() (*tar.Header, content, error) {
+	if r.direct != nil {
+		if _, err := io.Copy(io.Discard, r.direct); err != nil {
+			return nil, content{}, damaged(err)
+		}
+		r.tar, r.direct = tar.NewReader(r), nil
+	}
+	r.tail, r.inHeader = r.tail[:0], true
+	h, err := r.tar.Next()
+	r.inHeader = false
+	switch {
+	case err == io.EOF && bytes.HasSuffix(r.tail, zeros[:2*blockBytes]):
+		return nil, content{}, io.EOF
+	case err == io.EOF:
+		return nil, content{}, damaged(io.ErrUnexpectedEOF)
+	case err != nil:
+		return nil, content{}, damaged(err)
+	}
+	major := h.PAXRecords["GNU.sparse.major"]
+	if h.Typeflag != tar.TypeReg || major != "1" || h.PAXRecords["GNU.sparse.minor"] != "0" {
+		// The holes of GNU's older formats come as zeros.
+		sparse := h.Typeflag == tar.TypeGNUSparse || major != "" || h.PAXRecords["GNU.sparse.numblocks"] != ""
+		return h, content{r.tar, []extent{{0, h.Size}}, sparse}, nil
+	}
+	extents, stored, err := parseExtents(afterLastHeader(r.tail), h.Size)
+	if err != nil {
+		return nil, content{}, damaged(err)
+	}
+	r.direct = &io.LimitedReader{R: r.from, N: stored + int64(len(padding(stored)))}
+	return h, content{r.direct, extents, true}, nil
+}
+
+// afterLastHeader returns the blocks that follow the last header in blocks.
+func afterLastHeader(blocks []byte) []byte {
+	const magicAt = 257
+	start := len(blocks)
+	for start >= blockBytes && !bytes.HasPrefix(blocks[start-blockBytes+magicAt:], []byte("ustar")) {
+		start -= blockBytes
+	}
+	return blocks[start:]
+}
+
+// parseExtents parses the map of a file with this size in sparse format 1.0. stored is the sum of
+// the extents' lengths.
+func parseExtents(text []byte, size int64) (extents []extent, stored int64, err error) {
+	numbers := bytes.NewReader(text)
+	var count, end int64
+	_, err = fmt.Fscanf(numbers, "%d\n", &count)
+	for ; count > 0 && err == nil; count-- {
+		var x extent
+		_, err = fmt.Fscanf(numbers, "%d\n%d\n", &x.offset, &x.length)
+		if err == nil && (x.offset < end || x.length < 0 || x.length > size-x.offset) {
+			err = errors.New("the parts overlap, or lie outside the file")
+		}
+		extents, end, stored = append(extents, x), x.offset+x.length, stored+x.length
+	}
+	if err != nil {
+		return nil, 0, fmt.Errorf("reading the map of a file's holes: %w", err)
+	}
+	return extents, stored, nil
+}
+
+// damaged explains an error of the archive's reader. An error that has a code stays as it is.
+func damaged(err error) error {
+	if _, coded := errors.AsType[*warden.Error](err); coded {
+		return err
+	}
+	return warden.Errorf(warden.CodeCorrupt, "", "the archive is cut or damaged: %w", err)
+}
