@@ -64,10 +64,10 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 	if len(waits) == 0 {
 		return nil, next
 	}
-	// The tasks that have waited longest come first. Among tasks of equal age, those of one service
-	// stay together.
+	// Tasks that a hold has stopped come first, and then those that have waited longest. Among tasks
+	// of equal age, those of one service stay together.
 	slices.SortFunc(waits, func(a, b *api.Task) int {
-		return cmp.Or(cmp.Compare(made(a), made(b)), cmp.Compare(a.GetServiceId(), b.GetServiceId()),
+		return cmp.Or(turn(a)-turn(b), cmp.Compare(made(a), made(b)), cmp.Compare(a.GetServiceId(), b.GetServiceId()),
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
 	var groups []*group
@@ -181,6 +181,9 @@ func (c *cluster) list(ids iter.Seq[string], tasks []*api.Task, against map[stri
 			at[id] = len(nodes)
 			nodes = append(nodes, n)
 		}
+	}
+	if len(volumes.kept) > 0 {
+		tasks = slices.Concat(tasks, volumes.kept)
 	}
 	for _, t := range tasks {
 		i, ok := at[t.GetNodeId()]

@@ -17,6 +17,8 @@ type volumes struct {
 	on    map[string]map[string]scheduler.VolumeUse // by node ID, then by the volume's name
 	// by task ID: why the task waits for an operator
 	waits map[string]warden.Reason
+	// kept has a stand-in for each task that waits for a hold, on each node where it may go on.
+	kept []*api.Task
 }
 
 // findVolumes locates the volumes of all waiting tasks. It includes tasks in backoff, so that their

@@ -1,6 +1,8 @@
 package orchestrator
 
 import (
+	"slices"
+
 	"warden"
 	"warden/api"
 	"warden/scheduler"
@@ -8,7 +10,8 @@ import (
 
 // While a volume is backed up, restored or moved, it has a hold (api.VolumeHold). A task with such
 // a volume is replaced like a task on a drained node, which is no failure. Its successor waits
-// until the hold has ended.
+// until the hold has ended. Meanwhile no other task gets the successor's room, and afterwards the
+// successor is placed first.
 
 // held returns why the placed task must give up one of its volumes, or "".
 func (c *cluster) held(t *api.Task) string {
@@ -32,7 +35,9 @@ func (c *cluster) awaitHolds(found *volumes, waits []*api.Task, copies map[strin
 		}
 	}
 	for _, t := range waits {
+		var nodes []string
 		for _, need := range found.needs[t.GetId()] {
+			nodes = append(nodes, nextHomes(need.Home, held[need.Name])...)
 			for _, v := range held[need.Name] {
 				mayGet := need.Home == "" && (t.GetOnlyNode() == "" || t.GetOnlyNode() == v.GetNodeId())
 				if v.GetZone() == t.GetSpec().GetZone() && (mayGet || need.Home == v.GetNodeId()) {
@@ -40,7 +45,34 @@ func (c *cluster) awaitHolds(found *volumes, waits []*api.Task, copies map[strin
 				}
 			}
 		}
+		slices.Sort(nodes)
+		for _, id := range slices.Compact(nodes) {
+			// A task that is told to stop uses its room, but meets no affinity of another task.
+			standIn := edit(t)
+			standIn.NodeId, standIn.DesiredState = id, api.TaskState_TASK_SHUTDOWN
+			found.kept = append(found.kept, standIn)
+		}
 	}
+}
+
+// nextHomes returns the IDs of the nodes whose volumes share a hold with the volume on the node
+// home. In a move, these are the old and the new node.
+func nextHomes(home string, held []*api.Volume) (nodes []string) {
+	own := slices.IndexFunc(held, func(v *api.Volume) bool { return v.GetNodeId() == home })
+	for _, v := range held {
+		if own >= 0 && v.GetHold().GetId() == held[own].GetHold().GetId() {
+			nodes = append(nodes, v.GetNodeId())
+		}
+	}
+	return nodes
+}
+
+// turn is 0 for a task that a hold has kept waiting, and otherwise 1.
+func turn(t *api.Task) int {
+	if awaitsHold(t) {
+		return 0
+	}
+	return 1
 }
 
 // awaitsHold reports whether the task waits for the end of a hold.

@@ -63,6 +63,38 @@ func TestHoldStopsTasksWithoutBlame(t *testing.T) {
 	}
 }
 
+// A task that has waited longer does not get the room of a task that a hold has stopped, neither on
+// its node nor on the node to which it moves.
+func TestHoldKeepsTheRoomOfItsTasks(t *testing.T) {
+	b, nodes := volumeBed(t, "a")
+	large := func(s *api.Service) { s.Spec.Task.Resources.ReserveMemoryBytes = 5 << 30 }
+	db := b.service("db", 1, mountsData, large)
+	b.settle()
+	b.runAll(db)
+	b.later()
+	rival := b.service("rival", 1, large)
+	b.wantHosts(rival, "-")
+	b.later()
+
+	from := nodes["a"]
+	b.apply(b.holdStep(api.HoldVolume_TAKE, from))
+	b.wantHosts(db, "-")
+	b.endAll()
+	b.wantHosts(rival, "-")
+	b.apply(b.holdStep(api.HoldVolume_RELEASE, from))
+	b.wantHosts(db, "a")
+	b.runAll(db)
+
+	to := b.node("b", b.token)
+	b.apply(b.holdStep(api.HoldVolume_TAKE, from), b.holdStep(api.HoldVolume_TAKE, to))
+	b.wantHosts(db, "-")
+	b.endAll()
+	b.wantHosts(rival, "-")
+	b.apply(b.finishMove(from, to))
+	b.wantHosts(db, "b")
+	b.wantHosts(rival, "a")
+}
+
 // Tasks go to the new node only after the commit, and all slots that shared the volume follow it.
 func TestMoveTakesEffectInOneStep(t *testing.T) {
 	b, nodes := volumeBed(t, "a")
