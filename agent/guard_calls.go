@@ -62,7 +62,7 @@ func (s *session) Charter(_ context.Context, part *api.CharterPart) (*api.Charte
 	return progress, err
 }
 
-// Attest returns a signed statement of what this node runs.
+// Attest returns a signed statement of the tasks and volumes that this node has.
 func (s *session) Attest(ctx context.Context, req *api.AttestRequest) (*api.SignedStatement, error) {
 	a, l := s.a, s.a.cfg.Guard
 	if l == nil {
@@ -71,6 +71,13 @@ func (s *session) Attest(ctx context.Context, req *api.AttestRequest) (*api.Sign
 	statement := &api.NodeStatement{Nonce: req.GetNonce(), Zone: l.Keys().Zone(), Hostname: a.cfg.Describe().GetHostname(), NodeId: a.cfg.NodeID, Report: l.Report()}
 	// Ask after Report, so that the network is compared with the reported entry or a newer one.
 	statement.NetworkLag = a.networkLag(ctx)
+	named, all := a.namedVolumes()
+	for _, v := range named {
+		if v.Zone == statement.Zone || v.Zone == "" {
+			statement.Volumes = append(statement.Volumes, v.Name)
+		}
+	}
+	statement.AllVolumes = all
 	charter := l.Charter()
 	a.mu.Lock()
 	for _, t := range a.tasks {

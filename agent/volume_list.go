@@ -29,7 +29,8 @@ type volumeList struct {
 // addTo returns d with the node's volumes. It reads the disk at most once in listPeriod.
 func (l *volumeList) addTo(a *Agent, d *api.NodeDescription) *api.NodeDescription {
 	if l.read.IsZero() || time.Since(l.read) >= listPeriod {
-		l.named, l.read = a.namedVolumes(), time.Now()
+		l.named, _ = a.namedVolumes()
+		l.read = time.Now()
 	}
 	if len(l.named) > 0 {
 		d = api.Shallow(d)
@@ -38,11 +39,12 @@ func (l *volumeList) addTo(a *Agent, d *api.NodeDescription) *api.NodeDescriptio
 	return d
 }
 
-// namedVolumes returns the node's volumes by name, as many as fit into namedBytesMax.
-func (a *Agent) namedVolumes() (named []*api.ClaimedVolume) {
+// namedVolumes returns the node's volumes by name, as many as fit into namedBytesMax, and reports
+// whether those are all.
+func (a *Agent) namedVolumes() (named []*api.ClaimedVolume, all bool) {
 	lister, able := a.cfg.Executor.(executor.VolumeLister)
 	if !able {
-		return nil
+		return nil, true
 	}
 	cluster := a.cfg.ClusterID
 	if a.cfg.Guard != nil { // See task.start.
@@ -57,7 +59,7 @@ func (a *Agent) namedVolumes() (named []*api.ClaimedVolume) {
 		}
 		named = append(named, &api.ClaimedVolume{Name: name, Zone: zone})
 	}
-	return named
+	return named, len(named) == len(zones)
 }
 
 // awaitExpected waits while the node lacks a volume that earlier tasks have used here, and reports

@@ -1298,6 +1298,10 @@ type NodeStatement struct {
 	Tasks []*StatedTask `protobuf:"bytes,6,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// Why the node's network may not follow the newest entry of the report. Usually empty.
 	NetworkLag string `protobuf:"bytes,7,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
+	// The names of the host's volumes that belong to the zone, or to no zone yet.
+	Volumes []string `protobuf:"bytes,8,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// The list of volumes is complete. It is not if it is too long, or if the node is too old.
+	AllVolumes bool `protobuf:"varint,9,opt,name=all_volumes,json=allVolumes,proto3" json:"all_volumes,omitempty"`
 	// Set in a transfer of a volume. Such a statement has no report and no tasks.
 	Receipt       *VolumeReceipt `protobuf:"bytes,75,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1381,6 +1385,20 @@ func (x *NodeStatement) GetNetworkLag() string {
 		return x.NetworkLag
 	}
 	return ""
+}
+
+func (x *NodeStatement) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *NodeStatement) GetAllVolumes() bool {
+	if x != nil {
+		return x.AllVolumes
+	}
+	return false
 }
 
 func (x *NodeStatement) GetReceipt() *VolumeReceipt {
@@ -1689,7 +1707,7 @@ const file_guard_proto_rawDesc = "" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1e\n" +
 	"\n" +
 	"signatures\x18\x02 \x03(\fR\n" +
-	"signatures\"\xa0\x02\n" +
+	"signatures\"\xdb\x02\n" +
 	"\rNodeStatement\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x1a\n" +
@@ -1698,7 +1716,10 @@ const file_guard_proto_rawDesc = "" +
 	"\x06report\x18\x05 \x01(\v2\x16.warden.v1.GuardReportR\x06report\x12+\n" +
 	"\x05tasks\x18\x06 \x03(\v2\x15.warden.v1.StatedTaskR\x05tasks\x12\x1f\n" +
 	"\vnetwork_lag\x18\a \x01(\tR\n" +
-	"networkLag\x122\n" +
+	"networkLag\x12\x18\n" +
+	"\avolumes\x18\b \x03(\tR\avolumes\x12\x1f\n" +
+	"\vall_volumes\x18\t \x01(\bR\n" +
+	"allVolumes\x122\n" +
 	"\areceipt\x18K \x01(\v2\x18.warden.v1.VolumeReceiptR\areceipt\"\x93\x01\n" +
 	"\n" +
 	"StatedTask\x12\x17\n" +

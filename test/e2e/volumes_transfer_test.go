@@ -245,7 +245,10 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	if _, err := os.Stat(volumePath(w2, "data/runs")); err != nil {
 		t.Error(err)
 	}
+	// The managers no longer list the old copy, but its host does.
+	alice.says(3, "still has volumes that this command has not moved: data", "volume move --drain w1 --to w2")
 	w1.Ctl("volume", "rm", "data")
+	alice.says(0, "drained", "volume move --drain w1 --to w2")
 	z.m.Ctl(awaitStatus(t, z.m, true, "on w1, and then `wardenctl (volume rm --force [^`]*)`")...)
 	alice.says(0, "remove one restore.*remove one move", "zone tidy pci")
 }

@@ -3,7 +3,6 @@ package volumes
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,7 +11,6 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/guard"
 	"warden/internal/shellword"
 )
 
@@ -64,7 +62,6 @@ func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err e
 	r := t.request
 	r.References = volumes
 	var lines []*api.VolumeLine
-	due := slices.Clone(volumes)
 	if t.zone != nil {
 		there, err := t.volumesOf(ctx)
 		if err != nil {
@@ -73,9 +70,6 @@ func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err e
 		for _, v := range there { // An earlier command may have moved the others.
 			if len(volumes) == 0 || slices.Contains(volumes, v.GetName()) {
 				lines = append(lines, &api.VolumeLine{Volume: v.GetName(), From: r.Node, To: r.To})
-			}
-			if len(volumes) == 0 && !staysOnNode(t.zone.Charter(), v) {
-				due = append(due, v.GetName())
 			}
 		}
 	}
@@ -86,23 +80,10 @@ func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err e
 	if err != nil {
 		return false, err
 	}
-	if err = t.d.Explain(ctx, t.followMove(stream, due)); cli.Lost(err) {
+	if err = t.d.Explain(ctx, t.followMove(stream, slices.Clone(volumes))); cli.Lost(err) {
 		err = warden.Hint(err, "no data is lost, and the tasks start again by themselves; repeat the command to finish the move")
 	}
 	return err == nil, err
-}
-
-// staysOnNode reports whether a drain may leave the volume behind: it is of another zone, of a
-// global service, or named after its node.
-func staysOnNode(c *guard.Charter, v *api.Volume) bool {
-	for _, o := range c.AllOrders() {
-		task := &api.Task{ServiceName: o.Service, Slot: v.GetSlot(), Spec: o.Spec.GetTask()}
-		perNode := slices.ContainsFunc(task.Spec.GetMounts(), func(m *api.Mount) bool { return strings.Contains(task.VolumeName(m), "{{") })
-		if o.Service == v.GetServiceName() && (o.Spec.GetMode().Global() || perNode && !task.HasVolume(v.GetName())) {
-			return true
-		}
-	}
-	return v.GetZone() != c.Zone()
 }
 
 // followMove prints the volumes that have moved. In a guarded zone, it fails unless each volume in
@@ -125,7 +106,7 @@ func (t *transfer) followMove(stream outputs, due []string) error {
 		if t.progress.End(); err != nil {
 			return err
 		}
-		due = slices.DeleteFunc(due, func(name string) bool { return name == out.Moved })
+		due, t.moved = slices.DeleteFunc(due, func(name string) bool { return name == out.Moved }), append(t.moved, out.Moved)
 		if name := shellword.Quote(out.Moved); t.zone != nil && !out.Receipt.Blank {
 			t.c.Note("host %s has signed that it has stored volume %s. To delete the old copy, run `wardenctl volume rm %s` on host %s, "+
 				"and then `wardenctl volume rm --force --node %s %s`", r.To, name, name, r.Node, shellword.Quote(r.Node), name)
@@ -133,11 +114,15 @@ func (t *transfer) followMove(stream outputs, due []string) error {
 		return t.c.Println(ui.Clean(out.Moved))
 	}, nil)
 	if err == nil && t.zone != nil && len(due) > 0 {
-		return warden.Hint(warden.Errorf(warden.CodeUnauthentic, "moving volume "+warden.Clip(due[0]),
-			"host %s has signed no receipt", r.To),
-			"whatever the managers say, delete nothing on host "+r.Node+" until you have seen the data on host "+r.To)
+		return t.unproven(warden.Errorf(warden.CodeUnauthentic, "moving volume "+warden.Clip(due[0]), "host %s has signed no receipt", r.To))
 	}
 	return err
+}
+
+// unproven adds the hint for a move that the hosts of a guarded zone have not confirmed.
+func (t *transfer) unproven(err error) error {
+	return warden.Hint(err,
+		"whatever the managers say, delete nothing on host "+t.request.Node+" until you have seen the data on host "+t.request.To)
 }
 
 // volumesOf returns the volumes that the request's node has, without old copies.
@@ -150,29 +135,4 @@ func (t *transfer) volumesOf(ctx context.Context) (volumes []*api.Volume, err er
 		}
 	}
 	return volumes, err
-}
-
-// drain drains the node after its volumes have moved. The other order would stop all tasks at once,
-// and none could start again after a failure.
-func (t *transfer) drain(ctx context.Context) error {
-	if done, err := t.move(ctx, nil); !done {
-		return err
-	}
-	node := t.request.Node
-	err := t.c.Outcome(t.d.Control.UpdateNode(ctx,
-		&api.UpdateNodeRequest{Reference: node, Availability: api.Availability_AVAILABILITY_DRAIN}))
-	if err != nil {
-		return warden.Hint(t.d.Explain(ctx, err),
-			"the volumes have moved; a maintainer can run `wardenctl node update --availability drain "+shellword.Quote(node)+"`")
-	}
-	// A new task may have created a volume meanwhile.
-	if left, err := t.volumesOf(ctx); err != nil {
-		return err
-	} else if len(left) > 0 {
-		if _, err := t.move(ctx, nil); err != nil {
-			return err
-		}
-	}
-	t.say("Node %s is drained.", node)
-	return nil
 }

@@ -39,6 +39,7 @@ type transfer struct {
 	sending  sync.WaitGroup
 	zone     *signer.Zone               // nil unless the zone is guarded
 	lines    map[string]*api.VolumeLine // what the signers have allowed, by volume
+	moved    []string                   // the volumes whose move has a receipt
 	warned   map[string]bool
 }
 

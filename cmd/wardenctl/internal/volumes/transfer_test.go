@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"warden"
@@ -48,10 +49,11 @@ func TestGuardedMoveNeedsReceipts(t *testing.T) {
 	}
 }
 
-// A drain needs no receipt for a volume that a signed order binds to its node.
-func TestVolumesThatStayOnTheirNode(t *testing.T) {
+// After a drain, each volume that the host has signed must have moved, unless a signed order binds it
+// to the host. The managers' list can neither hide a volume nor excuse it.
+func TestVolumesThatADrainLeavesBehind(t *testing.T) {
 	z := guardtest.New(t, "pci")
-	for service, source := range map[string]string{"db": "data", "agent": "data", "cache": "data-{{.Node.Hostname}}"} {
+	for service, source := range map[string]string{"db": "data", "agent": "state", "cache": "cache-{{.Task.Slot}}-{{.Node.Hostname}}"} {
 		spec := z.Spec(service, "true")
 		spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: source, Target: "/data"}}
 		if spec.Task.Templates = service == "cache"; service == "agent" {
@@ -59,15 +61,9 @@ func TestVolumesThatStayOnTheirNode(t *testing.T) {
 		}
 		z.Order(spec)
 	}
-	for v, want := range map[*api.Volume]bool{
-		{Name: "data", Zone: "pci", ServiceName: "db", Slot: 1}:       false,
-		{Name: "data", Zone: "pci"}:                                   false,
-		{Name: "data", Zone: "former", ServiceName: "db", Slot: 1}:    true,
-		{Name: "data", Zone: "pci", ServiceName: "agent", Slot: 1}:    true,
-		{Name: "data-w1", Zone: "pci", ServiceName: "cache", Slot: 1}: true,
-	} {
-		if got := staysOnNode(z.Charter, v); got != want {
-			t.Errorf("staysOnNode(%v) = %v, want %v", v, got, want)
-		}
+	host := &api.NodeStatement{NodeId: warden.NewID(), Hostname: "w1", Volumes: []string{"cache-2-w1", "data", "hidden", "moved", "state"}}
+	listed := []*api.Volume{{Name: "cache-2-w1", Slot: 2}, {Name: "data", Zone: "former", ServiceName: "agent", Slot: 1}}
+	if got, want := leftBehind(z.Charter, host, []string{"moved"}, listed), []string{"data", "hidden"}; !slices.Equal(got, want) {
+		t.Errorf("leftBehind(%v) = %v, want %v", host.Volumes, got, want)
 	}
 }
