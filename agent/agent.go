@@ -125,7 +125,7 @@ type Agent struct {
 	session  *session // the current session, whose assignment sets are applied
 	next     *session // a newer one that has not sent a set yet
 
-	transfers map[string]*api.TransferStart // the requests that are copying volumes, by volume
+	transfers map[string]*api.TransferStart // the running transfers, by the name of their volume
 
 	hostForbidden bool               // refuse tasks that would share the node's network
 	nodeAddress   string             // where tasks with their own network reach this node

@@ -7,9 +7,10 @@ import (
 
 // LogForwarding holds the paths that the node needs to forward the output of its tasks.
 type LogForwarding struct {
-	// how far each log has been delivered; if empty, a restart sends the logs again
+	// StateFile records how far each log has been delivered. If the path is empty, the node sends
+	// the logs again after a restart.
 	StateFile string
-	// may have a folder HOST:PORT for each receiver, with ca.pem, cert.pem and key.pem
+	// TLSDir may contain a folder HOST:PORT for each receiver, with ca.pem, cert.pem and key.pem.
 	TLSDir  string
 	Journal string // journald's socket
 }

@@ -199,8 +199,8 @@ func (t *task) begin(ctx context.Context) {
 	}
 }
 
-// shareTurn is how long a task with a network share counts among the tasks that start at once.
-// After that it may be waiting for a server, which must not keep other tasks from starting.
+// shareTurn is how long a task with a network share counts towards startsMax. A task that takes
+// longer may be waiting for a server, and must not keep other tasks from starting.
 const shareTurn = time.Second
 
 // start starts the task in the executor, and cancels the start if the task is told to stop. It

@@ -13,7 +13,7 @@ import (
 )
 
 // sampler reads the usage of the node's tasks. However often managers ask, it reads at most once
-// in an api.UsagePeriod. It does nothing while nobody asks.
+// per api.UsagePeriod. It does nothing while nobody asks.
 type sampler struct {
 	reading singleflight.Group // guards the fields below
 	last    *api.NodeUsage
@@ -47,8 +47,8 @@ func (a *Agent) readUsage() *api.NodeUsage {
 	}
 	a.mu.Unlock()
 	sample := &api.NodeUsage{ReadNs: time.Now().UnixNano()}
-	// A fixed order keeps the time between two readings of a task close to that between the
-	// samples.
+	// Clients compute rates from ReadNs. In a fixed order, each task is read at about the same
+	// delay after ReadNs in every sample.
 	for _, id := range slices.Sorted(maps.Keys(metered)) {
 		if u, runs := metered[id].Usage(); runs {
 			sample.Tasks = append(sample.Tasks, &api.TaskUsage{

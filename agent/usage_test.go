@@ -8,7 +8,7 @@ import (
 	"warden/executor"
 )
 
-// Usage reports how often it was called, as the processor time.
+// Usage returns the number of its calls in the field CPUNanos.
 func (t *fakeTask) Usage() (executor.Usage, bool) {
 	return executor.Usage{CPUNanos: new(t.readings.Add(1))}, true
 }

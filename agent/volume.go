@@ -45,8 +45,8 @@ func (a *Agent) RemoveVolume(ctx context.Context, name string, by ...any) error 
 	return err
 }
 
-// checkUnused returns CodeInUse if a transfer uses the volume, or a task that has not ended. The
-// caller holds mu.
+// checkUnused returns CodeInUse if the volume is in use by a transfer or by a task that has not
+// ended. The caller holds mu.
 func (a *Agent) checkUnused(volume string) error {
 	if a.transfers[volume] != nil {
 		return warden.Errorf(warden.CodeInUse, "", "a backup, a restore or a move is using the volume")

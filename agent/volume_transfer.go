@@ -44,7 +44,7 @@ func (s *session) TransferVolume(stream api.TransferStream) error {
 	log.Info("began to transfer a volume")
 	// The session must not wait for a slow disk when it ends, so the work has its own goroutine.
 	ended := make(chan error, 1)
-	go func() { // ends with the stream, after it has deleted what it does not keep
+	go func() { // ends with the stream, once it has deleted its temporary data
 		err := t.Run(stream.Context())
 		t.Release()
 		if warden.CodeOf(err) == warden.CodeUnauthentic {
@@ -96,7 +96,7 @@ func (s *session) admitTransfer(ctx context.Context, t *transfer.Transfer) (err 
 		t.Volume.Cluster = "guarded" // See task.start.
 		for {
 			t.Permit, err = transfer.Allow(l.Charter(), l.Keys(), a.cfg.Describe().GetHostname(), t.Start, time.Now())
-			// The entry may be on its way.
+			// The charter's entry that allows the transfer may not have arrived yet.
 			if err = cmp.Or(l.Trouble(), err); err == nil || !warden.Sleep(ctx, 100*time.Millisecond) {
 				break
 			}

@@ -9,7 +9,7 @@ import (
 	"warden/taskspec"
 )
 
-// LogTroublesMax is the maximum number of troubles with logs in a node's description.
+// LogTroublesMax is the maximum length of NodeDescription.LogTroubles.
 const LogTroublesMax = 16
 
 // Check refuses malformed settings. nil is valid. Errors: CodeInvalid, CodeTooLarge.
@@ -65,8 +65,8 @@ func (p *TaskPolicy) CheckLogDestinations() error {
 	return taskspec.CheckLogDestinations(p.GetLogForward())
 }
 
-// checkLogForward is the part of Check about the spec's destination. It accepts the destination in
-// had, which the service has already.
+// checkLogForward refuses a destination of logs that the zone does not allow. A service may keep
+// the destination of had, its current spec.
 func (p *TaskPolicy) checkLogForward(spec, had *TaskSpec) error {
 	l, zone := spec.GetLogForward(), spec.GetZone()
 	if err := l.Check(); err != nil || l == nil {
@@ -79,7 +79,7 @@ func (p *TaskPolicy) checkLogForward(spec, had *TaskSpec) error {
 		"an admin can allow that: wardenctl zone update --log-destination-add "+shellword.Quote(l.Destination)+" "+shellword.Quote(zone))
 }
 
-// changeLogs is the part of Changed about the destinations of logs. It changes p.
+// changeLogs applies the request's changes of log destinations to p, in place.
 func (p *TaskPolicy) changeLogs(r *UpdateZoneRequest) (err error) {
 	before := p.LogForward
 	if r.LogForward != nil {

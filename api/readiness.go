@@ -1,10 +1,10 @@
 package api
 
 // ReadinessOf counts the wanted and the ready tasks of the service at the time now. tasks must
-// include those of the service's tasks that have not been told to stop.
+// include every task of the service that has not been told to stop.
 //
-// A slot wants no task if its task has done its work, or if it pauses between two successful runs.
-// A slot that waits for a restart after a failure still wants its task. A global service also
+// A slot wants no task if its task has done its work, or if the slot pauses between two successful
+// runs. A slot that waits for a restart after a failure still wants its task. A global service also
 // wants the tasks of its silent nodes, and at least one task. Pure.
 func ReadinessOf(s *Service, tasks []*Task, now int64) *Readiness {
 	var present, ready, idle uint64

@@ -43,7 +43,7 @@ func TestReadinessOf(t *testing.T) {
 	}
 }
 
-// The count of nodes in a global service's record leaves out those that are down.
+// Service.Nodes does not count the nodes that are down, but their tasks are still wanted.
 func TestGlobalServiceWantsTheTasksOfSilentNodes(t *testing.T) {
 	s := &api.Service{Spec: &api.ServiceSpec{Mode: api.ServiceMode_SERVICE_MODE_GLOBAL, Task: &api.TaskSpec{}}}
 	absent := &api.Task{DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING}, AbsentSinceNs: 1}

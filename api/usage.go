@@ -11,7 +11,8 @@ import (
 // this long after an answer gets a new sample.
 const UsagePeriod = 2 * time.Second
 
-// Task returns the figures of a task, or nil. The tasks must be sorted, as a manager sends them.
+// Task returns the figures of a task, or nil. n.Tasks must be sorted by ID, as it is in a manager's
+// reply.
 func (n *NodeUsage) Task(id string) *TaskUsage {
 	i, found := slices.BinarySearchFunc(n.GetTasks(), id, func(t *TaskUsage, id string) int { return strings.Compare(t.GetTaskId(), id) })
 	if !found {
@@ -23,12 +24,12 @@ func (n *NodeUsage) Task(id string) *TaskUsage {
 // UsageRates holds how fast the counters of a task grow. A rate is nil unless both samples have the
 // counter.
 type UsageRates struct {
-	Cores                                 *float64 // 1 is all the time of one processor
+	Cores                                 *float64 // 1 means one fully busy processor
 	DiskRead, DiskWritten, Received, Sent *float64 // in bytes a second
 }
 
-// Rates returns the rates of a task between an earlier sample of the same node, which may be nil,
-// and n. A counter that has fallen has the rate 0.
+// Rates returns the rates of a task between two samples of one node, earlier and n. earlier may be
+// nil. A counter that has fallen has the rate 0.
 func (n *NodeUsage) Rates(earlier *NodeUsage, taskID string) UsageRates {
 	from, to := earlier.Task(taskID), n.Task(taskID)
 	if from == nil || to == nil || n.ReadNs <= earlier.ReadNs {

@@ -67,7 +67,7 @@ func (m *Mount) keepsVolume() bool {
 	return m.GetType() == MountType_MOUNT_TYPE_VOLUME && m.GetSource() != "" && len(m.GetDriverOptions()) == 0
 }
 
-// MountedSources returns the paths of its node and the network shares that a task mounts.
+// MountedSources returns the host paths and the network shares that the spec mounts.
 func (s *TaskSpec) MountedSources() (paths, shares []string) {
 	for _, m := range s.mounts() {
 		if m = m.Effective(); m.Type == taskspec.MountBind {

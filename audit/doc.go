@@ -6,7 +6,7 @@
 //
 // # Checkpoints
 //
-// In an export, a record's line has the member number, and a checkpoint's line is
+// In an export, a record's line has the JSON member "number", and a checkpoint's line is
 // {"checkpoint":NOTE,"key":KEY}. A leaf of the tree is a record's line without the line feed. NOTE
 // is a C2SP checkpoint (https://c2sp.org/tlog-checkpoint), and KEY its Ed25519 verifier key;
 // golang.org/x/mod/sumdb/note reads both. Compare KEY with a key that you trust. The note has these

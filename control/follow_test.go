@@ -145,8 +145,8 @@ func TestFollowService(t *testing.T) {
 	}
 }
 
-// TestLogsAwaitNode: a call that does not follow waits for a node that reconnects, and a followed
-// log ends with its period, after the lines that were still on their way.
+// TestLogsAwaitNode: a call without Follow waits for a node that reconnects. A call with Follow
+// ends at UntilNs, but first delivers the earlier lines that had not arrived yet.
 func TestLogsAwaitNode(t *testing.T) {
 	box, web := worker("box"), storetest.Service("web", "default")
 	task := storetest.Placed(storetest.Task(web, 1), box.Id)

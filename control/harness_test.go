@@ -193,7 +193,7 @@ func newWorldOf(t *testing.T, version uint32, records ...store.Record) *world {
 	all := append([]store.Record{c, storetest.Zone(warden.DefaultZone), storetest.Zone("pci"), storetest.Manager(self)}, records...)
 	var objects []*api.Object
 	for _, r := range all {
-		if given, is := r.(*api.Cluster); is && given != c { // Only its restore counts.
+		if given, is := r.(*api.Cluster); is && given != c { // Only its field Restore is used.
 			c.Restore = given.Restore
 			continue
 		}

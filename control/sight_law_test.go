@@ -47,11 +47,11 @@ func TestOtherZonesChangeNoAnswer(t *testing.T) {
 func TestTheLawReachesEveryCall(t *testing.T) {
 	t.Parallel()
 	missing := slices.DeleteFunc(controlMethods(), func(method string) bool {
-		// The drawn clusters have no guarded zone. TestReadingACharterNeedsAGrantAndIsAudited
-		// covers these two calls.
-		// They have no orchestrator either, so a restore or a move waits for tasks that never stop.
-		return method == "RestoreVolume" || method == "MoveVolumes" ||
-			method == "ReadCharter" || method == "VerifyZone" || policy.Permit("alice", []*api.Grant{{Role: policy.Maintainer, Zones: []string{"a"}}}, service+method, "") != nil
+		// The drawn clusters have no orchestrator, so a restore or a move waits for tasks that
+		// never stop. They have no guarded zone either. TestReadingACharterNeedsAGrantAndIsAudited
+		// covers ReadCharter and VerifyZone.
+		return method == "RestoreVolume" || method == "MoveVolumes" || method == "ReadCharter" || method == "VerifyZone" ||
+			policy.Permit("alice", []*api.Grant{{Role: policy.Maintainer, Zones: []string{"a"}}}, service+method, "") != nil
 	})
 	for seed := 0; len(missing) > 0; seed++ {
 		if seed == 500 {
@@ -166,8 +166,8 @@ func drawRequest(t *rapid.T, method string) proto.Message {
 		if method != "RestoreVolume" {
 			return r
 		}
-		// Like `volume create`, a restore says that a node keeps a volume of that name from its
-		// former zone. The manual lists that exception.
+		// Like `volume create`, a restore reveals that the node still has a volume of that name
+		// from its former zone. The manual lists that exception.
 		if r.References[0] == "sesame-x0" {
 			r.References[0] = "fresh"
 		}

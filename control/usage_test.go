@@ -17,7 +17,8 @@ import (
 	"warden/store/storetest"
 )
 
-// honestUsage is the answer of a node whose tasks have each used one core for so many seconds.
+// honestUsage is the answer of a node whose tasks have each used one core for the given number of
+// seconds.
 func honestUsage(v *store.View, nodeID string, seconds int64) *api.NodeUsage {
 	u := &api.NodeUsage{ReadNs: seconds * 1e9}
 	for _, t := range v.TasksByNode(nodeID) {
@@ -176,7 +177,8 @@ func TestUsageOfABadNode(t *testing.T) {
 	}
 }
 
-// However many callers there are, a node is asked once in a period, and one caller's work is paced.
+// However many callers there are, a node is asked once per api.UsagePeriod. A caller who asks too
+// often is slowed down, and other callers are not.
 func TestUsageIsShared(t *testing.T) {
 	t.Parallel()
 	inMetered(t, func(t *testing.T, w *metered) {

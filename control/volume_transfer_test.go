@@ -93,7 +93,8 @@ func (c *nodeCall) Recv() (*api.TransferOutput, error) {
 	}
 }
 
-// copying returns a world whose nodes are ready. They accept each transfer that ask allows.
+// copying returns a world whose nodes are ready. They accept a transfer unless the world's function
+// ask returns an error.
 func copying(t *testing.T, records ...store.Record) *copyWorld {
 	w := &copyWorld{world: newWorld(t, records...), t: t, ask: func(*api.TransferStart) error { return nil }}
 	for _, n := range w.store.View().Nodes() {

@@ -10,14 +10,14 @@ import (
 // endedShown is the most ended tasks of a service that a page shows.
 const endedShown = 10
 
-// historyOf returns the tasks of the service that have ended last.
+// historyOf returns the service's most recently ended tasks.
 func (s *scene) historyOf(sv *api.Service) (h history) {
 	for _, l := range s.tasks[sv.GetId()] {
 		t := taskOf(l)
 		if !t.GetStatus().GetState().Ended() {
 			continue
 		}
-		// The cluster's time comes first, because a node's clock may be wrong.
+		// The times come from the managers, because a node's clock may be wrong.
 		ended := t.GetMeta().GetUpdatedNs()
 		if states := t.GetStates(); len(states) > 0 {
 			ended = states[len(states)-1].GetTimeNs()

@@ -41,7 +41,7 @@ var headers = map[string]string{
 	"X-Frame-Options":              "DENY",
 }
 
-// inlineScript returns the source expression that allows the one script inside index.html. A
+// inlineScript returns the CSP source expression that allows the one script inside index.html. A
 // browser hashes the script with its line ends normalized.
 func inlineScript() string {
 	index, _ := page.ReadFile("page/index.html") // The file is embedded.
@@ -61,7 +61,7 @@ func (s *Server) handler() http.Handler {
 	mux.HandleFunc("GET /api/theft", s.inSession(s.serveTheft))
 	mux.HandleFunc("GET /api/history", s.aboutService(serveHistory))
 	mux.HandleFunc("GET /api/usage", s.aboutService(s.serveUsage))
-	// POST, because it adds a record to the audit log
+	// This route uses POST, because reading a log adds a record to the audit log.
 	mux.HandleFunc("POST /api/log", s.aboutService(s.serveLog))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for name, value := range headers {

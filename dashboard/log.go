@@ -13,13 +13,13 @@ import (
 	"warden/policy"
 )
 
-// logReader is the optional call of a Reader with which a page reads logs.
+// logReader is an optional method of a Reader. Without it, pages show no logs.
 type logReader interface {
 	Logs(context.Context, *api.ControlLogsRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[api.LogChunk], error)
 }
 
-// A page gets the last linesShown lines of a service, which are at most warden.LogLineMax long, and
-// the first noticesShown notices.
+// A page gets the last linesShown lines of a service's log, and the first noticesShown notices. A
+// line has at most warden.LogLineMax bytes.
 const linesShown, noticesShown = 100, 10
 
 // mayReadLog reports whether the operator's role may read the service's log.
@@ -28,7 +28,8 @@ func (s *scene) mayReadLog(sv *api.Service) bool {
 }
 
 // serveLog answers with the end of a service's log. The manager records the read in the audit log.
-// A role that the manager would refuse is refused here, which leaves no record.
+// If the operator's role may not read the log, serveLog does not ask the manager, so the refusal
+// leaves no record.
 func (s *Server) serveLog(w http.ResponseWriter, r *http.Request, sc *scene, sv *api.Service) {
 	control, ok := s.cfg.Control.(logReader)
 	switch {

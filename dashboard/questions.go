@@ -11,12 +11,12 @@ import (
 
 // This file serves what a page asks about one service. None of it is in the stream.
 
-// relaysMax is the most questions that wait for a manager at a time. With the streams, they leave
-// the server some free connections.
+// relaysMax is the most requests that wait for a manager at a time. relaysMax plus streamsMax must
+// stay below the server's limit on connections.
 const relaysMax = 8
 
-// aboutService looks up the service that the request names. A service that the operator does not
-// see is never named to a manager, which would record the attempt.
+// aboutService looks up the service that the request names. If the operator cannot see the service,
+// aboutService answers without asking a manager, because the manager would audit the attempt.
 func (s *Server) aboutService(next func(http.ResponseWriter, *http.Request, *scene, *api.Service)) http.HandlerFunc {
 	return s.inSession(func(w http.ResponseWriter, r *http.Request) {
 		p, _ := s.board.current()
@@ -29,7 +29,8 @@ func (s *Server) aboutService(next func(http.ResponseWriter, *http.Request, *sce
 	})
 }
 
-// relay answers with what ask gets from a manager within callMax.
+// relay calls ask, and sends its result to the page. ask has callMax to get an answer from a
+// manager.
 func (s *Server) relay(w http.ResponseWriter, r *http.Request, ask func(context.Context) (any, error)) {
 	select {
 	case s.relays <- struct{}{}:
@@ -38,7 +39,7 @@ func (s *Server) relay(w http.ResponseWriter, r *http.Request, ask func(context.
 		answer(w, http.StatusServiceUnavailable, refusal{"too many pages wait for the managers", "try again in a minute"})
 		return
 	}
-	// A failure shows in the write.
+	// The error is ignored, because the later write reports a broken connection.
 	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(callMax + pieceTime))
 	ctx, cancel := context.WithTimeout(r.Context(), callMax)
 	defer cancel()

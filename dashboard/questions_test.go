@@ -19,7 +19,7 @@ import (
 	"warden/store/storetest"
 )
 
-// RelayLogs plays nodes whose tasks have printed the numbers to 150.
+// RelayLogs simulates nodes whose tasks have printed the numbers 1 to 150.
 func (w *world) RelayLogs(_ context.Context, node string, r *api.LogsRequest, send func(*api.LogChunk) error) error {
 	if w.NodeStates([]string{node})[0].GetLiveness() == api.Liveness_LIVENESS_DOWN {
 		return warden.Errorf(warden.CodeUnavailable, "", "no session")
@@ -85,8 +85,8 @@ func TestLogWithinTheRole(t *testing.T) {
 	})
 }
 
-// TestCrashLoop: a task that waits out its restart delay does not count as one that lacks a node,
-// and the history has the failed tasks without what they have printed.
+// TestCrashLoop: a task that waits out its restart delay is not shown as waiting for a node. The
+// history lists the failed tasks, but not their output.
 func TestCrashLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, web := worker("a", "default"), storetest.Service("web", "default")

@@ -11,7 +11,7 @@ import (
 	"warden/api"
 )
 
-// usageReader is the optional call of a Reader with which a page reads what tasks use.
+// usageReader is an optional method of a Reader. Without it, pages show no usage.
 type usageReader interface {
 	Usage(context.Context, *api.UsageRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[api.NodeUsage], error)
 }

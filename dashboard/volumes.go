@@ -10,7 +10,7 @@ import (
 	"warden/dockerview"
 )
 
-// readVolumes reads the volumes. It comes after readServices.
+// readVolumes reads the volumes. It must run after readServices.
 func (r *reader) readVolumes(ctx context.Context, c changes) (err error) {
 	if c.touch(api.Kind_KIND_VOLUME) || c.touch(api.Kind_KIND_NODE) || r.touchesUsers(c) {
 		r.volumes, err = r.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Claims: true})
@@ -18,8 +18,8 @@ func (r *reader) readVolumes(ctx context.Context, c changes) (err error) {
 	return err
 }
 
-// touchesUsers reports whether the changes may have given a volume other users, which is no event
-// of the volume.
+// touchesUsers reports whether the changes may affect which services use a volume. Such a change
+// causes no event for the volume itself.
 func (r *reader) touchesUsers(c changes) bool {
 	if len(r.volumes) == 0 || c.touch(api.Kind_KIND_SERVICE) {
 		return len(r.volumes) > 0

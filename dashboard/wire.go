@@ -307,7 +307,8 @@ type usage struct {
 	Notices []string `json:"notices,omitempty"`
 }
 
-// taskUsage has the figures of api.TaskUsage. Here, a missing figure is unknown and not 0.
+// taskUsage has the figures of api.TaskUsage. A field that is missing from the JSON means unknown,
+// not 0, except for Kills.
 type taskUsage struct {
 	Read      int64   `json:"read"` // on the node's clock
 	Memory    *uint64 `json:"memory,omitempty"`

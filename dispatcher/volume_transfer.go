@@ -16,7 +16,7 @@ func (d *Dispatcher) OpenTransfer(ctx context.Context, start *api.TransferStart)
 	}
 	ctx, unbind := s.bind(ctx)
 	var call *api.TransferCall
-	// In a guarded zone, the charter decides in place of the rule about exec.
+	// In a guarded zone, the charter decides about transfers, so --exec forbid does not apply.
 	if err = s.awaitExec(ctx, d.cfg.Store.View().Zone(s.peer.Zone).GetGuard() == nil); err == nil {
 		call, err = api.OpenTransfer(ctx, start, s.client.TransferVolume)
 	}

@@ -13,7 +13,8 @@ import (
 	"warden/dockerspec"
 )
 
-// untilGrace is the time that a manager gets for the last lines of a period.
+// untilGrace is how long a followed log stays open after the time until, so that the manager can
+// deliver the last lines.
 const untilGrace = 10 * time.Second
 
 // containerLogs sends the output of all tasks that a container has had, oldest first. Following

@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	// statsGap is the time between two answers of a stream. It is shorter than api.UsagePeriod, so
-	// answers repeat: the docker command shows dashes after two seconds of silence.
+	// statsGap is the time between two answers of a stream. The docker command shows dashes after
+	// two seconds of silence. The gap is therefore shorter than api.UsagePeriod, and some answers
+	// repeat a sample.
 	statsGap = time.Second
-	// statsTries bounds how often a single answer looks for the samples that it needs.
+	// statsTries is how often a request without a stream asks for a sample before it fails.
 	statsTries = 8
 )
 
@@ -38,8 +39,8 @@ func containerStats(r engineRequest) error {
 	if streams && oneShot {
 		return dockerError(http.StatusBadRequest, "cannot have stream=true and one-shot=true")
 	}
-	// `docker stats --no-stream` asks for all containers at once, so these requests wait as streams
-	// while there is room for them.
+	// `docker stats --no-stream` asks for all containers at once, so these requests count as
+	// streams too. If the limit on streams is reached, they go on as ordinary requests.
 	if err := r.becomeStream(); err != nil && streams {
 		return err
 	}
@@ -69,7 +70,7 @@ func (w *statsWatch) stream() error {
 	}
 	for err == nil || api.Transient(err) {
 		if err == nil {
-			// cannot fail: every time in nanoseconds has four digits of year
+			// Marshal cannot fail, because a time from int64 nanoseconds has a four-digit year.
 			line, _ := json.Marshal(w.answer())
 			if err := send(safejson.Escape(append(line, '\n'))); err != nil {
 				return err

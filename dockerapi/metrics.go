@@ -19,8 +19,8 @@ import (
 
 // This file serves the metrics that carry names, which Docker's API does not have. They are here
 // because this port already knows its callers, and Prometheus can use the same certificates. A
-// scrape is a few lists, so it shows only the caller's zones, and changes nothing in the state or
-// the audit log. Package metrics has the page without names.
+// scrape makes only reading calls in the caller's name, so it shows only the caller's zones, and
+// changes nothing in the state or the audit log. Package metrics has the page without names.
 
 var metricRoutes = []route{{pattern: "GET /metrics", handle: showMetrics}}
 
@@ -96,12 +96,12 @@ func (s *scrape) parse(query url.Values) (parts []string, err error) {
 	return slices.Compact(parts), nil
 }
 
-// has reports whether the object is in the page's shard. All managers and releases must agree on
-// that, because the shards of one cluster may come from different managers.
+// has reports whether the object is in the page's shard. All managers and releases must compute the
+// same shard, because the shards of one cluster may come from different managers.
 func (s *scrape) has(id string) bool { return crc32.ChecksumIEEE([]byte(id))%s.shards == s.shard-1 }
 
-// each calls f with the lines of a list. A list fails without a leader, because the counters of a
-// manager that lags behind would look like a reset.
+// each calls f with the lines of a list. It fails if the cluster has no leader. A stale replica
+// could report lower counters, which Prometheus would take for a reset.
 func (s *scrape) each(list *api.BrowseRequest, f func(*api.Line)) error {
 	for piece, err := range replies(s.ctx, s.Control.Browse, list) {
 		if err != nil {

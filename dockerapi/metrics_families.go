@@ -105,7 +105,7 @@ type row[T any] struct {
 
 var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// newRow takes the names and the values of the labels in turn.
+// newRow returns the row of an object. labels alternates between names and values.
 func newRow[T any](of T, labels ...string) row[T] {
 	text, before := make([]byte, 0, 256), byte('{')
 	for i := 0; i < len(labels); i, before = i+2, ',' {
@@ -115,9 +115,9 @@ func newRow[T any](of T, labels ...string) row[T] {
 	return row[T]{of, string(append(text, "} "...))}
 }
 
-// writeFamilies writes Prometheus's text format, and leaves errors to w.Flush. It does without
-// Prometheus's library, which would build and sort an object for each series, and would become a
-// part of wardenctl.
+// writeFamilies writes Prometheus's text format, and leaves errors to w.Flush. It does not use
+// Prometheus's library, because the library builds and sorts an object for each series, and would
+// be linked into wardenctl.
 func writeFamilies[T any](w *bufio.Writer, families []family[T], rows []row[T]) {
 	if len(rows) == 0 {
 		return

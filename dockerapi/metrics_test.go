@@ -183,7 +183,8 @@ func TestNodesThatHangDoNotStallAScrape(t *testing.T) {
 	}
 }
 
-// The tests of package metrics rely on this page when they check the shipped rules and dashboard.
+// The tests of package metrics rely on docs/reference/metrics.md when they check the shipped rules
+// and dashboard.
 func TestMetricsAreDocumented(t *testing.T) {
 	doc, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {

@@ -18,8 +18,9 @@ func (c Container) Stats(name string, now, before *api.NodeUsage) container.Stat
 	if now == nil {
 		return stats
 	}
-	// Clients divide the growth of the task's time by that of the time of all processors. That time
-	// counts from a recent moment, because it would pass 64 bits if it counted from 1970.
+	// Clients divide the growth of TotalUsage by the growth of SystemUsage, which is the time of
+	// all processors together. SystemUsage counts from an hour before the container was created,
+	// because it could overflow 64 bits if it counted from 1970.
 	since := createdNs - int64(time.Hour)
 	processors := uint64(max(1, (now.GetNanoCpus()+1e9-1)/1e9))
 	cpu := func(n *api.NodeUsage) (time.Time, container.CPUStats) {

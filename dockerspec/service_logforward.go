@@ -11,8 +11,8 @@ import (
 	"warden/taskspec"
 )
 
-// ForwardingDriver returns the settings with which one of Docker's log drivers begins, or nil
-// unless the driver is journald or syslog. Those of syslog lack their destination.
+// ForwardingDriver returns the initial settings of Docker's log driver journald or syslog, and nil
+// for any other driver. The settings of syslog have no destination yet.
 func ForwardingDriver(name string) *api.LogForward {
 	switch name {
 	case "journald":
@@ -89,7 +89,8 @@ func SetForwardOption(forward *api.LogForward, limits *api.LogLimits, key, value
 var ErrNoSyslogAddress = warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the driver syslog needs the option syslog-address"),
 	"add syslog-address=tcp://HOST:PORT or tcp+tls://HOST:PORT, or use the driver journald for the node's own log")
 
-// forwardLogs is like logDriver, for a driver that begins with the settings in forward.
+// forwardLogs parses the options of the driver journald or syslog. forward holds the driver's
+// initial settings.
 func (p *serviceParser) forwardLogs(d *swarm.Driver, forward *api.LogForward) {
 	if !p.fits(logOptionsPath, len(d.Options), listMax) {
 		return

@@ -130,7 +130,8 @@ func (p *serviceParser) volumeOptions(at string, m *api.Mount, o *mount.VolumeOp
 	default:
 		if len(d.Options) > 0 {
 			m.DriverOptions = maps.Clone(d.Options)
-			// The check of the whole service finds out whether the service has the secret.
+			// The sample always has the password's secret. The check of the whole service finds out
+			// later whether the service really has it.
 			sample := taskspec.Spec{Files: []taskspec.File{{Target: d.Options[taskspec.SecretOption]}}}
 			sample.Mounts = []taskspec.Mount{{Type: taskspec.MountVolume, Target: m.Target, DriverOptions: d.Options}}
 			p.report(at+".DriverConfig.Options", taskspec.CheckShares(sample))

@@ -99,7 +99,8 @@ type Ability struct {
 	IDMax                   uint32 // the highest uid or gid that a task can run as; 0: no limit
 	LacksFiles              bool   // whether images from files and folders of the node cannot run
 	LacksBridge             bool   // whether an image cannot run without a network setting
-	// an engine's default driver that would send logs somewhere, but gets none
+	// UnusedLogDriver names the engine's default log driver if that driver forwards logs. The
+	// driver gets no output of Warden's tasks.
 	UnusedLogDriver string
 }
 

@@ -54,8 +54,8 @@ func checkVolumeLine(v *api.VolumeLine) error {
 	return err
 }
 
-// Volume returns the line that lets the host named to receive the volume, or nil. If to is empty,
-// it returns the line that allows backups.
+// Volume returns the line that allows a restore or a move of the volume, or nil. The argument to is
+// the name of the receiving host. If it is empty, Volume returns the line that allows backups.
 func (c *Charter) Volume(volume, to string) *api.VolumeLine { return c.volumes[volumeName{volume, to}] }
 
 // Volumes returns the listed lines about volumes, sorted by volume.
@@ -65,7 +65,8 @@ func (c *Charter) Volumes() []*api.VolumeLine {
 	})
 }
 
-// AddVolume lists a backup, a restore or a move, in place of a line with the same destination.
+// AddVolume lists a backup, a restore or a move, and removes an older line for the same volume and
+// receiving host.
 func (d *Draft) AddVolume(v *api.VolumeLine) {
 	if old := d.base.Volume(v.Volume, v.To); old != nil {
 		d.RemoveVolume(old)
@@ -76,7 +77,7 @@ func (d *Draft) AddVolume(v *api.VolumeLine) {
 // RemoveVolume removes a listed line about a volume.
 func (d *Draft) RemoveVolume(v *api.VolumeLine) { addOnce(&d.entry.Remove.Volumes, v) }
 
-// VolumeText says all that a line allows.
+// VolumeText describes a line for its signers, with every field that the line has.
 func VolumeText(v *api.VolumeLine) string {
 	until := warden.FormatTime(time.Unix(0, v.ExpiresNs))
 	switch {

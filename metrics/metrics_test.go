@@ -226,8 +226,9 @@ var (
 	withLabels = regexp.MustCompile("`(warden_[a-z_]+)`(?:\\{([a-z_, ]+)\\})?")
 )
 
-// documented returns the labels of each metric in the tables of docs/reference/metrics.md: those of
-// this package, and those with names, for which package dockerapi has a test like TestDocumented.
+// documented returns the labels of each metric in the tables of docs/reference/metrics.md. own has
+// the metrics of this package. named has the metrics with names, which a test in package dockerapi
+// checks.
 func documented(t *testing.T) (own, named map[string]string) {
 	rows := func(text string) map[string]string {
 		labels := map[string]string{}

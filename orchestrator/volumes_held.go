@@ -9,9 +9,9 @@ import (
 )
 
 // While a volume is backed up, restored or moved, it has a hold (api.VolumeHold). A task with such
-// a volume is replaced like a task on a drained node, which is no failure. Its successor waits
-// until the hold has ended. Meanwhile no other task gets the successor's room, and afterwards the
-// successor is placed first.
+// a volume is replaced like a task on a drained node. That does not count as a failure. Its
+// successor waits until the hold has ended. Meanwhile no other task gets the successor's room, and
+// afterwards the successor is placed first.
 
 // held returns why the placed task must give up one of its volumes, or "".
 func (c *cluster) held(t *api.Task) string {
@@ -23,8 +23,9 @@ func (c *cluster) held(t *api.Task) string {
 	return ""
 }
 
-// awaitHolds adds each task whose volume has a hold to found.waits. A task without a home waits for
-// each volume of the name, because it might otherwise have got that volume's data.
+// awaitHolds adds each task whose volume has a hold to found.waits. A task that is bound to no node
+// waits for every held volume of that name in its zone, because it might get that volume once the
+// hold ends.
 func (c *cluster) awaitHolds(found *volumes, waits []*api.Task, copies map[string][]*api.Volume) {
 	held := map[string][]*api.Volume{}
 	for name, all := range copies {

@@ -13,7 +13,7 @@ import (
 	"warden/store/storetest"
 )
 
-// holdStep returns a step of one and the same hold, for the node's volume data.
+// holdStep returns a step of a hold on the node's volume "data". All steps use the same hold ID.
 func (b *bed) holdStep(step api.HoldVolume_Step, n *api.Node) *api.Operation {
 	hold := &api.VolumeHold{Id: strings.Repeat("h", warden.IDLength), Purpose: "move", Incoming: b.s.View().Volume(n.Id, "data") == nil}
 	return &api.Operation{Of: &api.Operation_HoldVolume{HoldVolume: &api.HoldVolume{Step: step, NodeId: n.Id, Name: "data", Hold: hold}}}

@@ -55,7 +55,7 @@ func (c *Client) Invoke(ctx context.Context, method string, request, reply any, 
 
 // NewStream implements grpc.ClientConnInterface. A stream with one request moves to another manager
 // if it fails before its first answer. A stream of events or of followed logs never moves, because
-// it would miss a part without notice.
+// the caller would miss events or lines without notice.
 func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s := &stream{client: c, ctx: ctx, desc: desc, method: method, opts: opts, bound: desc.ClientStreams || method == api.Control_Events_FullMethodName}
 	if err := s.open(); err != nil {

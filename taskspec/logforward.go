@@ -23,7 +23,7 @@ const (
 	logTagMax          = 128 // bytes, before the placeholders are replaced
 )
 
-// ParseLogDestination returns the one spelling of a destination: Journald, tcp://HOST:PORT or
+// ParseLogDestination returns the canonical spelling of a destination: Journald, tcp://HOST:PORT or
 // tcp+tls://HOST:PORT. As in Docker, the default port is 514. The error does not quote the text,
 // which may hold a password. Errors: CodeInvalid.
 func ParseLogDestination(text string) (string, error) {
@@ -76,7 +76,8 @@ func CheckLogDestinations(destinations ...string) error {
 	return nil
 }
 
-// logFacilities holds the names of syslog's facilities at their numbers (RFC 5424, section 6.2.1).
+// logFacilities holds the names of syslog's facilities, indexed by their numbers (RFC 5424, section
+// 6.2.1).
 var logFacilities = []string{"kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp",
 	16: "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7"}
 

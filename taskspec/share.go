@@ -17,9 +17,10 @@ import (
 type Share struct {
 	Type string // ShareNFS or ShareCIFS
 	// Host is the server in the device, and Server is the one that the node connects to. They
-	// differ only if the option addr names another.
+	// differ only if the option addr names another server.
 	Host, Server string
-	Path         string // the export, or the name of the share and a folder in it; begins with a /
+	// the NFS export, or the CIFS share with an optional folder; begins with a /
+	Path string
 	// Options holds the options of the file system under their main names. A flag has the value "".
 	Options map[string]string
 	// Secret is the target of the task's secret that holds the password, or "".
@@ -72,7 +73,7 @@ func (m Mount) Effective() Mount {
 }
 
 // checkDriver refuses options of a volume's driver that describe neither a share nor a bind mount.
-// No error quotes an option that it does not know, because the option may be part of a password.
+// No error quotes an unknown item of the option "o", because the item may be part of a password.
 func (m Mount) checkDriver() error {
 	if m.Type != MountVolume {
 		return invalid("it has type=%s and the options of a volume", warden.Clip(m.Type))
@@ -161,7 +162,7 @@ func (s Share) String() string {
 // CheckShares refuses the options of volume drivers that no node can honour. Errors: CodeInvalid,
 // CodeTooLarge.
 //
-// Like CheckSecretEnv, it is part of Check only for managers.
+// Check includes this check only for managers, for the same reason as CheckSecretEnv.
 func CheckShares(s Spec) error {
 	shares := 0
 	for _, m := range s.Mounts {
@@ -181,8 +182,9 @@ func CheckShares(s Spec) error {
 	return nil
 }
 
-// checkShareFiles refuses a password that the task lacks, and files that cannot change in place: a
-// mount keeps its password, and the daemon must not depend on a server while the task runs.
+// checkShareFiles refuses a password_secret that names no secret of the task. It also refuses
+// updates in place for the password, and for files inside the share. A mount cannot change its
+// password, and the daemon must not depend on a server while the task runs.
 func (m Mount) checkShareFiles(s Spec) error {
 	secret := m.DriverOptions[SecretOption]
 	holdsPassword := func(f File) bool { return secret != "" && SecretTarget(f.Target) == SecretTarget(secret) }
@@ -200,7 +202,7 @@ func (m Mount) checkShareFiles(s Spec) error {
 	return nil
 }
 
-// ShareServer returns the one spelling of a server's host name or IP address. Pure.
+// ShareServer returns the canonical spelling of a server's host name or IP address. Pure.
 func ShareServer(text string) string {
 	if addr, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")); err == nil {
 		return addr.Unmap().String()
@@ -219,8 +221,8 @@ func validServer(text string) bool {
 	return len(text) <= 253 && serverName.MatchString(text)
 }
 
-// ChangeShareServers returns a zone's servers after the removals and then the additions, sorted and
-// each once. Pure.
+// ChangeShareServers applies the removals and then the additions to a zone's servers. The result is
+// sorted and has no duplicates. Pure.
 func ChangeShareServers(now, remove, add []string) []string {
 	next := slices.Clone(now)
 	for _, text := range remove {

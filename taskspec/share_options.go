@@ -27,8 +27,8 @@ var valueHints = map[string]string{"": "write it without a value", optionNumber:
 // shareOptions lists all options that a share may have, by its type; "" is for both types. See
 // nfs(5) and mount.cifs(8). An option is absent if it could reach another server (mountaddr, unc,
 // multichannel), use files or keys of the node (credentials, sec=krb5, multiuser, fsc), share a
-// cache or a session with another mount (sharecache), or enable set-uid programs or devices. CIFS
-// lacks hard, because nothing can end a task that waits for such a mount.
+// cache or a session with another mount (sharecache), or enable set-uid programs or devices. The
+// option hard is absent for CIFS, because nothing can end a task that waits for such a mount.
 var shareOptions = map[string][]shareOption{
 	"": {
 		{"ro rw sync async noexec noatime nodiratime", ""},
@@ -71,7 +71,8 @@ var optionAliases = map[string]string{"nfsvers": "vers", "ip": "addr", "user": "
 // idleOptions are accepted and have no effect: they are defaults, or only mount(8) knows them.
 var idleOptions = strings.Fields("defaults auto noauto nofail _netdev bg fg intr nointr exec relatime nosuid nodev")
 
-// refusedOptions are those that an error may name. Any other text could be part of a password.
+// refusedOptions lists the unsupported options that an error may quote. Any other text could be
+// part of a password.
 var refusedOptions = strings.Fields("suid dev hard udp credentials cred cruid multiuser multichannel fsc sharecache unc prefixpath " +
 	"mountaddr mounthost clientaddr srcaddr source context remount sloppy xprtsec setuids cifsacl sfu")
 

@@ -13,7 +13,7 @@ func (b both) ListVolumes(cluster string) map[string]string {
 	return b.process.(executor.VolumeLister).ListVolumes(cluster)
 }
 
-// MountsNode returns where the volumes are.
+// MountsNode returns the location of the node's volumes.
 func (b both) MountsNode() mounts.Node {
 	return b.process.(interface{ MountsNode() mounts.Node }).MountsNode()
 }

@@ -1,4 +1,5 @@
-// What a view asks wardenctl beside the stream. Answers last until the operator leaves the view.
+// The requests that views send to wardenctl in addition to the stream. Their answers are kept until
+// the operator leaves the view.
 
 import { get, link } from './connection.js';
 import { redraw } from './redraw.js';
@@ -7,7 +8,7 @@ import { sentence } from './words.js';
 
 let visit = {};
 
-// kept returns an object in which the present view keeps what it knows of a subject. The object is
+// kept returns an object in which the current view stores its state about a subject. The object is
 // dropped when another view is drawn, or when the page has lost its rows.
 export const kept = (subject) => (visit.subjects[subject] ??= {});
 

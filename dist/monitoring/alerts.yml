@@ -1,8 +1,9 @@
-# Prometheus's alert rules for a Warden cluster. settings.yml has the numbers that depend on yours.
+# Prometheus's alert rules for a Warden cluster. settings.yml has the numbers that depend on your cluster.
 #
 # Every manager reports the cluster's figures, and one may lag behind, so the rules take the maximum
-# over the instances. Where a rule has two halves, the first names the object, and the second covers
-# what Prometheus does not see by name. All other labels stay, such as one for the cluster.
+# over the instances. Some rules have two halves. The first half uses metrics that name the object.
+# The second half uses the cluster's totals, for objects that Prometheus cannot see. All other
+# labels stay, such as one for the cluster.
 groups:
   - name: warden-services
     rules:
@@ -40,8 +41,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: 'The update of service {{ $labels.service }} is paused. Run `wardenctl service ps {{ $labels.service }}`.'}
-      # This rule stands in while the metrics with names are missing. It cannot tell a completed job
-      # from a missing task.
+      # This rule applies only while the metrics with names are missing. It cannot tell a completed
+      # job from a missing task.
       - alert: WardenTasksMissing
         expr: |
           (sum without (state) (max without (instance) (warden_cluster_tasks{state="running"}))
@@ -87,8 +88,9 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: 'A secret that renews itself is older than your longest period. Run `wardenctl secret ls`.'}
-      # A certificate counts in the last quarter of its time in the cluster. The second half covers
-      # a secret that the scraping operator does not see.
+      # The alert fires in the last quarter of the time between a certificate's renewal and its
+      # expiry, but at most 14 days before the expiry. The second half covers a secret that the
+      # scraping operator does not see.
       - alert: WardenSecretExpires
         expr: |
           max without (instance) (
@@ -295,7 +297,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: 'The brake keeps the tasks of {{ $value }} nodes from being replaced. Run `wardenctl status`.'}
-      # The cluster takes a client's word that a backup is stored. One with --local does not count.
+      # The cluster trusts a client's report that a backup is stored. A backup with --local does not
+      # count.
       - alert: WardenBackupOld
         expr: |
           time() - max without (instance) (warden_cluster_last_backup_timestamp_seconds)

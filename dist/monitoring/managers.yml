@@ -1,6 +1,6 @@
 # The address of `warden run --docker-listen` on a manager, such as ["10.0.0.5:2376"]. With a second
-# manager, the alerts on services outlast the first one. The rules and the dashboard count each
-# service and task once.
+# manager, the alerts on services keep working if the first manager fails. The rules and the
+# dashboard count each service and task once.
 - targets: []
 
 # A large cluster divides the page into shards instead:

@@ -25,7 +25,7 @@ func usageOf(t *testing.T, task executor.Task) executor.Usage {
 	return u
 }
 
-// between expects a figure from low to high.
+// between fails the test unless the figure is present and between low and high.
 func between(t *testing.T, what string, figure *uint64, low, high uint64) {
 	t.Helper()
 	if figure == nil {

@@ -5,8 +5,8 @@ import (
 	"warden/internal/cgroups"
 )
 
-// Usage implements executor.Metered. The engine is not involved, because its own call for the
-// figures costs far more than reading them.
+// Usage implements executor.Metered. It reads the kernel's files directly, because the engine's
+// call for stats costs far more.
 func (t *task) Usage() (executor.Usage, bool) {
 	netPID := t.record.PID
 	if t.record.HostNetwork {

@@ -8,5 +8,5 @@ func (e *Executor) HasVolume(name string) bool { return e.node.Has(name) }
 // ListVolumes implements executor.VolumeLister.
 func (e *Executor) ListVolumes(cluster string) map[string]string { return e.node.List(cluster) }
 
-// MountsNode returns where the volumes are, so that the daemon can copy their data.
+// MountsNode returns the location of the node's volumes, so that the daemon can copy their data.
 func (e *Executor) MountsNode() mounts.Node { return e.node }

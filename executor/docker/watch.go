@@ -33,7 +33,7 @@ type facts struct {
 	swap              bool // whether the engine can limit swap
 	cpus              int
 	root              string // the engine's data root
-	logDriver         string // the engine's default log driver, unless that only writes files
+	logDriver         string // the engine's default log driver; "" if that driver forwards nothing
 	remapped          bool   // whether root in a container is an unprivileged uid of the host
 	idMax             uint32 // the highest uid or gid in a container; 0 if unknown
 	unfit             error  // why no task can start on this engine, or nil

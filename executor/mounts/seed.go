@@ -14,21 +14,22 @@ import (
 	"warden"
 )
 
-// unfinished is a folder that exists while a copy is not complete. Each file is written in there,
-// and gets its real name only when it is whole.
+// unfinished names the folder that marks an incomplete copy. Each file is first written into this
+// folder, and is renamed to its real path when it is complete.
 const unfinished = ".warden-copying"
 
 // errOvertaken means that another task has completed the copy.
 var errOvertaken = errors.New("another task has completed the copy")
 
-// Seed copies the files that the task has at target into the detached mount tree, if that is an
+// Seed copies the files that the task has at target into the detached mount tree, if tree is an
 // empty folder. Docker does so for a share, and for a volume that is a folder of the node. The
 // calling thread must be as for Point.
 //
-// Others use such a folder too. So Seed writes as uid and gid, and for a strict task without
-// capabilities. It replaces no file, and copies no set-uid bit. Where that user may not change
-// owners, the copies stay with the user. A copy that was interrupted, or that another task is
-// making, is completed first, so that no task starts with a part of the files. Errors: CodeInvalid.
+// Other programs may use the folder too, so Seed writes with the rights of uid and gid. For a
+// strict task, it also drops all capabilities. It replaces no file, and copies no set-uid bit. If
+// the user may not change owners, the user owns the copies. Seed completes a copy that was
+// interrupted or that another task is making, so that no task starts with only some of the files.
+// Errors: CodeInvalid.
 func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
 	image, err := os.OpenRoot(target)
 	if err != nil { // The target is a file.
@@ -59,8 +60,9 @@ type seeder struct {
 	isStrict      bool
 }
 
-// asWriter calls f with the rights of the user. Becoming any other user than root takes away the
-// capabilities over files, but a program of the host is root in its namespace.
+// asWriter calls f with the rights of the user. The kernel drops the capabilities over files only
+// for a user other than root. A host program is root in its namespace, so asWriter itself drops the
+// capabilities for a strict task.
 func (s *seeder) asWriter(f func() error) error {
 	return asUser(s.uid, s.gid, func() error {
 		if !s.isStrict {
@@ -81,7 +83,7 @@ func (s *seeder) asWriter(f func() error) error {
 }
 
 func (s *seeder) openIfEmpty(tree *os.File) error {
-	// The task's /proc may not know the caller, so the path leads through the working directory.
+	// /proc/self may not exist in the task's /proc, so tree is opened as the working directory.
 	if err := tree.Chdir(); err != nil {
 		return err
 	}
@@ -116,7 +118,8 @@ func (s *seeder) copy(path string, _ fs.DirEntry, err error) error {
 	var create func() error
 	switch mode := info.Mode(); {
 	case path == "." && owner.Uid == 0:
-		// The image may lack the folder, and then says nothing about it.
+		// A target that root owns may be only a mount point that the image lacks, so the volume's
+		// folder keeps its owner.
 		return nil
 	case path == ".":
 		create = func() error { return nil }
@@ -155,7 +158,7 @@ func (s *seeder) copy(path string, _ fs.DirEntry, err error) error {
 	})
 }
 
-// write creates a whole file at path, or nothing. It returns fs.ErrExist if the path is taken.
+// write creates the file at path atomically. It returns fs.ErrExist if the path is taken.
 func (s *seeder) write(path string, content io.Reader, mode fs.FileMode) error {
 	if _, err := s.folder.Lstat(path); err == nil {
 		return fs.ErrExist
@@ -183,8 +186,8 @@ func (s *seeder) write(path string, content io.Reader, mode fs.FileMode) error {
 	return err
 }
 
-// finish removes the folder unfinished. The open draft of a slower task can prevent that, and that
-// task then removes the folder.
+// finish removes the folder unfinished. The removal can fail while a slower task has a draft open.
+// That task then removes the folder later.
 func (s *seeder) finish() error {
 	err := s.folder.RemoveAll(unfinished)
 	if errors.Is(err, syscall.ENOTEMPTY) || errors.Is(err, syscall.EBUSY) {

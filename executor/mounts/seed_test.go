@@ -52,7 +52,7 @@ func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
 		}
 	}
 
-	// What a task has deleted from a complete copy stays deleted.
+	// Once the copy is complete, Seed does not bring back a file that a task has deleted.
 	if err := os.Remove(filepath.Join(folder, "c")); err != nil {
 		t.Fatal(err)
 	}

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	unusedFile = "unused" // has Stored.CopyOf, until a task gets the volume
-	originFile = "origin" // has Stored.Origin
+	unusedFile = "unused" // holds Stored.CopyOf; removed when a task gets the volume
+	originFile = "origin" // holds Stored.Origin
 )
 
 // Stored describes a volume on the node's disk.
@@ -27,13 +27,14 @@ type Stored struct {
 	// Data is the folder that tasks mount. It is empty if the volume is missing, or has no data
 	// because no program has run with it yet.
 	Data string
-	// ID tells the folder from all others, also from earlier ones with the same path. It is empty
-	// if the file system does not record when a folder was made.
+	// ID identifies the folder. A folder that is created again at the same path gets another ID. It
+	// is empty if the file system does not record when a folder was made.
 	ID string
 	// CopyOf names the source of the data, as it was passed to Commit. It is empty once a task has
-	// had the data.
+	// mounted the volume.
 	CopyOf string
-	// Origin names what has last replaced the data, as it was passed to Commit.
+	// Origin identifies the signed restore or move that last replaced the data, as it was passed to
+	// Commit. It is empty unless the node is guarded.
 	Origin string
 	// Maker names the service that has made the volume, on a guarded node; see admitService.
 	Maker string
@@ -134,7 +135,8 @@ func (r *Replacement) Commit(ctx context.Context, copyOf, origin, maker string) 
 			return err
 		}
 	}
-	// The descriptor is older than the first write, so syncfs reports each write that has failed.
+	// syncfs reports only the write errors since its descriptor was opened. r.volumes was opened
+	// before the first write.
 	if err := cmp.Or(os.NewSyscallError("syncfs", unix.Syncfs(int(r.volumes.Fd()))), ctx.Err()); err != nil {
 		return err
 	}
@@ -151,5 +153,5 @@ func (r *Replacement) Commit(ctx context.Context, copyOf, origin, maker string) 
 	return r.volumes.Sync()
 }
 
-// Close deletes the old data after Commit, and otherwise the new data.
+// Close deletes the old data if Commit has swapped the folders, and the new data otherwise.
 func (r *Replacement) Close() error { return errors.Join(os.RemoveAll(r.temp), r.volumes.Close()) }

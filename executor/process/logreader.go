@@ -232,7 +232,8 @@ func (r *logReader) drain(f func(executor.Line) error) error {
 	}
 }
 
-// logChunks holds the buffers of read. A node that forwards logs polls each of them all the time.
+// logChunks holds the buffers of read. A node that forwards logs polls every log continuously, and
+// should not allocate a buffer for each poll.
 var logChunks = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
 func (r *logReader) read(file *os.File, f func(executor.Line) error) error {

@@ -121,7 +121,7 @@ func (m mounted) attach(owner user, isStrict bool) error {
 	if m.FillsEmpty {
 		writer := owner
 		if m.Type == taskspec.MountBind && !isStrict {
-			writer = user{} // Root can give the files their owners, which it cannot on a share.
+			writer = user{} // Root can set the owners of the copies here, but not on a share.
 		}
 		if err := mounts.Seed(tree, m.Target, writer.UID, writer.GID, isStrict); err != nil {
 			return err

@@ -14,8 +14,9 @@ import (
 	"warden/taskspec"
 )
 
-// A task's cgroup has the controllers that only count. Without io, the conformance suite would pass
-// with the slower sum over the task's processes.
+// A task's cgroup has the accounting controller: cpuacct with v1, or io with v2. The conformance
+// suite would not notice that io is missing, because the meter then adds up the figures of the
+// task's processes, which is slower.
 func TestTaskHasCounters(t *testing.T) {
 	t.Parallel()
 	task, err := open(t, filepath.Join(t.TempDir(), "tasks")).Start(t.Context(),

@@ -42,9 +42,9 @@ type Stay struct {
 	Claimed bool
 }
 
-// Tidy drafts the removal of the unused orders and versions, of all restores and moves, and of
-// the backups of unused volumes. Whatever the usage says, the newest
-// order of each service, the versions that it pins, and each newest version stay. Pure.
+// Tidy drafts the removal of the unused orders and versions. It also removes every line that allows
+// a restore or a move, and the lines that allow backups of unused volumes. Whatever the usage says,
+// the newest order of each service, the versions that it pins, and each newest version stay. Pure.
 func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 	k := keeper{c, map[*guard.Order]Stay{}, map[*api.ValueLine]Stay{}}
 	for _, v := range c.Values() {

@@ -53,13 +53,14 @@ func (b *Flags) Add(cmd *cobra.Command) {
 	f.StringVar(&b.cluster, "cluster", "", "refuse the backup unless its cluster has this `ID`")
 }
 
-// IdentityFlag declares --identity, whose values ReadKeys takes.
+// IdentityFlag declares --identity. Pass its values to ReadKeys.
 func IdentityFlag(cmd *cobra.Command, files *[]string) {
 	cmd.Flags().StringArrayVarP(files, "identity", "i", nil,
 		"`FILE` with the backup key, with shares of it, or with an SSH private key; may be repeated (default: standard input)")
 }
 
-// OpenFile opens the backup at path. It refuses a key in place of this path or of the others.
+// OpenFile opens the backup at path. others lists the command's other file names. OpenFile fails if
+// path or one of the others is a key or a share instead of a file name.
 func OpenFile(path string, others []string) (*os.File, error) {
 	if slices.ContainsFunc(append([]string{path}, others...), keyArgument.MatchString) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the command line has a key or share where the name of a file belongs"),
@@ -144,8 +145,8 @@ func (b *Flags) readKeys(cmd *cobra.Command, label backupfile.Label) ([]age.Iden
 	return ReadKeys(cmd, b.identities, only)
 }
 
-// ReadKeys reads private keys or shares from the files, or else from standard input. Shares must
-// belong to the key with the ID only, unless that is empty.
+// ReadKeys reads private keys or shares from the files, or else from standard input. If the
+// argument only is not empty, shares must belong to the key with that ID.
 func ReadKeys(cmd *cobra.Command, files []string, only string) (keys []age.Identity, _ error) {
 	terminal := prompt.On(cmd.InOrStdin(), cmd.ErrOrStderr())
 	text, err := keyio.Input{Files: files, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(cmd.Context(), keyio.Backup, only)

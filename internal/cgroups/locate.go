@@ -17,8 +17,8 @@ func OfContainer(id string, pid int) map[string]string {
 	return locate(id, string(memberships), string(mounts))
 }
 
-// locate is the pure part of OfContainer. It prefers v1, because a controller that is mounted there
-// is missing from v2.
+// locate is the pure part of OfContainer. It prefers v1, because a controller that is mounted as v1
+// is not available in v2.
 func locate(id, memberships, mountinfo string) map[string]string {
 	found := map[string]string{}
 	for line := range strings.Lines(memberships) { // ID:controllers:path, cgroups(7)
@@ -49,7 +49,7 @@ func locate(id, memberships, mountinfo string) map[string]string {
 }
 
 // mounted returns the directory of the cgroup at path in the hierarchy of the controllers, or "".
-// The v2 hierarchy has no controllers. A mount may show only a part of its hierarchy.
+// controllers is empty for the v2 hierarchy. A mount may show only a part of its hierarchy.
 func mounted(mountinfo, controllers, path string) string {
 	first, _, _ := strings.Cut(controllers, ",")
 	for line := range strings.Lines(mountinfo) { // proc_pid_mountinfo(5)

@@ -16,7 +16,7 @@ func TestLocate(t *testing.T) {
 		{"3:pids:/\n2:memory:/outer/docker/ID\n1:cpu,cpuacct:/docker/ID\n0::/\n", v1 + v2,
 			"map[cpu:/cg/cpu,cpuacct/docker/ID cpuacct:/cg/cpu,cpuacct/docker/ID memory:/cg/memory/docker/ID]"},
 		{"2:memory:/outer/ID\n0::/ID\n", v2 + v1, "map[cpu:/cg/ID memory:/cg/memory/ID pids:/cg/ID]"},
-		// These cgroups are another process's, or outside of what the mounts show.
+		// These cgroups belong to another container, or are not visible through the mounts.
 		{"0::/docker/other\n", v2, "map[]"},
 		{"0::/../docker-ID.scope\n", v2, "map[]"},
 		{"2:memory:/outermost/ID\n", v1, "map[]"},

@@ -90,8 +90,8 @@ func handDown(dir, leaf string) (enabled []string, err error) {
 	return enabled, fmt.Errorf("the cgroup %s delegates only %v of its controllers %v: %w", dir, enabled, available, err)
 }
 
-// countDisks enables the controller io for the children of dir, if that is possible. It limits
-// nothing, so tasks can do without it.
+// countDisks enables the controller io for the children of dir, if that is possible. Warden uses io
+// only to count, so a failure is ignored.
 func countDisks(dir string) {
 	if slices.Contains(words(dir, "cgroup.controllers"), "io") && !slices.Contains(words(dir, "cgroup.subtree_control"), "io") {
 		_ = Set(filepath.Join(dir, "cgroup.subtree_control"), "+io")

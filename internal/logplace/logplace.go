@@ -13,15 +13,15 @@ import (
 	"warden/api"
 )
 
-// apartMax is how far one output of a task can lag behind the other in the log. It bounds what is
-// read again if one of the outputs is silent.
+// apartMax is how far one output of a task can lag behind the other in the log. If one output is
+// silent, a resumed request goes back at most this far.
 const apartMax = time.Minute
 
 // Place is a place in one task's log. The zero value stands before the first line.
 type Place struct {
 	at    [2]mark // in standard output and standard error; each is ordered by time
-	first int64   // the time of the first line that came
-	from  int64   // what Resume has returned last
+	first int64   // the time of the first line that was read
+	from  int64   // the last result of Resume
 	lines int64
 }
 
@@ -29,7 +29,7 @@ type Place struct {
 func (p *Place) Lines() int64 { return p.lines }
 
 // Resume returns the time from which the log must be requested again, or 0 if no line was read.
-// tail is the tail of the request that has brought the first line, or -1.
+// tail is the Tail of the request that delivered the first line, or -1.
 func (p *Place) Resume(tail int64) (sinceNs int64) {
 	if p.lines == 0 {
 		return 0
@@ -37,8 +37,9 @@ func (p *Place) Resume(tail int64) (sinceNs int64) {
 	for i := range p.at {
 		m := &p.at[i]
 		m.skip = m.same
-		// Lines that were written together have one time, and a tail can begin among them. If the
-		// whole tail has come, the lines that it has left out must not count as new.
+		// Lines that were written together have the same time, and a tail can begin among them. The
+		// resumed request then also returns the lines before the tail. If the whole tail has been
+		// read, all lines with that time are skipped.
 		if m.timeNs == p.first && m.same <= tail && tail <= p.lines {
 			m.skip = math.MaxInt64
 		}
@@ -49,7 +50,7 @@ func (p *Place) Resume(tail int64) (sinceNs int64) {
 }
 
 // Passed reports whether the line lies before the place. Otherwise it moves the place past the
-// line. The sender may begin earlier than Resume has said.
+// line. The sender may send lines from before the time that Resume returned.
 func (p *Place) Passed(c *api.LogChunk) bool {
 	at := &p.at[0]
 	if c.GetStderr() {

@@ -10,8 +10,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// TestLogGoesOn: what comes again after a session has ended is left out, and nothing else, also
-// where lines have the same time, or the first ones are gone meanwhile.
+// TestLogGoesOn: after a reconnect, exactly the repeated lines are dropped. This also holds if
+// lines have the same time, or if the first lines have been deleted in the meantime.
 func TestLogGoesOn(t *testing.T) {
 	for name, c := range map[string]struct{ before, again, want []int64 }{
 		"all again":          {[]int64{1, 2, 3}, []int64{1, 2, 3, 4}, []int64{1, 2, 3, 4}},
@@ -37,8 +37,8 @@ func TestLogGoesOn(t *testing.T) {
 	}
 }
 
-// TestTailAmongEqualTimes: the lines that a tail has left out stay out, although they have the time
-// of its first line.
+// TestTailAmongEqualTimes: a resumed log does not deliver the lines before the tail, even if they
+// have the same time as the tail's first line.
 func TestTailAmongEqualTimes(t *testing.T) {
 	var p Place
 	for range 2 {

@@ -1,5 +1,6 @@
 # The label "case" keeps the series of each case apart. A case is named after the alert that it must
-# raise, and is well for the first two hours. A case whose name begins with "quiet" raises nothing.
+# raise. Its series are healthy for the first two hours. A case whose name begins with "quiet"
+# raises nothing.
 rule_files: [../../dist/monitoring/settings.yml, ../../dist/monitoring/alerts.yml]
 evaluation_interval: 1m
 tests:

@@ -352,7 +352,7 @@ func (x *tx) amend(kind api.Kind, next Record) {
 	x.written[Key{kind, next.GetId()}] = next
 }
 
-// mark is like amend, but does not notify watchers. It is for fields that only the rules read.
+// mark is like amend, but does not notify watchers. It is for fields that no watcher needs.
 func (x *tx) mark(kind api.Kind, next Record) {
 	key := Key{kind, next.GetId()}
 	if _, told := x.written[key]; !told {

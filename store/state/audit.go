@@ -79,8 +79,8 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 			tasks++
 		case api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_CHARTER_ITEM:
 		default:
-			// The end of Volume.Fresh or Volume.Confirmed gets no record, and nor does
-			// Service.Counts.
+			// A change through mark gets no record. Examples are the end of Volume.Fresh and a
+			// change of Service.Counts.
 			if k.Kind != api.Kind_KIND_VOLUME && k.Kind != api.Kind_KIND_SERVICE || !x.quiet[k] {
 				keys = append(keys, k)
 			}

@@ -208,9 +208,9 @@ var publicFields = strings.Fields(`AddressBlock.id AuditKey.verifier BackupRecip
 	SecretReference.secret_name SecretVersion.id SecretVersion.secret_id ServiceSpec.name Service.id TaskPolicy.bind_mounts TaskPolicy.capability_add
 	TaskIdentity.dns_names TaskPolicy.identity_dns TaskPolicy.log_destinations TaskPolicy.log_forward TaskPolicy.share_servers
 	TaskPolicy.capability_drop TaskPolicy.images TaskSpec.image TaskSpec.zone Token.cidr Token.hostname Token.id Token.operator_id Token.zone
-	Tombstone.hostname Tombstone.id Tombstone.zone Volume.id Volume.moved_to Volume.name Volume.node_id Volume.service_name Volume.zone Zone.id Zone.name ZoneGuard.pin
+	Tombstone.hostname Tombstone.id Tombstone.zone Volume.id Volume.moved_to Volume.name Volume.node_id Volume.service_name Volume.zone
 	TaskIdentity.audiences TaskPolicy.audiences Cluster.identity_issuer Schedule.cron Schedule.time_zone Making.secrets Making.seed
-	Cluster.trust_domain IdentityRotation.reason`)
+	Cluster.trust_domain IdentityRotation.reason Zone.id Zone.name ZoneGuard.pin`)
 
 // plantCanaries sets every text and byte string in m to the name of its field in angle brackets,
 // and adds that name to planted.

@@ -5,9 +5,9 @@ import (
 	"warden/api"
 )
 
-// count changes the counts of the task's service. It costs no entry in the log and wakes no
-// watcher. It waits for the end of the command, because mark would also hide the later operations
-// on the service from watchers.
+// count changes the counts of the task's service. The change needs no log entry of its own, and
+// wakes no watcher. It is applied at the end of the command, because an earlier call of mark would
+// also hide the later operations on the service from watchers.
 func count(x *tx, t *api.Task, add func(*api.ServiceCounts)) {
 	if x.version() < warden.CountsVersion {
 		return

@@ -67,7 +67,7 @@ func hasHold(v *api.Volume, h *api.HoldVolume) bool {
 	return v.GetHold() != nil && v.Hold.Id == h.GetHold().GetId()
 }
 
-// takeHold gives the hold to old, or to a new record if old is nil.
+// takeHold puts the hold on the volume old. If old is nil, it creates the volume's record.
 func takeHold(x *tx, old *api.Volume, h *api.HoldVolume) error {
 	hold := &api.VolumeHold{Id: h.GetHold().GetId(), Purpose: warden.Clip(h.GetHold().GetPurpose()), By: warden.Clip(h.GetHold().GetBy())}
 	next := &api.Volume{Id: VolumeID(h.GetNodeId(), h.GetName()), NodeId: h.GetNodeId(), Name: h.GetName()}
@@ -98,7 +98,7 @@ func takeHold(x *tx, old *api.Volume, h *api.HoldVolume) error {
 	return nil
 }
 
-// moveVolume replaces the volume on the node that h names with its successor, to.
+// moveVolume finishes a move. It replaces the volume on h.FromNodeId with the new record, to.
 func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	from := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, VolumeID(h.GetFromNodeId(), to.Name)))
 	if !hasHold(from, h) || from.Hold.Incoming || from.Zone != to.Zone || from.Id == to.Id {
@@ -108,7 +108,7 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 		return err
 	}
 	to.Labels, to.Fresh, to.Confirmed = from.Labels, from.Fresh, from.Confirmed
-	// The new record is younger than a namesake in another zone, which would become its owner. A
+	// A service of the same name in another zone must not own the new record; see KeepsVolume. A
 	// removed service stays the owner, so that its slots find their data if it is created again.
 	if s := first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, from.ServiceName); s == nil || KeepsVolume(s, from, x.version()) {
 		to.ServiceName, to.Slot = from.ServiceName, from.Slot
@@ -121,7 +121,7 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	slices.SortFunc(to.Sharers, func(a, b *api.VolumeSlot) int {
 		return cmp.Or(cmp.Compare(a.ServiceName, b.ServiceName), cmp.Compare(a.Slot, b.Slot))
 	})
-	// A slot that has got its data back, and has not run since, follows the data too.
+	// If a slot has its lost data back but has not run yet, its loss must name the new node.
 	for _, s := range slices.Collect(every[*api.Service](x.txn, api.Kind_KIND_SERVICE)) {
 		for _, l := range s.LostVolumes {
 			if l.Name == to.Name && l.NodeId == from.NodeId && l.ReplacedOn == "" {
@@ -131,7 +131,7 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 			}
 		}
 	}
-	// The copies that earlier moves have left name the node that has the data.
+	// The old copies from earlier moves must point to the node that now has the data.
 	for _, o := range list[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byName, to.Name) {
 		if o.MovedTo == from.NodeId && from.GetMeta().GetCreatedNs() <= o.GetMeta().GetUpdatedNs() {
 			next := api.Shallow(o)
@@ -145,8 +145,8 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	return nil
 }
 
-// VolumeSlots returns, by the name of each of the node's volumes, one task for each slot that uses
-// the volume or would return to it. These tasks only describe slots, and have no record.
+// VolumeSlots returns the slots that use each of the node's volumes or would return to it, by the
+// volume's name. Each slot is described by a task that has no record.
 func (v *View) VolumeSlots(node *api.Node) map[string][]*api.Task {
 	return slotsOn(v.txn(), node, v.ApplyVersion())
 }

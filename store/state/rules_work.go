@@ -149,7 +149,7 @@ func ruleTask(x *tx, old, next *api.Task) error {
 				return err
 			}
 		}
-		// Only a restart after a failure has both.
+		// A restart after a failure sets both fields. One after a success sets only the first.
 		if next.GetStartAfterNs() != 0 && next.GetRestarts() != 0 {
 			count(x, next, func(c *api.ServiceCounts) { c.Restarts++ })
 		}

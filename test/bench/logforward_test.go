@@ -24,7 +24,8 @@ func BenchmarkForwardLogs(b *testing.B) {
 	m.Ctl("node", "update", "--availability", "active", "m1")
 	m.Ctl("service", "create", "--detach=false", "--name", "talk", "--mode", "replicated-job", "--replicas", fmt.Sprint(tasks),
 		"--log-opt", "max-size=50m", "host", "seq", "-f", "%0100.0f", fmt.Sprint(each))
-	// The daemon's processor time is in its fields 14 and 15, in hundredths of a second.
+	// The daemon's processor time is in fields 14 and 15 of /proc/PID/stat, in hundredths of a
+	// second.
 	cpu := func() float64 {
 		stat := must[[]byte](b)(os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.Pid())))
 		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')'):]))
@@ -38,7 +39,7 @@ func BenchmarkForwardLogs(b *testing.B) {
 		before, got, buffer := cpu(), 0, make([]byte, 1<<20)
 		var first time.Time
 		for got < tasks*each {
-			// once in each record
+			// Each record has exactly one "<".
 			got += bytes.Count(buffer[:must[int](b)(conn.Read(buffer))], []byte("<"))
 			if first.IsZero() {
 				first = time.Now()

@@ -39,6 +39,7 @@ func (s *story) rounds(t *testing.T) {
 	p.shot("rounds-job")
 	m.Ctl("service", "update", "--detach", "--env-rm", "FAIL", "changer")
 	p.see("main", "changer Between rounds")
-	p.expect("/api/(history|usage)") // The page may ask about the service just as it goes.
+	// The page may ask about the service while it is being removed.
+	p.expect("/api/(history|usage)")
 	m.Ctl("service", "rm", "changer", "later")
 }

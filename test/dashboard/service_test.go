@@ -41,7 +41,8 @@ volumes:
 `
 
 // proxy stands between a tab and the dashboard, as a port forward does. It drops each request for
-// which passes returns false. It returns the origin, and a new address there.
+// which passes returns false. It returns the proxy's origin, and a new sign-in address at that
+// origin.
 func (c *command) proxy(t *testing.T, passes func(*http.Request) bool) (origin, address string) {
 	target, err := url.Parse(c.origin)
 	check(t, err)
@@ -68,7 +69,7 @@ func (s *story) loadsAgain(t *testing.T) {
 	p.expect("net::ERR_")
 	p.do(chromedp.Navigate(address))
 	p.see("#unloaded:not([hidden])", "keeps trying")
-	// waits for the page's own reload
+	// The connection comes back, and the test waits until the page has reloaded itself.
 	run(p, func(ctx context.Context, _ *chromedp.Target) (*network.Response, error) {
 		return chromedp.RunResponse(ctx, chromedp.Func(func(context.Context, *chromedp.Target) error { back.Store(true); return nil }))
 	})
@@ -145,6 +146,7 @@ func (s *story) stack(t *testing.T) {
 	if got := samples.Load(); got > left+1 { // One request may have been on its way.
 		t.Errorf("the page has asked %d times for usage after it left the service", got-left)
 	}
-	viewer.expect("/api/(history|usage)") // The page may ask about the service just as it goes.
+	// The page may ask about the service while it is being removed.
+	viewer.expect("/api/(history|usage)")
 	m.Ctl("stack", "rm", "talk")
 }

@@ -150,7 +150,8 @@ func TestLogsOutliveManager(t *testing.T) {
 		t.Errorf("service logs -f = exit %d, %s", code, logs.Output())
 	}
 
-	// Lines that were written together have one time, so the period may end after line 6.
+	// Lines that were written together have the same time, so --until may include lines after line
+	// 6.
 	all := strings.Split(alice.Ctl("service", "logs", "--raw", "-t", "count"), "\n")
 	until, _, _ := strings.Cut(all[5], " ")
 	n := 6

@@ -30,7 +30,7 @@ type monitored struct {
 	ports   []string // the managers' ports for Docker's API
 }
 
-// newMonitored starts the cluster. m2 gets the further arguments.
+// newMonitored starts the cluster. The daemon of m2 also gets argsOfM2.
 func newMonitored(t *testing.T, argsOfM2 ...string) *monitored {
 	c := &monitored{six: &six{Cluster: testcluster.New(t)}}
 	for i := range c.m {
@@ -73,8 +73,8 @@ func (c *monitored) edit(t *testing.T, from, to, old, next string) {
 	testca.Replace(t, filepath.Join(c.etc, "warden", to), []byte(strings.Replace(string(text), old, next, 1)))
 }
 
-// names returns a manager's page with names, on which each series keeps only the label service or
-// node, whichever comes first.
+// names returns a manager's metrics with names. It shortens the labels of each series to the name
+// of the service or node, as in warden_service_ready_tasks{web}.
 func (c *monitored) names(manager int) (page, error) {
 	key := filepath.Join(c.etc, "warden/key")
 	pair, err := tls.LoadX509KeyPair(key+"/cert.pem", key+"/key.pem")
@@ -220,7 +220,8 @@ func (p prometheus) await(t *testing.T, expr string) {
 }
 
 // dashboardQueries returns the queries of Grafana's dashboard, as Grafana sends them with its
-// variables set to All. The query of a variable becomes one for the series that have its label.
+// variables set to All. A variable's query label_values(SERIES, LABEL) becomes a query for the
+// series that have that label.
 func dashboardQueries(t *testing.T) (queries []string) {
 	var dashboard struct {
 		Panels     []struct{ Targets []struct{ Expr string } }

@@ -22,7 +22,7 @@ func TestProductionPage(t *testing.T) {
 	hosts := b.Hosts([]string{"m1", "m2", "m3", "m4", "w1", "w2", "w3"})
 	m1, page := hosts[0], openPage(t, "start/production.md", hosts)
 	for _, h := range hosts {
-		// Each host gets ufw, and an /etc and a folder for backups of its own.
+		// Each host gets ufw, its own /etc, and its own folder for backups.
 		if out, err := h.Run("sh", "-c", unpack+"mount -t tmpfs t /var/backups", t.TempDir(), files); err != nil {
 			t.Fatalf("preparing %s: %v\n%s", h.Name, err, out)
 		}
@@ -31,7 +31,7 @@ func TestProductionPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// where the package puts them
+	// The page names the examples at the path where the Debian package installs them.
 	page.text = strings.ReplaceAll(page.text, "/usr/share/warden/examples", examples)
 	shell(t, m1, page.dir, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=www.example.org "+
 		"-keyout key.pem -out chain.pem")

@@ -10,8 +10,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestStats reads the usage of a task through a manager that lacks the session of the task's node,
-// with wardenctl and with the docker command, until the node dies.
+// TestStats reads the usage of a task with wardenctl and with the docker command. wardenctl asks
+// both managers, so one of them must relay the call. The test then kills the task's node.
 func TestStats(t *testing.T) {
 	testcluster.Root(t)
 	testcluster.Need(t, "docker")

@@ -432,8 +432,9 @@ func (p *page) look(r store.Record) *api.Line {
 	return line
 }
 
-// judge records in the line whether a task matches its service's spec, or a service's rollout or
-// readiness. It reports whether the task or service is out of date.
+// judge completes the line. For a task, it records whether the task matches its service's spec. For
+// a service, it records the rollout, or the readiness if the request asks for that. It reports
+// whether the task or service is out of date.
 func (p *page) judge(line *api.Line) (outdated bool) {
 	switch o := line.Object.Of.(type) {
 	case *api.Object_Service:

@@ -45,7 +45,7 @@ const readingLogs = "reading logs"
 // Logs streams the logs of tasks and services from their nodes, ordered by timestamp. An unreadable
 // log is reported in a chunk with Notice set. If no log can be read, Logs returns an error.
 // Following a service includes its new tasks, and ends when the service is removed or its tasks
-// have ended for good, or at the end of the period.
+// have ended for good, or at r.UntilNs.
 func Logs(ctx context.Context, s *core.Call, r *api.ControlLogsRequest, send func(*api.LogChunk) error) error {
 	if tail := r.GetResume().GetTail(); min(r.Tail, tail) < -1 || max(r.Tail, tail) > warden.TailLogMax {
 		return warden.Errorf(warden.CodeInvalid, readingLogs, "the number of lines is -1 for all, or 0 to %d", warden.TailLogMax)
@@ -172,7 +172,7 @@ type logCall struct {
 	s      *core.Call
 	r      *api.ControlLogsRequest
 	begun  time.Time
-	states func() []*api.NodeState // as they were when the first node did not answer
+	states func() []*api.NodeState // read once, when a node first fails to answer
 	chosen logChoice
 	merge  *merge
 	reads  sync.WaitGroup
@@ -251,8 +251,8 @@ func (l *logCall) readTask(ctx context.Context, t *api.Task, log *taskLog, out *
 	}
 }
 
-// lastHeard returns when a node that does not answer was last heard from. That is now, unless the
-// node is down or has left.
+// lastHeard returns when the outage of an unreachable node began. For a node that is down, that is
+// its last contact, and for a removed node it is 1970. For any other node, it is now.
 func (l *logCall) lastHeard(nodeID string) time.Time {
 	if l.s.Seen().Node(nodeID) == nil {
 		return time.Unix(0, 0)
@@ -331,8 +331,8 @@ func notice(t *api.Task, text string) *api.LogChunk {
 	return &api.LogChunk{TaskId: t.GetId(), NodeId: t.GetNodeId(), TimeNs: time.Now().UnixNano(), Stderr: true, Notice: true, Data: []byte(text)}
 }
 
-// relay reads the log, resuming after the last line that was read. The request to the node ends
-// with asking, but a line that has arrived is passed on as long as ctx lasts.
+// relay reads the log, resuming after the last line that was read. The context asking bounds the
+// request to the node. ctx bounds the delivery of the lines that have arrived.
 func (l *logCall) relay(ctx, asking context.Context, t *api.Task, log *taskLog, out *source) error {
 	return log.read(func(r *api.LogsRequest, each func(*api.LogChunk) error) error {
 		r.Reader = l.s.LogReader()
@@ -494,7 +494,7 @@ func (l *logCall) over(v *store.View, tasks []*api.Task, ended map[string]time.T
 	return true
 }
 
-// followTask reads one task's log until the task or the period ends.
+// followTask reads one task's log until the task ends or the time log.until has passed.
 func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out *source) {
 	period, end := context.WithCancel(ctx)
 	defer end()
@@ -504,7 +504,7 @@ func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out
 	if l.followDuring(ctx, period, t, log, out) || ctx.Err() != nil {
 		return
 	}
-	// Lines of the period may still be on their way.
+	// Lines from before log.until may not have arrived yet, so the log is read once more.
 	if log.follow = false; log.tail == 0 {
 		log.begins(l.begun.UnixNano())
 	}

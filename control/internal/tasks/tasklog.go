@@ -8,8 +8,8 @@ import (
 	"warden/internal/logplace"
 )
 
-// taskLog selects lines of one task's log, across reconnects of its node. The manager applies the
-// end of the period itself, so that nodes of every version can serve it.
+// taskLog selects lines of one task's log, across reconnects of its node. The manager itself drops
+// the lines after until, so that this works with nodes of every version.
 type taskLog struct {
 	id     string
 	follow bool
@@ -72,8 +72,9 @@ func (l *taskLog) read(node nodeLog, put func(*api.LogChunk) error) error {
 	})
 }
 
-// findTail replaces the tail with a time and a number of lines to drop. A node counts a tail from
-// the end of the log, so findTail reads the log up to tailAt. It keeps no line in memory.
+// findTail converts l.tail into l.since and l.drop. A node can count a tail only from the end of
+// the log, so findTail reads the log up to l.tailAt and counts the lines itself. It keeps no line
+// in memory.
 func (l *taskLog) findTail(node nodeLog) error {
 	type start struct{ timeNs, lines int64 } // a time, and the number of lines since then
 	older, newer, newest := start{timeNs: l.since}, start{timeNs: l.since}, int64(0)
@@ -95,14 +96,14 @@ func (l *taskLog) findTail(node nodeLog) error {
 	return err
 }
 
-// disorderMax is how much later than its time a line is expected in a log. Standard output and
-// standard error are stamped before they take turns at the file.
+// disorderMax is how far the lines of a log are expected to be out of order. Lines of standard
+// output and standard error get their timestamps before they are written to the same file.
 const disorderMax = time.Second
 
 var errPast = errors.New("the log has passed the end of the period")
 
-// within makes the request, and passes on the lines from r.SinceNs to untilNs, which may be 0 for
-// no end. Older nodes ignore r.SinceNs.
+// within makes the request, and passes on the lines from r.SinceNs to untilNs. If untilNs is 0,
+// there is no upper bound. Older nodes ignore r.SinceNs.
 func within(node nodeLog, r *api.LogsRequest, untilNs int64, each func(*api.LogChunk) error) error {
 	past := false
 	err := node(r, func(c *api.LogChunk) error {

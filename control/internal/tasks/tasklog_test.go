@@ -11,9 +11,9 @@ import (
 	"warden/api"
 )
 
-// TestPeriodAndTail: a reader gets the last lines of the period, each once, however often the node
-// breaks off, and also from a node that ignores since. A resumed call gets the tail before its
-// first start, and all later lines.
+// TestPeriodAndTail: a reader gets the last lines of the period exactly once. This holds however
+// often the node disconnects, and also if the node ignores SinceNs. A resumed call gets the tail as
+// it was when the first call began, and all later lines.
 func TestPeriodAndTail(t *testing.T) {
 	const second = int64(time.Second)
 	now := time.Unix(100, 0)

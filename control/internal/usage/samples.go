@@ -14,13 +14,13 @@ import (
 
 const (
 	askFor = 3 * time.Second // how long a node may take to answer
-	// keptFor is how long a sample is kept for the check of the next one. It spans the usual
-	// intervals of Prometheus.
+	// keptFor is how long a sample is kept, so that the node's next sample can be compared with it.
+	// It is longer than the usual scrape intervals of Prometheus.
 	keptFor = 5 * time.Minute
 )
 
 // samples holds the newest sample of each node. However many callers there are, a manager asks a
-// node at most once in an api.UsagePeriod.
+// node at most once per api.UsagePeriod.
 type samples struct {
 	mu    sync.Mutex // guards the fields below
 	nodes map[string]*sample
@@ -32,8 +32,8 @@ type sample struct {
 	done chan struct{} // closed when the other fields are set; they never change afterwards
 	// at is when the node answered, or when the call failed.
 	at time.Time
-	// usage is the last answer that passed vet, and takenAt the time when the node was asked for
-	// it. The next answer is compared with it.
+	// usage is the last answer that passed vet. The next answer is compared with it. takenAt is
+	// when the manager asked for usage.
 	usage   *api.NodeUsage
 	takenAt time.Time
 	trouble string // why callers get no figures, or ""
@@ -60,7 +60,8 @@ func (all *samples) of(ctx context.Context, s *core.Server, nodeID string) (*sam
 			one.usage, one.takenAt = last.usage, last.takenAt
 		}
 		all.nodes[nodeID] = one
-		// Other callers wait for the same sample, so it must not end with this caller.
+		// Other callers wait for the same sample, so the request must not end when this caller
+		// leaves.
 		go one.take(context.WithoutCancel(ctx), s, nodeID) // ends within askFor
 	}
 	all.mu.Unlock()

@@ -1,6 +1,6 @@
 // Package usage tells operators what their tasks use. It asks the nodes, and stores nothing in the
-// state. A node's answer is checked as a whole, and supplies only the figures of that node's own
-// tasks: every name in a reply comes from the caller's view.
+// state. A node's answer is accepted or refused as a whole. It supplies only the figures of that
+// node's own tasks. Every name in a reply comes from the caller's view.
 package usage
 
 import (
@@ -24,8 +24,8 @@ import (
 const (
 	op = "reading the usage of tasks"
 
-	nodesAtOnce = 64 // that one call waits for
-	nodeCost    = 20 // what a node costs a caller's pace; a task costs 1
+	nodesAtOnce = 64 // the most nodes that one call asks at a time
+	nodeCost    = 20 // what a node counts in Shares.UsageTasks; a task counts 1
 )
 
 // Usage streams one reply for each selected node. It answers from this manager's replica, and so
@@ -174,7 +174,8 @@ func tasksOf(v *store.View, references []string) ([]*api.Task, error) {
 	return slices.Collect(maps.Values(tasks)), nil
 }
 
-// runs reports whether the task may have a program, according to the last report of its node.
+// runs reports whether the task may have a running process, according to the last report of its
+// node.
 func runs(t *api.Task) bool {
 	state := t.GetStatus().GetState()
 	return t.GetNodeId() != "" && state >= api.TaskState_TASK_STARTING && !state.Ended()

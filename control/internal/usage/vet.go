@@ -10,8 +10,8 @@ import (
 	"warden/api"
 )
 
-// Bounds that no real task reaches. The sum of a node's figures can still pass 64 bits, so clients
-// add floating-point numbers.
+// Bounds that no real task reaches. The sum of a node's figures can still overflow 64 bits, so
+// clients add floating-point numbers.
 const (
 	coresMax     = 8192    // the most that Linux can be built for
 	processesMax = 1 << 22 // Linux's highest PID
@@ -19,10 +19,10 @@ const (
 	counterMax   = 1 << 63
 )
 
-// vet returns the IDs and the figures in a node's answer, sorted by ID, or why no honest node gives
-// that answer. foreign reports whether a task belongs to another node. An answer may have a task
-// that the state does not know, because a node may still be stopping it. The errors name no task,
-// because callers of all zones get them. Pure.
+// vet returns the IDs and the figures in a node's answer, sorted by ID. It returns an error if no
+// honest node would give that answer. foreign reports whether a task belongs to another node. An
+// answer may have a task that the state does not know, because a node may still be stopping it. The
+// errors name no task, because callers of all zones get them. Pure.
 func vet(answer *api.NodeUsage, foreign func(taskID string) bool) (*api.NodeUsage, error) {
 	if len(answer.GetTasks()) > warden.AssignTasksMax {
 		return nil, fmt.Errorf("it lists more than %d tasks", warden.AssignTasksMax)
@@ -57,8 +57,9 @@ func vet(answer *api.NodeUsage, foreign func(taskID string) bool) (*api.NodeUsag
 	return usage, nil
 }
 
-// follows returns why next cannot have been read within the given time after last, which may be
-// nil. The counters of disks and networks may fall, and the node's clock may be set back. Pure.
+// follows returns an error if the sample next is impossible after the sample last, which may be
+// nil. within is the longest time that can have passed between them. The counters of disks and
+// networks may fall, and the node's clock may be set back. Pure.
 func follows(last, next *api.NodeUsage, within time.Duration) error {
 	for _, to := range next.Tasks {
 		from := last.Task(to.TaskId)

@@ -205,8 +205,9 @@ func otherCopies(v *store.View, volume *api.Volume) (warnings []string) {
 	return warnings
 }
 
-// OwnerOfRestored returns the slot that gets a volume after a restore, or nil if the store chooses
-// or the volume keeps its owner. ref is as in ownedBy, or empty. The volume need not have a record.
+// OwnerOfRestored returns the slot that gets a volume after a restore. It returns nil if the volume
+// keeps its owner, or if the store chooses the slot. ref is SERVICE, SERVICE.SLOT or empty. The
+// volume need not have a record.
 func OwnerOfRestored(v *store.View, n *api.Node, volume *api.Volume, ref string) (_ *api.VolumeSlot, warnings []string, _ error) {
 	if ref != "" {
 		unconfirmed := api.Shallow(volume)
@@ -236,8 +237,8 @@ func OwnerOfRestored(v *store.View, n *api.Node, volume *api.Volume, ref string)
 	return nil, warnings, nil
 }
 
-// Superseded reports whether the node to which the data of old has moved still has that data, as
-// far as the records tell. Otherwise old may be the last copy.
+// Superseded reports whether the records show that the target of a move still has the data. old is
+// the copy that the move has left behind. If the result is false, old may be the last copy.
 func Superseded(v *store.View, old *api.Volume) bool {
 	next := v.Volume(old.MovedTo, old.Name)
 	// A record that is younger than the move belongs to another volume.
@@ -249,8 +250,8 @@ func Superseded(v *store.View, old *api.Volume) bool {
 	})
 }
 
-// revived returns the record that makes the old copy of a moved volume a volume again. ref is as in
-// ownedBy, or empty.
+// revived returns the record that puts the old copy of a moved volume back into use. ref is
+// SERVICE, SERVICE.SLOT or empty.
 func revived(v *store.View, n *api.Node, old *api.Volume, ref string) (*api.Volume, error) {
 	next := api.Clone(old)
 	next.MovedTo, next.Removing, next.Confirmed = "", false, true

@@ -97,8 +97,9 @@ func Report(r report.Status, v *store.View) {
 	r.Unwell, r.Notes = append(r.Unwell, firstLines(unwell)...), append(r.Notes, firstLines(append(movedClaims(v), notes...))...)
 }
 
-// movedClaims returns a line for each claim in a restored cluster whose name a service has on
-// another node. If the volume was moved after the backup, the service's record is outdated.
+// movedClaims returns warnings for a restored cluster. It warns if a node claims a volume, and a
+// service owns a volume of the same name on another node. The volume may have been moved after the
+// backup, and the restored record then names the wrong node.
 func movedClaims(v *store.View) (lines []string) {
 	if v.Cluster().GetRestore() == nil {
 		return nil
@@ -339,7 +340,8 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 	return ", and starts with other data: " + text + ". Check the data, and then run " + accept
 }
 
-// awaitsFolder reports whether the loss is a missing folder whose record still binds the slot.
+// awaitsFolder reports whether the volume's folder is missing while its record still exists. That
+// record keeps the slot on the same node.
 func awaitsFolder(v *store.View, l *api.LostVolume) bool {
 	return l.Cause == api.LossCause_LOSS_CAUSE_MISSING && v.Volume(l.NodeId, l.Name) != nil
 }

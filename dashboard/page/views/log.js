@@ -1,4 +1,5 @@
-// The end of a service's log. Each read leaves a record in the audit log, so only a click reads.
+// The end of a service's log. Each read leaves a record in the audit log, so the page reads the log
+// only after a click.
 
 import { ask, failure, kept } from '../answers.js';
 import { post } from '../connection.js';
@@ -43,6 +44,6 @@ function lines(question) {
       h('span.printed', stderr && unseen('Standard error: '), name(plain(text))))));
 }
 
-// plain drops what only formats a line in a terminal. Other control characters become escapes, as
-// in every text of the page.
+// plain removes colour codes and a final carriage return, and expands tabs. Other control
+// characters become escapes, as in every text of the page.
 const plain = (text) => text.replace(/\x1b\[[\d;]*m|\r$/g, '').replaceAll('\t', '    ');

@@ -38,7 +38,7 @@ export function tasksPanel(tasks, { withNodes, more = [] }) {
     muted(number(tasks.length)));
 }
 
-// endedPanel shows the tasks of a service that have ended last.
+// endedPanel shows the most recently ended tasks of a service.
 export function endedPanel({ key }) {
   const { tasks, more } = current(`api/history?${new URLSearchParams({ service: key })}`).answer ?? {};
   const ran = ({ started, ended }) => note(started ? `Ran for ${duration(ended - started)}` : 'Never ran');

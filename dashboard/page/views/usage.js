@@ -8,7 +8,7 @@ import { redraw } from '../redraw.js';
 import { bytes, count, number, sentence } from '../words.js';
 
 const PERIOD = 2_000; // api.UsagePeriod
-const REST_FACTOR = 5; // A slow answer is followed by a rest that is this many times as long.
+const REST_FACTOR = 5; // After a slow answer, the page waits this many times as long as the answer took.
 const POINTS = 60;
 const COUNTERS = ['cpu', 'diskRead', 'diskWritten', 'received', 'sent'];
 
@@ -32,7 +32,8 @@ export function usageOf(service) {
   return usage;
 }
 
-// take gives each sample the rates of its counters, per second, and adds the sums to the totals.
+// take stores the new samples with the rates of their counters, per second. It appends the sums
+// over all tasks to usage.totals.
 function take(usage, samples) {
   const total = {};
   usage.tasks = new Map(Object.entries(samples).map(([id, sample]) => {
@@ -94,7 +95,7 @@ function trend(values) {
     values.length > 1 && [h('polygon', { points: `0,20 ${points.join(' ')} 100,20` }), h('polyline', { points: points.join(' ') })]);
 }
 
-// usageColumns returns the columns that a table of the service's tasks gets.
+// usageColumns returns the CPU and memory columns for the table of the service's tasks.
 export function usageColumns(service, { tasks }) {
   const cell = (draw) => (task) => (task.state === 'running' && draw(tasks.get(task.key) ?? {})) || muted('–');
   return !service.running ? [] : [

@@ -98,8 +98,8 @@ func createBackup(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.B
 	return ui.WriteFailed(err)
 }
 
-// CheckTarget keeps a mistyped path from replacing a key file or a device. isBackup tells from the
-// start of a file whether the file may be replaced.
+// CheckTarget keeps a mistyped path from replacing a key file or a device. isBackup gets the first
+// bytes of an existing file, and reports whether that file may be replaced.
 func CheckTarget(c *cli.Run, path string, isBackup func(start string) bool) error {
 	refuse := func(code warden.Code, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(code, "creating a backup", format, args...), "give the name of a new file, or - for a pipe")

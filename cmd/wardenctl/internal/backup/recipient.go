@@ -102,8 +102,8 @@ func recipientRemoveCommand(c *cli.Run) *cobra.Command {
 	}
 }
 
-// ReadRecipient reads a public key, or the file that has one. It parses the key here, so that a
-// private key never leaves this machine.
+// ReadRecipient parses text, which is a public key or the path of a file with one. The client does
+// the parsing, so that a private key given by mistake never leaves this machine.
 func ReadRecipient(ctx context.Context, c *cli.Run, text string) (backupkey.Recipient, error) {
 	if !backupkey.IsRecipient(text) && !backupkey.IsPrivate(text) {
 		raw, err := c.ReadText(ctx, "public key", text, 4*warden.BackupRecipientBytes)

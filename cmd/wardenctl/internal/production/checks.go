@@ -1,7 +1,7 @@
 // Package production compares a cluster with the page "Going to production" of the manual, for
 // `wardenctl status --production`. It reads only what an auditor may list, and changes nothing.
 //
-// Whether the cluster works at this moment is the question of plain `status`, and is left to it.
+// The package does not check whether the cluster works at this moment. Plain `status` does that.
 package production
 
 import (
@@ -43,7 +43,7 @@ type difference struct {
 	// ID is the name of the check, followed by a slash and an object's name if the check looks at
 	// several objects.
 	ID       string
-	Step     int // of the page
+	Step     int // the number of the page's step
 	Text     string
 	Command  string
 	Accepted bool
@@ -151,7 +151,7 @@ func joinTokens(f facts, add report) {
 	}
 }
 
-// zoneSetting returns a check of one of the settings that --hardened makes.
+// zoneSetting returns a check that each zone has one of the settings of --hardened.
 func zoneSetting(holds func(*api.Zone) bool, flag, text string) func(facts, report) {
 	return func(f facts, add report) {
 		for _, z := range f.zones {
@@ -166,8 +166,8 @@ func updateZone(z *api.Zone, flags ...string) string {
 	return "wardenctl zone update " + strings.Join(flags, " ") + " " + shellword.Quote(z.GetName())
 }
 
-// privileges reports the allowances with which a deployer can take over a node. Other bind mounts
-// pass, because only the admin knows what these paths contain.
+// privileges reports the capabilities, set-uid programs and bind mounts with which a deployer can
+// take over a node. Other bind mounts pass, because only the admin knows what these paths contain.
 func privileges(f facts, add report) {
 	for _, z := range f.zones {
 		var allowed, flags []string
@@ -212,7 +212,8 @@ func staticAdmins(f facts, add report) {
 	for _, o := range f.operators {
 		var flags string
 		for _, k := range o.GetKeys() {
-			// A key that was exported for Docker's clients ends with the key that made it.
+			// A key that was exported for Docker's clients stops working when its parent key is
+			// removed.
 			if k.GetStatic() && k.GetParentId() == "" && k.GetExpiresNs() > f.now.UnixNano() {
 				flags += " --key-rm " + shellword.Quote(k.GetId())
 			}
@@ -236,8 +237,8 @@ func backups(f facts, add report) {
 	}
 }
 
-// logs wants a zone with workers that forwards to another host. One such zone is enough, because
-// the logs of other zones may not matter.
+// logs checks that some zone with workers forwards its logs to another host. One such zone is
+// enough, because the logs of other zones may not matter.
 func logs(f facts, add report) {
 	forwards := map[string]bool{}
 	for _, z := range f.zones {

@@ -55,7 +55,8 @@ func CheckAccepted(accepted []string) error {
 	return nil
 }
 
-// read refuses an operator who sees only some zones, because a partial view could pass.
+// read collects the facts. d.Cluster refuses an operator who sees only some zones, so a partial
+// view cannot pass the checks.
 func read(ctx context.Context, d *cli.Daemon) (f facts, err error) {
 	if f.cluster, err = d.Cluster(ctx); err != nil {
 		return f, err

@@ -42,8 +42,8 @@ func (l *logChange) takeOption(text string) error {
 	return err
 }
 
-// apply applies the log flags to t. As in Docker, naming a driver drops the earlier options. Which
-// options exist depends on the driver, which may be the one that t has already. Errors: CodeUsage.
+// apply applies the log flags to t. As in Docker, naming a driver drops the earlier options. The
+// valid options depend on the driver. Without --log-driver, t keeps its driver. Errors: CodeUsage.
 func (l *logChange) apply(t *api.TaskSpec) error {
 	if l.driver != "" {
 		t.Logs, t.LogForward = nil, dockerspec.ForwardingDriver(l.driver)

@@ -64,7 +64,8 @@ func NodeCommand(c *cli.Run) *cobra.Command {
 	})
 }
 
-// command completes cmd. Without arguments, the table has the rows of summary.
+// command adds the flags and RunE to cmd. The table has a row for each task if the user gives
+// arguments, and is grouped by summary otherwise.
 func command(c *cli.Run, summary grouping, cmd *cobra.Command,
 	request func(context.Context, *cli.Daemon, []string) (*api.UsageRequest, error)) *cobra.Command {
 	w := watch{c: c}
@@ -159,8 +160,9 @@ func (w *watch) ask(ctx context.Context, d *cli.Daemon) (sample, error) {
 	return nil, err
 }
 
-// show prints one table of a stream. At a terminal it replaces the last one, and has the warnings
-// below it. Elsewhere, a warning is printed when it is new.
+// show prints one table of a stream. At a terminal, the table replaces the previous one, and the
+// warnings stand below it. Elsewhere, show prints only the warnings that the previous table did not
+// have.
 func (w *watch) show(table ui.Listing, warnings []string) error {
 	if w.screen.Out == nil {
 		for _, text := range warnings {
@@ -185,7 +187,7 @@ func (w *watch) show(table ui.Listing, warnings []string) error {
 	return nil
 }
 
-// cut shortens lines to fit the room. Pure.
+// cut returns at most room lines. If it drops lines, its last line says how many. Pure.
 func cut(lines []string, room int) []string {
 	if len(lines) <= room {
 		return lines

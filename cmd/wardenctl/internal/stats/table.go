@@ -23,7 +23,7 @@ const (
 	byNode
 )
 
-// figure is a sum over tasks. It is unknown until a task has the figure.
+// figure is a sum over tasks. It is known if at least one task has reported a value.
 type figure struct {
 	sum   float64
 	known bool
@@ -77,7 +77,7 @@ func (r *row) add(t *api.TaskUsage, rates api.UsageRates) {
 	add(&r.sent, rates.Sent)
 }
 
-// rowsOf adds up a sample, in the order of the table. last is the sample before, or nil. Pure.
+// rowsOf returns the sorted rows of the sample now. last is the previous sample, or nil. Pure.
 func rowsOf(by grouping, now, last sample) []*row {
 	rows := map[string]*row{}
 	rowOf := func(r row) *row {

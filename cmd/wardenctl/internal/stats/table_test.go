@@ -10,7 +10,7 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// sampleAt returns a sample after so many seconds. Node a runs two tasks of web, the silent node b
+// sampleAt returns the sample at the given second. Node a runs two tasks of web, the silent node b
 // runs a third, and node c runs none.
 func sampleAt(seconds uint64) sample {
 	task := func(id, name string) *api.TaskUsage {

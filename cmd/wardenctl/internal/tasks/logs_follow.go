@@ -18,10 +18,12 @@ import (
 // Bounds for following logs through another manager.
 const (
 	resumePause = 500 * time.Millisecond
-	resumeFor   = 2 * time.Minute // how long the managers may be away
-	// If a call lasts longer than settledAfter, its manager counts as working, even without a line.
+	resumeFor   = 2 * time.Minute // how long to keep trying while no manager answers
+	// If a call lasts longer than settledAfter, its manager counts as working, even if it has sent
+	// no line.
 	settledAfter = 30 * time.Second
-	// placesMax bounds the request. For further tasks, the manager only repeats more lines.
+	// placesMax is the most tasks whose position a resumed request names. For other tasks, the
+	// manager repeats more lines, which the reader drops.
 	placesMax = 1024
 )
 
@@ -33,12 +35,12 @@ type logReader struct {
 	warn    func(text string) error
 
 	places map[string]*logplace.Place // by task ID
-	lines  int                        // that were passed to each
-	failed error                      // of each
+	lines  int                        // the number of lines passed to the function each
+	failed error                      // the last result of the function each
 }
 
 // read passes each line and notice to r.each. In a context, a followed log goes on through another
-// manager if its manager goes away. A socket leads to no other manager.
+// manager if its manager goes away. Over the local socket, there is no other manager to try.
 func (r *logReader) read(ctx context.Context) error {
 	r.places = map[string]*logplace.Place{}
 	if !r.request.GetFollow() || r.d.Remote == nil {
@@ -70,7 +72,7 @@ func (r *logReader) read(ctx context.Context) error {
 	}
 }
 
-// call makes one call, and leaves out the lines that an earlier call has brought.
+// call makes one call, and drops the lines that an earlier call has delivered.
 func (r *logReader) call(ctx context.Context, request *api.ControlLogsRequest) error {
 	stream, err := r.d.Control.Logs(ctx, request)
 	if err != nil {

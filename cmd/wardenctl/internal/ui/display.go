@@ -21,7 +21,7 @@ func (d *Display) Rows() int { return min(usualRows, d.Height()) }
 
 const usualRows = 25
 
-// Height is like Rows, for lines that may fill the whole terminal.
+// Height returns how many lines fit on the terminal. Unlike Rows, it may exceed usualRows.
 func (d *Display) Height() int {
 	const least = 5
 	if d.Out == nil {

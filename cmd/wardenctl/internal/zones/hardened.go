@@ -4,7 +4,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// hardened has the flags for which --hardened stands. Package production checks the same settings.
+// hardened holds the flags and values that --hardened sets. Package production checks the same
+// settings.
 var hardened = map[string]string{"host-network": "forbid", "lost-volume": "wait", "secret-env": "forbid"}
 
 const hardenedHelp = `

@@ -32,13 +32,13 @@ func parseLogForward(text string) (string, error) {
 
 const logForwardHelp = "send the output of all tasks to journald, tcp://HOST:PORT or tcp+tls://HOST:PORT; none turns forwarding off"
 
-// newLogFlags are the flags of a new zone or charter.
+// newLogFlags declares the log flags for a new zone or charter.
 func newLogFlags(flags *pflag.FlagSet, policy *api.TaskPolicy) {
 	logDestinationFlag(flags, &policy.LogDestinations)
 	opt.Var(flags, &policy.LogForward, "log-forward", "DEST", logForwardHelp, parseLogForward)
 }
 
-// updateLogFlags are the flags of an update.
+// updateLogFlags declares the log flags of `zone update`.
 func updateLogFlags(flags *pflag.FlagSet, r *api.UpdateZoneRequest) {
 	logDestinationFlag(flags, &r.LogDestinationsAdd)
 	flags.StringArrayVar(&r.LogDestinationsRemove, "log-destination-rm", nil,
