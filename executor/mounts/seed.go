@@ -18,6 +18,9 @@ import (
 // folder, and is renamed to its real path when it is complete.
 const unfinished = ".warden-copying"
 
+// walksMax bounds how often Seed begins its copy.
+const walksMax = 4
+
 // errOvertaken means that another task has completed the copy.
 var errOvertaken = errors.New("another task has completed the copy")
 
@@ -42,7 +45,15 @@ func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
 	}
 	defer s.folder.Close()
 	defer syscall.Umask(syscall.Umask(0))
-	if err = fs.WalkDir(image.FS(), ".", s.copy); s.begun && (err == nil || errors.Is(err, errOvertaken)) {
+	// A task with another image may finish first, and remove the folder unfinished with this task's
+	// draft. The next walk makes the folder again.
+	for range walksMax {
+		s.begun = false
+		if err = fs.WalkDir(image.FS(), ".", s.copy); !isGone(err) {
+			break
+		}
+	}
+	if s.begun && (err == nil || errors.Is(err, errOvertaken)) {
 		err = s.asWriter(s.finish)
 	}
 	if err != nil {
@@ -56,7 +67,7 @@ func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
 type seeder struct {
 	image, folder *os.Root
 	uid, gid      int
-	begun         bool // the folder unfinished was made or found
+	begun         bool // the image has files, and the folder unfinished was made or found
 	isStrict      bool
 }
 
@@ -93,10 +104,11 @@ func (s *seeder) openIfEmpty(tree *os.File) error {
 		return err
 	}
 	defer dir.Close()
-	_, err = os.Lstat(unfinished)
-	s.begun = err == nil
-	if _, err := dir.Readdirnames(1); !s.begun && !errors.Is(err, io.EOF) {
-		return err
+	// The list comes first. In the other order, a copy that begins in between would look complete.
+	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
+		if _, err := os.Lstat(unfinished); err != nil {
+			return err
+		}
 	}
 	s.folder, err = os.OpenRoot(".")
 	return err
@@ -124,7 +136,13 @@ func (s *seeder) copy(path string, _ fs.DirEntry, err error) error {
 	case path == ".":
 		create = func() error { return nil }
 	case mode.IsDir():
-		create = func() error { return s.folder.Mkdir(path, mode.Perm()|0o700) }
+		create = func() error {
+			err := s.folder.Mkdir(path, mode.Perm()|0o700)
+			if err == nil && mode&fs.ModeSticky != 0 { // Mkdir takes only the permissions.
+				_ = s.folder.Chmod(path, mode.Perm()|0o700|fs.ModeSticky) // CIFS has no such bit.
+			}
+			return err
+		}
 	case mode&fs.ModeSymlink != 0:
 		link, err := s.image.Readlink(path)
 		if err != nil {
@@ -178,13 +196,15 @@ func (s *seeder) write(path string, content io.Reader, mode fs.FileMode) error {
 	}
 	_ = s.folder.Remove(draft) // It may not exist.
 	// The task that finishes first removes all drafts.
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) {
+	if isGone(err) {
 		if _, again := s.folder.Lstat(path); again == nil {
 			return errOvertaken
 		}
 	}
 	return err
 }
+
+func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) }
 
 // finish removes the folder unfinished. The removal can fail while a slower task has a draft open.
 // That task then removes the folder later.

@@ -2,6 +2,7 @@ package mounts_test
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -40,6 +41,10 @@ func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
 			t.Fatal("Seed(a full folder) = nil, want an error")
 		}
 	}
+	// A task whose image has no files there does not declare the copy complete.
+	if err := mounts.Seed(tree, t.TempDir(), 0, 0, false); err != nil {
+		t.Fatalf("Seed(from an empty folder) = %v", err)
+	}
 	if err := unix.Mount("t", folder, "", unix.MS_REMOUNT, "size=4m"); err != nil {
 		t.Fatal(err)
 	}
@@ -59,5 +64,25 @@ func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
 	err = mounts.Seed(tree, image, 0, 0, false)
 	if left, _ := os.ReadDir(folder); err != nil || len(left) != 2 {
 		t.Errorf("Seed(a folder in use) = %v, and leaves %v; want a and b", err, left)
+	}
+}
+
+func TestSeedKeepsTheStickyBit(t *testing.T) {
+	needsRoot(t)
+	const sticky = os.ModeDir | os.ModeSticky | 0o777
+	image, folder := t.TempDir(), t.TempDir()
+	tree, err := os.Open(folder)
+	if err := errors.Join(err, os.Mkdir(image+"/tmp", 0o777), os.Chmod(image+"/tmp", sticky)); err != nil {
+		t.Fatal(err)
+	}
+	defer tree.Close()
+	t.Chdir("/")
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := mounts.Seed(tree, image, 0, 0, false); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(folder + "/tmp"); err != nil || info.Mode() != sticky {
+		t.Errorf("the copy of the folder is %v (%v), want the mode %v", info, err, sticky)
 	}
 }
