@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -134,6 +135,11 @@ func testVolumeFill(t *testing.T, s suite) {
 	empty.NoCopy = true
 	s.want(t, mounting(s.spec("ls -A "+dir+"; touch "+dir+"/x"), empty), "")
 	s.want(t, mounting(s.spec("ls -A "+dir), volume(empty.Source, dir)), "x\n")
+
+	// A volume inside a bind mount gets none of the node's files.
+	node := t.TempDir()
+	must(t, errors.Join(os.Chmod(node, 0o755), os.Mkdir(node+"/private", 0o700), os.WriteFile(node+"/private/key", nil, 0o600)))
+	s.want(t, mounting(s.spec("ls -A /a/private; echo empty"), bind(node, node, "/a"), volume("", "/a/private")), "empty\n")
 }
 
 // testBindMounts checks that a task can mount the paths of its node that its zone allows, and that

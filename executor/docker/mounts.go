@@ -156,7 +156,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 		}
 		isFile[s.Target] = !s.IsDir
 		steps[s.Target] = func() error {
-			if s.FillsEmpty {
+			if s.Mount = places.LimitCopy(s.Mount); s.FillsEmpty {
 				writer := root
 				if s.Type != taskspec.MountBind { // A share's server usually gives root no rights.
 					writer = [2]int{int(g.uid), int(g.gid)}

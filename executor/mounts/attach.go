@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -89,6 +90,7 @@ type Targets struct {
 	// same for single files.
 	taken, placed map[string]string
 	shared        []string // the resolved targets of volumes and bind mounts
+	foreign       []string // those of bind mounts and shares
 }
 
 // Check validates the target of m, which is the next mount to be attached. It rejects a directory
@@ -119,7 +121,21 @@ func (t *Targets) Check(m taskspec.Mount, isDir bool, err error) error {
 	if m.Type != taskspec.MountTmpfs {
 		t.shared = append(t.shared, real)
 	}
+	if m.Type == taskspec.MountBind || m.IsShare() {
+		t.foreign = append(t.foreign, real)
+	}
 	return nil
+}
+
+// LimitCopy returns m, which Check has accepted, without the copy of the image's files if its target
+// lies in a bind mount or a share. The files there are not the image's, and the copy is made with
+// root's rights, so it would give the task files that it may not read.
+func (t *Targets) LimitCopy(m taskspec.Mount) taskspec.Mount {
+	real := realPath(m.Target)
+	if slices.ContainsFunc(t.foreign, func(at string) bool { return at != real && taskspec.Within(real, at) }) {
+		m.NoCopy, m.FillsEmpty = true, false
+	}
+	return m
 }
 
 // realPath resolves the symlinks in path. The last elements of path need not exist.

@@ -95,6 +95,7 @@ func (b *builder) mounts(j initJob, owner user, isStrict, hasSecrets bool) {
 		}
 		switch {
 		case m.FD != 0:
+			m.Mount = b.targets.LimitCopy(m.Mount)
 			b.err = m.attach(owner, isStrict)
 		case isStrict:
 			b.err = mounts.Memory(m.Mount, owner.UID, owner.GID)

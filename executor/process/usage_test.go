@@ -35,7 +35,10 @@ func TestTaskHasCounters(t *testing.T) {
 			return len(found) > 0
 		})
 	}
-	if has("cgroup.procs") && !has(file) {
+	if !has("cgroup.procs") {
+		t.Skip("this host gives tasks no cgroup")
+	}
+	if !has(file) {
 		t.Errorf("the task's cgroup has no file %s", file)
 	}
 }
