@@ -176,3 +176,18 @@ func TestLogsAwaitNode(t *testing.T) {
 		}
 	}
 }
+
+func TestServiceHidesNoTasksLog(t *testing.T) {
+	box, web := worker("box"), storetest.Service("web", "default")
+	task := storetest.Placed(storetest.Task(web, 1), box.Id)
+	w, asked := newWorld(t, box, web, task, storetest.Service(task.Id, "default")), false
+	w.cluster.relay = func(context.Context, string, *api.LogsRequest, func(*api.LogChunk) error) error {
+		asked = true
+		return nil
+	}
+	err := w.As(root).Logs(&api.ControlLogsRequest{References: []string{task.Id}, Tail: -1},
+		&stream[api.LogChunk]{ctx: t.Context(), send: func(*api.LogChunk) error { return nil }})
+	if err != nil || !asked {
+		t.Errorf("Logs(a task's ID that is also a service's name) = %v; the task's node was asked: %v", err, asked)
+	}
+}

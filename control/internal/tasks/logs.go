@@ -101,21 +101,15 @@ func choose(v *store.View, references []string) (c logChoice, err error) {
 		return c, warden.Errorf(warden.CodeInvalid, readingLogs, "want 1 to %d services or tasks", lookup.ReferencesMax)
 	}
 	for _, ref := range references {
-		id, err := v.Resolve(api.Kind_KIND_SERVICE, ref)
-		if err == nil {
-			c.services = append(c.services, id)
-			continue
-		}
-		if warden.CodeOf(err) == warden.CodeNotFound {
-			id, err = v.Resolve(api.Kind_KIND_TASK, ref)
-		}
+		service, task, err := lookup.ServiceOrTask(v, ref)
 		switch {
-		case warden.CodeOf(err) == warden.CodeNotFound:
-			return c, warden.Errorf(warden.CodeNotFound, readingLogs, "there is no service or task %q", ref)
 		case err != nil:
-			return c, err
+			return c, warden.Wrap(readingLogs, err)
+		case task != "":
+			c.tasks = append(c.tasks, task)
+		default:
+			c.services = append(c.services, service)
 		}
-		c.tasks = append(c.tasks, id)
 	}
 	return c, nil
 }

@@ -145,26 +145,15 @@ func choose(v *store.View, r *api.UsageRequest) (map[string]*api.NodeUsage, erro
 func tasksOf(v *store.View, references []string) ([]*api.Task, error) {
 	tasks, services := map[string]*api.Task{}, map[string]bool{}
 	for _, ref := range references {
-		// A service must not hide a task by taking its ID as a name.
-		if t := v.Task(ref); t != nil {
-			tasks[ref] = t
-			continue
+		service, task, err := lookup.ServiceOrTask(v, ref)
+		switch {
+		case err != nil:
+			return nil, warden.Wrap(op, err)
+		case task != "":
+			tasks[task] = v.Task(task)
+		default:
+			services[service] = true
 		}
-		id, err := v.Resolve(api.Kind_KIND_SERVICE, ref)
-		if err == nil {
-			services[id] = true
-			continue
-		}
-		if warden.CodeOf(err) == warden.CodeNotFound {
-			id, err = v.Resolve(api.Kind_KIND_TASK, ref)
-		}
-		if warden.CodeOf(err) == warden.CodeNotFound {
-			err = warden.Errorf(warden.CodeNotFound, op, "there is no service or task %q", warden.Clip(ref))
-		}
-		if err != nil {
-			return nil, err
-		}
-		tasks[id] = v.Task(id)
 	}
 	for id := range services {
 		for _, t := range v.TasksByService(id) {
