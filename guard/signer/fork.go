@@ -67,13 +67,20 @@ func (f *Fork) String() string {
 func (f *Fork) Take(ctx context.Context) error { return f.zone.commit(ctx, f.change) }
 
 // Successor drafts the first entry of a new chain, with the rules and with the lines of the
-// charter. It leaves out the orders that cannot run and the older versions that the folder lacks,
-// and says why. Errors: those of Value, CodeNotFound for a missing spec.
+// charter. It leaves out restores and moves of volumes, the orders that cannot run, and the older
+// versions that the folder lacks, and says why. Errors: those of Value, CodeNotFound for a missing spec.
 func (z *Zone) Successor(rules *api.CharterRules) (d *guard.Draft, leftOut []error, err error) {
 	c, d := z.charter, guard.New(z.Name()).Draft()
 	d.SetRules(rules)
 	for _, n := range c.Networks() {
 		d.AddNetwork(n)
+	}
+	for _, v := range c.Volumes() {
+		if v.To == "" {
+			d.AddVolume(v)
+		} else {
+			leftOut = append(leftOut, warden.Errorf(warden.CodeInvalid, guard.VolumeText(v), "a restore or a move must be signed again"))
+		}
 	}
 	for _, v := range c.Values() {
 		switch stored, err := z.Value(guard.HashOf(v.Hash)); {
