@@ -188,7 +188,7 @@ type volumeRow struct {
 	Node     string   `json:"node,omitempty"` // empty if the volume is lost
 	Zone     string   `json:"zone"`
 	Stack    string   `json:"stack,omitempty"`
-	State    string   `json:"state"`         // "used", "unused", "removing", "claimed" or "lost"
+	State    string   `json:"state"`         // "used", "unused", "copying", "removing", "claimed" or "lost"
 	Why      string   `json:"why,omitempty"` // how the volume was lost
 	Created  int64    `json:"created,omitempty"`
 	Services []string `json:"services,omitempty"` // keys of tableServices

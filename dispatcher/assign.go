@@ -188,7 +188,7 @@ func tooNew(node *api.Node, task *api.Task) string {
 	case !node.GetDescription().KnowsIdentities() && spec.GetIdentity() != nil && task.GetDesiredState() == api.TaskState_TASK_RUNNING:
 		return "--identity"
 	case version < warden.RoundsVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING && len(fieldrule.Newer(spec, warden.GuardVersion)) > 0:
-		return "--makes, --audience, volume-opt or env= of a secret"
+		return "--makes, --audience, --log-driver, volume-opt or env= of a secret"
 	}
 	return ""
 }

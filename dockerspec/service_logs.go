@@ -58,7 +58,7 @@ func (p *serviceParser) logDriver(d *swarm.Driver) {
 	}
 	if !IsLogDriver(d.Name) {
 		p.refuse(logDriverPath+".Name", "there is no log driver "+quote(d.Name)+": "+WhyNoLogDriver,
-			"let your collector read the journal, or receive syslog")
+			"use the driver journald or syslog, and let your collector read from there")
 		return
 	}
 	p.store(logDriverPath+".Name", d.Name)

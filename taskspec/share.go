@@ -47,9 +47,13 @@ func (m Mount) IsShare() bool {
 	return m.Type == MountVolume && len(m.DriverOptions) > 0 && !m.bindsDevice()
 }
 
-// driverWords returns the items of the driver's option "o".
+// driverWords returns the items of the driver's option "o", without the spaces around them.
 func (m Mount) driverWords() []string {
-	return strings.FieldsFunc(m.DriverOptions["o"], func(r rune) bool { return r == ',' })
+	words := strings.FieldsFunc(m.DriverOptions["o"], func(r rune) bool { return r == ',' })
+	for i, word := range words {
+		words[i] = strings.TrimSpace(word)
+	}
+	return words
 }
 
 func (m Mount) bindsDevice() bool {
@@ -265,5 +269,5 @@ func (p Policy) checkShare(zone string, m Mount, had *Program) error {
 		return nil
 	}
 	err = warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow shares of the server %s", zone, strings.Join(lacks, " or "))
-	return warden.Hint(err, "an operator can allow it: `wardenctl zone update "+shellword.Flags("--share-server-add", lacks)+" "+zone+"`")
+	return warden.Hint(err, "an admin can allow it: `wardenctl zone update "+shellword.Flags("--share-server-add", lacks)+" "+zone+"`")
 }

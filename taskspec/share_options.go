@@ -82,12 +82,12 @@ var errInlinePassword = warden.Hint(invalid("the options have a password, which 
 
 // parseShareOptions returns the options under their main names. Errors: CodeInvalid.
 func parseShareOptions(kind string, words []string) (map[string]string, error) {
-	if slices.ContainsFunc(words, func(word string) bool { return strings.HasPrefix(strings.ToLower(strings.TrimSpace(word)), "pass") }) {
+	if slices.ContainsFunc(words, func(word string) bool { return strings.HasPrefix(strings.ToLower(word), "pass") }) {
 		return nil, errInlinePassword
 	}
 	options, known := map[string]string{}, slices.Concat(shareOptions[""], shareOptions[kind])
 	for n, word := range words {
-		name, value, _ := strings.Cut(strings.TrimSpace(word), "=")
+		name, value, _ := strings.Cut(word, "=")
 		name = cmp.Or(optionAliases[name], name)
 		i := slices.IndexFunc(known, func(o shareOption) bool { return slices.Contains(strings.Fields(o.names), name) })
 		earlier, twice := options[name]

@@ -116,3 +116,9 @@ func TestSharePolicy(t *testing.T) {
 		}
 	}
 }
+
+func TestSpacesBetweenOptionsChangeNothing(t *testing.T) {
+	if m := driven("nfs", "nas:/a", "addr=nas, ro").Effective(); !m.ReadOnly || m.FillsEmpty {
+		t.Errorf("Effective(a share with \", ro\") = %+v, want it read-only and not filled", m)
+	}
+}

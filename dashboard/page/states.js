@@ -64,6 +64,7 @@ export function volumeState(volume, node) {
   if (volume.state === 'lost') return state('bad', 'Lost');
   if (volume.state === 'removing') return state('busy', 'Being removed');
   if (node?.state === 'down') return state('bad', 'Its node is down');
+  if (volume.state === 'copying') return state('busy', 'Being copied');
   if (volume.state === 'claimed') return state('warn', 'Claimed');
   return volume.state === 'used' ? state('good', 'In use') : state('idle', 'Unused');
 }

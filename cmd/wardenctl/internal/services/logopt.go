@@ -29,7 +29,7 @@ func (u *serviceChange) addLogs(flags *pflag.FlagSet) {
 
 func (l *logChange) takeDriver(name string) error {
 	if !dockerspec.IsLogDriver(name) && dockerspec.ForwardingDriver(name) == nil {
-		return opt.Refuse("log-driver", dockerspec.WhyNoLogDriver, "let your collector read the journal, or receive syslog")
+		return opt.Refuse("log-driver", dockerspec.WhyNoLogDriver, "use the driver journald or syslog, and let your collector read from there")
 	}
 	l.driver = name
 	return nil

@@ -17,8 +17,8 @@ destination with --log-driver, if the zone allows it. Nodes stop sending as soon
 // logFlagsText names the flags in the refusal of a cluster that is not upgraded.
 const logFlagsText = "--log-forward or a destination of logs"
 
-func logDestinationFlag(flags *pflag.FlagSet, destinations *[]string) {
-	flags.StringArrayVar(destinations, "log-destination-add", nil,
+func logDestinationFlag(flags *pflag.FlagSet, name string, destinations *[]string) {
+	flags.StringArrayVar(destinations, name, nil,
 		"allow services to send their output to `DEST` (repeatable; a new zone allows none)")
 }
 
@@ -34,13 +34,13 @@ const logForwardHelp = "send the output of all tasks to journald, tcp://HOST:POR
 
 // newLogFlags declares the log flags for a new zone or charter.
 func newLogFlags(flags *pflag.FlagSet, policy *api.TaskPolicy) {
-	logDestinationFlag(flags, &policy.LogDestinations)
+	logDestinationFlag(flags, "log-destination", &policy.LogDestinations)
 	opt.Var(flags, &policy.LogForward, "log-forward", "DEST", logForwardHelp, parseLogForward)
 }
 
 // updateLogFlags declares the log flags of `zone update`.
 func updateLogFlags(flags *pflag.FlagSet, r *api.UpdateZoneRequest) {
-	logDestinationFlag(flags, &r.LogDestinationsAdd)
+	logDestinationFlag(flags, "log-destination-add", &r.LogDestinationsAdd)
 	flags.StringArrayVar(&r.LogDestinationsRemove, "log-destination-rm", nil,
 		"stop allowing services to send their output to `DEST` (repeatable)")
 	opt.Var(flags, &r.LogForward, "log-forward", "DEST", logForwardHelp, func(text string) (*string, error) {

@@ -82,7 +82,7 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 	}
 	if wait != nil && signing.Proposes(c) {
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--lost-volume needs no signature, so it cannot be part of a proposal"),
-			"change the setting with a command of its own")
+			"change the setting with a command of its own; in place of --hardened, propose --host-network forbid --secret-env forbid")
 	}
 	if err := signing.Pull(ctx, c, d, z); err != nil {
 		return false, err
@@ -177,19 +177,20 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 // follow the charter beyond that entry, and a signed entry cannot be taken back.
 func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *api.CharterRules) error {
 	var rule, meanwhile string
+	var since uint32
 	switch was, is := old.TaskPolicy, next.TaskPolicy; {
 	case is.GetSecretEnvForbidden() && !was.GetSecretEnvForbidden():
-		rule, meanwhile = "--secret-env forbid", ". They give no task a secret as a variable until then"
+		rule, since, meanwhile = "--secret-env forbid", warden.SecretEnvVersion, ". They give no task a secret as a variable until then"
 	case is.HasLogDestinations() && !was.HasLogDestinations():
-		rule = "a destination of logs"
+		rule, since = "a destination of logs", warden.LogForwardVersion
 	case len(is.GetShareServers()) > 0 && len(was.GetShareServers()) == 0:
-		rule = "a server of shares"
+		rule, since = "a server of shares", warden.NetworkSharesVersion
 	default:
 		return nil
 	}
 	nodes, err := cli.Listed(ctx, d, api.Kind_KIND_NODE, false, (*api.Object).GetNode)
 	for _, n := range nodes {
-		if n.GetZone() == zone && n.GetDescription() != nil && n.GetDescription().GetApplyVersion() < warden.SecretEnvVersion {
+		if n.GetZone() == zone && n.GetDescription() != nil && n.GetDescription().GetApplyVersion() < since {
 			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "node %s is too old to read a charter with %s",
 				n.GetHostname(), rule), "upgrade the zone's nodes first"+meanwhile)
 		}
