@@ -277,17 +277,7 @@ func BenchmarkVolumeBackup(b *testing.B) {
 				}
 			}
 			recipient, _ := ageKey(b)
-			daemons := func() (used time.Duration) {
-				for _, h := range []*testcluster.Host{m, w} {
-					var now unix.Timespec
-					const processClock = 2 // CPUCLOCK_SCHED
-					if err := unix.ClockGettime(^int32(h.Pid())<<3|processClock, &now); err != nil {
-						b.Fatal(err)
-					}
-					used += time.Duration(now.Nano())
-				}
-				return used
-			}
+			daemons := func() time.Duration { return processorTime(b, m) + processorTime(b, w) }
 			var ours, theirs struct{ clock, cpu time.Duration }
 			timed := func(script string, clock, cpu *time.Duration) {
 				ctl, begun := filepath.Join(testcluster.Bin(b), "wardenctl"), time.Now()

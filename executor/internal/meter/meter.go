@@ -2,7 +2,7 @@
 // executors use it. It runs nothing while nobody asks.
 //
 // A node reads all its tasks every few seconds while somebody watches, so each file counts: see
-// BenchmarkUsage in executor/process.
+// BenchmarkUsage in test/e2e.
 package meter
 
 import (
