@@ -53,7 +53,7 @@ func OpenTransfer(ctx context.Context, start *TransferStart,
 	c.ctx, c.end = context.WithCancelCause(ctx)
 	defer time.AfterFunc(TransferSilence, c.giveUp).Stop()
 	var err error
-	if c.stream, err = call(c.ctx, grpc.MaxCallRecvMsgSize(TransferChunkMax+32<<10)); err == nil {
+	if c.stream, err = call(c.ctx, grpc.MaxCallRecvMsgSize(TransferChunkMax+32<<10), ReuseTransferData()); err == nil {
 		c.Send(&TransferInput{Start: start})
 	}
 	for err == nil && c.Ready.GetReceipt() == nil {
@@ -81,7 +81,8 @@ func (c *TransferCall) giveUp() {
 // Send sends a message, and reports whether the call is still open. If it is not, Recv says why.
 func (c *TransferCall) Send(in *TransferInput) bool { return c.stream.Send(in) == nil }
 
-// Recv returns the next message, or io.EOF if the node has ended the call without an error.
+// Recv returns the next message, or io.EOF if the node has ended the call without an error. See
+// ReuseTransferData for how long the message's data is valid.
 func (c *TransferCall) Recv() (*TransferOutput, error) {
 	defer time.AfterFunc(TransferSilence, c.giveUp).Stop()
 	out, err := c.stream.Recv()

@@ -58,9 +58,11 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 		// After a reset of the cluster's time, a manager may have to renew its leaf at a manager
 		// whose own leaf is not valid yet.
 		want.AnyTime = m != nil
-		conn, err := door.DialCurrent(ctx, info.Address, warden.DoorNode, i.certificate, want)
+		var conn net.Conn
+		secured, err := door.DialCurrent(ctx, info.Address, warden.DoorNode, i.certificate, want)
 		if err == nil {
-			door.WatchPath(conn)
+			door.WatchPath(secured)
+			conn = door.Gather(secured)
 		}
 		if info == found {
 			// Any host can relay the handshake and then close the connection, so a failure at this

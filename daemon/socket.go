@@ -107,6 +107,8 @@ func (d *Daemon) socketServer() *grpc.Server {
 	s := grpc.NewServer(grpc.Creds(peerCredentials{}), grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax),
 		// With dynamic windows, gRPC would send a ping for each call to measure the bandwidth.
 		grpc.StaticStreamWindowSize(socketWindow), grpc.StaticConnWindowSize(2*socketWindow),
+		// A large write buffer saves system calls for bulk data. An idle connection holds none.
+		grpc.WriteBufferSize(256<<10),
 		// Workers reuse their grown stacks. Further concurrent calls get their own goroutines.
 		grpc.NumStreamWorkers(2),
 		grpc.UnaryInterceptor(d.decide))

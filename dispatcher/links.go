@@ -58,7 +58,9 @@ func newLinks() (*links, error) {
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"`+policyName+`":{}}]}`),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(emptyMessageMax), grpc.MaxCallSendMsgSize(warden.MessageMax)),
 		grpc.WithMaxHeaderListSize(8<<10),
-		grpc.WithStaticStreamWindowSize(windowSize), grpc.WithStaticConnWindowSize(2*windowSize),
+		// Only the streams' windows bound memory. gRPC acknowledges each quarter of the connection's
+		// window, so a large one saves messages.
+		grpc.WithStaticStreamWindowSize(windowSize), grpc.WithStaticConnWindowSize(16*windowSize),
 		grpc.WithReadBufferSize(512), // TLS buffers reads already.
 		// A full write buffer makes one TLS record. An idle link holds no buffer.
 		grpc.WithWriteBufferSize(16<<10),

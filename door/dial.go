@@ -89,6 +89,9 @@ func DialCurrent(ctx context.Context, addr, door string, current func() *tls.Cer
 			return &tls.Certificate{}, nil
 		}
 	}
+	if door == warden.DoorNode {
+		raw = &wire{TCPConn: raw.(*net.TCPConn)}
+	}
 	conn := tls.Client(raw, cfg)
 	// The handshake runs in its own goroutine, so that its large stack is freed when it ends.
 	done := make(chan error, 1)

@@ -3,6 +3,7 @@ package door_test
 import (
 	"errors"
 	"net"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -27,7 +28,7 @@ func TestKernelsWatchTheConnection(t *testing.T) {
 
 func option(t *testing.T, conn net.Conn, level, name int) (value int) {
 	t.Helper()
-	raw, err := conn.(*net.TCPConn).SyscallConn()
+	raw, err := conn.(syscall.Conn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}

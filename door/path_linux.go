@@ -2,7 +2,7 @@ package door
 
 import (
 	"crypto/tls"
-	"net"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,7 +16,7 @@ const pathSilenceMax = 7 * time.Second
 // The kernel's own limit starts anew when this host sends data on an idle connection. It can
 // therefore take twice unheardMax, and by then the node counts as down.
 func WatchPath(conn *tls.Conn) {
-	tcp, ok := conn.NetConn().(*net.TCPConn)
+	tcp, ok := conn.NetConn().(syscall.Conn)
 	if !ok {
 		return
 	}
@@ -32,5 +32,5 @@ func WatchPath(conn *tls.Conn) {
 		time.AfterFunc(pathSilenceMax-silent, func() { WatchPath(conn) })
 		return
 	}
-	tcp.Close()
+	conn.NetConn().Close()
 }

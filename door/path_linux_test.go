@@ -15,7 +15,8 @@ import (
 func TestWatchPathClosesASilentConnection(t *testing.T) {
 	t.Parallel()
 	client, server := onLoopback(t, nil).connect(t, warden.DoorNode)
-	err := errors.Join(client.NetConn().(*net.TCPConn).SetKeepAlive(false), door.Raw(server).(*net.TCPConn).SetKeepAlive(false),
+	err := errors.Join(client.NetConn().(interface{ SetKeepAlive(bool) error }).SetKeepAlive(false),
+		door.Raw(server).(*net.TCPConn).SetKeepAlive(false),
 		client.SetReadDeadline(time.Now().Add(time.Minute)))
 	if err != nil {
 		t.Fatal(err)

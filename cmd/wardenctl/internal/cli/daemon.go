@@ -25,7 +25,10 @@ import (
 // list without waiting for an acknowledgement.
 const pieceWindow = 512 << 10
 
-var flowControl = []grpc.DialOption{grpc.WithInitialWindowSize(pieceWindow), grpc.WithInitialConnWindowSize(2 * pieceWindow)}
+// flowControl also has a large window for the connection, and a large buffer. Both save system calls
+// for bulk data, such as the backup of a volume.
+var flowControl = []grpc.DialOption{grpc.WithInitialWindowSize(pieceWindow), grpc.WithInitialConnWindowSize(8 * pieceWindow),
+	grpc.WithReadBufferSize(256 << 10)}
 
 // Daemon is a connection to a daemon's socket, or to the managers of a context.
 type Daemon struct {

@@ -80,7 +80,7 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 		if t.zone != nil {
 			w = io.MultiWriter(w, sum)
 		}
-		stream, err := t.d.Control.BackUpVolume(ctx, t.request)
+		stream, err := t.d.Control.BackUpVolume(ctx, t.request, api.ReuseTransferData())
 		if err != nil {
 			return err
 		}

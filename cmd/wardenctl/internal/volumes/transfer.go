@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -65,8 +64,6 @@ func (t *transfer) run(work func(context.Context, []string) error) func(*cobra.C
 		if t.zone, err = t.guardedZone(ctx); err != nil {
 			return err
 		}
-		// With this small heap, Go would collect after every few messages, and empty gRPC's pools.
-		defer debug.SetGCPercent(debug.SetGCPercent(800))
 		ctx, t.cancel = context.WithCancelCause(ctx)
 		defer t.sending.Wait()
 		defer t.cancel(nil)
