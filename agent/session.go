@@ -118,8 +118,8 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 		// The window sizes are static for the reason given in dispatcher/links.go.
 		grpc.StaticStreamWindowSize(windowSize), grpc.StaticConnWindowSize(2*windowSize),
 		grpc.MaxConcurrentStreams(callsMax), grpc.ReadBufferSize(4<<10), grpc.ConnectionTimeout(warden.HandshakeTimeout),
-		// A full write buffer still fits one segment of TCP offloading. A larger one would delay
-		// heartbeats on a slow link.
+		// A full write buffer fits into the 64 KiB of TCP segmentation offload. A larger buffer
+		// would delay heartbeats on a slow link.
 		grpc.WriteBufferSize(63<<10),
 		grpc.WaitForHandlers(true),
 		// A table for the compression of headers would cost the manager 2 KiB for each node.

@@ -10,14 +10,16 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// ReuseTransferData returns an option for one call that receives TransferOutput. The field Data of
-// a message is then valid only until the second message with data after it arrives. Otherwise each
-// megabyte would be copied twice, and once into new memory, which takes longer than decrypting it.
+// ReuseTransferData returns an option for one call that receives TransferOutput. It saves
+// allocating and copying memory for each message, which takes longer than decrypting the data.
+//
+// A message's Data stays valid while the next message with data is received. Any Recv after that
+// may overwrite it, even one that returns no data.
 func ReuseTransferData() grpc.CallOption {
 	return grpc.ForceCodecV2(&transferCodec{CodecV2: encoding.GetCodecV2(proto.Name)})
 }
 
-// transferCodec decodes the messages that have only data into two buffers, in turn.
+// transferCodec alternates between two buffers for messages that have no field but Data.
 type transferCodec struct {
 	encoding.CodecV2
 	next, last []byte

@@ -9,9 +9,9 @@ import (
 // recordMax is the most data that one record of TLS holds, in bytes.
 const recordMax = 16 << 10
 
-// Gather returns a connection that passes all records of one Write to the kernel at once. crypto/tls
-// makes a system call for each record, and for bulk data those calls cost more than the encryption.
-// conn must come from Dial at the node door. Only one goroutine may write at a time.
+// Gather returns a connection that passes all TLS records of one Write to the kernel at once.
+// crypto/tls makes a system call for each record, and for bulk data those calls cost more than the
+// encryption. conn must come from Dial at the node door. Only one goroutine may write at a time.
 func Gather(conn *tls.Conn) net.Conn { return gathered{conn, conn.NetConn().(*wire)} }
 
 type gathered struct {
@@ -19,8 +19,8 @@ type gathered struct {
 	wire *wire
 }
 
-// Write leaves the last record to a call of its own, which sends all records. The only call that
-// can block is thus inside crypto/tls, where Close interrupts it.
+// Write buffers all records but the last. Writing the last record then sends them all. Write
+// therefore blocks only inside crypto/tls, where Close can interrupt it.
 func (g gathered) Write(p []byte) (int, error) {
 	if len(p) <= recordMax {
 		return g.Conn.Write(p)
@@ -38,11 +38,11 @@ func (g gathered) Write(p []byte) (int, error) {
 // wire is the TCP connection below TLS. crypto/tls never calls Write twice at once.
 type wire struct {
 	*net.TCPConn
-	holds atomic.Bool // Write only adds to held
+	holds atomic.Bool // while true, Write appends to held and sends nothing
 	held  []byte
 }
 
-// Write sends the held records and p, unless it has to hold p too.
+// Write sends the held records and then p. While holds is true, it only buffers p.
 func (w *wire) Write(p []byte) (int, error) {
 	if w.holds.Load() {
 		w.held = append(w.held, p...)

@@ -64,8 +64,8 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 	if len(waits) == 0 {
 		return nil, next
 	}
-	// Tasks that a hold has stopped come first, and then those that have waited longest. Among tasks
-	// of equal age, those of one service stay together.
+	// Tasks that have waited for a hold come first, and then those that have waited longest. Among
+	// tasks of equal age, those of one service stay together.
 	slices.SortFunc(waits, func(a, b *api.Task) int {
 		return cmp.Or(turn(a)-turn(b), cmp.Compare(made(a), made(b)), cmp.Compare(a.GetServiceId(), b.GetServiceId()),
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))

@@ -17,7 +17,8 @@ type volumes struct {
 	on    map[string]map[string]scheduler.VolumeUse // by node ID, then by the volume's name
 	// by task ID: why the task waits for an operator
 	waits map[string]warden.Reason
-	// kept has a stand-in for each task that waits for a hold, on each node where it may go on.
+	// kept reserves room for the tasks that wait for a hold. It has a copy of each such task for
+	// each node on which the task may restart.
 	kept []*api.Task
 }
 

@@ -48,7 +48,7 @@ func (c *cluster) awaitHolds(found *volumes, waits []*api.Task, copies map[strin
 		}
 		slices.Sort(nodes)
 		for _, id := range slices.Compact(nodes) {
-			// A task that is told to stop uses its room, but meets no affinity of another task.
+			// As a stopping task, the stand-in takes up room but satisfies no task's affinity.
 			standIn := edit(t)
 			standIn.NodeId, standIn.DesiredState = id, api.TaskState_TASK_SHUTDOWN
 			found.kept = append(found.kept, standIn)
@@ -56,8 +56,8 @@ func (c *cluster) awaitHolds(found *volumes, waits []*api.Task, copies map[strin
 	}
 }
 
-// nextHomes returns the IDs of the nodes whose volumes share a hold with the volume on the node
-// home. In a move, these are the old and the new node.
+// nextHomes returns the IDs of the nodes on which a task may restart, if its volume on the node
+// home has a hold. That is home itself, and in a move also the new node.
 func nextHomes(home string, held []*api.Volume) (nodes []string) {
 	own := slices.IndexFunc(held, func(v *api.Volume) bool { return v.GetNodeId() == home })
 	for _, v := range held {
@@ -68,7 +68,7 @@ func nextHomes(home string, held []*api.Volume) (nodes []string) {
 	return nodes
 }
 
-// turn is 0 for a task that a hold has kept waiting, and otherwise 1.
+// turn returns a sort key that puts the tasks that have waited for a hold first.
 func turn(t *api.Task) int {
 	if awaitsHold(t) {
 		return 0

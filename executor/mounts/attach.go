@@ -90,7 +90,7 @@ type Targets struct {
 	// same for single files.
 	taken, placed map[string]string
 	shared        []string // the resolved targets of volumes and bind mounts
-	foreign       []string // those of bind mounts and shares
+	foreign       []string // the resolved targets of bind mounts and shares
 }
 
 // Check validates the target of m, which is the next mount to be attached. It rejects a directory
@@ -127,9 +127,9 @@ func (t *Targets) Check(m taskspec.Mount, isDir bool, err error) error {
 	return nil
 }
 
-// LimitCopy returns m, which Check has accepted, without the copy of the image's files if its target
-// lies in a bind mount or a share. The files there are not the image's, and the copy is made with
-// root's rights, so it would give the task files that it may not read.
+// LimitCopy returns m, with the copy of the image's files turned off if the target lies in a bind
+// mount or a share. The files there do not come from the image. The copy reads with root's rights,
+// so it would give the task files that the task may not read. Check must have accepted m.
 func (t *Targets) LimitCopy(m taskspec.Mount) taskspec.Mount {
 	real := realPath(m.Target)
 	if slices.ContainsFunc(t.foreign, func(at string) bool { return at != real && taskspec.Within(real, at) }) {

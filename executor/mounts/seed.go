@@ -18,7 +18,7 @@ import (
 // folder, and is renamed to its real path when it is complete.
 const unfinished = ".warden-copying"
 
-// walksMax bounds how often Seed begins its copy.
+// walksMax bounds the number of attempts that Seed makes.
 const walksMax = 4
 
 // errOvertaken means that another task has completed the copy.
@@ -45,8 +45,8 @@ func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
 	}
 	defer s.folder.Close()
 	defer syscall.Umask(syscall.Umask(0))
-	// A task with another image may finish first, and remove the folder unfinished with this task's
-	// draft. The next walk makes the folder again.
+	// A task with another image may finish first. It then removes the folder of drafts, including
+	// this task's draft. The next attempt creates the folder again.
 	for range walksMax {
 		s.begun = false
 		if err = fs.WalkDir(image.FS(), ".", s.copy); !isGone(err) {
@@ -104,7 +104,8 @@ func (s *seeder) openIfEmpty(tree *os.File) error {
 		return err
 	}
 	defer dir.Close()
-	// The list comes first. In the other order, a copy that begins in between would look complete.
+	// List the folder before looking for the mark of an incomplete copy. In the other order, a copy
+	// that begins between the two steps would look complete.
 	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
 		if _, err := os.Lstat(unfinished); err != nil {
 			return err

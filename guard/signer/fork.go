@@ -68,7 +68,8 @@ func (f *Fork) Take(ctx context.Context) error { return f.zone.commit(ctx, f.cha
 
 // Successor drafts the first entry of a new chain, with the rules and with the lines of the
 // charter. It leaves out restores and moves of volumes, the orders that cannot run, and the older
-// versions that the folder lacks, and says why. Errors: those of Value, CodeNotFound for a missing spec.
+// versions that the folder lacks. leftOut gives the reason for each. Errors: those of Value,
+// CodeNotFound for a missing spec.
 func (z *Zone) Successor(rules *api.CharterRules) (d *guard.Draft, leftOut []error, err error) {
 	c, d := z.charter, guard.New(z.Name()).Draft()
 	d.SetRules(rules)

@@ -28,7 +28,8 @@ func (e *entry) add(key, value string) {
 	e.records = fmt.Appendf(e.records, "%d %s=%s\n", rest+digits, key, value)
 }
 
-// text returns what a field of 100 bytes takes of the value. A longer value also gets a record.
+// text returns the value, cut to the 100 bytes of a ustar field. A longer value also gets a pax
+// record.
 func (e *entry) text(key, value string) string {
 	if len(value) > 100 {
 		e.add(key, value)

@@ -10,17 +10,17 @@ import (
 	"warden"
 )
 
-// reader returns the entries of an archive. It adds two things to archive/tar: it notices an archive
-// that is cut between two entries, and it tells where a file's holes are. archive/tar returns holes
-// as zeros, which would take minutes for each terabyte.
+// reader returns the entries of an archive. Unlike archive/tar, it notices an archive that is cut
+// between two entries, and it reports where a file's holes are. archive/tar returns holes as zeros,
+// and reading those takes minutes for each terabyte.
 type reader struct {
 	from io.Reader
 	tar  *tar.Reader
-	// tail ends with the bytes that tar has last read for headers. It grows only while inHeader is
-	// set.
+	// tail holds the last bytes that tar.Next has read. inHeader is true during that call.
 	tail     []byte
 	inHeader bool
-	// direct is the rest of an entry that is read without tar, including its padding. It may be nil.
+	// direct reads the data and padding of a file with holes, and bypasses tar. It is nil for other
+	// entries.
 	direct *io.LimitedReader
 }
 
@@ -71,7 +71,7 @@ func (r *reader) next() (*tar.Header, content, error) {
 	}
 	major := h.PAXRecords["GNU.sparse.major"]
 	if h.Typeflag != tar.TypeReg || major != "1" || h.PAXRecords["GNU.sparse.minor"] != "0" {
-		// The holes of GNU's older formats come as zeros.
+		// In GNU's older formats, holes are still read as zeros.
 		sparse := h.Typeflag == tar.TypeGNUSparse || major != "" || h.PAXRecords["GNU.sparse.numblocks"] != ""
 		return h, content{r.tar, []extent{{0, h.Size}}, sparse}, nil
 	}

@@ -73,12 +73,13 @@ type folder struct {
 	acl   string
 }
 
-// readEnd reads what follows the archive's end. An encrypted stream is verified only by that.
+// readEnd reads the zeros after the archive's end. An encrypted stream is fully verified only once
+// its last byte has been read.
 func (u *unpacker) readEnd(from io.Reader) error {
 	for {
 		switch n, err := from.Read(u.buffer); {
 		case !bytes.Equal(u.buffer[:n], zeros[:n]):
-			return damaged(errors.New("data follows its end"))
+			return damaged(errors.New("there is data after the end marker"))
 		case err == io.EOF:
 			return nil
 		case err != nil:
@@ -103,7 +104,7 @@ func openFolder(parent int, name string) (int, error) {
 	fd, err := unix.Openat2(parent, name,
 		&unix.OpenHow{Flags: unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS})
 	if errors.Is(err, unix.ELOOP) {
-		return fd, warden.Errorf(warden.CodeInvalid, "", "%q is or has a symbolic link, which could lead out of the volume",
+		return fd, warden.Errorf(warden.CodeInvalid, "", "the path %q includes a symbolic link, which could lead out of the volume",
 			warden.Clip(name))
 	}
 	return fd, err
@@ -135,7 +136,7 @@ func (u *unpacker) enter(dir string) (*folder, error) {
 	}
 }
 
-// leave completes and closes open folders, until depth of them are left.
+// leave completes and closes the innermost open folders, until only depth folders are open.
 func (u *unpacker) leave(depth int) (err error) {
 	for len(u.open) > depth && err == nil {
 		f := u.open[len(u.open)-1]
@@ -228,7 +229,7 @@ func (u *unpacker) make(ctx context.Context, parent int, name string, h *tar.Hea
 		defer unix.Close(dir)
 		return unix.Linkat(dir, path.Base(first), parent, name, 0)
 	case tar.TypeChar, tar.TypeBlock:
-		return warden.Errorf(warden.CodeInvalid, "", "a volume takes no device nodes")
+		return warden.Errorf(warden.CodeInvalid, "", "a volume cannot hold device nodes")
 	}
 	return warden.Errorf(warden.CodeInvalid, "", "the entry has the unknown type %q", h.Typeflag)
 }
@@ -272,7 +273,8 @@ func writeAt(f *os.File, data []byte, at int64, sparse bool) error {
 	return nil
 }
 
-// run returns the length of the first pages of data, which are either all zero or all not.
+// run returns the length in bytes of the first run of pages in data, and whether those pages are
+// zero. A run has either only zero pages or none.
 func run(data []byte) (n int, zero bool) {
 	for page := range slices.Chunk(data, pageBytes) {
 		is := bytes.Equal(page, zeros[:len(page)])

@@ -42,10 +42,10 @@ type writer struct {
 	links      map[inode]link
 	linksBytes int
 	devices    uint64
-	scratch    []byte // has the largest size of an attribute, and of a list of attributes
+	scratch    []byte // fits the largest attribute, and the largest list of attributes
 }
 
-// inode identifies a file. The time tells it from a later file that has got the same number.
+// inode identifies a file. The time distinguishes it from a later file with the same number.
 type inode struct {
 	device, number uint64
 	changed        unix.Timespec
@@ -174,7 +174,7 @@ func (w *writer) addXattrs(e *entry, fd int) error {
 		return err
 	}
 	for name := range strings.SplitSeq(string(w.scratch[:n]), "\x00") {
-		if !kept(name) || len(e.records) > specialMax { // encode refuses the latter
+		if !kept(name) || len(e.records) > specialMax { // encode refuses too many records
 			continue
 		}
 		if n, err := unix.Getxattr(pathOf(fd), name, w.scratch); err == nil {

@@ -240,7 +240,7 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	alice.says(0, "^Restored", restore+" --node w1 data", file)
 	alice.says(3, "already been carried out", restore+" --node w1 data", file)
 	bob.says(3, "have not signed", "volume move --to w2 data")
-	alice.says(0, "allow one move of volume data.*w2 has signed that it has stored.*drained", "volume move --drain w1 --to w2")
+	alice.says(0, "allow one move of volume data.*w2 has stored volume data and signed a receipt.*drained", "volume move --drain w1 --to w2")
 	testcluster.AwaitOutput(t, z.m, "run [45] of db", "service", "logs", "db")
 	if _, err := os.Stat(volumePath(w2, "data/runs")); err != nil {
 		t.Error(err)

@@ -65,7 +65,8 @@ func Allow(c *guard.Charter, keys *guard.Keys, host string, start *api.TransferS
 			c.Zone(), what, start.Volume)
 	}
 	if p.line.ExpiresNs != 0 && now.UnixNano() > p.line.ExpiresNs {
-		return nil, warden.Hint(warden.Errorf(warden.CodeExpired, "", "the signers have allowed only %s", guard.VolumeText(p.line)),
+		return nil, warden.Hint(warden.Errorf(warden.CodeExpired, "", "the signers' permission has expired: it allowed %s",
+			guard.VolumeText(p.line)),
 			"check the node's clock, and have the request signed again")
 	}
 	return p, nil
@@ -73,7 +74,7 @@ func Allow(c *guard.Charter, keys *guard.Keys, host string, start *api.TransferS
 
 func (p *Permit) restores() bool { return len(p.line.Archive) > 0 }
 
-// origin is what the volume remembers of the line, so that the node obeys the line only once.
+// origin returns the line's hash. The volume stores it, so that the node obeys the line only once.
 func (p *Permit) origin() string { return guard.VolumeHash(p.line).String() }
 
 func (p *Permit) sign(r *api.VolumeReceipt) (*api.SignedStatement, error) {

@@ -12,13 +12,13 @@ import (
 // age authenticates the header, and ignores the stanza.
 //
 // A node cannot know whether the managers have committed a move. A move therefore replaces a copy
-// only if no task has had it, and if it was made from the very folder that is being sent again. The
-// copy then is not the only one.
+// only if no task has used the copy, and if it was made from the folder that is being sent again.
+// Such a copy is never the only copy of the data.
 
 // fromBackup is the source of restored data. It differs from each mounts.Stored.ID.
 const fromBackup = "backup"
 
-// naming is a recipient that puts the stanza before its own.
+// naming is a recipient that puts the source's stanza before its own stanzas.
 type naming struct {
 	age.Recipient
 	source string // may be empty
@@ -34,7 +34,7 @@ func (n naming) WrapWithLabels(key []byte) (own []*age.Stanza, labels []string, 
 	return slices.Insert(own, 0, &age.Stanza{Type: backupkey.VolumeStanza, Args: []string{"v1"}, Body: []byte(n.source)}), labels, err
 }
 
-// noting is an identity that keeps the source that the stanza names.
+// noting is an identity that also reads the source from the archive's header.
 type noting struct {
 	age.Identity
 	source *string

@@ -150,7 +150,7 @@ func (s *sender) flush() error {
 }
 
 var errOtherData = warden.Hint(warden.Errorf(warden.CodeExists, "", "the node has other data under the name of this volume"),
-	"see `wardenctl volume ls`; confirm that volume, and remove it if nobody needs it")
+	"find it with `wardenctl volume ls`; if nobody needs that data, run `wardenctl volume confirm` and then `wardenctl volume rm`")
 
 func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	replace := t.Start.Replace

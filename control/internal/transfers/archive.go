@@ -87,8 +87,8 @@ func (j *job) download(node *api.Node, start *api.TransferStart) error {
 	return j.send(sent)
 }
 
-// find returns the only volume that the reference and the request's node name. The old copies of
-// moved volumes do not count.
+// find returns the one volume that matches the reference and the request's node. It ignores the old
+// copies of moved volumes.
 func (j *job) find(v *store.View, ref string) (*api.Volume, error) {
 	found, err := lookup.VolumesOf(v, ref, j.request.Node)
 	switch found = slices.DeleteFunc(found, func(o *api.Volume) bool { return o.MovedTo != "" }); {

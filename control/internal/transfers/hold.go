@@ -30,8 +30,8 @@ const (
 type hold struct {
 	job     *job
 	id      string
-	volumes []*api.Volume // as they were before; a volume without Meta had no record
-	// stop ends the renewals, and waits for that.
+	volumes []*api.Volume // the records before the hold; a volume without Meta had none
+	// stop ends the renewals, and waits until they have ended.
 	stop     func()
 	finished bool
 }
@@ -64,7 +64,8 @@ func (j *job) holding(volumes []*api.Volume, work func(*hold) error) error {
 		}
 		release := store.NamedCommand("release volume", system, h.steps(api.HoldVolume_RELEASE)...)
 		if err := j.Submit(context.WithoutCancel(j.ctx), release); err != nil {
-			j.warn(fmt.Sprintf("the tasks restart once a leader has been up for %s: %v", warden.VolumeHoldLease, err))
+			j.warn(fmt.Sprintf("releasing the volumes: %v; the tasks restart once the cluster has had a leader for %s",
+				err, warden.VolumeHoldLease))
 		}
 	}()
 	if err := h.commit("reserve volume", h.steps(api.HoldVolume_TAKE)); err != nil {
@@ -113,8 +114,8 @@ func (h *hold) finish(ops []*api.Operation) error {
 		"the node has stored the data; repeat the command to finish the "+h.job.purpose)
 }
 
-// checkStop refuses to stop a task of the volume that would not start again as it was. home is the
-// node of the next tasks.
+// checkStop returns an error if one of the volume's tasks could not start again after a stop. home
+// is the node on which the tasks would start.
 func checkStop(v *store.View, volume *api.Volume, home *api.Node) error {
 	disk := home.GetDescription().WorstDisk()
 	for _, t := range v.TasksByVolume(volume.Id) {
@@ -171,7 +172,7 @@ func (j *job) awaitTasks(nodeID string, volumes ...string) {
 }
 
 // awaitOtherHolds waits for the end of a hold that an interrupted call has left on the request's
-// volumes. It refuses if the hold's call is still at work.
+// volumes. It refuses if the other call still renews its hold.
 func (j *job) awaitOtherHolds() (err error) {
 	r, seen := j.request, map[string]uint64{}
 	j.poll(2*warden.VolumeHoldLease, func(*store.View) bool {

@@ -63,7 +63,8 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 	defer watching.Wait()
 	defer j.cancel(nil)
 	watching.Go(j.watchZone)
-	// An operator who stops reading must not keep tasks stopped, so work never waits in send.
+	// An operator who stops reading must not keep tasks stopped. send has no time limit, so it runs
+	// in a separate goroutine.
 	sent := make(chan struct{})
 	go func() { // ends with out, or with the call
 		defer close(sent)
@@ -96,7 +97,7 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 
 var errStalled = warden.Errorf(warden.CodeTimeout, "", "the client has neither sent nor read data for %s", api.TransferSilence)
 
-// forward sends the messages of out. Between them, it reports the progress.
+// forward sends the messages from j.out, and reports the progress once a second.
 func (j *job) forward(send func(*api.TransferOutput) error) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -117,7 +118,8 @@ func (j *job) forward(send func(*api.TransferOutput) error) {
 	}
 }
 
-// send queues a message for the operator. If that fails, it ends the job.
+// send hands a message to forward, and ends the job if the operator has stopped reading. When send
+// succeeds, all earlier messages have been sent, as api.ReuseTransferData requires.
 func (j *job) send(out *api.TransferOutput) error {
 	select {
 	case j.out <- out:

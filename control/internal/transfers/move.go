@@ -172,7 +172,7 @@ func bound(to *api.Node, group []string, slots map[string][]*api.Task) string {
 	for _, name := range group {
 		for _, t := range slots[name] {
 			if t.OnlyNode != "" {
-				return "the global service " + t.ServiceName + " has a volume of its own on each node"
+				return "the global service " + t.ServiceName + " has a separate volume on each node"
 			} else if !t.On(to).HasVolume(name) {
 				return "service " + t.ServiceName + " names the volume after its node"
 			}
@@ -239,17 +239,18 @@ func (j *job) checkFit(v *store.View, s *api.Service, to *api.Node) error {
 	}
 	there := slices.DeleteFunc(v.TasksByNode(to.Id), func(t *api.Task) bool { return t.ServiceId != s.Id || !t.Holds() })
 	if most := int(s.Spec.Placement.GetReplicasMaxPerNode()); most > 0 && len(there) >= most {
-		why = "the service has reached its limit of tasks there"
+		why = "the service already has its maximum number of tasks on that node"
 	}
 	if why == "" {
 		return nil
 	}
 	return warden.Hint(warden.Errorf(warden.CodeNoFit, "", "service %s cannot run on node %s: %s", s.Spec.Name, to.Hostname, why),
-		"choose another node, or change the node; you can change the service first: its task then waits until the volume has moved")
+		"choose another node, or update the node or the service so that they match; "+
+			"if the updated service cannot run on its old node, its task waits until the volume has moved")
 }
 
-// makeRoom refuses if the node has a volume with the name. It deletes the old copy of a moved
-// volume.
+// makeRoom frees the name on the node by deleting the old copy of a moved volume. It refuses if any
+// other volume has the name.
 func (j *job) makeRoom(node *api.Node, name string) error {
 	v := j.Seen().Whole()
 	old := v.Volume(node.Id, name)
@@ -329,12 +330,12 @@ func (j *job) discard(h *hold, to *api.Node, receipts []*api.TransferOutput) {
 		if last.Receipt.GetStep() != api.VolumeReceipt_STORED {
 			continue
 		}
-		// The renewal proves that the old node is still in the cluster, and that no task and no
-		// other move gets the copy before the deadline.
+		// A successful renewal proves that the old node is still in the cluster. It also keeps
+		// tasks and other moves away from the copy until the deadline.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(j.ctx), warden.VolumeHoldLease/2)
 		gone := guarded.FirstGuarded(j.Seen(), to.Zone) == "" && h.renew(ctx) == nil && j.Cluster.DeleteVolume(ctx, to.Id, last.Moved) == nil
 		if cancel(); !gone {
-			j.warn(fmt.Sprintf("node %s keeps a copy of volume %s from this attempt, and a new volume there would begin with it",
+			j.warn(fmt.Sprintf("node %s keeps a copy of volume %s from this attempt; a new volume with that name there would get this data",
 				to.Hostname, last.Moved))
 		}
 	}
@@ -386,7 +387,7 @@ func (j *job) copy(from, to *api.Node, volume *api.Volume) (*api.TransferOutput,
 	}
 	<-answered
 	if refused == nil && err != nil {
-		return nil, onNode(to, warden.Errorf(warden.CodeInvalid, "", "the node claims to have stored an archive that it has not got"))
+		return nil, onNode(to, warden.Errorf(warden.CodeInvalid, "", "the node claims to have stored an incomplete archive"))
 	}
 	return stored, refused
 }
@@ -413,7 +414,7 @@ func (j *job) dropCopy(node *api.Node, name string) bool {
 	return false
 }
 
-// needed is like lastCopy, and asks for the state of the volume's new node.
+// needed calls lastCopy with the current state of the volume's new node.
 func (j *job) needed(v *store.View, old *api.Volume) string {
 	states, _ := j.StatesOf(j.ctx, []string{old.MovedTo}) // Without a state, the copy stays.
 	return lastCopy(v, old, states)
@@ -437,13 +438,14 @@ func lastCopy(v *store.View, old *api.Volume, states []*api.NodeState) string {
 	return ""
 }
 
-// oldCopy says how to remove what a move has left on a node.
+// oldCopy returns a note that says how to delete the old copy of a moved volume.
 func oldCopy(v *store.View, node *api.Node, name string) string {
 	text := fmt.Sprintf("node %s still has the old copy of volume %s, which has moved", node.GetHostname(), name)
 	remove := "--node " + shellword.Quote(volumes.NodeRef(v, node)) + " " + name + "`"
 	if guarded.FirstGuarded(v, node.GetZone()) != "" {
-		return text + ". Managers cannot prove that, so check the data on the new node, unless `volume move` has shown its receipt. " +
-			"Only then run `wardenctl volume rm " + name + "` on " + node.GetHostname() + ", and then `wardenctl volume rm --force " + remove
+		return text + ". Managers cannot prove the move. If `volume move` showed no signed receipt, first check the data on the new node. " +
+			"To delete the old copy, run `wardenctl volume rm " + name + "` on " + node.GetHostname() +
+			", and then `wardenctl volume rm --force " + remove
 	}
 	return text + ": run `wardenctl volume rm " + remove
 }

@@ -9,8 +9,8 @@ import (
 
 const (
 	fileMax = 64 << 10 // bytes of one file; a longer file gives no figure
-	// A read that returns less than lastPiece has reached the end. Until then, the kernel fills a
-	// page with whole lines for each read (seq_read_iter in fs/seq_file.c).
+	// A read that returns fewer than lastPiece bytes has reached the end of the file, because each
+	// earlier read returns a page of whole lines (seq_read_iter in fs/seq_file.c).
 	lastPiece = 2 << 10
 )
 
@@ -25,7 +25,7 @@ var (
 	})
 )
 
-// path names a file. It is comparable without being joined.
+// path names a file. Its parts stay separate, so that a lookup allocates no string.
 type path struct{ dir, name string }
 
 // files holds descriptors. Opening and closing one of the kernel's files costs twice as much as

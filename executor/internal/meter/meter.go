@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// openFor is how long a task's files stay open after a reading. It spans the pause between the
-	// readings for a command that watches.
+	// openFor is how long a task's files stay open after a reading. It is longer than the pause
+	// between two readings of `wardenctl service stats`.
 	openFor = 6 * time.Second
-	// walkMax is the highest number of processes whose own counters of disk traffic are added up.
+	// walkMax bounds the processes of a task whose disk counters are added up.
 	walkMax = 256
-	// noLimit is below the number with which cgroup v1 says that there is no memory limit.
+	// cgroup v1 reports a number above noLimit if there is no memory limit.
 	noLimit = 1 << 62
 )
 
@@ -37,8 +37,8 @@ type Meter struct {
 	idle              *time.Timer // closes the open files
 }
 
-// rising keeps a sum of counters from falling when one of them goes away, as that of a process
-// which is reaped outside the task. Prometheus would take a fall for a new start from 0.
+// rising keeps a sum of counters from falling. A counter disappears when its process is reaped
+// outside the task, and Prometheus would read the lower sum as a counter reset.
 type rising struct{ last, gone uint64 }
 
 func (r *rising) next(sum *uint64) *uint64 {

@@ -25,8 +25,8 @@ import (
 // list without waiting for an acknowledgement.
 const pieceWindow = 512 << 10
 
-// flowControl also has a large window for the connection, and a large buffer. Both save system calls
-// for bulk data, such as the backup of a volume.
+// flowControl sets pieceWindow for each stream. Its large connection window and read buffer save
+// system calls for bulk data, such as the backup of a volume.
 var flowControl = []grpc.DialOption{grpc.WithInitialWindowSize(pieceWindow), grpc.WithInitialConnWindowSize(8 * pieceWindow),
 	grpc.WithReadBufferSize(256 << 10)}
 

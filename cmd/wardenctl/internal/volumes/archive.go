@@ -58,7 +58,7 @@ To read the archive without Warden: age -d -i KEYFILE FILE | tar -x --numeric-ow
 		},
 		RunE: t.run(func(ctx context.Context, args []string) error { return t.backUp(ctx, args[0], args[1]) }),
 	}
-	t.addFlags(cmd, "`NODE` whose volume to back up, if several have one of the name")
+	t.addFlags(cmd, "`NODE` whose volume to back up, if several nodes have a volume with that name")
 	cmd.Flags().StringArrayVarP(&recipients, "recipient", "r", nil, "public `KEY` of age or SSH, or a file with one; may be repeated")
 	cmd.Flags().BoolVar(&t.request.Live, "live", false, "let the tasks keep running and writing")
 	return cmd
@@ -96,7 +96,7 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 		}, func() bool { return sent != nil })
 		if err == nil && (sent.Bytes != size || t.zone != nil &&
 			(!bytes.Equal(sent.Archive, sum.Sum(nil)) || sent.Live != t.request.Live)) {
-			return warden.Errorf(warden.CodeCorrupt, "receiving the backup", "the archive is not the one that the node was asked for")
+			return warden.Errorf(warden.CodeCorrupt, "receiving the backup", "the archive does not match the node's receipt or the request")
 		}
 		return err
 	}
@@ -126,7 +126,7 @@ func restoreCommand(c *cli.Run) *cobra.Command {
 		Long: `Replace the data of a volume with a backup, or with any tar archive that age has encrypted. The tasks that use the volume
 are stopped meanwhile. The node keeps the old data until the whole archive is on its disk, so it needs room for both.
 
-If the volume's node is lost, remove that node, and name another one with --node. The slot that has lost the volume then goes there.
+If the volume's node is lost, remove that node, and name another one with --node. The task that lost the volume then starts there.
 
 ` + backupcmd.KeyHelp + ` The key stays on this machine: the node gets only the key of this one file.`,
 		Example: "  wardenctl volume restore --identity backup.key data data.tar.age\n" +
@@ -145,7 +145,7 @@ If the volume's node is lost, remove that node, and name another one with --node
 	}
 	t.addFlags(cmd, "`NODE` to restore on; required unless exactly one node has the volume")
 	backupcmd.IdentityFlag(cmd, &identities)
-	cmd.Flags().StringVar(&t.request.Owner, "for", "", "`SERVICE[.SLOT]` that gets a new volume, if several slots lack one")
+	cmd.Flags().StringVar(&t.request.Owner, "for", "", "`SERVICE[.SLOT]` that gets the restored volume, if several slots lack one")
 	return cmd
 }
 

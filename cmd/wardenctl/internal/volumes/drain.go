@@ -52,7 +52,7 @@ func (t *transfer) checkDrained(ctx context.Context) error {
 	}
 	i := slices.IndexFunc(verdicts, func(v *signer.Verdict) bool { return v.Statement.GetHostname() == host })
 	if i < 0 || !verdicts[i].Statement.AllVolumes {
-		return t.unproven(warden.Errorf(warden.CodeUnauthentic, "draining host "+host, "the host has signed no complete list of its volumes"))
+		return t.unproven(warden.Errorf(warden.CodeUnauthentic, "draining host "+host, "no complete, signed list of its volumes has arrived"))
 	}
 	listed, err := t.volumesOf(ctx)
 	if err != nil {
@@ -64,12 +64,12 @@ func (t *transfer) checkDrained(ctx context.Context) error {
 	}
 	return warden.Hint(warden.Errorf(warden.CodeUnauthentic, "draining host "+host,
 		"the host still has volumes that this command has not moved: %s", warden.Clip(strings.Join(left, ", "))),
-		"if an earlier command has shown the receipt for a volume, delete its old copy and repeat this command; "+
+		"if an earlier `volume move` showed a signed receipt for a volume, delete that volume's old copy and repeat this command; "+
 			"otherwise keep the host, and see `wardenctl volume ls`")
 }
 
-// leftBehind returns the volumes in a host's statement that have neither moved nor are meant to stay.
-// listed is the managers' list of the host's volumes, of which only the slots are used.
+// leftBehind returns the volumes in a host's statement that should have moved but have not. listed
+// is the managers' list of the host's volumes. It supplies only the slot numbers.
 func leftBehind(c *guard.Charter, host *api.NodeStatement, moved []string, listed []*api.Volume) (left []string) {
 	slots := map[string]uint64{}
 	for _, v := range listed {

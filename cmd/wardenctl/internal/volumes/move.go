@@ -50,7 +50,7 @@ Repeat the command to finish the move.`,
 			return err
 		}),
 	}
-	t.addFlags(cmd, "`NODE` whose volumes to move, if several have one of the name")
+	t.addFlags(cmd, "`NODE` whose volumes to move, if several nodes have a volume with that name")
 	cmd.Flags().StringVar(&t.request.To, "to", "", "`NODE` that gets the volumes")
 	cmd.Flags().StringVar(&drain, "drain", "", "move all volumes of `NODE`, and drain it")
 	return cmd
@@ -87,7 +87,7 @@ func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err e
 }
 
 // followMove prints the volumes that have moved. In a guarded zone, it fails unless each volume in
-// due has a signed receipt, and only such a receipt leads to the advice to delete the old copy.
+// due has a signed receipt. It advises deleting an old copy only after such a receipt.
 func (t *transfer) followMove(stream outputs, due []string) error {
 	r := t.request
 	err := t.follow(stream, func(out *api.TransferOutput) (err error) {
@@ -108,8 +108,9 @@ func (t *transfer) followMove(stream outputs, due []string) error {
 		}
 		due, t.moved = slices.DeleteFunc(due, func(name string) bool { return name == out.Moved }), append(t.moved, out.Moved)
 		if name := shellword.Quote(out.Moved); t.zone != nil && !out.Receipt.Blank {
-			t.c.Note("host %s has signed that it has stored volume %s. To delete the old copy, run `wardenctl volume rm %s` on host %s, "+
-				"and then `wardenctl volume rm --force --node %s %s`", r.To, name, name, r.Node, shellword.Quote(r.Node), name)
+			t.c.Note("host %s has stored volume %s and signed a receipt. To delete the old copy, run `wardenctl volume rm %s` on host %s. "+
+				"Then remove its record with `wardenctl volume rm --force --node %s %s`",
+				r.To, name, name, r.Node, shellword.Quote(r.Node), name)
 		}
 		return t.c.Println(ui.Clean(out.Moved))
 	}, nil)

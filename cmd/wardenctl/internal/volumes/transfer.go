@@ -50,7 +50,7 @@ func (t *transfer) addFlags(cmd *cobra.Command, nodeHelp string) {
 	cmd.Flags().StringVar(&t.request.Node, "node", "", nodeHelp)
 	cmd.Flags().BoolVarP(&t.quiet, "quiet", "q", false, "print no progress")
 	cmd.Flags().BoolVar(&t.c.Unguarded, "unguarded", false,
-		"with a folder of guarded zones: confirm that the volume is outside those zones")
+		"confirm that the volume is not in a guarded zone (needed only if you use a guard folder)")
 	t.c.SignFlags(cmd)
 }
 
@@ -85,8 +85,8 @@ type outputs interface {
 	Recv() (*api.TransferOutput, error)
 }
 
-// follow passes the manager's messages to take until the call ends, and prints the warnings. If
-// finished is not nil, it says whether the work is done, which a later error does not change.
+// follow passes the manager's messages to take until the call ends, and prints the warnings.
+// finished may be nil. Once it returns true, a broken call causes only a warning.
 func (t *transfer) follow(stream outputs, take func(*api.TransferOutput) error, finished func() bool) error {
 	defer t.progress.End()
 	for {
@@ -95,7 +95,8 @@ func (t *transfer) follow(stream outputs, take func(*api.TransferOutput) error, 
 		case err == io.EOF && (finished == nil || finished()):
 			return nil
 		case err != nil && finished != nil && finished():
-			t.c.Warn("the data is copied; `wardenctl status` tells whether the tasks run again: %v", api.FromError(err))
+			t.c.Warn("the data is copied, but the call then failed: %v; check with `wardenctl status` that the tasks run again",
+				api.FromError(err))
 			return nil
 		case err != nil:
 			return api.Unfinished(err)
@@ -118,9 +119,9 @@ func (t *transfer) next(recv func() (*api.TransferOutput, error)) (*api.Transfer
 	return recv()
 }
 
-// guardedZone returns the zone of the request's node if the user's folder has it. A manager could
-// lie about both the node and the zone, so a user with a folder must name the node, and must
-// confirm that a zone is not guarded.
+// guardedZone returns the zone of the request's node from the guard folder. It returns nil without
+// a folder, or with --unguarded. A manager could lie about both the node and the zone. A user with
+// a folder must therefore name the node, or confirm that the zone is not guarded.
 func (t *transfer) guardedZone(ctx context.Context) (*signer.Zone, error) {
 	folder, err := t.c.Guarded()
 	if folder == nil || t.c.Unguarded {
@@ -138,7 +139,7 @@ func (t *transfer) guardedZone(ctx context.Context) (*signer.Zone, error) {
 	}
 	zone := folder.Zone(node.Zone)
 	if zone == nil {
-		return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "", "your folder has no guarded zone %s", warden.Clip(node.Zone)), confirm)
+		return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the guard folder has no zone %s", warden.Clip(node.Zone)), confirm)
 	}
 	t.request.Nonce = make([]byte, guard.NonceBytes)
 	rand.Read(t.request.Nonce)
@@ -163,7 +164,7 @@ func (t *transfer) checkHosts(ctx context.Context) error {
 	for name, is := range unknown {
 		if is {
 			return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "zone %s has no host named %q", t.zone.Name(), warden.Clip(name)),
-				"in a guarded zone, nodes go by their exact host names")
+				"in a guarded zone, give the node's exact host name")
 		}
 	}
 	return nil
@@ -200,7 +201,7 @@ func (t *transfer) sign(ctx context.Context, lines ...*api.VolumeLine) (goOn boo
 		}
 	}
 	if goOn, err = signing.Sign(ctx, t.c, t.d, t.zone, draft); err == nil && !goOn && !draft.Empty() {
-		t.c.Note("when all have signed, repeat this command without --propose")
+		t.c.Note("when enough signers have signed, repeat this command without --propose")
 	}
 	return goOn, err
 }

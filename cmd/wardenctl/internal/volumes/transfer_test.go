@@ -49,8 +49,8 @@ func TestGuardedMoveNeedsReceipts(t *testing.T) {
 	}
 }
 
-// After a drain, each volume that the host has signed must have moved, unless a signed order binds it
-// to the host. The managers' list can neither hide a volume nor excuse it.
+// After a drain, each volume in the host's signed list must have moved, unless a signed order binds
+// it to the host. The managers' list can neither hide a volume nor excuse it.
 func TestVolumesThatADrainLeavesBehind(t *testing.T) {
 	z := guardtest.New(t, "pci")
 	for service, source := range map[string]string{"db": "data", "agent": "state", "cache": "cache-{{.Task.Slot}}-{{.Node.Hostname}}"} {

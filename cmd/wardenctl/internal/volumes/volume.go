@@ -30,8 +30,8 @@ func createCommand(c *cli.Run) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create [flags] [NAME]",
 		Short: "Choose a node for a volume before a service needs it",
-		Long: `Choose the node of a volume before a service needs it: the first task that has a volume of this name goes there.
-Without this, the volume is on the node of its first task. Without NAME, the volume gets a random one.`,
+		Long: `Choose the node of a volume before a service needs it. The first task that mounts the volume then runs on that node.
+Otherwise a volume is created wherever its first task runs. Without NAME, the volume gets a random name.`,
 		Example: "  wardenctl volume create --node db1 data",
 		Args:    opt.Takes(0, 1),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
@@ -54,7 +54,7 @@ Without this, the volume is on the node of its first task. Without NAME, the vol
 	}
 	flags := cmd.Flags()
 	flags.Var(labels, "label", "set a label (repeatable)")
-	flags.StringVar(&request.Node, "node", "", "`NODE` that is to have the volume (default: this one)")
+	flags.StringVar(&request.Node, "node", "", "`NODE` to create the volume on (default: this one)")
 	return cmd
 }
 
@@ -62,7 +62,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 	flags := cli.ListFlags{Kind: api.Kind_KIND_VOLUME}
 	var claims bool
 	cmd := flags.Ls(&cobra.Command{
-		Short:   "List volumes, and the services whose tasks have them",
+		Short:   "List volumes, and the services that use them",
 		Example: "  wardenctl volume ls\n  wardenctl volume ls --filter dangling=true --format '{{.Node}}/{{.Name}}'",
 		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
 			if err := d.Needs(ctx, warden.ContainersVersion, "volume ls"); err != nil {
@@ -104,7 +104,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "inspect [flags] VOLUME...",
 		Short:             "Show volumes as JSON",
-		Long:              "Show volumes as JSON: all that nodes have of each name.",
+		Long:              "Show volumes as JSON. If several nodes have a volume with the same name, all are shown.",
 		Example:           "  wardenctl volume inspect data\n  wardenctl volume inspect --node db1 --format '{{.Services}}' data",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_VOLUME),
@@ -142,10 +142,10 @@ func removeCommand(c *cli.Run) *cobra.Command {
 		Use:     "rm [flags] VOLUME...",
 		Aliases: []string{"remove"},
 		Short:   "Delete volumes and their data",
-		Long: `Delete volumes and their data. A volume that a task has cannot be removed.
+		Long: `Delete volumes and their data. A volume that a task uses cannot be removed.
 
-With --force, a volume also goes if a task waits to come back to it: the task then begins with an empty one. If the node of the volume does not
-answer, --force makes the cluster forget the volume; the data stays on that host.
+--force removes a volume even if a task is waiting for it. That task then starts with an empty volume. If the volume's node does
+not answer, --force makes the cluster forget the volume, and the data stays on that host.
 
 A guarded node deletes no volume for a manager. Run this command at the node's own socket.`,
 		Example:           "  wardenctl volume rm data\n  wardenctl volume rm --force --node db1 data",
@@ -167,8 +167,8 @@ A guarded node deletes no volume for a manager. Run this command at the node's o
 		}),
 	}
 	flags := cmd.Flags()
-	flags.BoolVarP(&request.Force, "force", "f", false, "remove a volume also if a task waits for it, or its node does not answer")
-	flags.StringVar(&request.Node, "node", "", "`NODE` whose volume to remove, if several have one of the name")
+	flags.BoolVarP(&request.Force, "force", "f", false, "remove a volume even if a task waits for it, or its node does not answer")
+	flags.StringVar(&request.Node, "node", "", "`NODE` whose volume to remove, if several nodes have a volume with that name")
 	return cmd
 }
 

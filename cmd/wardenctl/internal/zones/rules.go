@@ -82,7 +82,7 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 	}
 	if wait != nil && signing.Proposes(c) {
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--lost-volume needs no signature, so it cannot be part of a proposal"),
-			"change the setting with a command of its own; in place of --hardened, propose --host-network forbid --secret-env forbid")
+			"set --lost-volume in a separate command; --hardened includes it, so propose --host-network forbid --secret-env forbid instead")
 	}
 	if err := signing.Pull(ctx, c, d, z); err != nil {
 		return false, err
