@@ -68,16 +68,12 @@ func (s *session) Attest(ctx context.Context, req *api.AttestRequest) (*api.Sign
 	if l == nil {
 		return nil, errNotGuarded
 	}
-	statement := &api.NodeStatement{Nonce: req.GetNonce(), Zone: l.Keys().Zone(), Hostname: a.cfg.Describe().GetHostname(), NodeId: a.cfg.NodeID, Report: l.Report()}
+	host := a.cfg.Describe()
+	statement := &api.NodeStatement{Nonce: req.GetNonce(), Zone: l.Keys().Zone(), Hostname: host.GetHostname(), NodeId: a.cfg.NodeID,
+		Os: host.GetOs(), Arch: host.GetArch(), Report: l.Report()}
 	// Ask after Report, so that the network is compared with the reported entry or a newer one.
 	statement.NetworkLag = a.networkLag(ctx)
-	named, all := a.namedVolumes()
-	for _, v := range named {
-		if v.Zone == statement.Zone || v.Zone == "" {
-			statement.Volumes = append(statement.Volumes, v.Name)
-		}
-	}
-	statement.AllVolumes = all
+	a.stateVolumes(statement)
 	charter := l.Charter()
 	a.mu.Lock()
 	for _, t := range a.tasks {

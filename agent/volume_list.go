@@ -14,6 +14,8 @@ const (
 	// namedBytesMax bounds the names of volumes in a description. A manager accepts a description
 	// of up to 128 KiB.
 	namedBytesMax = 64 << 10
+	// statedMax bounds the volumes in a statement, so that their names take about a megabyte at most.
+	statedMax = 4096
 	// listPeriod is how long a session keeps its list of the node's volumes.
 	listPeriod = 10 * time.Second
 	// missingPeriod is how often a task looks for a missing volume.
@@ -29,8 +31,7 @@ type volumeList struct {
 // addTo returns d with the node's volumes. It reads the disk at most once in listPeriod.
 func (l *volumeList) addTo(a *Agent, d *api.NodeDescription) *api.NodeDescription {
 	if l.read.IsZero() || time.Since(l.read) >= listPeriod {
-		l.named, _ = a.namedVolumes()
-		l.read = time.Now()
+		l.named, l.read = a.namedVolumes(), time.Now()
 	}
 	if len(l.named) > 0 {
 		d = api.Shallow(d)
@@ -39,12 +40,24 @@ func (l *volumeList) addTo(a *Agent, d *api.NodeDescription) *api.NodeDescriptio
 	return d
 }
 
-// namedVolumes returns the node's volumes by name, as many as fit into namedBytesMax, and reports
-// whether those are all.
-func (a *Agent) namedVolumes() (named []*api.ClaimedVolume, all bool) {
+// stateVolumes adds the volumes of a guarded node to its statement.
+func (a *Agent) stateVolumes(s *api.NodeStatement) {
+	keeper, able := a.cfg.Executor.(volumeKeeper)
+	if !able {
+		return
+	}
+	zones, complete := keeper.MountsNode().Inventory("guarded") // See task.start.
+	maps.DeleteFunc(zones, func(_, zone string) bool { return zone != s.Zone && zone != "" })
+	if complete && len(zones) <= statedMax {
+		s.Volumes, s.AllVolumes = slices.Sorted(maps.Keys(zones)), true
+	}
+}
+
+// namedVolumes returns the node's volumes by name, as many as fit into namedBytesMax.
+func (a *Agent) namedVolumes() (named []*api.ClaimedVolume) {
 	lister, able := a.cfg.Executor.(executor.VolumeLister)
 	if !able {
-		return nil, true
+		return nil
 	}
 	cluster := a.cfg.ClusterID
 	if a.cfg.Guard != nil { // See task.start.
@@ -59,7 +72,7 @@ func (a *Agent) namedVolumes() (named []*api.ClaimedVolume, all bool) {
 		}
 		named = append(named, &api.ClaimedVolume{Name: name, Zone: zone})
 	}
-	return named, len(named) == len(zones)
+	return named
 }
 
 // awaitExpected waits while the node lacks a volume that earlier tasks have used here, and reports

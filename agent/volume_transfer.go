@@ -20,10 +20,13 @@ const (
 	transferPatience = 10 * time.Second
 )
 
+// volumeKeeper is an executor whose volumes are folders of the node.
+type volumeKeeper interface{ MountsNode() mounts.Node }
+
 // TransferVolume sends or receives the data of a volume. The errors do not name the volume, because
 // the manager adds the name.
 func (s *session) TransferVolume(stream api.TransferStream) error {
-	keeper, able := s.a.cfg.Executor.(interface{ MountsNode() mounts.Node })
+	keeper, able := s.a.cfg.Executor.(volumeKeeper)
 	if !able {
 		return s.UnimplementedSessionServer.TransferVolume(stream)
 	}

@@ -1300,8 +1300,12 @@ type NodeStatement struct {
 	NetworkLag string `protobuf:"bytes,7,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
 	// The names of the host's volumes that belong to the zone, or to no zone yet.
 	Volumes []string `protobuf:"bytes,8,rep,name=volumes,proto3" json:"volumes,omitempty"`
-	// The list of volumes is complete. It is not if it is too long, or if the node is too old.
+	// The list of volumes is complete. Otherwise it is empty: the node is too old, has too many
+	// volumes, or cannot read them.
 	AllVolumes bool `protobuf:"varint,9,opt,name=all_volumes,json=allVolumes,proto3" json:"all_volumes,omitempty"`
+	// The host's platform, which the name of a volume may contain.
+	Os   string `protobuf:"bytes,10,opt,name=os,proto3" json:"os,omitempty"`
+	Arch string `protobuf:"bytes,11,opt,name=arch,proto3" json:"arch,omitempty"`
 	// Set in a transfer of a volume. Such a statement has no report and no tasks.
 	Receipt       *VolumeReceipt `protobuf:"bytes,75,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1399,6 +1403,20 @@ func (x *NodeStatement) GetAllVolumes() bool {
 		return x.AllVolumes
 	}
 	return false
+}
+
+func (x *NodeStatement) GetOs() string {
+	if x != nil {
+		return x.Os
+	}
+	return ""
+}
+
+func (x *NodeStatement) GetArch() string {
+	if x != nil {
+		return x.Arch
+	}
+	return ""
 }
 
 func (x *NodeStatement) GetReceipt() *VolumeReceipt {
@@ -1707,7 +1725,7 @@ const file_guard_proto_rawDesc = "" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1e\n" +
 	"\n" +
 	"signatures\x18\x02 \x03(\fR\n" +
-	"signatures\"\xdb\x02\n" +
+	"signatures\"\xff\x02\n" +
 	"\rNodeStatement\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x1a\n" +
@@ -1719,7 +1737,10 @@ const file_guard_proto_rawDesc = "" +
 	"networkLag\x12\x18\n" +
 	"\avolumes\x18\b \x03(\tR\avolumes\x12\x1f\n" +
 	"\vall_volumes\x18\t \x01(\bR\n" +
-	"allVolumes\x122\n" +
+	"allVolumes\x12\x0e\n" +
+	"\x02os\x18\n" +
+	" \x01(\tR\x02os\x12\x12\n" +
+	"\x04arch\x18\v \x01(\tR\x04arch\x122\n" +
 	"\areceipt\x18K \x01(\v2\x18.warden.v1.VolumeReceiptR\areceipt\"\x93\x01\n" +
 	"\n" +
 	"StatedTask\x12\x17\n" +

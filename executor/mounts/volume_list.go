@@ -21,8 +21,14 @@ func (n Node) Has(name string) bool {
 // is empty if an operator has handed the data over. List skips what it cannot read, and volumes
 // that no task has filled yet.
 func (n Node) List(cluster string) map[string]string {
-	entries, _ := os.ReadDir(n.Volumes)
-	zones := make(map[string]string, len(entries))
+	zones, _ := n.Inventory(cluster)
+	return zones
+}
+
+// Inventory is like List, and also reports whether it could read everything.
+func (n Node) Inventory(cluster string) (zones map[string]string, complete bool) {
+	entries, err := os.ReadDir(n.Volumes)
+	zones, complete = make(map[string]string, len(entries)), err == nil || errors.Is(err, fs.ErrNotExist)
 	for _, e := range entries {
 		path := filepath.Join(n.Volumes, e.Name())
 		if taskspec.CheckVolumeName(e.Name()) != nil || !n.Has(e.Name()) {
@@ -35,7 +41,9 @@ func (n Node) List(cluster string) map[string]string {
 		zone, ours := strings.CutPrefix(strings.TrimSpace(string(text)), cluster+"/")
 		if ours && zone != "" || errors.Is(err, fs.ErrNotExist) {
 			zones[e.Name()] = zone
+		} else if err != nil {
+			complete = false
 		}
 	}
-	return zones
+	return zones, complete
 }

@@ -30,4 +30,16 @@ func TestListNamesOnlyUsableData(t *testing.T) {
 	if got, want := node.List("c1"), map[string]string{"ours": "pci", "handed": ""}; !maps.Equal(got, want) {
 		t.Errorf("List(c1) = %v, want %v", got, want)
 	}
+	if _, complete := node.Inventory("c1"); !complete {
+		t.Error("Inventory() is incomplete, although it can read everything")
+	}
+	// A folder in place of the file that names the zone cannot be read, not even by root.
+	for _, name := range []string{"data", "zone"} {
+		if err := os.MkdirAll(filepath.Join(node.Volumes, "unreadable", name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, complete := node.Inventory("c1"); complete {
+		t.Error("Inventory() is complete, although it cannot read a volume")
+	}
 }

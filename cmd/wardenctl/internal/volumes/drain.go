@@ -75,7 +75,7 @@ func leftBehind(c *guard.Charter, host *api.NodeStatement, moved []string, liste
 	for _, v := range listed {
 		slots[v.GetName()] = v.GetSlot()
 	}
-	node := &api.Node{Id: host.NodeId, Hostname: host.Hostname}
+	node := &api.Node{Id: host.NodeId, Hostname: host.Hostname, Description: &api.NodeDescription{Os: host.Os, Arch: host.Arch}}
 	for _, name := range host.Volumes {
 		if !slices.Contains(moved, name) && !staysOnNode(c, node, name, slots[name]) {
 			left = append(left, name)
@@ -84,14 +84,15 @@ func leftBehind(c *guard.Charter, host *api.NodeStatement, moved []string, liste
 	return left
 }
 
-// staysOnNode reports whether a signed order binds the volume to the node: the order's service is
-// global, or names the volume after the node.
-func staysOnNode(c *guard.Charter, node *api.Node, volume string, slot uint64) bool {
+// staysOnNode reports whether signed orders mount the volume, and all of them bind it to the node.
+// An order does that if its service is global, or names the volume after the node.
+func staysOnNode(c *guard.Charter, node *api.Node, volume string, slot uint64) (stays bool) {
 	for _, o := range c.AllOrders() {
 		task := &api.Task{ServiceName: o.Service, Slot: slot, Spec: o.Spec.GetTask()}
-		if task.On(node).HasVolume(volume) && (o.Spec.GetMode().Global() || !task.HasVolume(volume)) {
-			return true
+		if task.HasVolume(volume) && !o.Spec.GetMode().Global() {
+			return false
 		}
+		stays = stays || task.On(node).HasVolume(volume)
 	}
-	return false
+	return stays
 }

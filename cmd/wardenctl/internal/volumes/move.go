@@ -106,8 +106,9 @@ func (t *transfer) followMove(stream outputs, due []string) error {
 		if t.progress.End(); err != nil {
 			return err
 		}
-		due, t.moved = slices.DeleteFunc(due, func(name string) bool { return name == out.Moved }), append(t.moved, out.Moved)
+		due = slices.DeleteFunc(due, func(name string) bool { return name == out.Moved })
 		if name := shellword.Quote(out.Moved); t.zone != nil && !out.Receipt.Blank {
+			t.moved = append(t.moved, out.Moved)
 			t.c.Note("host %s has stored volume %s and signed a receipt. To delete the old copy, run `wardenctl volume rm %s` on host %s. "+
 				"Then remove its record with `wardenctl volume rm --force --node %s %s`",
 				r.To, name, name, r.Node, shellword.Quote(r.Node), name)

@@ -38,7 +38,7 @@ type transfer struct {
 	sending  sync.WaitGroup
 	zone     *signer.Zone               // nil unless the zone is guarded
 	lines    map[string]*api.VolumeLine // what the signers have allowed, by volume
-	moved    []string                   // the volumes whose move has a receipt
+	moved    []string                   // in a guarded zone, the volumes that the new host has stored
 	warned   map[string]bool
 }
 

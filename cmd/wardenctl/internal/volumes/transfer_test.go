@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"warden"
@@ -53,16 +54,18 @@ func TestGuardedMoveNeedsReceipts(t *testing.T) {
 // it to the host. The managers' list can neither hide a volume nor excuse it.
 func TestVolumesThatADrainLeavesBehind(t *testing.T) {
 	z := guardtest.New(t, "pci")
-	for service, source := range map[string]string{"db": "data", "agent": "state", "cache": "cache-{{.Task.Slot}}-{{.Node.Hostname}}"} {
+	for service, source := range map[string]string{"db": "data", "agent-of-db": "data", "agent": "state",
+		"cache": "cache-{{.Task.Slot}}-{{.Node.Hostname}}-{{.Node.Platform.OS}}"} {
 		spec := z.Spec(service, "true")
 		spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: source, Target: "/data"}}
-		if spec.Task.Templates = service == "cache"; service == "agent" {
+		if spec.Task.Templates = service == "cache"; strings.HasPrefix(service, "agent") {
 			spec.Mode, spec.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 0
 		}
 		z.Order(spec)
 	}
-	host := &api.NodeStatement{NodeId: warden.NewID(), Hostname: "w1", Volumes: []string{"cache-2-w1", "data", "hidden", "moved", "state"}}
-	listed := []*api.Volume{{Name: "cache-2-w1", Slot: 2}, {Name: "data", Zone: "former", ServiceName: "agent", Slot: 1}}
+	host := &api.NodeStatement{NodeId: warden.NewID(), Hostname: "w1", Os: "linux",
+		Volumes: []string{"cache-2-w1-linux", "data", "hidden", "moved", "state"}}
+	listed := []*api.Volume{{Name: "cache-2-w1-linux", Slot: 2}, {Name: "data", Zone: "former", ServiceName: "agent", Slot: 1}}
 	if got, want := leftBehind(z.Charter, host, []string{"moved"}, listed), []string{"data", "hidden"}; !slices.Equal(got, want) {
 		t.Errorf("leftBehind(%v) = %v, want %v", host.Volumes, got, want)
 	}
