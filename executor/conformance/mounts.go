@@ -136,10 +136,14 @@ func testVolumeFill(t *testing.T, s suite) {
 	s.want(t, mounting(s.spec("ls -A "+dir+"; touch "+dir+"/x"), empty), "")
 	s.want(t, mounting(s.spec("ls -A "+dir), volume(empty.Source, dir)), "x\n")
 
-	// A volume inside a bind mount gets none of the node's files.
-	node := t.TempDir()
-	must(t, errors.Join(os.Chmod(node, 0o755), os.Mkdir(node+"/private", 0o700), os.WriteFile(node+"/private/key", nil, 0o600)))
-	s.want(t, mounting(s.spec("ls -A /a/private; echo empty"), bind(node, node, "/a"), volume("", "/a/private")), "empty\n")
+	// A volume inside a bind mount gets the image's files, if there are any, and never the node's.
+	node, outer := t.TempDir(), filepath.Dir(dir)
+	must(t, os.Chmod(node, 0o755))
+	for _, name := range []string{"/File", "/private"} {
+		must(t, errors.Join(os.Mkdir(node+name, 0o700), os.WriteFile(node+name+"/key", nil, 0o600)))
+	}
+	s.want(t, mounting(s.spec("cd /a; ls -A private; echo empty"), bind(node, node, "/a"), volume("", "/a/private")), "empty\n")
+	s.want(t, mounting(s.spec("cd "+dir+"; test -e key || ls Basename.pm"), bind(node, node, outer), volume("", dir)), "Basename.pm\n")
 }
 
 // testBindMounts checks that a task can mount the paths of its node that its zone allows, and that

@@ -136,6 +136,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 		}
 		steps[m.Target] = func() error { return mount(m, root[0], root[1]) }
 	}
+	users := mounts.TaskIDs{Root: root, User: [2]int{int(g.uid), int(g.gid)}, IsStrict: spec.Container.IsStrict()}
 	isFile := map[string]bool{}
 	for _, s := range sources {
 		tree, err := netshare.Tree(shares, s, ids)
@@ -156,16 +157,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 		}
 		isFile[s.Target] = !s.IsDir
 		steps[s.Target] = func() error {
-			if s.Mount = places.LimitCopy(s.Mount); s.FillsEmpty {
-				writer := root
-				if s.Type != taskspec.MountBind { // A share's server usually gives root no rights.
-					writer = [2]int{int(g.uid), int(g.gid)}
-				}
-				if err := mounts.Seed(tree, s.Target, writer[0], writer[1], spec.Container.IsStrict()); err != nil {
-					return err
-				}
-			}
-			if err := mounts.Attach(tree, s.Mount, filling); err != nil {
+			if err := places.Furnish(tree, s.Mount, filling, users); err != nil {
 				return err
 			}
 			return mounts.Hide(tree, s.Hidden)
@@ -182,6 +174,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 				return warden.Recode(warden.CodeInternal, "unmounting the engine's placeholder at "+m.Target, err)
 			}
 		}
+		defer places.KeepImage(all)()
 		for _, m := range all {
 			var err error
 			if !isFile[m.Target] {

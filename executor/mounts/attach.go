@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -21,6 +20,8 @@ type Filling struct {
 	// UID and GID become the owner of the whole volume, unless UID is negative. A task with strict
 	// confinement needs this because it cannot change the owner of files itself.
 	UID, GID int
+
+	image *os.Root // if nil, the files come from the mount's target
 }
 
 // Attach moves the detached mount tree to m.Target, which must exist. The calling thread must be in
@@ -48,11 +49,14 @@ func Attach(tree *os.File, m taskspec.Mount, f *Filling) error {
 
 func (f *Filling) fill(m taskspec.Mount) error {
 	if !m.NoCopy {
-		image, err := os.OpenRoot(m.Target)
-		if err != nil {
-			return err
+		image := f.image
+		if image == nil {
+			var err error
+			if image, err = os.OpenRoot(m.Target); err != nil {
+				return err
+			}
+			defer image.Close()
 		}
-		defer image.Close()
 		if err := fill(f.Volume, image, f.Owner, m.Source != ""); err != nil {
 			return err
 		}
@@ -89,8 +93,8 @@ type Targets struct {
 	// taken maps the resolved target of each mount to the target in the spec, and placed does the
 	// same for single files.
 	taken, placed map[string]string
-	shared        []string // the resolved targets of volumes and bind mounts
-	foreign       []string // the resolved targets of bind mounts and shares
+	shared        []string            // the resolved targets of volumes and bind mounts
+	image         map[string]*os.Root // by target; see KeepImage
 }
 
 // Check validates the target of m, which is the next mount to be attached. It rejects a directory
@@ -121,21 +125,7 @@ func (t *Targets) Check(m taskspec.Mount, isDir bool, err error) error {
 	if m.Type != taskspec.MountTmpfs {
 		t.shared = append(t.shared, real)
 	}
-	if m.Type == taskspec.MountBind || m.IsShare() {
-		t.foreign = append(t.foreign, real)
-	}
 	return nil
-}
-
-// LimitCopy returns m, with the copy of the image's files turned off if the target lies in a bind
-// mount or a share. The files there do not come from the image. The copy reads with root's rights,
-// so it would give the task files that the task may not read. Check must have accepted m.
-func (t *Targets) LimitCopy(m taskspec.Mount) taskspec.Mount {
-	real := realPath(m.Target)
-	if slices.ContainsFunc(t.foreign, func(at string) bool { return at != real && taskspec.Within(real, at) }) {
-		m.NoCopy, m.FillsEmpty = true, false
-	}
-	return m
 }
 
 // realPath resolves the symlinks in path. The last elements of path need not exist.

@@ -21,11 +21,8 @@ const unfinished = ".warden-copying"
 // walksMax bounds the number of attempts that Seed makes.
 const walksMax = 4
 
-// errOvertaken means that another task has completed the copy.
-var errOvertaken = errors.New("another task has completed the copy")
-
-// Seed copies the files that the task has at target into the detached mount tree, if tree is an
-// empty folder. Docker does so for a share, and for a volume that is a folder of the node. The
+// Seed copies the files of a folder of the image into the detached mount tree, if tree is an empty
+// folder. Docker does so for a share, and for a volume that is a folder of the node. The
 // calling thread must be as for Point.
 //
 // Other programs may use the folder too, so Seed writes with the rights of uid and gid. For a
@@ -33,32 +30,26 @@ var errOvertaken = errors.New("another task has completed the copy")
 // the user may not change owners, the user owns the copies. Seed completes a copy that was
 // interrupted or that another task is making, so that no task starts with only some of the files.
 // Errors: CodeInvalid.
-func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
-	image, err := os.OpenRoot(target)
-	if err != nil { // The target is a file.
-		return nil
-	}
-	defer image.Close()
+func Seed(tree *os.File, image *os.Root, uid, gid int, isStrict bool) (err error) {
 	s := seeder{image: image, uid: uid, gid: gid, isStrict: isStrict}
 	if err = s.asWriter(func() error { return s.openIfEmpty(tree) }); err != nil || s.folder == nil {
 		return nil // A task that cannot list the folder may still use files in it.
 	}
 	defer s.folder.Close()
 	defer syscall.Umask(syscall.Umask(0))
-	// A task with another image may finish first. It then removes the folder of drafts, including
-	// this task's draft. The next attempt creates the folder again.
+	// Another task may finish first. It then removes the folder of drafts, including this task's
+	// draft. The next walk creates the folder again, and copies the files that are still missing.
 	for range walksMax {
 		s.begun = false
-		if err = fs.WalkDir(image.FS(), ".", s.copy); !isGone(err) {
+		if err = fs.WalkDir(image.FS(), ".", s.copy); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ESTALE) {
 			break
 		}
 	}
-	if s.begun && (err == nil || errors.Is(err, errOvertaken)) {
+	if s.begun && err == nil {
 		err = s.asWriter(s.finish)
 	}
 	if err != nil {
-		return warden.Errorf(warden.CodeInvalid, "copying the image's files into the empty volume at "+warden.Clip(target),
-			"%w; let the task's user write there, or set volume-nocopy", err)
+		return warden.Errorf(warden.CodeInvalid, "", "%w; let the task's user write there, or set volume-nocopy", err)
 	}
 	return nil
 }
@@ -192,20 +183,11 @@ func (s *seeder) write(path string, content io.Reader, mode fs.FileMode) error {
 			err = s.folder.Rename(draft, path)
 		}
 	}
-	if err == nil {
-		return nil
-	}
-	_ = s.folder.Remove(draft) // It may not exist.
-	// The task that finishes first removes all drafts.
-	if isGone(err) {
-		if _, again := s.folder.Lstat(path); again == nil {
-			return errOvertaken
-		}
+	if err != nil {
+		_ = s.folder.Remove(draft) // It may not exist.
 	}
 	return err
 }
-
-func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) }
 
 // finish removes the folder unfinished. The removal can fail while a slower task has a draft open.
 // That task then removes the folder later.

@@ -13,6 +13,15 @@ import (
 	"warden/executor/mounts"
 )
 
+func opened(t *testing.T, dir string) *os.Root {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { root.Close() })
+	return root
+}
+
 // TestSeedCompletesAnInterruptedCopy fills the folder's disk in the middle of a file.
 func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
 	needsRoot(t)
@@ -37,18 +46,18 @@ func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
 	defer runtime.UnlockOSThread()
 
 	for range 2 {
-		if err := mounts.Seed(tree, image, 0, 0, false); err == nil {
+		if err := mounts.Seed(tree, opened(t, image), 0, 0, false); err == nil {
 			t.Fatal("Seed(a full folder) = nil, want an error")
 		}
 	}
 	// A task whose image has no files there does not declare the copy complete.
-	if err := mounts.Seed(tree, t.TempDir(), 0, 0, false); err != nil {
+	if err := mounts.Seed(tree, opened(t, t.TempDir()), 0, 0, false); err != nil {
 		t.Fatalf("Seed(from an empty folder) = %v", err)
 	}
 	if err := unix.Mount("t", folder, "", unix.MS_REMOUNT, "size=4m"); err != nil {
 		t.Fatal(err)
 	}
-	if err := mounts.Seed(tree, image, 0, 0, false); err != nil {
+	if err := mounts.Seed(tree, opened(t, image), 0, 0, false); err != nil {
 		t.Fatalf("Seed(a folder with room) = %v", err)
 	}
 	for name, want := range files {
@@ -61,7 +70,7 @@ func TestSeedCompletesAnInterruptedCopy(t *testing.T) {
 	if err := os.Remove(filepath.Join(folder, "c")); err != nil {
 		t.Fatal(err)
 	}
-	err = mounts.Seed(tree, image, 0, 0, false)
+	err = mounts.Seed(tree, opened(t, image), 0, 0, false)
 	if left, _ := os.ReadDir(folder); err != nil || len(left) != 2 {
 		t.Errorf("Seed(a folder in use) = %v, and leaves %v; want a and b", err, left)
 	}
@@ -79,7 +88,7 @@ func TestSeedKeepsTheStickyBit(t *testing.T) {
 	t.Chdir("/")
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	if err := mounts.Seed(tree, image, 0, 0, false); err != nil {
+	if err := mounts.Seed(tree, opened(t, image), 0, 0, false); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(folder + "/tmp"); err != nil || info.Mode() != sticky {

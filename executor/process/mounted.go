@@ -82,6 +82,11 @@ func (b *builder) mounts(j initJob, owner user, isStrict, hasSecrets bool) {
 	if j.NextFD != 0 {
 		b.targets.Files = append(b.targets.Files, warden.NextDir)
 	}
+	var all []taskspec.Mount
+	for _, m := range j.Mounted {
+		all = append(all, m.Mount)
+	}
+	defer b.targets.KeepImage(all)()
 	for _, m := range j.Mounted {
 		if b.err != nil {
 			return
@@ -95,8 +100,7 @@ func (b *builder) mounts(j initJob, owner user, isStrict, hasSecrets bool) {
 		}
 		switch {
 		case m.FD != 0:
-			m.Mount = b.targets.LimitCopy(m.Mount)
-			b.err = m.attach(owner, isStrict)
+			b.err = m.attach(&b.targets, owner, isStrict)
 		case isStrict:
 			b.err = mounts.Memory(m.Mount, owner.UID, owner.GID)
 		default:
@@ -116,20 +120,12 @@ func (b *builder) ownFolder(dir string, fd int) {
 	}
 }
 
-func (m mounted) attach(owner user, isStrict bool) error {
+func (m mounted) attach(targets *mounts.Targets, owner user, isStrict bool) error {
 	tree := os.NewFile(uintptr(m.FD), m.Target)
 	defer tree.Close()
-	if m.FillsEmpty {
-		writer := owner
-		if m.Type == taskspec.MountBind && !isStrict {
-			writer = user{} // Root can set the owners of the copies here, but not on a share.
-		}
-		if err := mounts.Seed(tree, m.Target, writer.UID, writer.GID, isStrict); err != nil {
-			return err
-		}
-	}
+	ids := mounts.TaskIDs{User: [2]int{owner.UID, owner.GID}, IsStrict: isStrict}
 	if !m.Fills {
-		if err := mounts.Attach(tree, m.Mount, nil); err != nil {
+		if err := targets.Furnish(tree, m.Mount, nil, ids); err != nil {
 			return err
 		}
 		return mounts.Hide(tree, m.Hidden)
@@ -143,5 +139,5 @@ func (m mounted) attach(owner user, isStrict bool) error {
 	if isStrict {
 		filling.UID, filling.GID = owner.UID, owner.GID
 	}
-	return mounts.Attach(tree, m.Mount, &filling)
+	return targets.Furnish(tree, m.Mount, &filling, ids)
 }
