@@ -64,14 +64,15 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 	if len(waits) == 0 {
 		return nil, next
 	}
+	volumes := c.findVolumes(tasks)
 	// Tasks that have waited for a hold come first, and then those that have waited longest. Among
 	// tasks of equal age, those of one service stay together.
 	slices.SortFunc(waits, func(a, b *api.Task) int {
-		return cmp.Or(turn(a)-turn(b), cmp.Compare(made(a), made(b)), cmp.Compare(a.GetServiceId(), b.GetServiceId()),
+		return cmp.Or(volumes.turn(a)-volumes.turn(b), cmp.Compare(made(a), made(b)),
+			cmp.Compare(a.GetServiceId(), b.GetServiceId()),
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
 	var groups []*group
-	volumes := c.findVolumes(tasks)
 	takesPorts := false
 	byID := make(map[string]*api.Task, len(waits))
 	specs := make(map[string]*api.TaskSpec)

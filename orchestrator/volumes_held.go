@@ -68,9 +68,9 @@ func nextHomes(home string, held []*api.Volume) (nodes []string) {
 	return nodes
 }
 
-// turn returns a sort key that puts the tasks that have waited for a hold first.
-func turn(t *api.Task) int {
-	if awaitsHold(t) {
+// turn is 0 for a task that a hold has kept from its own volume, and otherwise 1.
+func (found *volumes) turn(t *api.Task) int {
+	if awaitsHold(t) && slices.ContainsFunc(found.needs[t.GetId()], func(need scheduler.Volume) bool { return need.Home != "" }) {
 		return 0
 	}
 	return 1

@@ -73,7 +73,9 @@ func TestHoldKeepsTheRoomOfItsTasks(t *testing.T) {
 	b.runAll(db)
 	b.later()
 	rival := b.service("rival", 1, large)
-	b.wantHosts(rival, "-")
+	b.later()
+	namesake := b.service("namesake", 1, mountsData, large)
+	b.wantHosts(namesake, "-")
 	b.later()
 
 	from := nodes["a"]
