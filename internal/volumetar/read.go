@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 
 	"warden"
 )
@@ -75,7 +76,11 @@ func (r *reader) next() (*tar.Header, content, error) {
 		sparse := h.Typeflag == tar.TypeGNUSparse || major != "" || h.PAXRecords["GNU.sparse.numblocks"] != ""
 		return h, content{r.tar, []extent{{0, h.Size}}, sparse}, nil
 	}
-	extents, stored, err := parseExtents(afterLastHeader(r.tail), h.Size)
+	header, text := cutLastHeader(r.tail)
+	extents, stored, err := parseExtents(text, h.Size)
+	if err == nil && storedSize(h, header) != int64(len(text))+stored {
+		err = errors.New("the map of a file's holes does not match the size of its entry")
+	}
 	if err != nil {
 		return nil, content{}, damaged(err)
 	}
@@ -83,14 +88,27 @@ func (r *reader) next() (*tar.Header, content, error) {
 	return h, content{r.direct, extents, true}, nil
 }
 
-// afterLastHeader returns the blocks that follow the last header in blocks.
-func afterLastHeader(blocks []byte) []byte {
+// cutLastHeader returns the last header in blocks, and the blocks that follow it.
+func cutLastHeader(blocks []byte) (header, rest []byte) {
 	const magicAt = 257
-	start := len(blocks)
-	for start >= blockBytes && !bytes.HasPrefix(blocks[start-blockBytes+magicAt:], []byte("ustar")) {
-		start -= blockBytes
+	for end := len(blocks); end >= blockBytes; end -= blockBytes {
+		if header = blocks[end-blockBytes : end]; bytes.HasPrefix(header[magicAt:], []byte("ustar")) {
+			return header, blocks[end:]
+		}
 	}
-	return blocks[start:]
+	return nil, nil
+}
+
+// storedSize returns the bytes that the entry of a file with holes takes after its header, or -1.
+// h.Size is the size of the file instead.
+func storedSize(h *tar.Header, header []byte) int64 {
+	if size, err := strconv.ParseInt(h.PAXRecords["size"], 10, 64); err == nil {
+		return size
+	}
+	if plain, err := tar.NewReader(bytes.NewReader(header)).Next(); err == nil {
+		return plain.Size
+	}
+	return -1
 }
 
 // parseExtents parses the map of a file with this size in sparse format 1.0. stored is the sum of

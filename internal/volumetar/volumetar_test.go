@@ -189,6 +189,11 @@ func TestHolesAreNotRead(t *testing.T) {
 	if end, _ := f.Seek(0, io.SeekEnd); err != nil || string(got) != "\x00x\x00" || end != size {
 		t.Errorf("the copy has %q in its middle and %d bytes (%v), want the x and %d bytes", got, end, err, size)
 	}
+	// If the map claims too little, the rest of the entry must not be read as further entries.
+	short := bytes.Replace(archive, []byte("\n4096\n"), []byte("\n0000\n"), 1)
+	if err := volumetar.Unpack(t.Context(), copy, bytes.NewReader(short)); err == nil || !strings.Contains(err.Error(), "does not match") {
+		t.Errorf("Unpack(a map that is too short) = %v, want an error about the map", err)
+	}
 	for n := 0; n < len(archive); n += 256 {
 		if err := volumetar.Unpack(t.Context(), copy, bytes.NewReader(archive[:n])); warden.CodeOf(err) != warden.CodeCorrupt {
 			t.Errorf("Unpack(%d of %d bytes) = %v, want the code %q", n, len(archive), err, warden.CodeCorrupt)
