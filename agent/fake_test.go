@@ -152,6 +152,7 @@ type fakeTask struct {
 	known  executor.Health      // the latest result; guarded by e.mu
 
 	readings atomic.Uint64 // calls of Usage
+	silent   []string      // the silent servers; guarded by e.mu
 }
 
 func (t *fakeTask) end(x executor.Exit) {

@@ -7172,7 +7172,10 @@ type TaskStatus struct {
 	MissingVolume string `protobuf:"bytes,20,opt,name=missing_volume,json=missingVolume,proto3" json:"missing_volume,omitempty"`
 	// True if the task has failed, and the kernel had killed one of its processes for lack of memory.
 	// Requires apply version 13.
-	OutOfMemory   bool `protobuf:"varint,55,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
+	OutOfMemory bool `protobuf:"varint,55,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
+	// The servers of the running task's network shares that do not answer the node, sorted.
+	// Requires apply version 13.
+	SilentServers []string `protobuf:"bytes,65,rep,name=silent_servers,json=silentServers,proto3" json:"silent_servers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7296,6 +7299,13 @@ func (x *TaskStatus) GetOutOfMemory() bool {
 		return x.OutOfMemory
 	}
 	return false
+}
+
+func (x *TaskStatus) GetSilentServers() []string {
+	if x != nil {
+		return x.SilentServers
+	}
+	return nil
 }
 
 type Task struct {
@@ -9505,7 +9515,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xc7\x03\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xee\x03\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -9521,7 +9531,8 @@ const file_objects_proto_rawDesc = "" +
 	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12-\n" +
 	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\x12%\n" +
 	"\x0emissing_volume\x18\x14 \x01(\tR\rmissingVolume\x12\"\n" +
-	"\rout_of_memory\x187 \x01(\bR\voutOfMemory\"\xb8\a\n" +
+	"\rout_of_memory\x187 \x01(\bR\voutOfMemory\x12%\n" +
+	"\x0esilent_servers\x18A \x03(\tR\rsilentServers\"\xb8\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +

@@ -152,7 +152,22 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 	return &api.TaskReport{TaskId: r.GetTaskId(), Status: &api.TaskStatus{State: s.GetState(), Message: warden.Cut(s.GetMessage(), reportTextMax),
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
 		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent()),
-		MissingVolume: warden.Cut(s.GetMissingVolume(), reportTextMax), Exposed: cutPorts(s.GetExposed()), OutOfMemory: s.GetOutOfMemory()}}
+		MissingVolume: warden.Cut(s.GetMissingVolume(), reportTextMax), Exposed: cutPorts(s.GetExposed()), OutOfMemory: s.GetOutOfMemory(),
+		SilentServers: s.GetSilentServers()}}
+}
+
+// withOwnServers returns the report with only those silent servers that the task's spec names. That
+// bounds the list, and keeps it empty until all managers know network shares.
+func withOwnServers(r *api.TaskReport, task *api.Task) *api.TaskReport {
+	said := r.GetStatus().GetSilentServers()
+	if len(said) == 0 {
+		return r
+	}
+	status := api.Shallow(r.Status)
+	status.SilentServers = slices.DeleteFunc(task.GetSpec().ShareServers(), func(server string) bool {
+		return status.State != api.TaskState_TASK_RUNNING || !slices.Contains(said, server)
+	})
+	return &api.TaskReport{TaskId: r.TaskId, Status: status}
 }
 
 // known returns h if h is a defined value. Any other value becomes HEALTH_STARTING, because the
@@ -262,7 +277,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 			}
 			continue
 		}
-		r = withExposed(r, task, s.told[r.GetTaskId()])
+		r = withOwnServers(withExposed(r, task, s.told[r.GetTaskId()]), task)
 		if !reportable(state) || of == "" || !isNews(r.GetStatus(), task.GetStatus(), s.told[r.GetTaskId()].GetStatus()) {
 			continue
 		}
@@ -289,8 +304,8 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 
 // isNews reports whether the status s adds anything to the known statuses, which are ordered from
 // oldest to newest. A later state is news. For a starting or running task, so are newer secrets and
-// a change of readiness, health, error, or silent or exposed ports. For an accepted task, so is a
-// change of the missing volume.
+// a change of readiness, health, error, silent servers, or silent or exposed ports. For an accepted
+// task, so is a change of the missing volume.
 func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	var last *api.TaskStatus
 	for _, k := range known {
@@ -304,7 +319,8 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 		}
 		runs := s.GetState() == api.TaskState_TASK_RUNNING || s.GetState() == api.TaskState_TASK_STARTING
 		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || !samePorts(s.GetSilent(), last.GetSilent()) ||
-			!samePorts(s.GetExposed(), last.GetExposed()) || s.GetRefreshes() > last.GetRefreshes())
+			!samePorts(s.GetExposed(), last.GetExposed()) || s.GetRefreshes() > last.GetRefreshes() ||
+			!slices.Equal(s.GetSilentServers(), last.GetSilentServers()))
 	}
 	return s.GetState() > last.GetState()
 }

@@ -50,6 +50,7 @@ func Task(t *api.Task) Object {
 		view = append(view, Member{"Attempts", t.GetAttempts()}, Member{"AttemptsSince", Stamp(t.GetAttemptsSinceNs())})
 	}
 	view = append(view, ifAny("SilentPorts", portTexts(st.GetSilent()))...)
+	view = append(view, ifAny("SilentServers", st.GetSilentServers())...)
 	view = append(view, ifAny("ExposedPorts", portTexts(st.GetExposed()))...)
 	if len(t.GetExpectedVolumes()) > 0 || st.GetMissingVolume() != "" {
 		view = append(view, Member{"Volumes", Object{{"Expected", List(t.GetExpectedVolumes())}, {"Missing", st.GetMissingVolume()}}})

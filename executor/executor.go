@@ -204,6 +204,13 @@ type Remounter interface {
 	Remount(ctx context.Context, socket string) error
 }
 
+// ShareUser is implemented by tasks that can mount network shares.
+type ShareUser interface {
+	// SilentServers returns the servers of the running task's shares that have stopped answering,
+	// sorted. It never waits for a server.
+	SilentServers() []string
+}
+
 // Health is the result of a task's health checks.
 type Health struct {
 	State   HealthState

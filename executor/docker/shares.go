@@ -27,7 +27,7 @@ func (e *Executor) mountShares(ctx context.Context, g *gateConn, spec executor.S
 	if err != nil {
 		return nil, nil, warden.Recode(warden.CodeInternal, "mounting the task's shares", err)
 	}
-	if link, err = netshare.Mount(ctx, e.gate.self, spec, ids); err != nil {
+	if link, err = netshare.Mount(ctx, e.gate.self, e.taskDir(spec.TaskID), spec, ids); err != nil {
 		return nil, nil, err
 	}
 	if err := netshare.Follow(link, g.pid); err != nil {
@@ -69,3 +69,6 @@ func (e *Executor) servicesWith(base uint32) (services []string) {
 	}
 	return services
 }
+
+// SilentServers implements executor.ShareUser.
+func (t *task) SilentServers() []string { return netshare.SilentServers(t.e.taskDir(t.ID())) }

@@ -282,7 +282,7 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 		return nil, warden.Wrap("starting task "+spec.TaskID, err)
 	}
 	defer release()
-	if j.shares, err = netshare.Mount(ctx, e.self, spec, j.diskIDs(taskspec.Mount{})); err != nil {
+	if j.shares, err = netshare.Mount(ctx, e.self, filepath.Join(e.dir, j.TaskID), spec, j.diskIDs(taskspec.Mount{})); err != nil {
 		return nil, warden.Wrap("starting task "+spec.TaskID, err)
 	}
 	defer j.shares.Close() // closing a nil file is harmless

@@ -4,6 +4,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+
+	"warden/executor/internal/netshare"
 )
 
 // takeIDs returns the first id of the job's task on the host. A task that mounts a network share
@@ -30,3 +32,6 @@ func (e *Executor) servicesWith(base uint32) (services []string) {
 	}
 	return services
 }
+
+// SilentServers implements executor.ShareUser.
+func (t *task) SilentServers() []string { return netshare.SilentServers(t.dir) }

@@ -982,6 +982,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored, Since: 13}
 	case "warden.v1.TaskStatus.out_of_memory":
 		return Rule{words: Private | Ignored | Uninspected, Since: 13}
+	case "warden.v1.TaskStatus.silent_servers":
+		return Rule{words: Private | Ignored, Since: 13}
 	case "warden.v1.Task.id":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.Task.meta":

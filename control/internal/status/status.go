@@ -117,7 +117,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	if r.TasksWanted > r.TasksRunning {
 		r.Unwell = append(r.Unwell, clusterhealth.AboutTasks(r))
 	}
-	r.Unwell = slices.Concat(r.Unwell, pausedUpdates(v), networks.UnansweredPorts(v))
+	r.Unwell = slices.Concat(r.Unwell, pausedUpdates(v), networks.UnansweredPorts(v), silentServers(v, visible, r.Nodes))
 	r.Notes = slices.Concat(r.Notes, sharedRoots(v), cluster.TunnelNotes(c, visible), zones.CharterNotes(s, v),
 		networks.WithheldPorts(v, v.Services()), networks.NodesInSubnets(v))
 	reportLogs(out, v, visible, r.Nodes)

@@ -41,8 +41,9 @@ func keep(link *os.File) error {
 		return err
 	}
 	var all []*mounted
+	var r request
 	for {
-		var r request
+		r = request{}
 		if err := receiveJSON(link, &r); err != nil {
 			return err
 		} else if r.Share == nil {
@@ -67,8 +68,14 @@ func keep(link *os.File) error {
 	if err != nil { // the start has failed before anything used the shares
 		return err
 	}
-	for !exits(pidfd, time.Second) && !isEnding(string(text)) {
+	w := newWatch(r.Dir)
+	for _, m := range all {
+		w.add(m.server, m.ask)
 	}
+	for !exits(pidfd, time.Second) && !isEnding(string(text)) {
+		w.note()
+	}
+	w.stop()
 	gone := make(chan struct{})
 	go func() { // ends when the task has ended, and the daemon no longer sets it up
 		defer close(gone)
@@ -141,21 +148,25 @@ func (m *mounted) release(gone <-chan struct{}) {
 		<-gone
 		m.sync()
 	}()
-	for !chans.IsClosed(synced) {
+	abortIfSilent(synced, m.ask, m.abort)
+}
+
+// abortIfSilent returns when done is closed. Until then, it calls abort whenever ask has got no
+// answer for silenceMax.
+func abortIfSilent(done <-chan struct{}, ask func() error, abort func(done <-chan struct{})) {
+	for !chans.IsClosed(done) {
 		answered := make(chan struct{})
 		go func() { // ends when the server has answered, or the call is cancelled
-			switch unix.Fstatfs(int(m.root.Fd()), new(unix.Statfs_t)) {
-			case nil, unix.EACCES, unix.EPERM, unix.ENOENT, unix.ESTALE:
-				// A refusal is an answer too.
+			if isAnswer(ask()) {
 				time.Sleep(time.Second)
 				close(answered)
 			}
 		}()
 		select {
-		case <-synced:
+		case <-done:
 		case <-answered:
 		case <-time.After(silenceMax):
-			m.abort(synced)
+			abort(done)
 		}
 	}
 }

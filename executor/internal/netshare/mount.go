@@ -20,6 +20,7 @@ import (
 
 // mounted is a share that the keeper has mounted. Both mounts are detached.
 type mounted struct {
+	server string
 	target string
 	tree   *os.File // for the task
 	root   *os.File // for the keeper
@@ -98,7 +99,7 @@ func mount(r request, password []byte) (*mounted, error) {
 		return nil, os.NewSyscallError("fsmount", err)
 	}
 	defer unix.Close(whole)
-	m := &mounted{target: r.Target}
+	m := &mounted{server: r.Share.Server, target: r.Target}
 	return m, privately(whole, func() (err error) {
 		if m.root, err = clone(whole, ""); err == nil {
 			m.tree, err = clone(whole, r.Subpath)
@@ -168,6 +169,9 @@ func clone(mount int, folder string) (*os.File, error) {
 	}
 	return os.NewFile(uintptr(fd), "share"), nil
 }
+
+// ask makes a call that the kernel never answers from its cache, and may wait for ever.
+func (m *mounted) ask() error { return unix.Fstatfs(int(m.root.Fd()), new(unix.Statfs_t)) }
 
 // sync writes the data that the task has left in the cache, such as that of mapped files. The last
 // unmount would do that too, but nothing could cancel it.

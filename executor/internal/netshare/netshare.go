@@ -3,7 +3,8 @@
 // A process of its own, the keeper, mounts a task's shares and lives as long as the task. It makes
 // every call that waits for a server, including the last unmount, so the daemon can always walk
 // away from it. A killed process stays in the kernel until the server has taken its writes. If the
-// server is silent, the keeper cancels these writes, so that the task can end.
+// server is silent, the keeper cancels these writes, so that the task can end. While the task runs,
+// the keeper names silent servers in a file, which this daemon or the next one reads.
 //
 // Invariants:
 //   - A share has no path on the node. No cleanup can reach its files, and the kernel unmounts it
@@ -22,6 +23,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"syscall"
@@ -42,7 +44,7 @@ const mountTime = 30 * time.Second
 // The daemon and the keeper exchange messages over a SOCK_SEQPACKET socket:
 //
 //	daemon: for each share a request and its password; the keeper answers each with a reply
-//	daemon: a request without a share
+//	daemon: a request without a share, with the task's directory
 //	keeper: for each share, sorted by target, the target with the detached mount
 //	daemon or supervisor: the PID of the task's process 1, with its pidfd
 const messageMax = 64 << 10
@@ -51,20 +53,24 @@ const messageMax = 64 << 10
 type request struct {
 	Share           *taskspec.Share
 	Target, Subpath string
+	Dir             string // only in the last request
 }
 
 // reply says why a share could not be mounted, or is empty.
 type reply struct{ Error string }
 
 // Mount starts a keeper that mounts the task's shares, and returns the link to it, which the caller
-// must close. It returns nil if the task has no share. self is a program that calls Main. ids
-// translates the options uid and gid. Errors: CodeInvalid; CodeUnavailable if a mount fails; the
-// error of ctx.
-func Mount(ctx context.Context, self string, spec executor.Spec, ids mounts.IDs) (link *os.File, err error) {
+// must close. It returns nil if the task has no share. self is a program that calls Main. dir is
+// the task's directory, which must exist while the task runs. ids translates the options uid and
+// gid. Errors: CodeInvalid; CodeUnavailable if a mount fails; the error of ctx.
+func Mount(ctx context.Context, self, dir string, spec executor.Spec, ids mounts.IDs) (link *os.File, err error) {
 	if !slices.ContainsFunc(spec.Mounts, taskspec.Mount.IsShare) {
 		return nil, nil
 	}
 	const op = "starting the keeper of the task's shares"
+	if dir, err = filepath.Abs(dir); err != nil {
+		return nil, warden.Recode(warden.CodeInternal, op, err)
+	}
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
@@ -92,7 +98,7 @@ func Mount(ctx context.Context, self string, spec executor.Spec, ids mounts.IDs)
 			}
 		}
 	}
-	if err := sendJSON(ours, request{}); err != nil {
+	if err := sendJSON(ours, request{Dir: dir}); err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	return ours, nil

@@ -57,7 +57,7 @@ func TestEmptyPasswordIsRefused(t *testing.T) {
 	options := map[string]string{"type": "cifs", "device": "//127.0.0.1/a", "o": "username=a", taskspec.SecretOption: "smb"}
 	spec := executor.Spec{Secrets: []executor.SecretFile{{Target: "smb"}}}
 	spec.Mounts = []taskspec.Mount{{Type: taskspec.MountVolume, Target: "/data", DriverOptions: options}}
-	if _, err := Mount(t.Context(), "/proc/self/exe", spec, mounts.IDs{}); warden.CodeOf(err) != warden.CodeInvalid {
+	if _, err := Mount(t.Context(), "/proc/self/exe", t.TempDir(), spec, mounts.IDs{}); warden.CodeOf(err) != warden.CodeInvalid {
 		t.Errorf("Mount(an empty password) = %v, want %s", err, warden.CodeInvalid)
 	}
 }

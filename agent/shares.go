@@ -1,0 +1,42 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/executor"
+)
+
+// sharesPause is the time between two looks at the shares of a running task.
+const sharesPause = time.Second
+
+// followShares keeps the silent servers in the task's status up to date until ctx ends. It returns
+// early for a task without network shares.
+func (t *task) followShares(ctx context.Context) {
+	user, able := t.exec.(executor.ShareUser)
+	if !able {
+		return
+	}
+	look := func() {
+		silent := user.SilentServers()
+		t.a.mu.Lock()
+		defer t.a.mu.Unlock()
+		if !slices.Equal(silent, t.silentServers) {
+			t.silentServers = silent
+			t.a.cfg.Logger.Warn("the silent servers of a task's shares have changed", "task_id", t.id, "silent", strings.Join(silent, " "))
+			t.retell()
+		}
+	}
+	look() // An adopted task is reported before it has its record.
+	hasShares := false
+	t.a.await(ctx, func() bool {
+		hasShares = len(t.record.GetSpec().ShareServers()) > 0
+		return t.record != nil
+	})
+	for hasShares && warden.Sleep(ctx, sharesPause) {
+		look()
+	}
+}
