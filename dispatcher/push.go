@@ -66,7 +66,7 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	if err := p.sendCharter(ctx, view); err != nil {
 		return false, err
 	}
-	want, refused := wanted(view, p.s.peer.NodeID, p.s.peer.Zone, p.broken)
+	want, refused := wanted(p.s.asRunning(view), p.s.peer.NodeID, p.s.peer.Zone, p.broken)
 	p.log(refused)
 	p.identify(want)
 	next := diff(p.have, want, setBytesMax)
@@ -113,6 +113,34 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 		p.managers = managers
 	}
 	return false, nil
+}
+
+// asRunning returns v with the version that the node runs in this session, if the node's record
+// still has a higher one. The record follows only after the first assignment.
+func (s *session) asRunning(v view) view {
+	s.mu.Lock()
+	said := s.description
+	s.mu.Unlock()
+	node := v.Node(s.peer.NodeID)
+	if said == nil || said.GetApplyVersion() >= node.GetDescription().GetApplyVersion() {
+		return v
+	}
+	node = api.Shallow(node)
+	node.Description = said
+	return viewWithNode{v, node}
+}
+
+// viewWithNode is a view in which the record of one node is replaced.
+type viewWithNode struct {
+	view
+	node *api.Node
+}
+
+func (v viewWithNode) Node(id string) *api.Node {
+	if id == v.node.GetId() {
+		return v.node
+	}
+	return v.view.Node(id)
 }
 
 func with[K comparable](m map[K]string, key K, value string) map[K]string {

@@ -49,7 +49,8 @@ func (n *node) Describe(ctx context.Context, _ *api.DescribeRequest) (*api.Descr
 	if n.describe != nil {
 		return n.describe(ctx)
 	}
-	return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: &api.NodeDescription{Hostname: "n"}}, nil
+	description := &api.NodeDescription{Hostname: "n", ApplyVersion: warden.ApplyVersion}
+	return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: description}, nil
 }
 
 func (n *node) Assign(s grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {

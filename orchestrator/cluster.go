@@ -387,6 +387,10 @@ func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 	if lost := n.gone(); lost != "" {
 		return lost
 	}
+	// The node has gone back to an older release, so managers will never send it the task.
+	if t.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && n.Can&scheduler.Renew == 0 && c.group(t).Needs&scheduler.Renew != 0 {
+		return "the daemon of its node is too old for it"
+	}
 	return c.misplaced(w, t, n)
 }
 

@@ -1,0 +1,41 @@
+package dispatcher_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+)
+
+// A node that has gone back to an older release connects before its record shows that. It does not
+// know shares, and would start the task on an empty local volume.
+func TestNodeOfAnOlderReleaseGetsNoShare(t *testing.T) {
+	for version, want := range map[uint32]int{warden.NetworkSharesVersion - 1: 0, warden.NetworkSharesVersion: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			web := task('a', strings.Repeat("n", warden.IDLength))
+			web.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data", Target: "/data",
+				DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}
+			m, got := newManager(t, store.Wrap(web)), -1
+			_, _ = m.serve(t.Context(), &node{
+				describe: func(context.Context) (*api.DescribeReply, error) {
+					return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: &api.NodeDescription{Hostname: "n", ApplyVersion: version}}, nil
+				},
+				assign: func(s grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
+					set, err := s.Recv()
+					got = len(set.GetPutTasks())
+					return err
+				},
+			})
+			if got != want {
+				t.Errorf("a node of apply version %d gets %d tasks, want %d", version, got, want)
+			}
+		})
+	}
+}

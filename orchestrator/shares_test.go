@@ -1,0 +1,34 @@
+package orchestrator_test
+
+import (
+	"testing"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+)
+
+// Managers hold a task with a share back from a node that has gone back to an older release, so the
+// task needs another node.
+func TestShareLeavesANodeThatHasGoneBack(t *testing.T) {
+	b := newBed(t)
+	zone := api.Clone(b.s.View().Zone("default"))
+	zone.TaskPolicy = &api.TaskPolicy{ShareServers: []string{"nas"}}
+	b.apply(store.Put(zone, zone.Meta.Version))
+	upgraded := func(n *api.Node) { n.Description.ApplyVersion = warden.NetworkSharesVersion }
+	n := b.node("a", b.token, upgraded)
+	web := b.service("web", 1, func(s *api.Service) {
+		s.Spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
+			DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}
+	})
+	b.settle()
+	b.want(web, "1:assigned@a")
+	b.node("b", b.token, upgraded)
+	b.changeNode(n.Id, func(n *api.Node) { n.Description.ApplyVersion = warden.NetworkSharesVersion - 1 })
+	b.settle()
+	b.stopAll(web)
+	b.settle()
+	if got := b.wanted(web); len(got) != 1 || got[0].NodeId == "" || got[0].NodeId == n.Id {
+		t.Errorf("the tasks = %s, want one on b", b.picture(web))
+	}
+}
