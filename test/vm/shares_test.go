@@ -59,7 +59,7 @@ type nas struct {
 }
 
 // TestShares mounts NFS and CIFS shares, moves a task with its share, and cuts the server off. The
-// long story repeats that on a Docker Engine.
+// long story also has the server come back and the nodes depart, and repeats all on a Docker Engine.
 func TestShares(t *testing.T) {
 	if os.Getenv(rpFilterVar) == "" {
 		t.Skip("runs inside the guest of TestStockKernel")
@@ -102,9 +102,14 @@ func newNAS(t *testing.T, shell ...string) *nas {
 
 func (s *nas) tell() {
 	defer s.removeAll() // A host cannot end while it has a mount of a server that has ended.
+	defer s.bed.Heal()
 	s.moves()
 	s.logsIn()
 	s.hangs()
+	if os.Getenv(longVar) != "" {
+		s.recovers()
+		s.departs()
+	}
 }
 
 // nfs and cifs return the flag that mounts a share at /data.
@@ -131,7 +136,8 @@ func (s *nas) await(want string, get func() string) {
 	s.t.Helper()
 	testcluster.Await(s.t, limit, func() error {
 		if got := get(); !strings.Contains(got, want) {
-			return fmt.Errorf("got %q, want %q in it; the tasks:\n%s", got, want, s.m.Ctl("node", "ps", "--no-trunc", "m1", "w1"))
+			tasks, _, _ := s.m.Try("node", "ps", "--no-trunc", "m1", "w1")
+			return fmt.Errorf("got %q, want %q in it; the tasks:\n%s", got, want, tasks)
 		}
 		return nil
 	})
@@ -160,10 +166,24 @@ func (s *nas) moves() {
 	if out := s.m.Ctl("volume", "ls", "--quiet"); strings.TrimSpace(out) != "" {
 		s.t.Errorf("volume ls = %q, want no volume", out)
 	}
-	if s.shell[0] == "host" { // Only this image has files to copy.
+	if s.shell[0] == "host" {
 		s.create("seeded", "true", strings.Replace(s.nfs("/empty", "vers=4.2"), "/data", "/usr/share/common-licenses", 1))
 		s.awaitFile("nfs/empty/GPL", "GENERAL PUBLIC LICENSE")
+	} else {
+		s.seedsAsUser()
 	}
+}
+
+// seedsAsUser has an engine's task fill a folder in which the server lets only the task's user
+// write.
+func (s *nas) seedsAsUser() {
+	const prepare = `mkdir -m 700 nfs/own && chown 1000:1000 nfs/own && mkdir -p image/data && echo hello >image/data/seed &&
+		cp /bin/busybox image && tar -cC image . | docker --host "$0" import - seeds`
+	s.run(s.w, "env", "--chdir", s.dir, "sh", "-c", prepare, s.w.EngineHost())
+	seeds := *s
+	seeds.shell = append([]string{"seeds"}, s.shell[1:]...)
+	seeds.create("seeded", "true", s.nfs("/own", "vers=4.2"), "--user", "1000:1000")
+	s.awaitFile("nfs/own/seed", "hello")
 }
 
 // logsIn mounts a share with a password. Another service gets in only once its secret is right.
@@ -177,42 +197,101 @@ func (s *nas) logsIn() {
 	s.m.TryIn(password, "secret", "rotate", "guess", "-")
 	s.awaitFile("smb/rider", "in")
 	s.awaitTask("referred", "/dfs/link at /data: operation not supported")
+	s.noPassword()
+}
+
+func (s *nas) noPassword() {
 	places := []string{s.dir + "/smb", filepath.Dir(s.w.Log), filepath.Dir(s.m.Log)}
 	if out, _ := s.w.Run(append([]string{"grep", "-rlsF", "--devices=skip", "--exclude-dir=engine", password}, places...)...); out != "" {
 		s.t.Errorf("these files have the password:\n%s", out)
 	}
 }
 
-// hangs cuts the server off while tasks write. Other tasks start, the daemon restarts, and all
-// tasks and mounts end before the server is back.
+// write starts a task that keeps writing to each kind of share. Their files begin with name.
+func (s *nas) write(name string) {
+	script := `exec 3>/data/` + name + `; echo open >/data/` + name + `.state; while :; do echo line >&3; sleep 1; done`
+	s.create("nfs-writer", script, s.nfs("/", "vers=4.2,hard"))
+	s.create("smb-writer", script, s.cifs("files"), "--secret", "smb")
+	s.awaitFile("nfs/"+name+".state", "open")
+	s.awaitFile("smb/"+name+".state", "open")
+}
+
+// status returns what `wardenctl status` prints, and its exit code.
+func (s *nas) status() string {
+	stdout, stderr, code := s.m.Try("status")
+	return fmt.Sprintf("%s%sexit code %d", stdout, stderr, code)
+}
+
+// hangs cuts the server off while tasks write. Other tasks start, the daemon crashes, status names
+// the server, and all tasks and mounts end before the server is back.
 func (s *nas) hangs() {
-	const write = `exec 3>/data/stream; echo open >/data/state; while :; do echo line >&3; sleep 1; done`
-	s.create("nfs-writer", write, s.nfs("/", "vers=4.2,hard"))
-	s.create("smb-writer", write, s.cifs("files"), "--secret", "smb")
-	s.awaitFile("nfs/state", "open")
-	s.awaitFile("smb/state", "open")
+	s.write("stream")
 	s.bed.Isolate(s.server)
 	s.create("late", "true", s.nfs("/", "vers=4.2"))
 	s.create("plain", "true")
 	s.awaitTask("plain", "Running")
 	s.awaitTask("late", "mounting "+s.server.IP+":/ at /data: ")
-	s.w.Stop()
+	s.w.Kill()
 	s.w.Start()
+	s.await("the share server "+s.server.IP+" does not answer node m1, w1, so tasks of service ", s.status)
 	s.removeAll()
 	s.bed.Heal()
 	s.awaitFile("nfs/visits", "w1\nm1\n")
 }
 
-// removeAll removes all services, and waits until no node has their processes or NFS mounts.
+// recovers has tasks outlive a crash of their daemon and an outage of their server.
+func (s *nas) recovers() {
+	s.write("kept")
+	tasks := func() string { return s.m.Ctl("service", "ps", "--quiet", "nfs-writer", "smb-writer") }
+	before := tasks()
+	s.w.Kill()
+	s.bed.Isolate(s.server)
+	s.w.Start()
+	s.await("does not answer node w1, so tasks of service nfs-writer, smb-writer cannot", s.status)
+	s.bed.Heal()
+	s.await("exit code 0", s.status)
+	if after := tasks(); after != before {
+		s.t.Errorf("the tasks after the outage = %q, want %q", after, before)
+	}
+}
+
+// departs evicts the worker while its tasks write. It then joins again, and leaves. No mount and no
+// password stays on it, and the server keeps all files.
+func (s *nas) departs() {
+	files := func() string { return s.run(s.server, "sh", "-c", `cd "$0" && find nfs smb | sort`, s.dir) }
+	before := files()
+	isClean := func() {
+		s.awaitNoMounts(s.w)
+		s.noPassword()
+		if after := files(); after != before {
+			s.t.Errorf("the server has these files:\n%s\nwant:\n%s", after, before)
+		}
+	}
+	s.m.Ctl("node", "rm", "--force", "w1")
+	isClean()
+	s.removeAll()
+	s.await("evicted", func() string { stdout, stderr, _ := s.w.Try("status"); return stdout + stderr })
+	s.w.Join(s.m.Token("worker"), s.m)
+	s.write("again")
+	before = files()
+	s.w.Ctl("swarm", "leave")
+	isClean()
+}
+
+// removeAll removes all services, and waits until no node has their processes or mounts.
 func (s *nas) removeAll() {
 	if ids := strings.Fields(s.m.Ctl("service", "ls", "--quiet")); len(ids) > 0 {
 		s.m.Ctl(append([]string{"service", "rm"}, ids...)...)
 	}
 	for _, h := range s.hosts {
-		s.await("left:\nend", func() string {
-			return s.run(h, "sh", "-c", `echo left:
-				ps -eLo stat,wchan:30,args | grep -E '[i]nternal-(shares|supervise)|[s]leep|^D.* \[(sh|busybox)'
-				tail -n +2 /proc/net/nfsfs/volumes; echo end`)
-		})
+		s.awaitNoMounts(h)
 	}
+}
+
+func (s *nas) awaitNoMounts(h *bed.Host) {
+	s.await("left:\nend", func() string {
+		return s.run(h, "sh", "-c", `echo left:
+			ps -eLo stat,wchan:30,args | grep -E '[i]nternal-(shares|supervise)|[s]leep|^D.* \[(sh|busybox)'
+			tail -n +2 /proc/net/nfsfs/volumes; echo end`)
+	})
 }

@@ -30,7 +30,7 @@ func silentServers(v *store.View, nodes []*api.Node, states []*api.NodeState) (l
 	}
 	some := func(names []string) string { return report.Some(slices.Compact(slices.Sorted(slices.Values(names)))) }
 	for _, server := range slices.Sorted(maps.Keys(hosts)) {
-		lines = append(lines, fmt.Sprintf("the share server %s does not answer node %s, so service %s cannot use its files there. "+
+		lines = append(lines, fmt.Sprintf("the share server %s does not answer node %s, so tasks of service %s cannot use their files. "+
 			"Check the server and the network path to it; the mounts resume when it is back", server, some(hosts[server]), some(services[server])))
 	}
 	return report.First(lines, report.ProblemsMax, "and %d more share servers do not answer: see `wardenctl service ps`")
