@@ -112,7 +112,8 @@ func (c *cluster) newAgent() *agent.Agent {
 	return agent.New(agent.Config{
 		NodeID: c.node.Id, Zone: func() string { c.mu.Lock(); defer c.mu.Unlock(); return c.peer.Zone }, Executor: c.exec, Network: c.network, Offline: c.offline, ReadAPI: c.readAPI, Logger: slog.New(slog.DiscardHandler),
 		Describe: func() *api.NodeDescription {
-			return &api.NodeDescription{Hostname: "n1", NanoCpus: 2e9, ApplyVersion: c.nodeVersion}
+			version := cmp.Or(c.nodeVersion, c.node.GetDescription().GetApplyVersion())
+			return &api.NodeDescription{Hostname: "n1", NanoCpus: 2e9, ApplyVersion: version}
 		},
 		Dial:  c.dial,
 		Renew: func() ([]byte, error) { return []byte("csr"), nil },

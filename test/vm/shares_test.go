@@ -59,7 +59,8 @@ type nas struct {
 }
 
 // TestShares mounts NFS and CIFS shares, moves a task with its share, and cuts the server off. The
-// long story also has the server come back and the nodes depart, and repeats all on a Docker Engine.
+// long story also has the server come back and the nodes depart, and repeats all on a Docker
+// Engine.
 func TestShares(t *testing.T) {
 	if os.Getenv(rpFilterVar) == "" {
 		t.Skip("runs inside the guest of TestStockKernel")
