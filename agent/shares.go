@@ -13,9 +13,19 @@ import (
 // sharesPause is the time between two looks at the shares of a running task.
 const sharesPause = time.Second
 
-// followShares keeps the silent servers in the task's status up to date until ctx ends. It returns
-// early for a task without network shares.
-func (t *task) followShares(ctx context.Context) {
+// shares is the state of a task's network shares. Agent.mu guards it.
+type shares struct {
+	silent []string // the servers that do not answer
+}
+
+// problem names the silent servers for the task's status.
+func (s *shares) problem() string {
+	return reportable("the share server " + strings.Join(s.silent, ", ") + " does not answer")
+}
+
+// follow keeps s and the status of its task up to date until ctx ends. It returns early for a task
+// without network shares.
+func (s *shares) follow(ctx context.Context, t *task) {
 	user, able := t.exec.(executor.ShareUser)
 	if !able {
 		return
@@ -24,8 +34,8 @@ func (t *task) followShares(ctx context.Context) {
 		silent := user.SilentServers()
 		t.a.mu.Lock()
 		defer t.a.mu.Unlock()
-		if !slices.Equal(silent, t.silentServers) {
-			t.silentServers = silent
+		if !slices.Equal(silent, s.silent) {
+			s.silent = silent
 			t.a.cfg.Logger.Warn("the silent servers of a task's shares have changed", "task_id", t.id, "silent", strings.Join(silent, " "))
 			t.retell()
 		}

@@ -83,9 +83,8 @@ type task struct {
 	anonymous bool         // an earlier daemon started the task without an identity
 	unrenewed string       // why the task lacks the newest SVID or bundle
 
-	silentServers []string // the servers of the task's shares that do not answer
-
 	making making
+	shares shares
 }
 
 // order tells the task to stop. If drop is true, the task is also wiped and removed. The caller
@@ -300,8 +299,8 @@ func (t *task) attend(ctx context.Context) {
 	defer beside.Wait()
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	beside.Go(func() { t.followIdentity(waitCtx) }) // ends with waitCtx at the latest
-	beside.Go(func() { t.followShares(waitCtx) })   // ends with waitCtx at the latest
+	beside.Go(func() { t.followIdentity(waitCtx) })   // ends with waitCtx at the latest
+	beside.Go(func() { t.shares.follow(waitCtx, t) }) // ends with waitCtx at the latest
 
 	defer t.followLater(waitCtx, &beside)()
 	beside.Go(func() { t.check(waitCtx) })  // ends with waitCtx, or when the task is unhealthy
@@ -439,7 +438,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	t.status = &api.TaskStatus{State: state, Message: reportable(message), Error: reportable(problem), ExitCode: int32(exit.Code), TimeNs: at.UnixNano(), Refreshes: t.refreshes,
 		Ready: t.serves() && state == api.TaskState_TASK_RUNNING, Health: api.Health(t.health.State), Exposed: t.exposed}
 	if state == api.TaskState_TASK_RUNNING {
-		t.status.Silent, t.status.SilentServers = t.listening.GetSilent(), t.silentServers
+		t.status.Silent, t.status.SilentServers = t.listening.GetSilent(), t.shares.silent
 	}
 	t.status.OutOfMemory = exit.OutOfMemory && state == api.TaskState_TASK_FAILED
 	t.a.tell(t)
