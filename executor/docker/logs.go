@@ -41,8 +41,9 @@ func logConfig(limits taskspec.LogLimits) container.LogConfig {
 
 // Logs calls f with each line of the task's output. The engine splits long lines at the same length
 // as executor.Line requires. If the stream breaks while the task is running, for example because
-// the engine restarts, Logs resumes where it stopped. After Remove, the log is empty. Errors:
-// CodeUnavailable if the engine is unreachable and o.Follow is false.
+// the engine restarts, Logs resumes where it stopped. It does the same if the engine skips a file;
+// see logs_skip.go. After Remove, the log is empty. Errors: CodeUnavailable if the engine is
+// unreachable and o.Follow is false.
 func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.Line) error) error {
 	op := "reading the log of task " + t.id
 	if o.Tail > warden.TailLogMax {
@@ -52,6 +53,7 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 		return nil
 	}
 	r := &logReader{t: t, options: client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Follow: o.Follow, Tail: "all"}, f: f}
+	r.since, r.quiet = o.Since, quietMin
 	if o.Tail >= 0 {
 		r.options.Tail = strconv.FormatInt(o.Tail, 10)
 	}
@@ -60,7 +62,7 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 	}
 	if o.Tail == 0 {
 		// Deliver every line from this moment on, even if the engine is slow to open the stream.
-		r.last = time.Now()
+		r.place.begin(time.Now())
 	}
 	for backoff := resumeMin; ; backoff = min(2*backoff, resumeMax) {
 		// Check before reading: if the task has already ended, this read returns the complete log.
@@ -71,6 +73,8 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 			return r.stopped
 		case ctx.Err() != nil:
 			return ctx.Err()
+		case errors.Is(err, errSkipped):
+			continue
 		// The container has been removed or is being removed.
 		case warden.CodeOf(err) == warden.CodeNotFound, warden.CodeOf(err) == warden.CodeConflict:
 			return r.readSaved(o)
@@ -90,11 +94,6 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 	}
 }
 
-// JumpsWhenBehind marks a task whose followed log can skip lines that the node still has. At the
-// end of a file, Docker 20.10 goes on with the newest file, however many rotations there have been.
-// A new call of Logs reads all files.
-func (t *task) JumpsWhenBehind() {}
-
 // sinceText formats a time for the engine's "since" option.
 func sinceText(t time.Time) string { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()) }
 
@@ -109,27 +108,28 @@ type logReader struct {
 	goesOn  [2]bool     // for stdout and stderr: whether the last piece ended mid-line
 	idle    *time.Timer // cancels a silent stream unless the log is being followed
 
-	last  time.Time // the newest timestamp that was passed to f
-	count int       // how many lines with that timestamp were passed to f
-	skip  int       // how many of those lines the current stream has yet to repeat
-
-	// In a saved log, the reader itself selects the lines.
-	before int64     // how many lines come before the tail
+	place  logPlace  // behind the lines that were passed to f
 	since  time.Time // older lines are skipped
+	before int64     // in a saved log: how many lines come before the tail
+
+	skips *skipWatch    // nil unless the current stream is followed
+	quiet time.Duration // the silence after which skips checks a new stream
 }
 
 // read reads one stream to its end and returns the number of lines that it passed to f. With
-// options.Follow, the stream ends when the task or the engine stops.
+// options.Follow, the stream ends when the task or the engine stops, or with errSkipped.
 func (r *logReader) read(ctx context.Context) (lines int, err error) {
 	const op = "reading the engine's log"
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if !r.options.Follow {
-		r.idle = time.AfterFunc(workTime, cancel)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if r.options.Follow {
+		r.skips = newSkipWatch(ctx, r.t, r.quiet, func() { cancel(errSkipped) })
+	} else {
+		r.idle = time.AfterFunc(workTime, func() { cancel(nil) })
 		defer r.idle.Stop()
 	}
-	if !r.last.IsZero() {
-		r.options.Since, r.options.Tail, r.skip = sinceText(r.last), "all", r.count
+	if r.resume() {
+		r.options.Since, r.options.Tail = sinceText(r.since), "all"
 	}
 	err = r.t.e.engine.call(ctx, followTime, op, func(ctx context.Context, cli *client.Client) error {
 		stream, err := cli.ContainerLogs(ctx, r.t.record.Container, r.options)
@@ -142,7 +142,21 @@ func (r *logReader) read(ctx context.Context) (lines int, err error) {
 		}
 		return err
 	})
+	if r.skips = nil; context.Cause(ctx) == errSkipped {
+		if lines == 0 { // The engine may have been silent because it takes long to find r.since.
+			r.quiet *= 2
+		}
+		return lines, errSkipped
+	}
 	return lines, err
+}
+
+// resume prepares for a stream that repeats the log from r.since on. It returns false if the reader
+// has no place in the log yet.
+func (r *logReader) resume() bool {
+	since := r.place.resume()
+	r.since = later(r.since, since)
+	return !since.IsZero()
 }
 
 // frames parses the engine's stream and passes its lines to f. Each frame has the header "<1 or 2>
@@ -150,6 +164,9 @@ func (r *logReader) read(ctx context.Context) (lines int, err error) {
 func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 	in := bufio.NewReaderSize(stream, 64<<10)
 	for {
+		if r.skips != nil && in.Buffered() == 0 {
+			r.skips.await(in, later(r.since, r.place.newest()))
+		}
 		text, output, err := r.next(in)
 		if errors.Is(err, io.EOF) {
 			return lines, nil
@@ -164,7 +181,10 @@ func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 		if r.idle != nil {
 			r.idle.Reset(workTime)
 		}
-		if r.before--; r.before >= 0 || at.Before(r.since) || r.had(at) {
+		if r.skips != nil && r.skips.skipped(later(r.since, r.place.newest()), at) {
+			return lines, nil // read finds the cause
+		}
+		if r.before--; r.before >= 0 || at.Before(r.since) || r.place.passed(output, at) {
 			continue
 		}
 		lines++
@@ -225,18 +245,3 @@ func (r *logReader) next(in *bufio.Reader) (text []byte, output byte, err error)
 // errShort means that the stream ended in the middle of a frame. It replaces io.EOF so that callers
 // do not mistake the break for the regular end of the log.
 var errShort = errors.New("the engine's log ends in the middle of a line")
-
-// had reports whether the line with the timestamp at was already passed to f from an earlier
-// stream. If not, it counts the line. Lines of stdout and stderr may arrive slightly out of order.
-func (r *logReader) had(at time.Time) bool {
-	switch {
-	case at.Equal(r.last) && r.skip > 0:
-		r.skip--
-		return true
-	case at.Equal(r.last):
-		r.count++
-	case at.After(r.last):
-		r.last, r.count, r.skip = at, 1, 0
-	}
-	return false
-}

@@ -168,9 +168,7 @@ func (r *logReader) readSaved(o executor.LogOptions) error {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer file.Close()
-	if r.idle, r.since, r.before = nil, o.Since, 0; !r.last.IsZero() {
-		r.since, r.skip = r.last, r.count
-	} else if o.Tail >= 0 {
+	if r.idle, r.before = nil, 0; !r.resume() && o.Tail >= 0 {
 		r.before = -o.Tail
 		for in := bufio.NewReader(file); ; r.before++ {
 			if _, _, err := r.next(in); err != nil {
