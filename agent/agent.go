@@ -55,8 +55,12 @@ const (
 	// evictTimeout is how long an evicted node waits for its tasks to be removed. After that, it
 	// deletes its identity anyway.
 	evictTimeout = time.Minute
-	startsMax    = 8       // maximum number of tasks that start at once
-	textMax      = 1 << 10 // maximum bytes of a report's message, and of its error
+	// evictLogWait is how long an evicted node waits for the receivers of its logs: once for the
+	// last lines, and once for the gaps. Its tasks have stopped by then, and their secrets are gone.
+	evictLogWait = time.Second
+	gapWait      = 3 * time.Second // how long any other node that leaves waits for the gaps
+	startsMax    = 8               // maximum number of tasks that start at once
+	textMax      = 1 << 10         // maximum bytes of a report's message, and of its error
 )
 
 // Config holds the dependencies of an Agent. All fields except Guard, Logs, Network, Offline,
@@ -124,6 +128,7 @@ type Agent struct {
 	watchers map[*watcher]struct{}
 	session  *session // the current session, whose assignment sets are applied
 	next     *session // a newer one that has not sent a set yet
+	lostLogs []string // see LostLogs
 
 	transfers map[string]*api.TransferStart // the running transfers, by the name of their volume
 
@@ -334,8 +339,11 @@ func (a *Agent) Session() (managerID string, since time.Time) {
 // StopAll stops all tasks, wipes them and their secrets, and returns when nothing is left. The
 // agent accepts no more tasks afterwards. StopAll may be called during or after Run. If ctx ends
 // first, it returns CodeTimeout or CodeUnavailable with the number of remaining tasks.
-func (a *Agent) StopAll(ctx context.Context) error {
-	defer a.logs.Hurry()()
+func (a *Agent) StopAll(ctx context.Context) error { return a.stopAll(ctx, logforward.LastWait) }
+
+// stopAll is StopAll with a limit on how long each ended task's log waits for its receivers.
+func (a *Agent) stopAll(ctx context.Context, logWait time.Duration) error {
+	defer a.logs.Hurry(logWait)()
 	a.mu.Lock()
 	a.closed, a.viewRefusal = true, errViewGone
 	a.wake()
@@ -354,6 +362,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 		t.grace = evictGrace
 		t.order(true)
 	}
+	a.secrets.keep(nil) // No task will start, and the logs may take a while.
 	for len(a.tasks) > 0 && ctx.Err() == nil {
 		own := a.life == nil
 		if own { // Run is not active, so supervise the tasks from here
@@ -380,7 +389,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 	if left > 0 {
 		return warden.Recode(warden.CodeOf(ctx.Err()), "stopping all tasks", warden.Errorf(warden.CodeTimeout, "", "%d tasks are left", left))
 	}
-	a.logs.Clear()
+	a.clearLogs(min(logWait, gapWait))
 	return nil
 }
 

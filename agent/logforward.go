@@ -1,6 +1,9 @@
 package agent
 
 import (
+	"slices"
+	"time"
+
 	"warden/agent/internal/logforward"
 	"warden/api"
 )
@@ -32,6 +35,25 @@ func (a *Agent) resumeForwarding() (stop func()) {
 	}
 	a.mu.Unlock()
 	return a.logs.Start(logs)
+}
+
+// clearLogs ends the forwarding of a node that has left its cluster and has no tasks.
+func (a *Agent) clearLogs(limit time.Duration) {
+	warnings := a.logs.Clear(limit)
+	for _, warning := range warnings {
+		a.cfg.Logger.Warn("wiped logs before their end was forwarded", "note", warning)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.lostLogs = append(a.lostLogs, warnings...)
+}
+
+// LostLogs returns a warning for each destination of logs that may lack lines because StopAll or
+// Leave has deleted them.
+func (a *Agent) LostLogs() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.Clone(a.lostLogs)
 }
 
 // logTroubles returns the node's report about the destinations of logs.

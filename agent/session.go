@@ -152,7 +152,7 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 	case evict = <-s.evict:
 		why = "this node was evicted"
 		stopCtx, cancel := context.WithTimeout(ctx, evictTimeout)
-		if err := a.StopAll(stopCtx); err != nil {
+		if err := a.stopAll(stopCtx, evictLogWait); err != nil {
 			a.cfg.Logger.Error("could not stop all tasks of the evicted node", "error", err)
 		}
 		cancel()

@@ -4,12 +4,13 @@ import (
 	"context"
 
 	"warden"
+	"warden/agent/internal/logforward"
 	"warden/api"
 )
 
 // Wipe waits until all tasks and secrets of this node are gone, and then removes its images.
 func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply, error) {
-	defer s.a.logs.Hurry()()
+	defer s.a.logs.Hurry(logforward.LastWait)()
 	for {
 		left, changed, err := s.remains()
 		if err != nil {

@@ -1,12 +1,15 @@
 package daemon
 
 import (
+	"errors"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/autolock"
 )
 
 // A node that leaves is down for the cluster when its leave returns, and its record can be removed
@@ -53,5 +56,20 @@ func TestLeaveWithoutAManager(t *testing.T) {
 	}
 	if worker.info().State != StateUninitialized || exists(worker.path(identityDir)) {
 		t.Error("it has not left")
+	}
+}
+
+func TestALockedManagerThatLeavesWarnsOfItsLogs(t *testing.T) {
+	p := newPlace(t)
+	p.start()
+	to := must[autolock.UnlockKey](t)(autolock.NewUnlockKey()).Recipient()
+	must[*api.InitReply](t)(p.local.Init(t.Context(), &api.InitRequest{Autolock: true, Advertise: p.cfg.Listen, UnlockRecipient: to[:]}))
+	if err := errors.Join(p.stop(), os.WriteFile(p.path(forwardedFile), []byte("{}"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	p.start()
+	reply := must[*api.LeaveReply](t)(p.local.Leave(t.Context(), &api.LeaveRequest{Force: true}))
+	if all := strings.Join(reply.Warnings, "\n"); !strings.Contains(all, "may lack the last lines") {
+		t.Errorf("warnings %q, want one about the logs", all)
 	}
 }

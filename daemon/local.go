@@ -163,6 +163,12 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 		}
 	}
 	reply := &api.LeaveReply{Warnings: afterLeaving(i, kf, m, told)}
+	if a != nil {
+		reply.Warnings = append(reply.Warnings, a.LostLogs()...)
+	} else if d.dir.has(forwardedFile) {
+		reply.Warnings = append(reply.Warnings, "the receivers of logs may lack the last lines of this node's tasks, "+
+			"and their logs are deleted. A locked manager forwards nothing")
+	}
 	if i != nil {
 		id, _ := i.now()
 		reply.Warnings = append(reply.Warnings, d.volumesLeft(id.ClusterID)...)

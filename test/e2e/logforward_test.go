@@ -201,4 +201,7 @@ func TestLogsOfAGuardedZone(t *testing.T) {
 	if stored, err := os.ReadFile(positions); err != nil || strings.Contains(string(stored), `"job`) {
 		t.Errorf("after the move, %s holds %s, %v, want a gap without the service's name", positions, stored, err)
 	}
+	if _, stderr, code := mover.Try("swarm", "leave"); code != 0 || !strings.Contains(stderr, "may lack the last lines") {
+		t.Errorf("swarm leave = exit %d, %s; want a warning about the receiver that is away", code, stderr)
+	}
 }

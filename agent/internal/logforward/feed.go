@@ -26,8 +26,6 @@ const (
 	lagMax = time.Second
 	// clockStep is how far the node's clock can be set back without a loss of lines.
 	clockStep = time.Hour
-	// writeRate is about the most bytes that a task can add to an engine's log in a second.
-	writeRate = 25_000_000
 	// readPause is the pause after an error of the log, such as an engine that is down.
 	readPause = 5 * time.Second
 )
@@ -56,6 +54,7 @@ type feed struct {
 	link      *link
 	logger    *slog.Logger
 	noteGap   func()
+	reset     time.Time                // see source.Reset
 	cancel    func()                   // ends the feed
 	abandon   func()                   // ends the reading, because the log is being deleted
 	delivered atomic.Pointer[position] // set by the link
@@ -68,6 +67,7 @@ type feed struct {
 	safe      int64     // lines up to this time were read, or their loss was reported
 	unchecked int64     // bytes of the log that were read since the last look
 	looked    time.Time // when the last look was
+	cutShort  bool      // a gap has taken the place of the log's end
 }
 
 // run returns when the log's end is delivered, or ctx ends. If only reading ends, run reports the
@@ -78,25 +78,25 @@ func (fd *feed) run(ctx, reading context.Context) {
 		if err = fd.read(reading); err == nil {
 			break
 		}
-		if reading.Err() == nil && !errors.Is(err, errJumped) {
+		if reading.Err() == nil {
 			fd.logger.Warn("could not read a log that is forwarded", "error", err)
 			warden.Sleep(reading, readPause)
 		}
 	}
-	if ctx.Err() != nil || err != nil && fd.gap(ctx, "the task was removed before the node could send them", fd.at.Time, 0) != nil {
+	switch fd.cutShort = err != nil; {
+	case ctx.Err() != nil:
 		return
+	case !fd.reset.IsZero():
+		err = fd.report(ctx, "the receiver reset the connection at "+fd.reset.UTC().Format(stampLayout)+
+			", so the last lines that the node sent on it may be missing")
+	case fd.cutShort:
+		err = fd.gap(ctx, "the task was removed before the node could send them", fd.at.Time, 0)
 	}
-	fd.at.Done = true
-	if fd.link.put(ctx, nil, fd) == nil {
+	if err == nil {
+		fd.link.end(fd)
 		_ = executor.Await(ctx, fd.done) // Either way, the feed is over.
 	}
 }
-
-// jumper is a Log that can skip files which it still has, if its follower falls behind.
-type jumper interface{ JumpsWhenBehind() }
-
-// errJumped means that the log may have skipped a file, and must be read again.
-var errJumped = errors.New("the log may have skipped a file")
 
 // read queues the lines after fd.at, and returns nil at the end of the log.
 func (fd *feed) read(ctx context.Context) error {
@@ -111,26 +111,14 @@ func (fd *feed) read(ctx context.Context) error {
 		options.Since = time.Unix(0, from.Time).Add(-clockStep)
 	}
 	var seen position
-	_, jumps := fd.log.(jumper)
-	fill := time.Duration(float64(fd.limits.FileBytes) / writeRate * float64(time.Second))
-	resumed := time.Now() // when the log has reached fd.at
-	taken := resumed      // when the previous line was queued
 	err := fd.log.Logs(ctx, options, func(l executor.Line) error {
 		if skipping {
 			seen.pass(l)
 			if skipping = seen.Time < from.Time || seen.Time == from.Time && seen.Run < from.Run; seen.Time <= from.Time {
-				resumed = time.Now()
 				return nil
 			}
 		}
-		// A jump ends at a new line that was written while the feed was behind, and so long after
-		// the previous line that a whole file fits in between.
-		if jumps && l.Time.After(resumed) && l.Time.Before(taken) && l.Time.Sub(time.Unix(0, fd.at.Time)) >= fill {
-			return errJumped
-		}
-		err := fd.take(ctx, l)
-		taken = time.Now()
-		return err
+		return fd.take(ctx, l)
 	})
 	if err != nil || fd.unchecked == 0 {
 		return err
@@ -230,7 +218,11 @@ func (fd *feed) gap(ctx context.Context, why string, from, to int64) error {
 		}
 		return time.Unix(0, ns).UTC().Format(stampLayout)
 	}
-	text := fmt.Sprintf("lines from %s to %s may be missing: %s", stamp(from, "the start"), stamp(to, "the end"), why)
+	return fd.report(ctx, fmt.Sprintf("lines from %s to %s may be missing: %s", stamp(from, "the start"), stamp(to, "the end"), why))
+}
+
+// report queues a record of the stream of gaps.
+func (fd *feed) report(ctx context.Context, text string) error {
 	fd.noteGap()
 	return fd.link.put(ctx, fd.format.gap(nil, text), fd)
 }

@@ -32,8 +32,8 @@ import (
 )
 
 const (
-	// lastWait is how long the removal of any task waits for the delivery of its last lines.
-	lastWait = 10 * time.Second
+	// LastWait is how long the removal of any task waits for the delivery of its last lines.
+	LastWait = 10 * time.Second
 	// holdTime is how much longer the removal waits, for at most heldMax tasks of the node.
 	holdTime = time.Hour
 	heldMax  = 100
@@ -69,6 +69,9 @@ type source struct {
 	Own, Tag, Facility        string // from the task's api.LogForward
 	Limits                    taskspec.LogLimits
 	Wiped                     time.Time `json:",omitzero"` // when Wipe has removed the names
+	// Reset is set if the source is no task, but the notice that the receiver Own has reset its
+	// connection at this time. The notice waits for the receiver like the gap of a removed task.
+	Reset time.Time `json:",omitzero"`
 }
 
 // task is a task with its feeds. It is guarded by Forwarder.mu.
@@ -101,9 +104,10 @@ type Forwarder struct {
 	removed []*task
 	links   map[string]*link // by destination
 	gaps    map[string]gap   // by destination
-	held    int              // calls of Release that have waited longer than lastWait
-	hurries int              // calls of Hurry that have not ended
-	changed chan struct{}    // closed and replaced when a call of Release may have to return
+	held    int              // calls of Release that have waited longer than LastWait
+	hurries []time.Duration  // the limits of the calls of Hurry that have not ended
+	cut     []loss           // the logs whose end was replaced by a gap during Hurry
+	changed chan struct{}    // closed and replaced when a call of await may have to return
 }
 
 // New returns a Forwarder that is not started.
@@ -246,7 +250,7 @@ func (f *Forwarder) startFeed(t *task, destination string, at position) {
 		abandon()
 	}
 	fd.logger = f.cfg.Logger.With("task_id", t.Task, "destination", destination)
-	fd.link, fd.noteGap = f.joinLink(destination, t.Zone), func() { f.noteGap(destination, t) }
+	fd.link, fd.noteGap, fd.reset = f.joinLink(destination, t.Zone), func() { f.noteGap(destination, t) }, t.Reset
 	s := t.source         // Wipe changes it
 	f.workers.Go(func() { // ends with ctx, or when the log's end is delivered
 		defer cancel()
@@ -254,6 +258,9 @@ func (f *Forwarder) startFeed(t *task, destination string, at position) {
 		fd.run(ctx, reading)
 		f.mu.Lock()
 		defer f.mu.Unlock()
+		if len(f.hurries) > 0 && fd.cutShort && fd.delivered.Load().Done {
+			f.cut = append(f.cut, loss{destination: destination, service: t.Service, reported: true})
+		}
 		if fd.link.feeds--; fd.link.feeds == 0 && f.links[destination] == fd.link {
 			fd.link.cancel()
 			delete(f.links, destination)
@@ -271,15 +278,28 @@ func (f *Forwarder) joinLink(destination, zone string) *link {
 		l = newLink(cancel, f.cfg.Logger.With("destination", destination))
 		f.links[destination] = l
 		f.workers.Go(func() { // ends with its last feed
-			l.run(ctx, func() (connection, error) { return dial(ctx, destination, f.cfg) }, func() []byte {
-				f.noteGap(destination, &task{})
-				return f.formatOf(destination, source{Zone: zone}).gap(nil, "the receiver has reset the connection, "+
-					"so the last lines that the node sent on it may be missing")
+			l.run(ctx, func() (connection, error) { return dial(ctx, destination, f.cfg) }, func(reset bool) {
+				f.mu.Lock()
+				defer f.mu.Unlock()
+				if reset {
+					f.noteReset(destination, zone)
+				}
+				f.wake()
 			})
 		})
 	}
 	l.feeds++
 	return l
+}
+
+// noteReset adds the notice that a receiver has reset its connection. The caller holds mu.
+func (f *Forwarder) noteReset(destination, zone string) {
+	t := &task{source: source{Zone: zone, Own: destination, Reset: time.Now()}, feeds: map[string]*feed{}}
+	if f.life != nil && f.links[destination] != nil && f.wants(t, destination) && len(f.removed) < removedMax {
+		f.removed = append(f.removed, t)
+		f.startFeed(t, destination, position{})
+		chans.Notify(f.grown)
+	}
 }
 
 func (f *Forwarder) formatOf(destination string, s source) *format {
@@ -289,15 +309,16 @@ func (f *Forwarder) formatOf(destination string, s source) *format {
 	return newFormat(destination == taskspec.Journald, s, f.cfg.NodeID, f.cfg.Hostname())
 }
 
+// noteGap records a gap for Troubles. A feed that Clear has ended finds no link, and records none.
 func (f *Forwarder) noteGap(destination string, t *task) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if time.Since(f.gaps[destination].At).Abs() > gapStep {
+	if f.links[destination] != nil && time.Since(f.gaps[destination].At).Abs() > gapStep {
 		f.gaps[destination] = gap{Service: t.Service, At: time.Now()}
 	}
 }
 
-// wake makes the calls of Release look again. The caller holds mu.
+// wake makes the calls of await look again. The caller holds mu.
 func (f *Forwarder) wake() {
 	close(f.changed)
 	f.changed = make(chan struct{})
@@ -312,10 +333,14 @@ func (f *Forwarder) Release(ctx context.Context, id string) {
 	if f.life == nil || t == nil {
 		return
 	}
-	f.await(ctx, lastWait, t.delivered)
+	began := time.Now()
+	for limit := time.Duration(0); limit != f.lastWait(); { // Hurry may change the limit meanwhile.
+		limit = f.lastWait()
+		f.await(ctx, limit-time.Since(began), func() bool { return t.delivered() || limit != f.lastWait() })
+	}
 	if f.held < heldMax {
 		f.held++
-		f.await(ctx, holdTime, func() bool { return t.delivered() || f.hurries > 0 })
+		f.await(ctx, holdTime, func() bool { return t.delivered() || len(f.hurries) > 0 })
 		f.held--
 	}
 	if ctx.Err() != nil {
@@ -345,17 +370,23 @@ func (f *Forwarder) await(ctx context.Context, limit time.Duration, holds func()
 	}
 }
 
-// Hurry limits each call of Release to lastWait, until end is called. A node that leaves its zone
-// or its cluster must not keep logs for a receiver that is away.
-func (f *Forwarder) Hurry() (end func()) {
+// lastWait returns LastWait, or the shorter limit of a call of Hurry. The caller holds mu.
+func (f *Forwarder) lastWait() time.Duration {
+	return slices.Min(append([]time.Duration{LastWait}, f.hurries...))
+}
+
+// Hurry sets a limit for each call of Release, until end is called. The limit must be positive. A
+// node that leaves its zone or its cluster must not keep logs for a receiver that is away.
+func (f *Forwarder) Hurry(limit time.Duration) (end func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.hurries++
+	f.hurries = append(f.hurries, limit)
 	f.wake()
 	return func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.hurries--
+		i := slices.Index(f.hurries, limit)
+		f.hurries = slices.Delete(f.hurries, i, i+1)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -270,7 +271,7 @@ func TestRestart(t *testing.T) {
 	f, _ = start(t, path, nil) // The task has vanished.
 	awaitTrouble(t, f, "the gap is still reported", func(t *api.LogTrouble) bool { return t.GapService == "web" })
 	testcluster.Until(t, "the receiver learns of the second gap", func() bool { return slices.Equal(r.messages()[8:], []string{"gap"}) })
-	f.Clear()
+	f.Clear(time.Minute)
 	if _, err := os.Stat(path); !os.IsNotExist(err) || f.Troubles() != nil {
 		t.Errorf("after Clear, Stat(state) = %v and Troubles() = %v, want neither", err, f.Troubles())
 	}
@@ -379,38 +380,6 @@ func TestRotationBeforeForwardingIsNoGap(t *testing.T) {
 	r.await(lines[70:]...)
 }
 
-// engineLog hides the lines "skipped" from a follower that began before they were written.
-type engineLog struct{ *memoryLog }
-
-func (engineLog) JumpsWhenBehind() {}
-
-func (e engineLog) Logs(ctx context.Context, o executor.LogOptions, f func(executor.Line) error) error {
-	began := time.Now()
-	return e.memoryLog.Logs(ctx, o, func(l executor.Line) error {
-		if string(l.Data) == "skipped" && l.Time.After(began) {
-			return nil
-		}
-		return f(l)
-	})
-}
-
-func TestAFollowerThatJumpsIsRestarted(t *testing.T) {
-	t.Parallel()
-	r := newReceiver(t)
-	f, _ := start(t, "", nil)
-	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
-	log, lines, many := newLog(), numbered(10_000), record("t1", "")
-	many.Spec.Logs = &api.LogLimits{FileBytes: 100_000, Files: 100}
-	f.Add(many, engineLog{log})
-	log.print(0, lines...)
-	awaitFullQueue(t, f, r.destination())
-	log.print(0, "skipped")
-	printed := time.Now()
-	testcluster.Until(t, "a file could have been filled", func() bool { return time.Since(printed) > 10*time.Millisecond })
-	log.print(0, "last")
-	r.start().await(append(lines, "skipped", "last")...)
-}
-
 func TestAReceiverThatDropsUnreadLines(t *testing.T) {
 	t.Parallel()
 	r := newReceiver(t)
@@ -433,6 +402,77 @@ func TestAReceiverThatDropsUnreadLines(t *testing.T) {
 	awaitTrouble(t, f, "the gap is reported", func(t *api.LogTrouble) bool { return t.GapNs != 0 })
 }
 
+func TestTheNoticeOfAResetSurvivesARestart(t *testing.T) {
+	t.Parallel()
+	r, path, log := newReceiver(t), filepath.Join(t.TempDir(), "state"), newLog()
+	l := r.listen()
+	f, stop := start(t, path, nil)
+	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
+	f.Add(record("t1", ""), log)
+	log.print(0, "unread")
+	conn, err := l.Accept()
+	if l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	awaitDelivered(t, f, "t1", r.destination(), 1)
+	conn.Close()
+	awaitTrouble(t, f, "the gap is reported", func(t *api.LogTrouble) bool { return t.GapNs != 0 })
+	stop()
+	f, _ = start(t, path, map[string]Log{"t1": log})
+	r.start().await("gap")
+	testcluster.Until(t, "the notice is forgotten", func() bool { return len(f.state().Tasks) == 1 })
+}
+
+// TestClearReportsWhatIsLost lets a node leave while its receiver is in different states.
+func TestClearReportsWhatIsLost(t *testing.T) {
+	t.Parallel()
+	begin := func(t *testing.T, r *receiver, lines ...string) (*Forwarder, *memoryLog) {
+		t.Parallel()
+		f, _ := start(t, "", nil)
+		f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
+		log := newLog()
+		log.print(0, lines...)
+		f.Add(record("t1", ""), log)
+		return f, log
+	}
+	leave := func(t *testing.T, f *Forwarder, log *memoryLog, limit time.Duration, want string) {
+		t.Helper()
+		defer f.Hurry(limit)()
+		log.end()
+		f.Release(t.Context(), "t1")
+		if got := strings.Join(f.Clear(time.Hour), "\n"); !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("Clear() = %q, want %s", got, want)
+		}
+	}
+	t.Run("away", func(t *testing.T) {
+		f, log := begin(t, newReceiver(t), "lost")
+		leave(t, f, log, time.Millisecond, `^tcp://\S+ may lack the last lines of this node's tasks of web, .* could not tell the receiver$`)
+	})
+	t.Run("away after the last line", func(t *testing.T) {
+		r := newReceiver(t).start()
+		f, log := begin(t, r, "a")
+		r.await("a")
+		awaitDelivered(t, f, "t1", r.destination(), 1)
+		r.stop()
+		awaitTrouble(t, f, "the failure is reported", func(t *api.LogTrouble) bool { return t.Failure != "" })
+		leave(t, f, log, LastWait, `^$`)
+	})
+	t.Run("clogged", func(t *testing.T) {
+		r := newReceiver(t)
+		l := r.listen()
+		f, log := begin(t, r, numbered(50_000)...)
+		conn, err := l.Accept()
+		if l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		awaitFullQueue(t, f, r.destination())
+		r.start()
+		leave(t, f, log, time.Millisecond, `of web, .* stream="gap" to see the periods$`)
+		r.await("gap")
+	})
+}
+
 func TestWipeDropsLinesAndKeepsGaps(t *testing.T) {
 	t.Parallel()
 	r, path, log := newReceiver(t), filepath.Join(t.TempDir(), "state"), newLog()
@@ -441,7 +481,7 @@ func TestWipeDropsLinesAndKeepsGaps(t *testing.T) {
 	log.print(0, "secret")
 	log.end()
 	f.Add(record("t1", ""), log)
-	defer f.Hurry()()
+	defer f.Hurry(100 * time.Millisecond)()
 	f.Release(t.Context(), "t1")
 	f.Wipe()
 	f.Rule("other", nil)
@@ -495,13 +535,19 @@ func TestRemovalWaitsForALimitedTime(t *testing.T) {
 			go func() { waits <- release(fmt.Sprint("t", i)) }()
 		}
 		for i := range heldMax + 1 {
-			if got, want := <-waits, lastWait+time.Duration(min(i, 1))*holdTime; got != want {
+			if got, want := <-waits, LastWait+time.Duration(min(i, 1))*holdTime; got != want {
 				t.Fatalf("call %d of Release has waited %v, want %v", i, got, want)
 			}
 		}
-		defer f.Hurry()()
-		if got := release("hurried"); got != lastWait {
-			t.Errorf("during Hurry, Release has waited %v, want %v", got, lastWait)
+		defer f.Hurry(LastWait)()
+		if got := release("hurried"); got != LastWait {
+			t.Errorf("during Hurry, Release has waited %v, want %v", got, LastWait)
+		}
+		go func() { waits <- release("evicted") }()
+		synctest.Wait()
+		defer f.Hurry(time.Second)()
+		if got := <-waits; got != time.Second {
+			t.Errorf("with a shorter limit from its start on, Release has waited %v, want 1s", got)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -46,7 +47,7 @@ type link struct {
 
 	mu      sync.Mutex // guards the fields below
 	queue   []*batch
-	taken   int           // the number of batches that the connection has got; they do not change
+	taken   int           // the number of batches that the connection has got; they do not grow
 	size    int           // bytes in queue
 	room    chan struct{} // closed and replaced when size shrinks
 	moved   time.Time     // since when the first batch has been waiting for the connection
@@ -71,12 +72,6 @@ func (l *link) put(ctx context.Context, records []byte, fd *feed) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	l.add(records).reach[fd] = fd.at
-	return nil
-}
-
-// add appends records to the queue, and returns their batch. The caller holds mu.
-func (l *link) add(records []byte) *batch {
 	if len(l.queue) == 0 {
 		l.moved = time.Now()
 	}
@@ -85,27 +80,40 @@ func (l *link) add(records []byte) *batch {
 		chans.Notify(l.queued)
 	}
 	b := l.queue[len(l.queue)-1]
-	b.records, l.size = append(b.records, records...), l.size+len(records)
-	return b
+	b.records, b.reach[fd], l.size = append(b.records, records...), fd.at, l.size+len(records)
+	return nil
 }
 
-// run keeps a connection open until ctx ends. It sends the records of wasReset if a receiver has
-// dropped a connection with lines that it had acknowledged, but perhaps not read.
-func (l *link) run(ctx context.Context, dial func() (connection, error), wasReset func() []byte) {
+// end marks the end of a feed's log, which is delivered with the feed's last record. If that record
+// is delivered already, the end needs no connection.
+func (l *link) end(fd *feed) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	fd.at.Done = true
+	for _, b := range slices.Backward(l.queue) {
+		if _, has := b.reach[fd]; has {
+			b.reach[fd] = fd.at
+			return
+		}
+	}
+	fd.delivered.Store(new(fd.at))
+	close(fd.done)
+}
+
+// run keeps a connection open until ctx ends. It calls broke after each failed dial and each
+// connection. reset says that the receiver has dropped the connection with lines that it had
+// acknowledged, but perhaps not read.
+func (l *link) run(ctx context.Context, dial func() (connection, error), broke func(reset bool)) {
 	for pause := redialMin; ctx.Err() == nil; pause = min(2*pause, redialMax) {
 		c, err := dial()
 		if err == nil {
 			l.fail(nil)
-			var acknowledged int64
-			if acknowledged, err = l.carry(ctx, c); acknowledged > 0 && errors.Is(err, syscall.ECONNRESET) {
-				notice := wasReset()
-				l.mu.Lock()
-				l.add(notice)
-				l.mu.Unlock()
-			}
+			acknowledged, err := l.carry(ctx, c)
+			broke(acknowledged > 0 && errors.Is(err, syscall.ECONNRESET))
 			pause = redialMin
 		} else if ctx.Err() == nil {
 			l.fail(err)
+			broke(false)
 		}
 		warden.Sleep(ctx, pause)
 	}

@@ -1,7 +1,6 @@
 package logforward
 
 import (
-	"context"
 	"slices"
 	"time"
 )
@@ -12,6 +11,7 @@ func (f *Forwarder) Wipe() {
 	defer f.file.save(f.state)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.cut = nil
 	for destination, g := range f.gaps {
 		f.gaps[destination] = gap{At: g.At}
 	}
@@ -19,13 +19,21 @@ func (f *Forwarder) Wipe() {
 		return
 	}
 	for _, t := range f.removed {
-		if t.Wiped.IsZero() {
-			t.source = source{Task: t.Task, Zone: t.Zone, Own: t.Own, Facility: t.Facility, Wiped: time.Now()}
+		if !t.Wiped.IsZero() {
+			continue
+		}
+		t.source = source{Task: t.Task, Zone: t.Zone, Own: t.Own, Facility: t.Facility, Reset: t.Reset, Wiped: time.Now()}
+		if t.Reset.IsZero() {
 			f.cfg.Logger.Warn("wiped a log before its end was forwarded", "task_id", t.Task)
 		}
 	}
-	// The lines go away with their links. As after a restart of the daemon, each feed begins again
-	// after its last delivered line, and reports a gap if it has no log.
+	f.dropQueues()
+}
+
+// dropQueues ends all links, and so drops their lines. As after a restart of the daemon, each feed
+// begins again after its last delivered line, and reports a gap if it has no log. The caller holds
+// mu, and the Forwarder is started.
+func (f *Forwarder) dropQueues() {
 	for _, l := range f.links {
 		l.cancel()
 	}
@@ -58,23 +66,4 @@ func (f *Forwarder) expire() {
 		}
 		return true
 	})
-}
-
-// Clear drops the queued lines and all that is known about tasks, in memory and on disk. It is for
-// a node that leaves its cluster, and has no tasks.
-func (f *Forwarder) Clear() {
-	f.mu.Lock()
-	for _, t := range f.all() {
-		for destination, fd := range t.feeds {
-			if fd.cancel(); !fd.delivered.Load().Done {
-				f.cfg.Logger.Warn("wiped a log before its end was forwarded", "task_id", t.Task, "destination", destination)
-			}
-		}
-	}
-	clear(f.tasks)
-	f.removed = nil
-	f.await(context.Background(), lastWait, func() bool { return len(f.links) == 0 })
-	clear(f.gaps)
-	f.mu.Unlock()
-	f.file.save(f.state)
 }
