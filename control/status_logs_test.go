@@ -12,14 +12,16 @@ func TestStatusOfForwardedLogs(t *testing.T) {
 	old, engine := worker("old"), worker("engine")
 	old.Description.ApplyVersion, engine.Description.ApplyVersion = warden.LogForwardVersion-1, warden.LogForwardVersion
 	engine.Description.Abilities = []*api.Ability{{Kind: warden.KindImage, UnusedLogDriver: "fluentd"}}
+	engine.Description.ShortDisks = []*api.ShortDisk{{Path: "/var/lib/warden", SizeBytes: 1 << 30}}
 	w := newWorldOf(t, warden.LogForwardVersion, old, engine)
 	const unused, tooOld = `log driver "fluentd" gets nothing`, "until they are upgraded: old"
 	const withdrawn = "does not allow the destination: web"
+	const full = "is not forwarded either. These nodes have a full disk: engine\n"
 	says := func(want string) {
 		t.Helper()
 		r := do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{})
 		all := strings.Join(append(r.Unwell, r.Notes...), "\n")
-		for _, text := range []string{unused, tooOld, withdrawn} {
+		for _, text := range []string{unused, tooOld, withdrawn, full} {
 			if got := strings.Contains(all, text); got != strings.Contains(want, text) {
 				t.Errorf("status says\n%s\nwhich has %q: %t", all, text, got)
 			}
@@ -32,7 +34,7 @@ func TestStatusOfForwardedLogs(t *testing.T) {
 	forward("journald")
 	do[*api.ChangeReply](t, w.Server, "CreateService", &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: "web",
 		Task: &api.TaskSpec{Image: "nginx", LogForward: &api.LogForward{Destination: "journald"}}}})
-	says(tooOld)
+	says(tooOld + full)
 	forward("")
 	says(unused + withdrawn)
 }

@@ -243,6 +243,10 @@ type Line struct {
 	End    LineEnd
 }
 
+// DiskFullNote begins the line of standard error that an executor puts in the place of output which
+// it could not store. A task can print the same text.
+const DiskFullNote = "warden: the node's disk was full; lines lost or cut here: "
+
 // LineEnd tells whether a newline followed a Line in the task's output. The numbers are those of
 // api.LineEnd.
 type LineEnd int

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"warden"
+	"warden/executor"
 	"warden/taskspec"
 )
 
@@ -103,7 +104,7 @@ func (w *logWriter) mend() bool {
 		}
 		w.torn = false
 	}
-	const note = "%d e warden: the node's disk was full; lines lost or cut here: %d\n"
+	const note = "%d e " + executor.DiskFullNote + "%d\n"
 	_, rest := w.write(fmt.Appendf(nil, note, time.Now().UnixNano(), w.lost))
 	if len(rest) == 0 {
 		w.lost = 0

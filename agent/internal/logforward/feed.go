@@ -1,6 +1,7 @@
 package logforward
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -134,6 +135,10 @@ func (fd *feed) take(ctx context.Context, l executor.Line) (err error) {
 		err = fd.begin(ctx, l)
 	case fd.unchecked > fd.kept()/4, now.Sub(l.Time) > lagMax && now.Sub(fd.looked) > lagMax:
 		err = fd.look(ctx)
+	}
+	// A task that prints this note only casts doubt on its own log, as it can with a flood.
+	if err == nil && l.Stderr && bytes.HasPrefix(l.Data, []byte(executor.DiskFullNote)) {
+		err = fd.gap(ctx, "the node's disk was full", fd.at.Time, l.Time.UnixNano())
 	}
 	if err != nil {
 		return err

@@ -368,6 +368,18 @@ func TestRotationBeforeTheFirstDelivery(t *testing.T) {
 	}
 }
 
+func TestAFullDiskIsAGap(t *testing.T) {
+	t.Parallel()
+	r, log, note := newReceiver(t).start(), newLog(), executor.DiskFullNote+"7"
+	f, _ := start(t, "", nil)
+	f.Rule("pci", &api.TaskPolicy{LogForward: r.destination()})
+	log.print(0, "before", note, "after")
+	log.lines[1].Stderr = true
+	f.Add(record("t1", ""), log)
+	r.await("before", "gap", note, "after")
+	awaitTrouble(t, f, "the gap is reported", func(t *api.LogTrouble) bool { return t.GapService == "web" })
+}
+
 func TestRotationBeforeForwardingIsNoGap(t *testing.T) {
 	t.Parallel()
 	r, log, small, lines := newReceiver(t).start(), newLog(), record("t1", ""), numbered(100)

@@ -33,6 +33,10 @@ func reportLogs(r report.Status, v *store.View, nodes []*api.Node, states []*api
 				notes[text] = append(notes[text], n.Hostname)
 			}
 		}
+		if disk := n.GetDescription().WorstDisk(); disk != nil && disk.Full() && v.Zone(n.Zone).GetTaskPolicy().HasLogDestinations() {
+			const text = "output that does not fit on a node's disk is lost, and is not forwarded either. These nodes have a full disk: "
+			notes[text] = append(notes[text], n.Hostname)
+		}
 		for _, a := range n.GetDescription().GetAbilities() {
 			if a.GetUnusedLogDriver() != "" && v.Zone(n.Zone).GetTaskPolicy().GetLogForward() == "" {
 				text := fmt.Sprintf("the Docker Engine's default log driver %q gets nothing from Warden's tasks. "+
