@@ -66,6 +66,7 @@ export function volumeState(volume, node) {
   if (node?.state === 'down') return state('bad', 'Its node is down');
   if (volume.state === 'copying') return state('busy', 'Being copied');
   if (volume.state === 'claimed') return state('warn', 'Claimed');
+  if (volume.state === 'copying') return state('busy', 'Being copied');
   return volume.state === 'used' ? state('good', 'In use') : state('idle', 'Unused');
 }
 
