@@ -148,6 +148,9 @@ func (p *planner) serviceSteps() (steps []step) {
 		if s.spec.HasRounds() && p.now.version < warden.RoundsVersion { // This has been reported.
 			continue
 		}
+		if p.refuseNewer(s) {
+			continue
+		}
 		if s.stored != nil {
 			if s.stored.Spec.Mode.Word() != s.spec.Mode.Word() { // This has been reported.
 				continue
