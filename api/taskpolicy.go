@@ -54,6 +54,7 @@ func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
 func (p *TaskPolicy) CheckAt(applyVersion uint32, spec, had *TaskSpec) error {
 	values := p.At(applyVersion).Values()
 	values.OffersReadAPI = applyVersion >= warden.ReadAPIVersion
+	spec, had = spec.MountsAt(applyVersion), had.MountsAt(applyVersion)
 	if applyVersion < warden.IdentityVersion {
 		return checkPolicy(values, spec, had, nil)
 	}

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"warden"
 	"warden/taskspec"
 )
 
@@ -65,6 +66,21 @@ func (s *TaskSpec) KeepsVolumes() bool {
 // driver options is only a label.
 func (m *Mount) keepsVolume() bool {
 	return m.GetType() == MountType_MOUNT_TYPE_VOLUME && m.GetSource() != "" && len(m.GetDriverOptions()) == 0
+}
+
+// MountsAt returns the spec with its mounts as the managers of an apply version understand them.
+// Before warden.NetworkSharesVersion, a volume with driver options is a local volume. The result
+// may share memory with s.
+func (s *TaskSpec) MountsAt(applyVersion uint32) *TaskSpec {
+	hasOptions := func(m *Mount) bool { return len(m.GetDriverOptions()) > 0 }
+	if applyVersion >= warden.NetworkSharesVersion || !slices.ContainsFunc(s.GetMounts(), hasOptions) {
+		return s
+	}
+	s = Clone(s)
+	for _, m := range s.Mounts {
+		m.DriverOptions = nil
+	}
+	return s
 }
 
 // MountedSources returns the host paths and the network shares that the spec mounts.

@@ -143,7 +143,7 @@ func (x *tx) facts(r Record) describe.Facts {
 		f.Number("uses_max", r.GetUsesMax())
 		f.Flag("revoked", r.GetRevokedNs() != 0)
 	case *api.Service:
-		f.Service(r)
+		f.Service(r, x.version())
 		if id := r.GetSpec().GetTask().GetIdentity(); x.version() >= warden.IdentityVersion {
 			f.Flag("identity", id != nil)
 			f.Add("identity_dns", id.GetDnsNames()...)

@@ -208,7 +208,11 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 		}
 	}
 	if x.version() >= warden.ContainersVersion {
-		if err := next.GetTaskPolicy().Values().Valid(); err != nil {
+		policy := next.GetTaskPolicy().Values()
+		if x.version() < warden.NetworkSharesVersion {
+			policy.ShareServers = nil
+		}
+		if err := policy.Valid(); err != nil {
 			return err
 		}
 	}

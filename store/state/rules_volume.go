@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"slices"
 
 	"warden"
 	"warden/api"
@@ -27,7 +28,7 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 	if old != nil {
 		if next.GetRemoving() && !old.GetRemoving() {
 			orphanAbsentUsers(x, old.GetId())
-			if err := inUse(volumeUsers(x, old.GetId())); err != nil {
+			if err := inUse(volumeUsers(x, old)); err != nil {
 				return err
 			}
 		}
@@ -71,12 +72,27 @@ func ruleDeleteVolume(old *api.Volume) error {
 }
 
 // volumeUsers names the tasks that use the volume and have not ended.
-func volumeUsers(x *tx, id string) []string {
+func volumeUsers(x *tx, v *api.Volume) []string {
+	index, key := byVolume, v.GetId()
+	if x.version() < warden.NetworkSharesVersion { // The index of volumes leaves out shares.
+		index, key = byNode, v.GetNodeId()
+	}
 	var users []string
-	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byVolume, id) {
-		users = append(users, "task "+t.Name())
+	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, index, key) {
+		if slices.Contains(volumeIDs(x.understood(t)), v.GetId()) {
+			users = append(users, "task "+t.Name())
+		}
 	}
 	return users
+}
+
+// understood returns the task with the mounts that the rules in force see. It is only for reading.
+func (x *tx) understood(t *api.Task) *api.Task {
+	if spec := t.GetSpec().MountsAt(x.version()); spec != t.GetSpec() {
+		t = api.Shallow(t)
+		t.Spec = spec
+	}
+	return t
 }
 
 // takeVolumes gives the task the named volumes on its node. It creates a record for each volume
@@ -88,7 +104,7 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 		return err
 	}
 	tracked := x.version() >= warden.LostVolumesVersion
-	for name, labels := range t.Volumes() {
+	for name, labels := range x.understood(t).Volumes() {
 		id := VolumeID(node.GetId(), name)
 		old := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, id))
 		switch {

@@ -104,7 +104,7 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	if !hasHold(from, h) || from.Hold.Incoming || from.Zone != to.Zone || from.Id == to.Id {
 		return warden.Errorf(warden.CodeConflict, "", "volume %s is no longer held on the node that had the data", to.Name)
 	}
-	if err := inUse(volumeUsers(x, from.Id)); err != nil {
+	if err := inUse(volumeUsers(x, from)); err != nil {
 		return err
 	}
 	to.Labels, to.Fresh, to.Confirmed = from.Labels, from.Fresh, from.Confirmed

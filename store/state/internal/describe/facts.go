@@ -209,7 +209,7 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 }
 
 // Service adds the fields that every service has.
-func (f *Facts) Service(s *api.Service) {
+func (f *Facts) Service(s *api.Service, version uint32) {
 	task := s.GetSpec().GetTask()
 	f.Add("zone", task.GetZone())
 	f.Add("image", task.GetImage())
@@ -222,7 +222,7 @@ func (f *Facts) Service(s *api.Service) {
 	f.Flag("host_network", task.GetNetwork().GetMode() == api.NetworkMode_NETWORK_MODE_HOST)
 	f.Add("ports", Texts(s.GetPorts(), func(p *api.PortConfig) string { return portText(p.GetPublished(), p.GetProtocol()) })...)
 	f.Add("capability_add", task.GetContainer().GetCapabilityAdd()...)
-	binds, shares := task.MountedSources()
+	binds, shares := task.MountsAt(version).MountedSources()
 	f.Add("bind_mounts", binds...)
 	f.Add("shares", shares...)
 	if status := s.GetUpdateStatus(); status != nil {
