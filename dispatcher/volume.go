@@ -42,7 +42,9 @@ func (s *session) claimsOnly(d *api.NodeDescription, named []*api.ClaimedVolume)
 	d = api.Shallow(d)
 	d.Volumes = nil
 	for _, c := range named {
-		if len(d.Volumes) < api.ClaimedVolumesMax && c.ValidIn(zone) && v.Volume(s.peer.NodeID, c.GetName()) == nil {
+		// The record of an incoming volume goes away again if the move or the restore fails.
+		record := v.Volume(s.peer.NodeID, c.GetName())
+		if len(d.Volumes) < api.ClaimedVolumesMax && c.ValidIn(zone) && (record == nil || record.Hold.GetIncoming()) {
 			d.Volumes = append(d.Volumes, &api.ClaimedVolume{Name: c.GetName(), Zone: c.GetZone()})
 		}
 	}
