@@ -76,6 +76,8 @@ func startDaemon(ts *testscript.TestScript, neg bool, args []string) {
 	case "manager":
 	case "newest-rules":
 		f.cluster().ApplyVersion = warden.ApplyVersion
+	case "released-rules": // an upgrade from the last release is under way
+		f.cluster().ApplyVersion = warden.GuardVersion
 	case "old-rules": // an upgrade is under way
 		f.cluster().ApplyVersion = warden.NetworksVersion - 1
 	case "waits":

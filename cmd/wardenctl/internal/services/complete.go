@@ -52,9 +52,13 @@ func (u *serviceChange) complete(c *cli.Run, ctx context.Context, d *cli.Daemon,
 	opt servicespec.Options) (*api.ServiceSpec, error) {
 	had := fieldrule.Newer(opt.Current, opt.ApplyVersion)
 	for _, f := range fieldrule.Newer(spec, opt.ApplyVersion) {
-		if !slices.Contains(had, f) && f.FullName() == "warden.v1.SecretReference.env" {
+		switch {
+		case slices.Contains(had, f):
+		case f.FullName() == "warden.v1.SecretReference.env":
 			return nil, cli.NotUpgraded("--" + u.adds("secret") + " with env")
-		} else if !slices.Contains(had, f) {
+		case f.FullName() == "warden.v1.Mount.driver_options":
+			return nil, cli.NotUpgraded("--" + u.adds("mount") + " with a network share")
+		default:
 			return nil, cli.NotUpgraded("--" + strings.ReplaceAll(string(f.Name()), "_", "-"))
 		}
 	}

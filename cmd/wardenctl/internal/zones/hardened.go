@@ -2,19 +2,24 @@ package zones
 
 import (
 	"github.com/spf13/cobra"
+
+	"warden"
 )
 
 // hardened holds the flags and values that --hardened sets. Package production checks the same
 // settings.
 var hardened = map[string]string{"host-network": "forbid", "lost-volume": "wait", "secret-env": "forbid"}
 
+// hardenedVersion is the first apply version that has all these settings.
+const hardenedVersion = max(warden.NetworksVersion, warden.LostVolumesVersion, warden.SecretEnvVersion)
+
 const hardenedHelp = `
 
 --hardened stands for --host-network forbid --lost-volume wait --secret-env forbid, which "wardenctl status --production" asks for.
 If you also give one of these flags, it wins. --hardened keeps ordinary confinement, because most public images need it to start.`
 
-func hardenedFlag(cmd *cobra.Command) {
-	on := cmd.Flags().Bool("hardened", false, "use the settings for production")
+func hardenedFlag(cmd *cobra.Command, on *bool) {
+	cmd.Flags().BoolVar(on, "hardened", false, "use the settings for production")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		for name, value := range hardened {
 			if *on && !cmd.Flags().Changed(name) {

@@ -37,6 +37,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 		noExec  *bool
 		readAPI *bool
 		wait    *bool
+		harden  bool
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
@@ -57,6 +58,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 				request.TaskPolicy = &policy
 			}
 			if err := d.NeedsAll(ctx, []cli.Feature{
+				{harden, hardenedVersion, "--hardened"},
 				{forbid || len(ports) > 0, warden.NetworksVersion, "--host-network or --host-port"},
 				{policy.SecretEnvForbidden, warden.SecretEnvVersion, "--secret-env"},
 				{policy.ExecForbidden, warden.ExecVersion, "--exec"},
@@ -85,7 +87,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 	lostVolumeFlag(cmd.Flags(), &wait, " (default empty)")
 	execFlag(cmd.Flags(), &noExec)
 	readAPIFlag(cmd.Flags(), &readAPI)
-	hardenedFlag(cmd)
+	hardenedFlag(cmd, &harden)
 	return cmd
 }
 
@@ -94,6 +96,7 @@ func updateCommand(c *cli.Run) *cobra.Command {
 		offline time.Duration
 		request api.UpdateZoneRequest
 		rules   rulesChange
+		harden  bool
 	)
 	cmd := &cobra.Command{
 		Use:   "update [flags] ZONE",
@@ -113,6 +116,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
 		if cmd.Flags().Changed("offline-limit") {
 			request.OfflineLimitNs = new(int64(offline))
+		}
+		if err := d.NeedsIf(ctx, harden, hardenedVersion, "--hardened"); err != nil {
+			return err
 		}
 		if err := d.NeedsIf(ctx, request.SetuidAllowed != nil, warden.PrivilegesVersion, "--setuid"); err != nil {
 			return err
@@ -172,7 +178,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 		"remove `SERVER` from those whose shares new tasks may mount (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
-	hardenedFlag(cmd)
+	hardenedFlag(cmd, &harden)
 	rules.addFlags(cmd)
 	c.SignFlags(cmd)
 	offlineFlag(cmd.Flags(), &offline)
