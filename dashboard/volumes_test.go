@@ -30,8 +30,8 @@ func TestAnEmptyVolumeIsAFinding(t *testing.T) {
 	})
 }
 
-// The view follows a volume whose node is removed, and whose host comes back as a new node. A viewer
-// of another zone sees none of that.
+// The view follows a volume whose node is removed, and whose host comes back as a new node. A
+// viewer of another zone sees none of that.
 func TestLostAndClaimedVolumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, back := worker("a", "default"), worker("back", "default")

@@ -184,11 +184,12 @@ type networkRow struct {
 }
 
 type volumeRow struct {
-	Name     string   `json:"name"`
-	Node     string   `json:"node,omitempty"` // empty if the volume is lost
-	Zone     string   `json:"zone"`
-	Stack    string   `json:"stack,omitempty"`
-	State    string   `json:"state"`         // "used", "unused", "copying", "removing", "claimed" or "lost"
+	Name  string `json:"name"`
+	Node  string `json:"node,omitempty"` // empty if the volume is lost
+	Zone  string `json:"zone"`
+	Stack string `json:"stack,omitempty"`
+	// "used", "unused", "copying", "removing", "claimed" or "lost"
+	State    string   `json:"state"`
 	Why      string   `json:"why,omitempty"` // how the volume was lost
 	Created  int64    `json:"created,omitempty"`
 	Services []string `json:"services,omitempty"` // keys of tableServices
