@@ -9,7 +9,9 @@
 // call may succeed only at a moment at which its operator has the grant.
 //
 // Each object is checked by itself, so that a check takes milliseconds: calls on several objects
-// are in no common order. Renewals of single certificates are not modelled.
+// are in no common order. Renewals of single certificates are not modelled. Neither are the backup,
+// restore and move of a volume: each is a series of commands that has no single moment of effect
+// and no request ID. test/life runs them under faults.
 //
 // It has no code but its tests. TestHistories is the short run; `make soak` makes longer ones for
 // SOAK, one after the other:

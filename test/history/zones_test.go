@@ -21,11 +21,18 @@ import (
 // zoneState is a zone by its name.
 type zoneState struct {
 	Declared bool
+	Allows   uint   // has bit i if the zone allows allowances[i]
 	users    string // " 17 18 ", tags of what names it; no read sees it
 }
 
+// allowance is an entry of one of a zone's lists. No task uses it, so nothing is ever dialled.
+type allowance struct{ logDestination, shareServer string }
+
+var allowances = []allowance{{logDestination: "journald"}, {logDestination: "tcp://logs.example:514"},
+	{shareServer: "a.example"}, {shareServer: "b.example"}}
+
 // zoneModel: what names a zone comes by a bind, where the zone is declared, and goes by an unbind;
-// until then the zone stays.
+// until then the zone stays. A change of one entry of a list leaves all other entries alone.
 var zoneModel = func() porcupine.Model {
 	m := model(zoneState{}, func(s zoneState, c call) (zoneState, uint64, warden.Code) {
 		user := fmt.Sprintf(" %d ", c.Tag)
@@ -40,6 +47,12 @@ var zoneModel = func() porcupine.Model {
 			return s, 0, warden.CodeInUse
 		case c.Verb == "rm":
 			return zoneState{}, 0, ""
+		case c.Verb == "allow":
+			s.Allows |= 1 << c.Number
+			return s, 0, ""
+		case c.Verb == "forbid":
+			s.Allows &^= 1 << c.Number
+			return s, 0, ""
 		case c.Verb == "bind":
 			s.users += user
 			return s, 0, ""
@@ -52,7 +65,7 @@ var zoneModel = func() porcupine.Model {
 	step := m.Step
 	m.Step = func(state, input, output any) (bool, any) {
 		if s := state.(zoneState); input.(call).Verb == read {
-			return output.(reply).State == any(zoneState{Declared: s.Declared}), s
+			return output.(reply).State == any(zoneState{Declared: s.Declared, Allows: s.Allows}), s
 		}
 		return step(state, input, output)
 	}
@@ -105,8 +118,10 @@ func (c *client) zone(at *member) bool {
 	case n < 40:
 		_, sent := c.removeZone(at, zone)
 		return sent
-	case n < 70:
+	case n < 65:
 		return c.contend(at, zone)
+	case n < 78:
+		return c.changeLists(at, zone)
 	}
 	users := c.users.of(zone)
 	if len(users) == 0 {
@@ -139,6 +154,33 @@ func (c *client) contend(at *member, zone string) bool {
 		c.removeZone(at, zone)
 	}
 	return sent
+}
+
+// changeLists changes two entries of the zone's lists through two managers at once, and reads the
+// result. Each change rewrites the whole record, so one could undo the other.
+func (c *client) changeLists(at *member, zone string) bool {
+	if _, sent := c.declare(at, zone); !sent {
+		return false
+	}
+	var both sync.WaitGroup
+	for _, at := range []*member{at, c.managers[c.rand.IntN(len(c.managers))]} {
+		other, entry, allows := c.reader(), c.rand.IntN(len(allowances)), c.rand.IntN(3) > 0
+		both.Go(func() { other.changeList(at, zone, entry, allows) })
+	}
+	both.Wait()
+	return c.readZones(at)
+}
+
+func (c *client) changeList(at *member, zone string, entry int, allows bool) {
+	logs, shares := strings.Fields(allowances[entry].logDestination), strings.Fields(allowances[entry].shareServer)
+	verb, r := "allow", &api.UpdateZoneRequest{Reference: zone, LogDestinationsAdd: logs, ShareServersAdd: shares}
+	if !allows {
+		verb, r = "forbid", &api.UpdateZoneRequest{Reference: zone, LogDestinationsRemove: logs, ShareServersRemove: shares}
+	}
+	c.record("zone/"+zone, call{Verb: verb, Number: uint64(entry)}, patience, func(ctx context.Context) (uint64, any, error) {
+		_, err := at.control.UpdateZone(ctx, r)
+		return 0, nil, err
+	})
 }
 
 func (c *client) declare(at *member, zone string) (reply, bool) {
@@ -248,7 +290,13 @@ func (c *client) readZones(at *member) bool {
 	return readAll(c, at, api.Kind_KIND_ZONE, "zone/", nil, c.zones, func(reply *api.ListReply) map[string]any {
 		states := map[string]any{}
 		for _, o := range reply.Objects {
-			states[o.GetZone().GetName()] = zoneState{Declared: true}
+			s, p := zoneState{Declared: true}, o.GetZone().GetTaskPolicy()
+			for i, a := range allowances {
+				if slices.Contains(p.GetLogDestinations(), a.logDestination) || slices.Contains(p.GetShareServers(), a.shareServer) {
+					s.Allows |= 1 << i
+				}
+			}
+			states[o.GetZone().GetName()] = s
 		}
 		return states
 	}, zoneState{})
