@@ -3,16 +3,19 @@
 // users would.
 //
 // The cluster is built with the last release (cluster_test.go), and its first episode is the
-// upgrade. From then on, two secrets renew themselves every few seconds (rounds_test.go). An
-// episode has up to three overlapping events (events_test.go, keys_test.go, removal_test.go and
-// restore_test.go). When the events are over, an operator does what `status` and the manual say
-// (operator_test.go). Once the cluster has settled, the verdicts (verdicts_test.go) compare what
-// users saw (watch_test.go) with what the events explain (excuses_test.go). The story has no Docker
-// Engine and no images, and its reboots lose no unsynced writes.
+// upgrade. From then on, two secrets renew themselves every few seconds (rounds_test.go), tasks
+// print lines for a syslog receiver (logs_test.go), and the managers are asked for the usage of
+// tasks (usage_test.go). An episode has up to three overlapping events (events_test.go,
+// keys_test.go, removal_test.go, restore_test.go and volumes_test.go). When the events are over, an
+// operator does what `status` and the manual say (operator_test.go). Once the cluster has settled,
+// the verdicts (verdicts_test.go) compare what users saw (watch_test.go) with what the events
+// explain (excuses_test.go). The story has no Docker Engine and no images, and its reboots lose no
+// unsynced writes.
 //
-// Six verdicts check that no stored row is lost, nothing broke without a cause, `status` told the
-// truth, removed nodes get nothing, no old secret returned, and nothing keeps growing.
-// `make test-stories` also damages the cluster on purpose, and checks that each verdict objects.
+// The verdicts check that no stored row is lost or missing from a backup, nothing broke without a
+// cause, `status` told the truth, removed nodes get nothing, no old secret returned, each line
+// arrived or has a gap, each task has figures, and nothing keeps growing. `make test-stories` also
+// damages the cluster on purpose, and checks that each verdict objects.
 //
 // To cover a new feature, add a row to one of these tables: services, events, advice or verdicts.
 //

@@ -64,6 +64,10 @@ var events = []event{
 		s.later = append(s.later, event{"jump ahead, and reset the time", resetTime})
 		return nil
 	}},
+	{"stop the log receiver", stopReceiver},
+
+	{"back up the database", backUpDatabase},
+	{"move the database", moveDatabase},
 
 	{"rotate secrets", rotateSecrets},
 	{"request rounds", requestRounds},

@@ -32,10 +32,12 @@ type excuses struct {
 	apart   map[path]bool // has both directions, even if only one was cut
 	updated map[*service]bool
 	stopped map[*service]bool // all tasks may have been stopped at once
+	copies  int               // backups and moves of the database's volume, which hinder each other
 
 	managers bool // something happened to a manager, so commands may fail
 	visits   bool // the operator has work on workers, so commands may fail
 	rows     bool // a command said that the database loses its volume
+	oldData  bool // the target of a move may have the data of an earlier database
 	restored bool // the cluster went back to a password that the server may have forgotten
 	hurried  bool // an eviction or a jump of the time lets rounds begin without the silent nodes
 }
@@ -96,6 +98,15 @@ func (s *story) explainsEnd(t task, f facts) bool {
 	}
 	// A replacement is stopped if the original task comes back.
 	return f.isNew[t] && slices.ContainsFunc(s.workers, func(w *machine) bool { return x.away[w] && f.ranOn(t.service, w) })
+}
+
+// explainsFailedCopy says whether the events explain that a backup or a move has failed.
+func (s *story) explainsFailedCopy() bool {
+	x := s.excuses
+	return x.managers || x.oldData || x.copies > 1 || slices.ContainsFunc(s.workers, func(w *machine) bool {
+		isCut := slices.ContainsFunc(s.managers, func(m *machine) bool { return x.apart[path{w.Host, m.Host}] })
+		return w.zone == db.zone && (isCut || x.silent[w] || x.full[w])
+	})
 }
 
 // explainsFailure says whether the events explain that a call on a route has failed.

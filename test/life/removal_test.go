@@ -26,7 +26,7 @@ func (s *story) remove(r *rand.Rand, m *machine, how string) (end func()) {
 	if isStopped {
 		s.stopDaemon(m)
 	}
-	hasDB := s.seen.dbHost() == m
+	hadDB := s.seen.dbHost() == m
 	s.seen.dismiss(m)
 	s.do(func() error {
 		out, err := s.as(admin, "node", "rm", how, m.Name)
@@ -35,7 +35,9 @@ func (s *story) remove(r *rand.Rand, m *machine, how string) (end func()) {
 		}
 		s.note("operator: node rm says: %s", out)
 		// [not-found] means that an earlier try removed the node, but an event lost the reply.
-		s.excuses.rows = strings.Contains(out, "service db loses volume") || err != nil && hasDB
+		mayHaveDB := hadDB || m.zone == db.zone && s.excuses.copies > 0
+		m.hasOldData = m.hasOldData || mayHaveDB
+		s.excuses.rows = strings.Contains(out, "service db loses volume") || err != nil && mayHaveDB
 		s.seen.forbid(m, s.secretValue+1)
 		return nil
 	})

@@ -20,6 +20,16 @@ var sabotages = []struct {
 		s.must("", s.query(s.members(shop)[0], "SREM rows "+itoa(rows[len(rows)-1]), func(string) error { return nil }))
 		return s.judgeRows(facts{})
 	}},
+	// The database has got rows since its backup.
+	{"the backup lacks", func(s *story) error { return s.archiveHas(s.seen.acknowledged()) }},
+	{"the receiver lacks", func(s *story) error {
+		start := stopReceiver(s, nil)
+		defer start()
+		return soon(func() error { return s.linesArrived(time.Now()) })
+	}},
+	{"has figures for", func(s *story) error {
+		return s.usageIsComplete(append([]task{{host: s.managers[0], service: db}}, s.seen.running()...))
+	}},
 	{"KiB on disk", func(s *story) error {
 		s.must("", os.WriteFile(filepath.Join(s.workers[0].State(), "litter"), make([]byte, 2*room["KiB on disk"]<<10), 0o600))
 		return s.hasNotGrown()

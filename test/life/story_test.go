@@ -47,8 +47,15 @@ type story struct {
 	firstSizes  map[*machine]map[string]int
 	eventCount  int
 
+	calmSince time.Time // when the last event ended
+	// every starts a goroutine that calls f again and again, until the test ends.
+	every func(pause time.Duration, f func())
+
 	seen      seen
 	outside   outside
+	syslog    syslog
+	archive   archive
+	hasUsage  bool // the managers are asked for the usage of tasks
 	hasRounds bool // probe follows the secrets that renew themselves
 
 	logMu    sync.Mutex // guards timeline
@@ -68,6 +75,8 @@ type machine struct {
 	isSkewed  bool
 	isTaken   bool // an event of this episode starts and stops its daemon
 	isRemoved bool
+	// hasOldData says that the host may have been removed with the volume of the database.
+	hasOldData bool
 }
 
 func (m *machine) String() string { return m.Name }
@@ -83,7 +92,7 @@ func newStory(t *testing.T) *story {
 	s.settle()
 	s.seen.take() // Services that were starting did not have to answer.
 	s.episode(0, upgrade)
-	s.episode(0, followRounds)
+	s.episode(0, forwardLogs, watchUsage, followRounds)
 	return s
 }
 
@@ -107,8 +116,8 @@ const clock = "15:04:05.0"
 // report prints the length of the story. After a failure, it also prints the names of all episodes
 // and every line of the last two.
 func (s *story) report() {
-	s.t.Logf("%s=%d: %d events, %d calls and %d rows in %s", bed.SeedVar, s.b.Seed, s.eventCount, s.seen.calls, len(s.seen.rows),
-		time.Since(s.began).Round(time.Second))
+	s.t.Logf("%s=%d: %d events, %d calls, %d rows and %d lines in %s", bed.SeedVar, s.b.Seed, s.eventCount, s.seen.calls,
+		len(s.seen.rows), s.syslog.arrived, time.Since(s.began).Round(time.Second))
 	if !s.t.Failed() {
 		return
 	}
@@ -160,6 +169,7 @@ func (s *story) episode(hold time.Duration, overlapping ...event) {
 		}
 		ends[n]()
 	}
+	s.calmSince = time.Now()
 	before := s.outside.progress()
 	s.settle()
 	if err := within(settleTime, func() error { return s.renewedSince(before) }); err != nil {

@@ -22,6 +22,9 @@ const (
 	secretsStayNew    = "no task gets an old value of a secret again"
 	loginsWork        = "the server accepts the password of every task, except after a restore"
 	roundsGoOn        = "secrets renew themselves again after every event"
+	archivesHaveRows  = "a volume's backup has every row that the database had acknowledged"
+	linesArrive       = "every line of a task reaches the log receiver, or a gap is reported"
+	usageIsKnown      = "every manager tells the usage of every running task"
 	nothingGrows      = "disk and memory do not grow with the number of events"
 )
 
@@ -38,6 +41,9 @@ var verdicts = []struct {
 	{removedGetNothing, (*story).judgeRemoved},
 	{secretsStayNew, func(s *story, _ facts) error { return s.seen.relapsed() }},
 	{loginsWork, (*story).judgeLogins},
+	{archivesHaveRows, (*story).judgeArchive},
+	{linesArrive, (*story).judgeLines},
+	{usageIsKnown, (*story).judgeUsage},
 	{nothingGrows, (*story).judgeGrowth},
 }
 

@@ -117,6 +117,7 @@ type seen struct {
 	lastRow int
 	rows    []int                  // those that the database acknowledged
 	short   map[*service]time.Time // when each service began to have too few tasks
+	usage   map[*machine]usage     // the last answer of each manager
 	// outside has the removed hosts, each with the lowest value of a secret that it must not get.
 	// The value is 0 until the removal has succeeded.
 	outside map[*machine]int
@@ -131,6 +132,7 @@ type seen struct {
 func (s *story) watch() {
 	w := &s.seen
 	w.short, w.outside, w.notice = map[*service]time.Time{}, map[*machine]int{}, noticeTime
+	w.usage = map[*machine]usage{}
 	w.take()
 	for _, m := range s.workers {
 		for _, v := range filter(services, func(v *service) bool { return v.zone == m.zone && v.port != "" }) {
@@ -143,19 +145,19 @@ func (s *story) watch() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
 	s.t.Cleanup(func() { cancel(); all.Wait() })
-	every := func(pause time.Duration, f func()) {
+	s.every = func(pause time.Duration, f func()) {
 		all.Go(func() {
 			for ; ctx.Err() == nil; <-time.After(pause) {
 				f()
 			}
 		})
 	}
-	every(250*time.Millisecond, s.lookAtTasks)
+	s.every(250*time.Millisecond, s.lookAtTasks)
 	for _, r := range w.routes {
-		every(callPace, func() { s.call(r) })
+		s.every(callPace, func() { s.call(r) })
 	}
 	for _, m := range s.managers {
-		every(2*time.Second, s.statusReader(m))
+		s.every(2*time.Second, s.statusReader(m))
 	}
 }
 

@@ -19,7 +19,7 @@
 // A server does for a test what it is told at the Unix socket /tmp/echo, which also reaches into a
 // task without a network: "name", "call tcp ADDRESS", "call udp ADDRESS", "look NAME", "open
 // ADDRESS" (calls by TCP, sends a line each 100 ms, and tells when a line did not come back),
-// "crowd ADDRESS N" (until the caller has sent something).
+// "crowd ADDRESS N" (until the caller has sent something), "print WORD..." (a line of its output).
 package main
 
 import (
@@ -190,6 +190,8 @@ func obey(c net.Conn) {
 		text, err = os.Hostname()
 	case len(words) == 3 && words[0] == "call":
 		text, err = call(words[1], words[2])
+	case len(words) > 1 && words[0] == "print":
+		_, err = fmt.Println(strings.Join(words[1:], " "))
 	case len(words) == 2 && words[0] == "look":
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
