@@ -50,17 +50,8 @@ func (u *serviceChange) checkVersion(ctx context.Context, d *cli.Daemon) (uint32
 // a digest only if --image is given. It refuses a newly set field that the managers would ignore.
 func (u *serviceChange) complete(c *cli.Run, ctx context.Context, d *cli.Daemon, spec *api.ServiceSpec,
 	opt servicespec.Options) (*api.ServiceSpec, error) {
-	had := fieldrule.Newer(opt.Current, opt.ApplyVersion)
-	for _, f := range fieldrule.Newer(spec, opt.ApplyVersion) {
-		switch {
-		case slices.Contains(had, f):
-		case f.FullName() == "warden.v1.SecretReference.env":
-			return nil, cli.NotUpgraded("--" + u.adds("secret") + " with env")
-		case f.FullName() == "warden.v1.Mount.driver_options":
-			return nil, cli.NotUpgraded("--" + u.adds("mount") + " with a network share")
-		default:
-			return nil, cli.NotUpgraded("--" + strings.ReplaceAll(string(f.Name()), "_", "-"))
-		}
+	if err := u.refuseNewer(spec, opt.Current, opt.ApplyVersion); err != nil {
+		return nil, err
 	}
 	if err := u.chooseInit(spec.GetTask(), opt.Current.GetTask(), opt.ApplyVersion); err != nil {
 		return nil, err
@@ -85,6 +76,26 @@ func (u *serviceChange) complete(c *cli.Run, ctx context.Context, d *cli.Daemon,
 		c.Warn("%s", w.Text)
 	}
 	return spec, err
+}
+
+// refuseNewer refuses a field that the apply version lacks, unless current has it too. current may
+// be nil. Errors: CodeUnsupported.
+func (u *serviceChange) refuseNewer(spec, current *api.ServiceSpec, version uint32) error {
+	had := fieldrule.Newer(current, version)
+	for _, f := range fieldrule.Newer(spec, version) {
+		switch {
+		case slices.Contains(had, f):
+		case f.FullName() == "warden.v1.SecretReference.env":
+			return cli.NotUpgraded("--" + u.adds("secret") + " with env")
+		case f.FullName() == "warden.v1.Mount.driver_options":
+			return cli.NotUpgraded("--" + u.adds("mount") + " with volume-opt")
+		case f.FullName() == "warden.v1.TaskSpec.log_forward":
+			return cli.NotUpgraded("--log-driver " + u.logs.driver)
+		default:
+			return cli.NotUpgraded("--" + strings.ReplaceAll(string(f.Name()), "_", "-"))
+		}
+	}
+	return nil
 }
 
 // pruneDockerFields removes the stored fields of Docker's API that the flags have outdated.

@@ -27,6 +27,14 @@ func (u *serviceChange) completeOrder(c *cli.Run, ctx context.Context, d *cli.Da
 	if err := taskspec.RefuseGuardedAudiences(spec.GetTask().GetIdentity().GetAudiences()); err != nil {
 		return nil, err
 	}
+	// The manager's version can only lead to a refusal. A job with rounds is refused when it is
+	// signed.
+	if !spec.HasRounds() && u.refuseNewer(spec, base, warden.GuardVersion) != nil {
+		cluster, err := d.ClusterBasics(ctx)
+		if err = cmp.Or(err, u.refuseNewer(spec, base, cluster.GetApplyVersion())); err != nil {
+			return nil, err
+		}
+	}
 	opt := servicespec.Options{ApplyVersion: warden.GuardVersion, Current: base}
 	if !u.asIs {
 		opt.Images = deploy.Registries{}

@@ -1,0 +1,24 @@
+package main
+
+import (
+	"testing"
+
+	"warden"
+	"warden/api"
+)
+
+// An older manager would accept the order, and take the bound folder for a local volume.
+func TestSignedSettingWaitsForTheUpgrade(t *testing.T) {
+	const create = "service create --detach --zone pci --name www " +
+		"--mount source=www,target=/www,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/srv host sleep 5"
+	k := newDesk(t)
+	k.signs("zone update --bind-mount-add /srv pci", "")
+	k.falsify(func(o *api.Object) {
+		if c := o.GetCluster(); c != nil {
+			c.ApplyVersion = warden.NetworkSharesVersion - 1
+		}
+	})
+	k.refuses(create, "--mount with volume-opt becomes available when all managers are upgraded")
+	k.lie.Store(nil)
+	k.signs(create, "")
+}
