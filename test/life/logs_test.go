@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"warden/test/bed"
 )
 
 // Both zones forward the output of their tasks to a syslog receiver on the client's machine. The
@@ -38,7 +40,9 @@ type line struct {
 
 // syslog is the receiver, with the lines that it expects. Any goroutine may call its methods.
 type syslog struct {
-	stop func() // nil while the receiver is away; only for the test's goroutine
+	// Only the test's goroutine uses these two fields.
+	stop  func()          // nil while the receiver is away
+	isOld map[writer]bool // the last release has started the task
 
 	mu       sync.Mutex // guards the fields below
 	numbered int
@@ -52,6 +56,12 @@ type syslog struct {
 var forwardLogs = event{"forward the logs", func(s *story, _ *rand.Rand) (end func()) {
 	l := &s.syslog
 	l.due, l.printed, l.heard = map[int]line{}, map[writer]time.Time{}, map[writer]time.Time{}
+	l.isOld = map[writer]bool{}
+	for _, m := range s.workers {
+		for _, server := range printers(m) {
+			l.isOld[writer{m, server.Task}] = true
+		}
+	}
 	s.receiveLogs()
 	s.t.Cleanup(func() {
 		if l.stop != nil {
@@ -144,25 +154,31 @@ func (s *story) readRecords(r *bufio.Reader) {
 	}
 }
 
+// printers returns the tasks of echo on a host.
+func printers(m *machine) (all []*bed.Server) {
+	for _, v := range filter(services, func(v *service) bool { return v != db && v.zone == m.zone }) {
+		all = append(all, m.Servers(v.name)...)
+	}
+	return all
+}
+
 // printLines has each task of echo on a host print one line. The line is due from before the order,
 // because it may arrive before the task has answered.
 func (s *story) printLines(m *machine) {
 	l := &s.syslog
-	for _, v := range filter(services, func(v *service) bool { return v != db && v.zone == m.zone }) {
-		for _, server := range m.Servers(v.name) {
-			var isInside bool
-			if s.seen.change(func() { isInside = s.seen.isInside(m) }); !isInside {
-				return
-			}
-			var n int
-			next := line{writer{m, server.Task}, time.Now()}
-			l.change(func() {
-				l.numbered++
-				n, l.due[l.numbered], l.printed[next.writer] = l.numbered, next, next.at
-			})
-			if _, err := server.Ask("print line " + itoa(n)); err != nil {
-				l.change(func() { delete(l.due, n) })
-			}
+	for _, server := range printers(m) {
+		var isInside bool
+		if s.seen.change(func() { isInside = s.seen.isInside(m) }); !isInside {
+			return
+		}
+		var n int
+		next := line{writer{m, server.Task}, time.Now()}
+		l.change(func() {
+			l.numbered++
+			n, l.due[l.numbered], l.printed[next.writer] = l.numbered, next, next.at
+		})
+		if _, err := server.Ask("print line " + itoa(n)); err != nil {
+			l.change(func() { delete(l.due, n) })
 		}
 	}
 }
@@ -194,12 +210,16 @@ func (s *story) judgeLines(facts) error {
 	return within(settleTime, func() error { return s.linesArrived(now) })
 }
 
-// linesArrived returns an error if a line from before a moment is still due. Only the end of a log
+// linesArrived returns an error if a line from before a moment is still due. The end of a log
 // may be missing without a gap: on a removed host, on a disk that had no room to note the loss, and
-// in the last moments before a host went down.
+// in the last moments before a host went down. The last release's supervisor of a task notes no
+// loss at all.
 func (s *story) linesArrived(before time.Time) error {
 	l, x := &s.syslog, s.excuses
 	l.forget(func(due line) bool {
+		if l.isOld[due.writer] && x.full[due.host] {
+			return true
+		}
 		isLast := l.printed[due.writer].Sub(due.at) < callTime
 		return due.at.After(l.heard[due.writer]) && (due.host.isRemoved || x.full[due.host] || x.lost[due.host] && isLast)
 	})
