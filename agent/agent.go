@@ -56,7 +56,8 @@ const (
 	// deletes its identity anyway.
 	evictTimeout = time.Minute
 	// evictLogWait is how long an evicted node waits for the receivers of its logs: once for the
-	// last lines, and once for the gaps. Its tasks have stopped by then, and their secrets are gone.
+	// last lines, and once for the gaps. Its tasks have stopped by then, and their secrets are
+	// gone.
 	evictLogWait = time.Second
 	gapWait      = 3 * time.Second // how long any other node that leaves waits for the gaps
 	startsMax    = 8               // maximum number of tasks that start at once

@@ -14,7 +14,8 @@ const (
 	// namedBytesMax bounds the names of volumes in a description. A manager accepts a description
 	// of up to 128 KiB.
 	namedBytesMax = 64 << 10
-	// statedMax bounds the volumes in a statement, so that their names take about a megabyte at most.
+	// statedMax bounds the volumes in a statement, so that their names take about a megabyte at
+	// most.
 	statedMax = 4096
 	// listPeriod is how long a session keeps its list of the node's volumes.
 	listPeriod = 10 * time.Second

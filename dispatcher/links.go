@@ -58,8 +58,8 @@ func newLinks() (*links, error) {
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"`+policyName+`":{}}]}`),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(emptyMessageMax), grpc.MaxCallSendMsgSize(warden.MessageMax)),
 		grpc.WithMaxHeaderListSize(8<<10),
-		// Only the streams' windows bound memory. gRPC acknowledges each quarter of the connection's
-		// window, so a large one saves messages.
+		// Only the streams' windows bound memory. gRPC acknowledges each quarter of the
+		// connection's window, so a large one saves messages.
 		grpc.WithStaticStreamWindowSize(windowSize), grpc.WithStaticConnWindowSize(16*windowSize),
 		grpc.WithReadBufferSize(512), // TLS buffers reads already.
 		// A full write buffer makes one TLS record. An idle link holds no buffer.

@@ -66,7 +66,6 @@ export function volumeState(volume, node) {
   if (node?.state === 'down') return state('bad', 'Its node is down');
   if (volume.state === 'copying') return state('busy', 'Being copied');
   if (volume.state === 'claimed') return state('warn', 'Claimed');
-  if (volume.state === 'copying') return state('busy', 'Being copied');
   return volume.state === 'used' ? state('good', 'In use') : state('idle', 'Unused');
 }
 

@@ -63,8 +63,9 @@ type record struct {
 	Setuid      bool          `json:",omitempty"` // whether set-uid programs gain their privileges
 	StopSignal  string        // the container's stop signal, or ""
 	StopGrace   time.Duration `json:",omitempty"` // for executor.OwnGrace; 0 means the default
-	LogFileSize int64         `json:",omitempty"` // bytes at which the log is rotated; 0 means the default
-	Engine      dockerd       `json:",omitzero"`
+	// bytes at which the log is rotated; 0 means the default
+	LogFileSize int64   `json:",omitempty"`
+	Engine      dockerd `json:",omitzero"`
 	StopBy      time.Time
 	Exit        *executor.Exit `json:",omitempty"`
 }

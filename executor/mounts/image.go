@@ -59,8 +59,8 @@ type TaskIDs struct {
 	IsStrict   bool // the task has strict confinement
 }
 
-// Furnish copies the image's files into the detached mount tree if m asks for that, and attaches the
-// tree like Attach. Check must have accepted m last.
+// Furnish copies the image's files into the detached mount tree if m asks for that, and attaches
+// the tree like Attach. Check must have accepted m last.
 func (t *Targets) Furnish(tree *os.File, m taskspec.Mount, f *Filling, ids TaskIDs) error {
 	var image *os.Root
 	if m.FillsEmpty || f != nil && !m.NoCopy {

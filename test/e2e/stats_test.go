@@ -53,10 +53,10 @@ func TestStats(t *testing.T) {
 	})
 }
 
-// BenchmarkUsage lets `wardenctl service stats` watch 200 tasks of a worker for 20 seconds, and then
-// waits as long without it. Each task has an init, a program and a network namespace. watched-% and
-// idle-% are the shares of one processor that the worker's daemon takes, and core-% is their
-// difference.
+// BenchmarkUsage lets `wardenctl service stats` watch 200 tasks of a worker for 20 seconds, and
+// then waits as long without it. Each task has an init, a program and a network namespace.
+// watched-% and idle-% are the shares of one processor that the worker's daemon takes, and core-%
+// is their difference.
 //
 // Limit: the kernel formats seven or more files for each task.
 func BenchmarkUsage(b *testing.B) {

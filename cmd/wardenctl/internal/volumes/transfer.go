@@ -38,8 +38,9 @@ type transfer struct {
 	sending  sync.WaitGroup
 	zone     *signer.Zone               // nil unless the zone is guarded
 	lines    map[string]*api.VolumeLine // what the signers have allowed, by volume
-	moved    []string                   // in a guarded zone, the volumes that the new host has stored
-	warned   map[string]bool
+	// in a guarded zone, the volumes that the new host has stored
+	moved  []string
+	warned map[string]bool
 }
 
 func newTransfer(c *cli.Run) *transfer {
