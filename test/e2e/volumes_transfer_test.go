@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -257,8 +258,24 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 // with `tar | age`. Both write to /dev/null. of-tar|age is the ratio of their speeds by the clock.
 // of-tar|age-cpu is that ratio by processor time, which counts the worker, the manager and
 // wardenctl. The memory is the highest resident size of the worker's daemon.
+//
+// With cores=shared, the work of three hosts competes for this machine's processors. With
+// cores=apart, the node has one processor, both for the worker and for `tar | age`. The manager and
+// wardenctl share a second one.
 func BenchmarkVolumeBackup(b *testing.B) {
 	testcluster.Need(b, "age")
+	for _, cores := range []string{"shared", "apart"} {
+		node, others := "0", "1"
+		if cores == "shared" {
+			node = fmt.Sprintf("0-%d", runtime.NumCPU()-1)
+			others = node
+		}
+		b.Run("cores="+cores, func(b *testing.B) { benchmarkVolumeBackup(b, node, others) })
+	}
+}
+
+// benchmarkVolumeBackup takes the processors of the node and of the other programs, as for taskset.
+func benchmarkVolumeBackup(b *testing.B, node, others string) {
 	for _, size := range []struct{ files, bytes int64 }{{1, 128 << 20}, {8, 128 << 20}, {20_000, 8 << 10}} {
 		b.Run(fmt.Sprintf("files=%d", size.files), func(b *testing.B) {
 			c := testcluster.New(b)
@@ -266,6 +283,11 @@ func BenchmarkVolumeBackup(b *testing.B) {
 			m.Ctl("swarm", "init")
 			w.Join(m.Token("worker"), m)
 			m.Ctl("volume", "create", "--node", "w", "data")
+			for h, cores := range map[*testcluster.Host]string{w: node, m: others} {
+				if out, err := exec.Command("taskset", "-apc", cores, fmt.Sprint(h.Pid())).CombinedOutput(); err != nil {
+					b.Fatalf("taskset = %v: %s", err, out)
+				}
+			}
 			data := volumePath(w, "data")
 			for i := range size.files {
 				dir := filepath.Join(data, fmt.Sprint(i/1000))
@@ -279,9 +301,9 @@ func BenchmarkVolumeBackup(b *testing.B) {
 			recipient, _ := ageKey(b)
 			daemons := func() time.Duration { return processorTime(b, m) + processorTime(b, w) }
 			var ours, theirs struct{ clock, cpu time.Duration }
-			timed := func(script string, clock, cpu *time.Duration) {
+			timed := func(cores, script string, clock, cpu *time.Duration) {
 				ctl, begun := filepath.Join(testcluster.Bin(b), "wardenctl"), time.Now()
-				cmd := exec.Command("sh", "-c", script+" >/dev/null", ctl, m.Sock, recipient, data)
+				cmd := exec.Command("taskset", "-c", cores, "sh", "-c", script+" >/dev/null", ctl, m.Sock, recipient, data)
 				if out, err := cmd.CombinedOutput(); err != nil {
 					b.Fatalf("%s = %v: %s", script, err, out)
 				}
@@ -290,9 +312,9 @@ func BenchmarkVolumeBackup(b *testing.B) {
 			}
 			for b.Loop() {
 				before := daemons()
-				timed(`"$0" --host "unix://$1" volume backup --live -r "$2" data -`, &ours.clock, &ours.cpu)
+				timed(others, `"$0" --host "unix://$1" volume backup --live -r "$2" data -`, &ours.clock, &ours.cpu)
 				ours.cpu += daemons() - before
-				timed(`tar -cS --xattrs -C "$3" . | age -r "$2"`, &theirs.clock, &theirs.cpu)
+				timed(node, `tar -cS --xattrs -C "$3" . | age -r "$2"`, &theirs.clock, &theirs.cpu)
 			}
 			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.Pid()))
 			peak, _ := strconv.ParseFloat(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(status)[1]), 64)
