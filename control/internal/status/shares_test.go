@@ -30,7 +30,8 @@ func TestStatusNamesSilentServers(t *testing.T) {
 	whole := viewWith(t, records...)
 	viewer := &api.Operator{Grants: []*api.Grant{{Role: "viewer", Zones: []string{"default"}}}}
 	for v, want := range map[*store.View][]string{
-		whole:                {"nas does not answer node w1, w2, so tasks of service cards, web cannot", "vault does not answer node w3, so tasks of service ledger cannot"},
+		whole: {"nas does not answer node w1, w2, so tasks of service cards, web cannot",
+			"vault does not answer node w3, so tasks of service ledger cannot"},
 		whole.Narrow(viewer): {"nas does not answer node w1, so tasks of service web cannot"},
 	} {
 		var states []*api.NodeState
