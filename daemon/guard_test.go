@@ -175,3 +175,16 @@ func TestAFullDiskIsNoRefusal(t *testing.T) {
 		t.Errorf("install() = %v with the report %v, want an error and no refusal", err, h.d.hostGuard().Report)
 	}
 }
+
+// Nor must a leaf from a manager whose clock is wrong. Status reports the clock while it is wrong.
+func TestAWrongClockIsNoRefusal(t *testing.T) {
+	h := newGuardedHost(t)
+	h.check(h.enter(h.zone.Charter.Pin(), api.Role_ROLE_WORKER, "pci"))
+	a, csr := h.pki.authority, must[[]byte](t)(h.d.identity.renew())
+	early := must[*ca.Vetted](t)(a.Vet(ca.Request{CSR: csr, NodeID: h.id, Role: ca.RoleWorker, Zone: "pci", TTL: time.Hour},
+		time.Now().Add(time.Hour)))
+	err := h.d.install(&api.InstallRequest{Chain: a.Chain(must[[]byte](t)(a.Issue(early))), Lock: h.lock()})
+	if report := h.d.hostGuard().Report; warden.CodeOf(err) != warden.CodeClock || report.Refusal != "" {
+		t.Errorf("install() = %v with the report %v, want [clock] and no refusal", err, report)
+	}
+}
