@@ -234,7 +234,7 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 		*m = m.Effective()
 		m.Allowed, m.Cluster, m.Zone, m.Node = policy.GetBindMounts(), t.a.cfg.ClusterID, record.GetSpec().GetZone(), t.a.cfg.NodeID
 		if t.a.cfg.Guard != nil { // A charter names no cluster, so the volumes belong to none.
-			m.Cluster, m.Service, m.Literal = "guarded", record.ServiceName, m.Source == record.Spec.Mounts[i].Source
+			m.Cluster, m.Service, m.Literal = guardedCluster, record.ServiceName, m.Source == record.Spec.Mounts[i].Source
 		}
 	}
 	if err := t.openReadAPI(&spec, record, policy); err != nil {

@@ -10,6 +10,10 @@ import (
 	"warden/taskspec"
 )
 
+// guardedCluster takes the place of the cluster's ID in the volumes of a guarded node. The zone
+// therefore finds its volumes in a rebuilt cluster.
+const guardedCluster = "guarded"
+
 const waitsForVolume = "waiting for another task of this node to end, which has the same volume"
 
 // DeleteVolume deletes a volume of this node with its data, and returns when that is done.

@@ -47,7 +47,7 @@ func (a *Agent) stateVolumes(s *api.NodeStatement) {
 	if !able {
 		return
 	}
-	zones, complete := keeper.MountsNode().Inventory("guarded") // See task.start.
+	zones, complete := keeper.MountsNode().Inventory(guardedCluster)
 	maps.DeleteFunc(zones, func(_, zone string) bool { return zone != s.Zone && zone != "" })
 	if complete && len(zones) <= statedMax {
 		s.Volumes, s.AllVolumes = slices.Sorted(maps.Keys(zones)), true
@@ -61,8 +61,8 @@ func (a *Agent) namedVolumes() (named []*api.ClaimedVolume) {
 		return nil
 	}
 	cluster := a.cfg.ClusterID
-	if a.cfg.Guard != nil { // See task.start.
-		cluster = "guarded"
+	if a.cfg.Guard != nil {
+		cluster = guardedCluster
 	}
 	zones, room := lister.ListVolumes(cluster), namedBytesMax
 	for _, name := range slices.Sorted(maps.Keys(zones)) {

@@ -96,7 +96,7 @@ func (s *session) admitTransfer(ctx context.Context, t *transfer.Transfer) (err 
 	ctx, cancel := context.WithTimeout(ctx, transferPatience)
 	defer cancel()
 	if l := a.cfg.Guard; l != nil {
-		t.Volume.Cluster = "guarded" // See task.start.
+		t.Volume.Cluster = guardedCluster
 		for {
 			t.Permit, err = transfer.Allow(l.Charter(), l.Keys(), a.cfg.Describe().GetHostname(), t.Start, time.Now())
 			// The charter's entry that allows the transfer may not have arrived yet.

@@ -511,7 +511,8 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 	roleChanged, err := i.install(r)
 	d.counts.installed(err)
 	if err != nil {
-		// A leaf that is not valid yet, or has expired, shows a wrong clock and no hostile manager.
+		// If the leaf is not valid yet or has expired, a clock is wrong. That is no sign of a
+		// hostile manager.
 		if code := warden.CodeOf(err); i.ledger != nil && ledger.IsRefusal(err) && code != warden.CodeClock && code != warden.CodeExpired {
 			d.refuse(err)
 		}

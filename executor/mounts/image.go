@@ -11,8 +11,9 @@ import (
 	"warden/taskspec"
 )
 
-// KeepImage opens the image's folders that an outer mount is going to cover, for Furnish. Call it
-// before the first mount is attached, and call release after the last.
+// KeepImage opens the image's folder at each nested target, so that Furnish can still copy it when
+// the outer mount hides it. Call KeepImage before the first mount is attached, and call release
+// after the last.
 func (t *Targets) KeepImage(all []taskspec.Mount) (release func()) {
 	t.image = map[string]*os.Root{}
 	for _, m := range all {
@@ -34,14 +35,14 @@ func (t *Targets) KeepImage(all []taskspec.Mount) (release func()) {
 }
 
 // imageAt returns the folder whose files a new volume at the target gets, or nil if it gets none.
-// Check must have accepted the target last. The caller closes the folder.
+// The target must be that of the latest call of Check. The caller closes the folder.
 //
 // The copy is made with root's rights. It must therefore reach no other volume or bind mount, whose
 // files the task may not be allowed to read.
 func (t *Targets) imageAt(target string) (folder *os.Root, err error) {
 	real, earlier := realPath(target), t.shared[:len(t.shared)-1]
 	switch {
-	// A link in the image can put an earlier mount below the target.
+	// A link in the image has put an earlier mount below the target, so nothing is copied.
 	case slices.ContainsFunc(earlier, func(at string) bool { return taskspec.Within(at, real) || taskspec.Within(at, target) }):
 	case !slices.ContainsFunc(earlier, func(at string) bool { return taskspec.Within(real, at) }):
 		if folder, err = os.OpenRoot(target); errors.Is(err, unix.ENOTDIR) {
@@ -60,7 +61,7 @@ type TaskIDs struct {
 }
 
 // Furnish copies the image's files into the detached mount tree if m asks for that, and attaches
-// the tree like Attach. Check must have accepted m last.
+// the tree like Attach. m must be the mount of the latest call of Check.
 func (t *Targets) Furnish(tree *os.File, m taskspec.Mount, f *Filling, ids TaskIDs) error {
 	var image *os.Root
 	if m.FillsEmpty || f != nil && !m.NoCopy {

@@ -105,8 +105,8 @@ type Forwarder struct {
 	links   map[string]*link // by destination
 	gaps    map[string]gap   // by destination
 	held    int              // calls of Release that have waited longer than LastWait
-	hurries []time.Duration  // the limits of the calls of Hurry that have not ended
-	cut     []loss           // the logs whose end was replaced by a gap during Hurry
+	hurries []time.Duration  // the time limit of each call of Hurry that is still in force
+	cut     []loss           // the logs that lost their last lines during Hurry
 	changed chan struct{}    // closed and replaced when a call of await may have to return
 }
 

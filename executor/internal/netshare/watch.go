@@ -15,7 +15,7 @@ import (
 // exist until a server has been silent.
 const silentFile = "silent-servers"
 
-// askPause is the time between two questions to the server of a running task's share.
+// askPause is how long the keeper waits before it checks again that a share's server answers.
 const askPause = 5 * time.Second
 
 // SilentServers returns the servers that have not answered the keeper of the task in dir for

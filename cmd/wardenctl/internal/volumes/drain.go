@@ -84,8 +84,8 @@ func leftBehind(c *guard.Charter, host *api.NodeStatement, moved []string, liste
 	return left
 }
 
-// staysOnNode reports whether signed orders mount the volume, and all of them bind it to the node.
-// An order does that if its service is global, or names the volume after the node.
+// staysOnNode reports whether a drain may leave the volume on its node. At least one signed service
+// must mount the volume. Each such service must be global, or name the volume after the node.
 func staysOnNode(c *guard.Charter, node *api.Node, volume string, slot uint64) (stays bool) {
 	for _, o := range c.AllOrders() {
 		task := &api.Task{ServiceName: o.Service, Slot: slot, Spec: o.Spec.GetTask()}
