@@ -298,8 +298,10 @@ func TestOnlyTheFirstRoundAfterARestoreSkipsTheWait(t *testing.T) {
 	w.request(&api.RoundOptions{})
 	w.succeed("two") // The client never confirms this value.
 	request := &api.RequestRound{ServiceId: w.store.View().ServiceByName("job").Id, Cause: api.RoundCause_ROUND_CAUSE_RESTORE}
-	storetest.Propose(t, w.store, &api.Operation{Of: &api.Operation_RequestRound{RequestRound: request}})
-	w.request(&api.RoundOptions{Eviction: true})
+	eviction := &api.RequestRound{ServiceId: request.ServiceId, Cause: api.RoundCause_ROUND_CAUSE_EVICTION}
+	// Both requests share one command. Otherwise a round could open between them and be replaced.
+	storetest.Propose(t, w.store, &api.Operation{Of: &api.Operation_RequestRound{RequestRound: request}},
+		&api.Operation{Of: &api.Operation_RequestRound{RequestRound: eviction}})
 	task := w.placed("job")
 	if !slices.Contains(task.Spec.Env, "WARDEN_ROUND=eviction") {
 		t.Errorf("the task's environment is %q, want the eviction as the cause", task.Spec.Env)
