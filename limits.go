@@ -90,6 +90,7 @@ const (
 	OperatorKeyRenew = 24 * time.Hour
 	StaticKeyDefault = 90 * 24 * time.Hour // lifetime of a key that is never replaced
 	StaticKeyMax     = 397 * 24 * time.Hour
+	GrantPeriodMax   = 397 * 24 * time.Hour // of a grant that ends
 	LeafTTLDefault   = 90 * 24 * time.Hour
 	LeafTTLMax       = 397 * 24 * time.Hour
 	// IssuedMax is how many of a node's newest certificates are remembered for revocation. A node

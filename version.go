@@ -129,6 +129,8 @@ const (
 	// GuardVersion adds guarded zones.
 	GuardVersion = 12
 
+	// GrantsVersion adds grants that end, and the roles observer and drainer.
+	GrantsVersion = 13
 	// SilenceVersion keeps the tasks of a silent node until their replacements are ready, and makes
 	// the period of the heartbeat a setting.
 	SilenceVersion = 13

@@ -8300,12 +8300,12 @@ const file_control_proto_rawDesc = "" +
 	"\vCreateToken\x12\x1d.warden.v1.CreateTokenRequest\x1a\x1b.warden.v1.CreateTokenReply\"*\xc2\xf3\x18&\b\x04\x10\x03\x1a\x10mint join tokens\"\fcreate token(\x03\x12p\n" +
 	"\vRevokeToken\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\",\xc2\xf3\x18(\b\x04\x10\x03\x1a\x12revoke join tokens\"\frevoke token(\x03\x12i\n" +
 	"\n" +
-	"UpdateNode\x12\x1c.warden.v1.UpdateNodeRequest\x1a\x16.warden.v1.ChangeReply\"%\xc2\xf3\x18!\b\x04\x10\x03\x1a\fchange nodes\"\vupdate node(\x01\x12m\n" +
+	"UpdateNode\x12\x1c.warden.v1.UpdateNodeRequest\x1a\x16.warden.v1.ChangeReply\"%\xc2\xf3\x18!\b\t\x10\x03\x1a\fchange nodes\"\vupdate node(\x01\x12m\n" +
 	"\vApproveNode\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x04\x10\x03\x1a\rapprove nodes\"\fapprove node(\x010\x04\x12\x8b\x01\n" +
 	"\n" +
 	"ApproveKey\x12\x1c.warden.v1.ApproveKeyRequest\x1a\x16.warden.v1.ChangeReply\"G\xc2\xf3\x18C\b\a\x10\x02\x1a+approve a key that the backup does not know\"\fapprove node(\x010\x04\x12m\n" +
 	"\n" +
-	"RemoveNode\x12\x1c.warden.v1.RemoveNodeRequest\x1a\x1a.warden.v1.RemoveNodeReply\"%\xc2\xf3\x18!\b\x04\x10\x03\x1a\fremove nodes\"\vremove node(\x01\x12i\n" +
+	"RemoveNode\x12\x1c.warden.v1.RemoveNodeRequest\x1a\x1a.warden.v1.RemoveNodeReply\"%\xc2\xf3\x18!\b\t\x10\x03\x1a\fremove nodes\"\vremove node(\x01\x12i\n" +
 	"\n" +
 	"CreateZone\x12\x1c.warden.v1.CreateZoneRequest\x1a\x16.warden.v1.ChangeReply\"%\xc2\xf3\x18!\b\a\x10\x02\x1a\fcreate zones\"\vcreate zone(\x02\x12i\n" +
 	"\n" +
@@ -8343,7 +8343,7 @@ const file_control_proto_rawDesc = "" +
 	"\vMoveVolumes\x12 .warden.v1.VolumeTransferRequest\x1a\x19.warden.v1.TransferOutput\"'\xc2\xf3\x18#\b\x03\x10\x03\x1a\fmove volumes\"\vmove volume(\t0\r0\x01\x12m\n" +
 	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\"1\xc2\xf3\x18-\b\x01\x10\x03\x1a\x18see the cluster's status\"\vread status8\x01\x12\x8c\x01\n" +
 	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart\"7\xc2\xf3\x183\b\x01\x10\x02\x1a\x17get the revocation list\"\x14read revocation list0\x01\x12^\n" +
-	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk\" \xc2\xf3\x18\x1c\b\x02\x10\x03\x1a\tread logs\"\tread logs(\x040\x01\x12f\n" +
+	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk\" \xc2\xf3\x18\x1c\b\b\x10\x03\x1a\tread logs\"\tread logs(\x040\x01\x12f\n" +
 	"\x05Usage\x12\x17.warden.v1.UsageRequest\x1a\x14.warden.v1.NodeUsage\",\xc2\xf3\x18(\b\x01\x10\x03\x1a\x12see what tasks use\"\n" +
 	"read usage(\x040\r0\x01\x12d\n" +
 	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x15run commands in tasks\"\x04exec(\x050\x06@\x01(\x010\x01\x12`\n" +

@@ -2213,7 +2213,7 @@ type Operator struct {
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Meta  *Meta                  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
 	Name  string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// Sorted by role, with at most one grant for each role.
+	// Sorted by role and then by end, with at most one grant for each role and end.
 	Grants []*Grant `protobuf:"bytes,4,rep,name=grants,proto3" json:"grants,omitempty"`
 	// One key for each login, oldest first.
 	Keys []*OperatorKey `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
@@ -2300,11 +2300,15 @@ func (x *Operator) GetSubjects() []string {
 // Grant gives an operator a role. Package policy says what each role may do.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "viewer", "deployer", "maintainer", "backup", "auditor" or "admin".
+	// The name of a role of package policy.
 	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	// The names of the zones in which the role applies, sorted. Empty for the roles that apply to the
 	// whole cluster.
-	Zones         []string `protobuf:"bytes,2,rep,name=zones,proto3" json:"zones,omitempty"`
+	Zones []string `protobuf:"bytes,2,rep,name=zones,proto3" json:"zones,omitempty"`
+	// The time at which the grant ends, or 0 if it lasts. An ended grant gives no right, and the
+	// leader removes it.
+	// Requires apply version 13.
+	EndsNs        int64 `protobuf:"varint,3,opt,name=ends_ns,json=endsNs,proto3" json:"ends_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2351,6 +2355,13 @@ func (x *Grant) GetZones() []string {
 		return x.Zones
 	}
 	return nil
+}
+
+func (x *Grant) GetEndsNs() int64 {
+	if x != nil {
+		return x.EndsNs
+	}
+	return 0
 }
 
 // OperatorKey is the key of one login. A renewal replaces the hash and keeps the ID.
@@ -9005,10 +9016,11 @@ const file_objects_proto_rawDesc = "" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x04 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12*\n" +
 	"\x04keys\x18\x05 \x03(\v2\x16.warden.v1.OperatorKeyR\x04keys\x12\x1a\n" +
-	"\bsubjects\x18\x06 \x03(\tR\bsubjects\"1\n" +
+	"\bsubjects\x18\x06 \x03(\tR\bsubjects\"J\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x14\n" +
-	"\x05zones\x18\x02 \x03(\tR\x05zones\"\xdb\x01\n" +
+	"\x05zones\x18\x02 \x03(\tR\x05zones\x12\x17\n" +
+	"\aends_ns\x18\x03 \x01(\x03R\x06endsNs\"\xdb\x01\n" +
 	"\vOperatorKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1b\n" +

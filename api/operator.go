@@ -2,9 +2,7 @@ package api
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
-	"strings"
 )
 
 // Key returns the operator's key with the ID, or nil.
@@ -41,28 +39,4 @@ func (k *OperatorKey) Hashes() [][]byte {
 		hashes = append(hashes, k.GetNextHash())
 	}
 	return hashes
-}
-
-// Text returns the grant as users type it, such as "deployer:prod,test" or "admin".
-func (g *Grant) Text() string {
-	if len(g.GetZones()) == 0 {
-		return g.GetRole()
-	}
-	return g.GetRole() + ":" + strings.Join(g.GetZones(), ",")
-}
-
-// GrantsText returns the grants as users type them, separated by spaces, or "none".
-func GrantsText(grants []*Grant) string {
-	var texts []string
-	for _, g := range grants {
-		texts = append(texts, g.Text())
-	}
-	return cmp.Or(strings.Join(texts, " "), "none")
-}
-
-// SameGrants reports whether two sorted lists of grants are equal.
-func SameGrants(a, b []*Grant) bool {
-	return slices.EqualFunc(a, b, func(a, b *Grant) bool {
-		return a.GetRole() == b.GetRole() && slices.Equal(a.GetZones(), b.GetZones())
-	})
 }

@@ -34,7 +34,9 @@ type InviteOperatorRequest struct {
 	// The lifetime of the invitation, or 0 for the default.
 	TtlNs int64 `protobuf:"varint,3,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
 	// If not 0, the invitation is for a key that is never replaced and lives this long.
-	StaticNs      int64 `protobuf:"varint,4,opt,name=static_ns,json=staticNs,proto3" json:"static_ns,omitempty"`
+	StaticNs int64 `protobuf:"varint,4,opt,name=static_ns,json=staticNs,proto3" json:"static_ns,omitempty"`
+	// See UpdateOperatorRequest.for_ns.
+	ForNs         int64 `protobuf:"varint,5,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,6 +95,13 @@ func (x *InviteOperatorRequest) GetTtlNs() int64 {
 func (x *InviteOperatorRequest) GetStaticNs() int64 {
 	if x != nil {
 		return x.StaticNs
+	}
+	return 0
+}
+
+func (x *InviteOperatorRequest) GetForNs() int64 {
+	if x != nil {
+		return x.ForNs
 	}
 	return 0
 }
@@ -181,7 +190,9 @@ type CreateOperatorRequest struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Grants []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
 	// See Operator.subjects. The manager brings the subjects into canonical form.
-	Subjects      []string `protobuf:"bytes,3,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	Subjects []string `protobuf:"bytes,3,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	// See UpdateOperatorRequest.for_ns.
+	ForNs         int64 `protobuf:"varint,4,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +248,13 @@ func (x *CreateOperatorRequest) GetSubjects() []string {
 	return nil
 }
 
+func (x *CreateOperatorRequest) GetForNs() int64 {
+	if x != nil {
+		return x.ForNs
+	}
+	return 0
+}
+
 // UpdateOperatorRequest changes an operator's grants or subjects, or removes keys.
 type UpdateOperatorRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -251,8 +269,11 @@ type UpdateOperatorRequest struct {
 	// The subjects to bind and to unbind. Both require apply version 8.
 	AddSubjects    []string `protobuf:"bytes,6,rep,name=add_subjects,json=addSubjects,proto3" json:"add_subjects,omitempty"`
 	RemoveSubjects []string `protobuf:"bytes,7,rep,name=remove_subjects,json=removeSubjects,proto3" json:"remove_subjects,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// If not 0, the grants that the request gives end after this time, by the leader's clock. Requires
+	// apply version 13: an older manager gives the grants for good.
+	ForNs         int64 `protobuf:"varint,8,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateOperatorRequest) Reset() {
@@ -332,6 +353,13 @@ func (x *UpdateOperatorRequest) GetRemoveSubjects() []string {
 		return x.RemoveSubjects
 	}
 	return nil
+}
+
+func (x *UpdateOperatorRequest) GetForNs() int64 {
+	if x != nil {
+		return x.ForNs
+	}
+	return 0
 }
 
 type WhoAmIRequest struct {
@@ -773,12 +801,13 @@ var File_operator_proto protoreflect.FileDescriptor
 const file_operator_proto_rawDesc = "" +
 	"\n" +
 	"\x0eoperator.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"node.proto\"\x89\x01\n" +
+	"node.proto\"\xa0\x01\n" +
 	"\x15InviteOperatorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\x15\n" +
 	"\x06ttl_ns\x18\x03 \x01(\x03R\x05ttlNs\x12\x1b\n" +
-	"\tstatic_ns\x18\x04 \x01(\x03R\bstaticNs\"\xaf\x01\n" +
+	"\tstatic_ns\x18\x04 \x01(\x03R\bstaticNs\x12\x15\n" +
+	"\x06for_ns\x18\x05 \x01(\x03R\x05forNs\"\xaf\x01\n" +
 	"\x13InviteOperatorReply\x12\x1f\n" +
 	"\voperator_id\x18\x01 \x01(\tR\n" +
 	"operatorId\x12\x1e\n" +
@@ -788,11 +817,12 @@ const file_operator_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x03 \x01(\x03R\texpiresNs\x12\x1c\n" +
 	"\taddresses\x18\x04 \x03(\tR\taddresses\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"q\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x88\x01\n" +
 	"\x15CreateOperatorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\x1a\n" +
-	"\bsubjects\x18\x03 \x03(\tR\bsubjects\"\x9a\x02\n" +
+	"\bsubjects\x18\x03 \x03(\tR\bsubjects\x12\x15\n" +
+	"\x06for_ns\x18\x04 \x01(\x03R\x05forNs\"\xb1\x02\n" +
 	"\x15UpdateOperatorRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\"\n" +
@@ -801,7 +831,8 @@ const file_operator_proto_rawDesc = "" +
 	"\vremove_keys\x18\x05 \x03(\tR\n" +
 	"removeKeys\x12!\n" +
 	"\fadd_subjects\x18\x06 \x03(\tR\vaddSubjects\x12'\n" +
-	"\x0fremove_subjects\x18\a \x03(\tR\x0eremoveSubjects\"\x0f\n" +
+	"\x0fremove_subjects\x18\a \x03(\tR\x0eremoveSubjects\x12\x15\n" +
+	"\x06for_ns\x18\b \x01(\x03R\x05forNs\"\x0f\n" +
 	"\rWhoAmIRequest\"\x8a\x04\n" +
 	"\vWhoAmIReply\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +

@@ -117,7 +117,8 @@ func oneOf[T any](t *rapid.T, choices ...T) T {
 }
 
 var sightScenarios = rapid.Custom(func(t *rapid.T) (s sightScenario) {
-	roles := map[string]string{"a": oneOf(t, policy.Maintainer, policy.Maintainer, policy.Deployer, policy.Viewer), "b": oneOf(t, policy.Viewer, policy.Deployer)}
+	roles := map[string]string{"a": oneOf(t, policy.Maintainer, policy.Maintainer, policy.Deployer, policy.Viewer, policy.Drainer),
+		"b": oneOf(t, policy.Viewer, policy.Observer, policy.Deployer, policy.Deployer)}
 	if s.grants = typedGrants(roles["a"] + ":a " + roles["b"] + ":b"); roles["a"] == roles["b"] {
 		s.grants = typedGrants(roles["a"] + ":a,b")
 	}

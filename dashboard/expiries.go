@@ -81,7 +81,7 @@ func (s *scene) leafRow(n *api.Node) expiryRow {
 		row.Detail += "; " + string(state)
 	}
 	if state == clusterhealth.CertificateNeedsApproval {
-		row.Renews, row.Step = false, new(s.onNode(n, "Approve its renewal", "node approve %s"))
+		row.Renews, row.Step = false, new(s.onNode(n, policy.Maintain, "Approve its renewal", "node approve %s"))
 	}
 	return row
 }

@@ -99,9 +99,9 @@ func (s *scene) findingOf(line string, order int) findingRow {
 			row.Text = strings.TrimSuffix(row.Text, remedy)
 			row.Steps = []step{s.removeStolen(n, "Remove the node, and give its secrets new values")}
 		case strings.HasSuffix(line, clusterhealth.DiskFullEffect), strings.HasSuffix(line, clusterhealth.DiskShortEffect):
-			row.Steps = []step{s.onNode(n, "Remove the node's unused images", "image prune --node %s")}
+			row.Steps = []step{s.onNode(n, policy.Drain, "Remove the node's unused images", "image prune --node %s")}
 		case st.GetWaitsAt() != "":
-			row.Steps = []step{s.onNode(n, "If you have started the node at "+st.GetWaitsAt()+", approve it", "node approve %s")}
+			row.Steps = []step{s.onNode(n, policy.Maintain, "If you have started the node at "+st.GetWaitsAt()+", approve it", "node approve %s")}
 		default:
 			row.Steps = []step{atHost(n, "Ask the node's daemon", "status")}
 		}
@@ -142,9 +142,9 @@ func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
 		if led {
 			row.Text += ": " + clusterhealth.AboutManagers(s.status)
 			if clusterhealth.FolderOwners(s.cluster, s.operators, s.now) != "" {
-				row.Steps = append(row.Steps, s.onNode(n, "Its removal stops exported Docker folders. See which operators have them", "node rm --dry-run %s"))
+				row.Steps = append(row.Steps, s.onNode(n, policy.Drain, "Its removal stops exported Docker folders. See which operators have them", "node rm --dry-run %s"))
 			}
-			row.Steps = append(row.Steps, s.onNode(n, "If it is lost for good, remove it", "node rm --force %s"))
+			row.Steps = append(row.Steps, s.onNode(n, policy.Drain, "If it is lost for good, remove it", "node rm --force %s"))
 		} else {
 			row.Text = "manager " + n.GetHostname() + " may be locked or down: without a leader, nobody knows which managers are up"
 		}
@@ -170,7 +170,7 @@ func (s *scene) findWorkers(f findings, nodes []*api.Node) bool {
 			Steps: []step{atHost(n, "Ask the node's daemon, and start it if it does not answer", "status")}}
 		if st.GetLiveness() == api.Liveness_LIVENESS_DOWN {
 			row.Text = "worker " + n.GetHostname() + " is down"
-			row.Steps = append(row.Steps, s.onNode(n, "If it is lost for good, remove it", "node rm %s"))
+			row.Steps = append(row.Steps, s.onNode(n, policy.Drain, "If it is lost for good, remove it", "node rm %s"))
 		}
 		f.add("node "+n.GetId(), row)
 	}
@@ -192,7 +192,7 @@ func (s *scene) findUpdates(f findings, ids []string, services map[string]servic
 		}
 		row := findingRow{Order: orderUpdate, Service: id, Text: strings.TrimSuffix(clusterhealth.AboutUpdates+services[id].Name+" is paused: "+u.Message, ": "),
 			Steps: []step{s.onService(id, policy.View, "See why its tasks have failed", "service ps"),
-				s.onService(id, policy.Read, "Read what the tasks have printed", "service logs --tail 50")}}
+				s.onService(id, policy.Logs, "Read what the tasks have printed", "service logs --tail 50")}}
 		sv := s.services[id]
 		if sv.PausedWithWayBack() {
 			back := "Go back to the last version that worked"
@@ -238,7 +238,7 @@ func (s *scene) findServices(f findings, ids []string, services map[string]servi
 				row.Steps = append(row.Steps, step{Text: "No node of the zone is active, so " + convergence.Remedy(s.services[id].GetSpec(), nodes)})
 			}
 		} else {
-			row.Steps = []step{s.onService(id, policy.View, "See its tasks and their errors", "service ps"), s.onService(id, policy.Read, "Read what the tasks have printed", "service logs --tail 50")}
+			row.Steps = []step{s.onService(id, policy.View, "See its tasks and their errors", "service ps"), s.onService(id, policy.Logs, "Read what the tasks have printed", "service logs --tail 50")}
 		}
 		f.add("service "+id, row)
 	}

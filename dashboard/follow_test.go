@@ -182,10 +182,12 @@ func TestRoles(t *testing.T) {
 		size := new(w.store.View().AuditTree()).Size()
 		for role, want := range map[string]string{
 			policy.Viewer:     "hidden false, token false, keys 1, audit false, limits 5",
+			policy.Observer:   "hidden false, token false, keys 1, audit false, limits 5",
+			policy.Drainer:    "hidden false, token false, keys 1, audit false, limits 5",
 			policy.Deployer:   "hidden false, token false, keys 1, audit false, limits 5",
 			policy.Maintainer: "hidden false, token true, keys 1, audit false, limits 5",
-			policy.Auditor:    "hidden true, token true, keys 6, audit true, limits 0",
-			policy.Admin:      "hidden true, token true, keys 6, audit true, limits 0",
+			policy.Auditor:    "hidden true, token true, keys 8, audit true, limits 0",
+			policy.Admin:      "hidden true, token true, keys 8, audit true, limits 0",
 		} {
 			b := w.open(actors[role])
 			b.after(3 * idleRound)

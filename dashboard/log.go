@@ -24,7 +24,7 @@ const linesShown, noticesShown = 100, 10
 
 // mayReadLog reports whether the operator's role may read the service's log.
 func (s *scene) mayReadLog(sv *api.Service) bool {
-	return s.holds(policy.Read, sv.GetSpec().GetTask().GetZone())
+	return s.holds(policy.Logs, sv.GetSpec().GetTask().GetZone())
 }
 
 // serveLog answers with the end of a service's log. The manager records the read in the audit log.

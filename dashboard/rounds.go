@@ -92,7 +92,7 @@ func (s *scene) jobFinding(line string, order int, services map[string]serviceRo
 			break
 		}
 		row.Text = strings.TrimSuffix(row.Text+": "+sv.Rounds.Why, ": ")
-		row.Steps = []step{s.onService(id, policy.Read, "Read what the job has printed", "service logs --tail 50"),
+		row.Steps = []step{s.onService(id, policy.Logs, "Read what the job has printed", "service logs --tail 50"),
 			s.onService(id, policy.Deploy, "When the cause is gone, start a round", "service update --force")}
 	}
 	return aboutJob + name, row

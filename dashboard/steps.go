@@ -30,22 +30,18 @@ func (s *scene) step(text, command string, words ...string) step {
 // needing adds the role to a step that the operator may not take.
 func (s *scene) needing(right policy.Right, zone string, st step) step {
 	if !s.holds(right, zone) {
-		role := map[policy.Right]string{policy.Read: policy.Deployer, policy.Deploy: policy.Deployer, policy.Maintain: policy.Maintainer}[right]
-		if zone == "" {
-			role = policy.Admin
-		}
-		st.Text += " (needs the role " + role + ")"
+		st.Text += " (needs the role " + policy.LeastGrant(right, zone).GetRole() + ")"
 	}
 	return st
 }
 
 // onNode is like needing for a change of a node. Only admins may change managers.
-func (s *scene) onNode(n *api.Node, text, command string) step {
+func (s *scene) onNode(n *api.Node, right policy.Right, text, command string) step {
 	zone := n.GetZone()
 	if isManager(n) || n.GetWasManager() {
 		zone = ""
 	}
-	return s.needing(policy.Maintain, zone, s.step(text, command, n.GetId()))
+	return s.needing(right, zone, s.step(text, command, n.GetId()))
 }
 
 // atHost returns a step with a command for the socket of the node. It names the host by its

@@ -10,7 +10,11 @@ import (
 func Operator(o *api.Operator, invitations []*api.Token) Object {
 	grants, keys, invited := []Object{}, []Object{}, []Object{}
 	for _, g := range o.GetGrants() {
-		grants = append(grants, Object{{"Role", g.GetRole()}, {"Zones", List(g.GetZones())}})
+		grant := Object{{"Role", g.GetRole()}, {"Zones", List(g.GetZones())}}
+		if g.GetEndsNs() != 0 {
+			grant = append(grant, Member{"EndsAt", Stamp(g.GetEndsNs())})
+		}
+		grants = append(grants, grant)
 	}
 	for _, k := range o.GetKeys() {
 		keys = append(keys, Object{{"ID", k.GetId()}, {"Hash", hex.EncodeToString(k.GetHash())}, {"Static", k.GetStatic()},

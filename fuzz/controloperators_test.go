@@ -38,7 +38,7 @@ func staffRecords() (records []store.Record) {
 
 func (c *controlled) grants() (grants []*api.Grant) {
 	for range c.in.pick(3) {
-		g := &api.Grant{Role: []string{"viewer", "deployer", "maintainer", "auditor", "admin", "root"}[c.in.pick(6)]}
+		g := &api.Grant{Role: []string{"viewer", "deployer", "maintainer", "auditor", "admin", "root", "observer", "drainer"}[c.in.pick(8)]}
 		if zone := c.zone(); zone != "" && !strings.HasPrefix(g.Role, "a") {
 			g.Zones = []string{zone}
 		}

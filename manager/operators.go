@@ -178,7 +178,7 @@ func judgeKey(v *store.View, keyHash [32]byte, now time.Time) (door.Operator, er
 	if key == nil {
 		return door.Operator{}, warden.Hint(errUnknownKey, inviteHint("NAME"))
 	}
-	o := door.Operator{ID: record.Id, Name: record.Name, KeyID: key.Id, KeyHash: keyHash, Grants: api.GrantsText(record.Grants)}
+	o := door.Operator{ID: record.Id, Name: record.Name, KeyID: key.Id, KeyHash: keyHash, Grants: grantsAt(record, now)}
 	if !key.Accepts(keyHash[:]) {
 		return o, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "this key of operator %s was replaced, so another copy of the context is in use", o.Name),
 			fmt.Sprintf("if you did not copy the context, the key was stolen: ask an admin to run `wardenctl operator update %s --key-rm %s`. Each machine needs its own login: `wardenctl operator invite %[1]s`", o.Name, key.Id))
@@ -188,14 +188,14 @@ func judgeKey(v *store.View, keyHash [32]byte, now time.Time) (door.Operator, er
 }
 
 // judgeConnection decides whether an admitted operator may keep a connection, and until when. The
-// renewal of the key only extends that time.
+// renewal of the key only extends that time, and the end of a grant shortens it.
 //
 // Errors: CodeDenied after a removal; CodeExpired; CodeUnavailable after a change of the grants,
 // because a new connection will be admitted. Pure.
 func judgeConnection(v *store.View, o door.Operator, now time.Time) (until time.Time, err error) {
-	record := v.Operator(o.ID)
+	record := v.Operator(o.ID).At(now.UnixNano())
 	if o.Voucher.Subject != "" {
-		return o.Voucher.NotAfter, judgeBinding(record, o, now)
+		return record.NextEnd(o.Voucher.NotAfter), judgeBinding(record, o, now)
 	}
 	key := record.Key(o.KeyID)
 	until = time.Unix(0, key.GetExpiresNs())
@@ -211,10 +211,15 @@ func judgeConnection(v *store.View, o door.Operator, now time.Time) (until time.
 	default:
 		err = judgeGrants(record, o)
 	}
-	return until, err
+	return record.NextEnd(until), err
 }
 
 const exportHint = "run `wardenctl context export --docker CONTEXT FOLDER` again"
+
+// grantsAt returns the value of door.Operator.Grants.
+func grantsAt(record *api.Operator, now time.Time) string {
+	return api.GrantsText(record.At(now.UnixNano()).GetGrants())
+}
 
 // judgeGrants refuses a connection whose operator has other grants than at the handshake.
 func judgeGrants(record *api.Operator, o door.Operator) error {

@@ -29,7 +29,7 @@ func judgeSubject(v *store.View, voucher door.Voucher, now time.Time) (door.Oper
 		return door.Operator{}, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the certificate is valid, but no operator has its subject %s", voucher.Subject),
 			fmt.Sprintf("ask an admin to run `wardenctl operator create NAME --role ROLE --subject '%s'`, or for an existing operator `wardenctl operator update NAME --subject-add '%[1]s'`", voucher.Subject))
 	}
-	o := door.Operator{ID: record.Id, Name: record.Name, KeyID: voucher.Subject, Voucher: voucher, Grants: api.GrantsText(record.Grants)}
+	o := door.Operator{ID: record.Id, Name: record.Name, KeyID: voucher.Subject, Voucher: voucher, Grants: grantsAt(record, now)}
 	_, err := judgeConnection(v, o, now)
 	return o, err
 }

@@ -50,7 +50,8 @@ func Require(name string, grants []*api.Grant, right Right, zone string) error {
 	if Holds(grants, right, zone) {
 		return nil
 	}
-	what := map[Right]string{View: "view", Read: "read logs, variables and config data", Deploy: "deploy", Maintain: "maintain nodes", Audit: "read the audit log"}[right]
+	what := map[Right]string{View: "view", Logs: "read logs", Read: "read variables and config data, or attach to tasks", Deploy: "deploy",
+		Drain: "drain or remove nodes", Maintain: "maintain nodes", Audit: "read the audit log"}[right]
 	switch {
 	case what == "":
 		what = "do this"
@@ -66,14 +67,22 @@ func Require(name string, grants []*api.Grant, right Right, zone string) error {
 // Refuse returns the refusal for an operator who lacks the right in the zone. what completes the
 // sentence "alice may not …". The refusal names the least powerful role that would help.
 func Refuse(name, what string, right Right, zone string) error {
-	grant := &api.Grant{Role: Admin}
-	if i := slices.IndexFunc(roles, func(r Role) bool { return slices.Contains(r.Rights, right) && (zone != "" || !r.Zoned) }); i >= 0 {
-		if grant.Role = roles[i].Name; roles[i].Zoned {
-			grant.Zones = []string{zone}
-		}
-	}
+	grant := LeastGrant(right, zone)
 	return warden.Hint(warden.Errorf(warden.CodeDenied, "", "%s may not %s: the grant %s is missing", name, what, grant.Text()),
 		fmt.Sprintf("an admin can give it with `wardenctl operator update %s --grant-add %s`", name, grant.Text()))
+}
+
+// LeastGrant returns the grant of the least powerful role that gives the right in the zone. An
+// empty zone asks for the right in the whole cluster.
+func LeastGrant(right Right, zone string) *api.Grant {
+	switch i := slices.IndexFunc(roles, func(r Role) bool { return slices.Contains(r.Rights, right) && (zone != "" || !r.Zoned) }); {
+	case i < 0:
+		return &api.Grant{Role: Admin}
+	case roles[i].Zoned:
+		return &api.Grant{Role: roles[i].Name, Zones: []string{zone}}
+	default:
+		return &api.Grant{Role: roles[i].Name}
+	}
 }
 
 // ZonesWith returns the zones that the grants name together with the right, sorted and distinct.

@@ -3,12 +3,15 @@ package policy
 import (
 	"slices"
 
+	"warden"
 	"warden/api"
 )
 
 // The roles of operators.
 const (
 	Viewer     = "viewer"
+	Observer   = "observer"
+	Drainer    = "drainer"
 	Deployer   = "deployer"
 	Maintainer = "maintainer"
 	Backup     = "backup"
@@ -23,12 +26,18 @@ type Right string
 const (
 	// View is the right to list, inspect and watch.
 	View Right = "view"
-	// Read is the right to see logs, the values of environment variables, and config data.
+	// Logs is the right to read the logs of tasks.
+	Logs Right = "logs"
+	// Read is the right to see the values of environment variables and config data, and to attach
+	// to tasks. Every role with this right also has Logs.
 	Read Right = "read"
 	// Deploy is the right to change services, secrets, configs, networks and volumes, and to run
 	// commands in tasks.
 	Deploy Right = "deploy"
-	// Maintain is the right to mint tokens for workers, and to drain, approve and remove workers.
+	// Drain is the right to change the availability of workers, and to remove them.
+	Drain Right = "drain"
+	// Maintain is the right to mint tokens for workers, and to approve, label and move workers.
+	// Every role with this right also has Drain.
 	Maintain Right = "maintain"
 	// Audit is the right to read the audit log.
 	Audit Right = "audit"
@@ -43,17 +52,20 @@ type Role struct {
 	Name   string
 	Zoned  bool // a grant of this role names zones, and applies only in them
 	Rights []Right
+	Since  uint32 // the first apply version that has the role
 }
 
 // roles is the table of roles, from the least powerful to the most powerful. The rules of the
 // replicated state use the table, so a change of a row needs a higher apply version.
 var roles = []Role{
-	{Viewer, true, []Right{View}},
-	{Deployer, true, []Right{View, Read, Deploy}},
-	{Maintainer, true, []Right{View, Read, Deploy, Maintain}},
-	{Backup, false, []Right{TakeBackups}}, // from warden.BackupVersion on
-	{Auditor, false, []Right{View, Audit}},
-	{Admin, false, []Right{View, Read, Deploy, Maintain, Audit, TakeBackups, Administer}},
+	{Viewer, true, []Right{View}, warden.OperatorsVersion},
+	{Observer, true, []Right{View, Logs}, warden.GrantsVersion},
+	{Drainer, true, []Right{View, Drain}, warden.GrantsVersion},
+	{Deployer, true, []Right{View, Logs, Read, Deploy}, warden.OperatorsVersion},
+	{Maintainer, true, []Right{View, Logs, Read, Deploy, Drain, Maintain}, warden.OperatorsVersion},
+	{Backup, false, []Right{TakeBackups}, warden.BackupVersion},
+	{Auditor, false, []Right{View, Audit}, warden.OperatorsVersion},
+	{Admin, false, []Right{View, Logs, Read, Deploy, Drain, Maintain, Audit, TakeBackups, Administer}, warden.OperatorsVersion},
 }
 
 // Roles returns the table of roles, from the least powerful to the most powerful.

@@ -11,7 +11,8 @@ import (
 	"warden/policy"
 )
 
-var rights = []policy.Right{policy.View, policy.Read, policy.Deploy, policy.Maintain, policy.Audit, policy.Administer, policy.TakeBackups}
+var rights = []policy.Right{policy.View, policy.Logs, policy.Read, policy.Deploy, policy.Drain, policy.Maintain,
+	policy.Audit, policy.Administer, policy.TakeBackups}
 
 func TestTheManualHasTheTableOfRoles(t *testing.T) {
 	want := "\n| role | applies to |"
@@ -43,20 +44,22 @@ func grant(text string) *api.Grant {
 // Each call is listed with the roles that may make it, apart from those that only admins may make.
 func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
-		"none viewer deployer maintainer backup auditor admin": "ExportKey RenewKey ReportRefusal WhoAmI",
-		"viewer deployer maintainer auditor admin":             "Browse Events ExplainPlacement IdentityStatus Images List Status Usage VerifyZone",
+		"none viewer observer drainer deployer maintainer backup auditor admin": "ExportKey RenewKey ReportRefusal WhoAmI",
+		"viewer observer drainer deployer maintainer auditor admin":             "Browse Events ExplainPlacement IdentityStatus Images List Status Usage VerifyZone",
 		"deployer maintainer admin": "AcceptEmptyVolumes Attach BackUpVolume CheckPlan CreateConfig CreateNetwork CreateSecret CreateService " +
-			"CreateVolume DiagnoseNetwork Exec LogIn Logs MoveVolumes PushCharter ReadCharter RebalanceService " +
+			"CreateVolume DiagnoseNetwork Exec LogIn MoveVolumes PushCharter ReadCharter RebalanceService " +
 			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveTask RemoveVolume ResolveImage RestoreVolume " +
 			"RollBackService RotateConfig RotateSecret ScaleService SignalTask UpdateConfig UpdateSecret UpdateService",
-		"maintainer admin": "ApproveNode CreateToken RemoveNode RevokeToken UpdateNode",
-		"auditor admin":    "CheckAudit ExportAudit RevocationList SearchAudit",
-		"backup admin":     "CreateBackup",
-		"":                 "ResetTime Info Init Join Leave Reconnect Unlock SetGuard RemoveLocalVolume",
+		"maintainer admin":                   "ApproveNode CreateToken RevokeToken",
+		"drainer maintainer admin":           "RemoveNode UpdateNode",
+		"observer deployer maintainer admin": "Logs",
+		"auditor admin":                      "CheckAudit ExportAudit RevocationList SearchAudit",
+		"backup admin":                       "CreateBackup",
+		"":                                   "ResetTime Info Init Join Leave Reconnect Unlock SetGuard RemoveLocalVolume",
 	}
 	for _, action := range policy.Actions() {
 		var allowed []string
-		for _, text := range []string{"none", "viewer:prod", "deployer:prod", "maintainer:prod", "backup", "auditor", "admin"} {
+		for _, text := range []string{"none", "viewer:prod", "observer:prod", "drainer:prod", "deployer:prod", "maintainer:prod", "backup", "auditor", "admin"} {
 			if g := grant(text); policy.Permit("alice", []*api.Grant{g}, action, "") == nil {
 				allowed = append(allowed, g.Role)
 			}

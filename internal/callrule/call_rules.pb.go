@@ -92,6 +92,8 @@ const (
 	Rule_AUDIT      Rule_Right = 5
 	Rule_BACKUP     Rule_Right = 6
 	Rule_ADMINISTER Rule_Right = 7
+	Rule_LOGS       Rule_Right = 8
+	Rule_DRAIN      Rule_Right = 9
 )
 
 // Enum value maps for Rule_Right.
@@ -105,6 +107,8 @@ var (
 		5: "AUDIT",
 		6: "BACKUP",
 		7: "ADMINISTER",
+		8: "LOGS",
+		9: "DRAIN",
 	}
 	Rule_Right_value = map[string]int32{
 		"NO_RIGHT":   0,
@@ -115,6 +119,8 @@ var (
 		"AUDIT":      5,
 		"BACKUP":     6,
 		"ADMINISTER": 7,
+		"LOGS":       8,
+		"DRAIN":      9,
 	}
 )
 
@@ -353,7 +359,7 @@ var File_call_rules_proto protoreflect.FileDescriptor
 
 const file_call_rules_proto_rawDesc = "" +
 	"\n" +
-	"\x10call_rules.proto\x12\vwarden.call\x1a google/protobuf/descriptor.proto\"\xda\x04\n" +
+	"\x10call_rules.proto\x12\vwarden.call\x1a google/protobuf/descriptor.proto\"\xef\x04\n" +
 	"\x04Rule\x12-\n" +
 	"\x05right\x18\x01 \x01(\x0e2\x17.warden.call.Rule.RightR\x05right\x12-\n" +
 	"\x05scope\x18\x02 \x01(\x0e2\x17.warden.call.Rule.ScopeR\x05scope\x12\x10\n" +
@@ -371,7 +377,7 @@ const file_call_rules_proto_rawDesc = "" +
 	"\n" +
 	"IN_CLUSTER\x10\x02\x12\v\n" +
 	"\aIN_ZONE\x10\x03\x12\x10\n" +
-	"\fANY_OPERATOR\x10\x04\"j\n" +
+	"\fANY_OPERATOR\x10\x04\"\x7f\n" +
 	"\x05Right\x12\f\n" +
 	"\bNO_RIGHT\x10\x00\x12\b\n" +
 	"\x04VIEW\x10\x01\x12\b\n" +
@@ -383,7 +389,9 @@ const file_call_rules_proto_rawDesc = "" +
 	"\n" +
 	"\x06BACKUP\x10\x06\x12\x0e\n" +
 	"\n" +
-	"ADMINISTER\x10\a\"\x8c\x01\n" +
+	"ADMINISTER\x10\a\x12\b\n" +
+	"\x04LOGS\x10\b\x12\t\n" +
+	"\x05DRAIN\x10\t\"\x8c\x01\n" +
 	"\x06Object\x12\r\n" +
 	"\tNO_OBJECT\x10\x00\x12\b\n" +
 	"\x04NODE\x10\x01\x12\b\n" +

@@ -448,6 +448,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Operator.subjects":
 		return Rule{Since: 8}
+	case "warden.v1.Grant.ends_ns":
+		return Rule{Since: 13}
 	case "warden.v1.OperatorKey.parent_id":
 		return Rule{Since: 8}
 	case "warden.v1.OldRoot.cert":

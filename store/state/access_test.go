@@ -173,6 +173,7 @@ func (e estate) ways() map[string]way {
 	}
 	forged := evictionOf(e.node("w1"))
 	forged[0].GetPut().GetObject().GetTombstone().KeyHashes = [][]byte{e.pci.KeyHash}
+	const drainer = "--grant-add drainer:pci`"
 	const deployer, maintainer, admin = "--grant-add deployer:pci`", "--grant-add maintainer:pci`", "--grant-add admin`"
 	const worker = api.Role_ROLE_WORKER
 	return map[string]way{
@@ -230,9 +231,9 @@ func (e estate) ways() map[string]way {
 		"an invitation":                {token(api.Role_ROLE_UNSPECIFIED, ""), admin},
 		"a worker drained":             {node("w1", drain), ""},
 		"a worker removed":             {evictionOf(e.node("w1")), ""},
-		"a worker of pci":              {node("p1", drain), maintainer},
-		"a worker of pci removed":      {evictionOf(e.node("p1")), maintainer},
-		"a tombstone alone":            {evictionOf(e.node("p1"))[:1], maintainer},
+		"a worker of pci":              {node("p1", drain), drainer},
+		"a worker of pci removed":      {evictionOf(e.node("p1")), drainer},
+		"a tombstone alone":            {evictionOf(e.node("p1"))[:1], drainer},
 		"a tombstone for other keys":   {forged, "does not match"},
 		"a worker drawn in":            {node("p1", func(n *api.Node) { n.NextZone = "default" }), maintainer},
 		"a worker moved out":           {node("w1", func(n *api.Node) { n.NextZone = "pci" }), maintainer},
@@ -494,7 +495,9 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := base.fork(t)
 		grants := drawn(t, [][]*api.Grant{e.alice.record().Grants, e.alice.record().Grants, {grantOf("deployer", "default")},
-			{grantOf("auditor"), grantOf("maintainer", "pci")}, {grantOf("deployer", "pci"), grantOf("maintainer", "default")}})
+			{grantOf("auditor"), grantOf("maintainer", "pci")}, {grantOf("deployer", "pci"), grantOf("maintainer", "default")},
+			{grantOf("drainer", "default"), grantOf("observer", "default", "pci")},
+			{grantOf("deployer", "default"), ending(grantOf("maintainer", "default", "pci"), e.now)}})
 		e.ok(put(e.alice.record(), func(o *api.Operator) { o.Grants = grants }))
 		for range 40 {
 			operations := e.drawCommand(t)

@@ -74,7 +74,7 @@ func (v *View) AuthorisePull(a *api.Actor, image, zone string) error {
 // guard checks what one operator does. An actor who is not an operator has a nil guard, which
 // allows everything.
 type guard struct {
-	operator *api.Operator // as it was before the command
+	operator *api.Operator // as it was before the command, without the grants that have ended
 	gone     error         // why the operator cannot act at all
 	txn      *db
 	checking []string // the made secrets that have passed, or are being checked; see made
@@ -82,7 +82,7 @@ type guard struct {
 }
 
 func newGuard(a *api.Actor, now int64, txn *db, find func(api.Kind, string) Record) *guard {
-	o := as[*api.Operator](find(api.Kind_KIND_OPERATOR, a.GetId()))
+	o := as[*api.Operator](find(api.Kind_KIND_OPERATOR, a.GetId())).At(now)
 	return &guard{operator: o, gone: checkActing(a, o, now), txn: txn, find: find}
 }
 
@@ -144,6 +144,9 @@ func (g *guard) operation(op *api.Operation) error {
 	// changes nothing, and the missing key may be the reason for the refusal.
 	if op.GetAcceptInvitation() != nil || op.GetRenewKey() != nil || op.GetExportKey() != nil || op.GetNote().GetCode() != "" {
 		return nil
+	}
+	if err := g.outlasts(op.GetPut().GetObject()); err != nil {
+		return err
 	}
 	return g.ifLimited(func(g *guard) error {
 		switch of := op.GetOf().(type) {

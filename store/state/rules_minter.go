@@ -34,7 +34,7 @@ func checkApprover(x *tx, old, next *api.Node) error {
 		}
 		minter := &guard{operator: x.operator(t.GetMinterId())}
 		// The refusal goes to the node's host, so it names neither the minter nor the grants.
-		if minter.limited() && minter.worker(old) != nil {
+		if minter.limited() && minter.worker(old, policy.Maintain) != nil {
 			return warden.Hint(warden.Errorf(warden.CodeDenied, "", "a maintainer's token cannot approve a former manager, or a node that is moving to a zone of others"),
 				"ask an admin to run `wardenctl node approve "+old.GetId()+"`")
 		}

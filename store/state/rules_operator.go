@@ -33,7 +33,7 @@ func ruleOperator(x *tx, old, next *api.Operator) error {
 			return invalid("a key can only be added with an invitation")
 		}
 	}
-	if err := checkGrants(x, next.GetGrants()); err != nil {
+	if err := cmp.Or(checkGrants(x, next.GetGrants()), checkManagersOutOfReach(x, next)); err != nil {
 		return err
 	}
 	docker := x.version() >= warden.DockerTLSVersion
@@ -62,10 +62,10 @@ func checkGrants(x *tx, grants []*api.Grant) error {
 	for i, g := range grants {
 		role, known := policy.RoleNamed(g.GetRole())
 		switch {
-		case !known, role.Name == policy.Backup && x.version() < warden.BackupVersion:
+		case !known, x.version() < role.Since:
 			return invalid("there is no role %+q", warden.Clip(g.GetRole()))
-		case i > 0 && grants[i-1].GetRole() >= g.GetRole():
-			return invalid("the grants are not sorted by role")
+		case i > 0 && (grants[i-1].Compare(g) >= 0 || x.version() < warden.GrantsVersion && grants[i-1].GetRole() == g.GetRole()):
+			return invalid("the grants are not sorted by role and end")
 		case role.Zoned != (len(g.GetZones()) > 0):
 			return invalid("the grant of the role %s must name zones exactly if the role applies to zones", role.Name)
 		}
@@ -78,7 +78,7 @@ func checkGrants(x *tx, grants []*api.Grant) error {
 			}
 		}
 	}
-	return checkManagersOutOfReach(x, grants)
+	return nil
 }
 
 // ruleDeleteOperator removes the operator's invitations, which could otherwise add a key to a later

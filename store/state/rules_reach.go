@@ -14,10 +14,10 @@ import (
 // escapes from its container on a manager gets all keys of the cluster, so a deployer who could
 // start a task there would not be limited to a zone.
 
-// deploysOnlyIn reports whether the grants give the right to deploy in the zone, but not in the
-// whole cluster.
-func deploysOnlyIn(grants []*api.Grant, zone string) bool {
-	return policy.Holds(grants, policy.Deploy, zone) && !policy.Holds(grants, policy.Deploy, "")
+// deploysOnlyIn reports whether the operator may deploy in the zone but not in the whole cluster,
+// either now or when a grant of the role admin has ended.
+func deploysOnlyIn(o *api.Operator, zone string) bool {
+	return slices.Contains(policy.ZonesWith(o.GetGrants(), policy.Deploy), zone) && !policy.Holds(o.LastingGrants(), policy.Deploy, "")
 }
 
 // takesTasks reports whether the node runs tasks or can get some. A drained node keeps a task until
@@ -27,10 +27,10 @@ func takesTasks(x *tx, n *api.Node) bool {
 }
 
 // checkManagersOutOfReach refuses grants that would let a limited operator run tasks on a manager.
-func checkManagersOutOfReach(x *tx, grants []*api.Grant) error {
+func checkManagersOutOfReach(x *tx, o *api.Operator) error {
 	for _, n := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byManager, yes) {
 		for _, zone := range zonesOf(n) {
-			if deploysOnlyIn(grants, zone) && takesTasks(x, n) {
+			if deploysOnlyIn(o, zone) && takesTasks(x, n) {
 				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "tasks of zone %s can run on the manager %s, so the right to deploy there would endanger the whole cluster", zone, n.GetHostname()),
 					fmt.Sprintf("choose a zone without managers, or run `wardenctl node update --availability drain %s` "+
 						"and wait until the manager's tasks have ended", shellword.Quote(n.GetHostname())))
@@ -51,7 +51,7 @@ func ruleReach(x *tx, old, next *api.Node) error {
 			continue
 		}
 		for o := range each[*api.Operator](x.txn, api.Kind_KIND_OPERATOR, byZone, zone) {
-			if deploysOnlyIn(o.GetGrants(), zone) {
+			if deploysOnlyIn(o, zone) {
 				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "operators who are not admins can deploy in zone %s, so a manager there must be drained and have no tasks", zone),
 					"give the node `--availability drain` first, or choose another zone; `wardenctl operator ls` shows the grants")
 			}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -54,7 +55,8 @@ func (g *guard) write(old, next Record) error {
 	case *api.Token:
 		return both(old, next, g.token, nil)
 	case *api.Node:
-		return both(old, next, g.worker, g.nodeChange)
+		right := nodeRight(as[*api.Node](old), as[*api.Node](next))
+		return both(old, next, func(n *api.Node) error { return g.worker(n, right) }, g.nodeChange)
 	case *api.CharterItem:
 		if g.version() >= warden.GuardVersion {
 			return g.require(policy.Deploy, r.GetZone())
@@ -277,10 +279,19 @@ func (g *guard) token(t *api.Token) error {
 	return g.require(policy.Maintain, cmp.Or(t.GetZone(), warden.DefaultZone))
 }
 
-// worker requires that the node is a worker of the operator's zones, before and after a move. A
+// nodeRight returns the right that the change of a node needs. nodeChange refuses a change of the
+// fields that no limited operator may set.
+func nodeRight(old, next *api.Node) policy.Right {
+	if next == nil || maps.Equal(old.GetLabels(), next.Labels) && old.GetNextZone() == next.NextZone && old.GetApprovedNs() == next.ApprovedNs {
+		return policy.Drain
+	}
+	return policy.Maintain
+}
+
+// worker requires that the node is a worker, and the right in its zones before and after a move. A
 // former manager knew the cluster's keys, and its removal rotates them.
-func (g *guard) worker(n *api.Node) error {
-	if err := g.require(policy.Maintain, zonesOf(n)...); err != nil {
+func (g *guard) worker(n *api.Node, right policy.Right) error {
+	if err := g.require(right, zonesOf(n)...); err != nil {
 		return err
 	}
 	if isManager(n) || n.GetWasManager() {
@@ -311,7 +322,7 @@ func (g *guard) nodeChange(old, next *api.Node) error {
 // removal checks the removal of a worker, which also removes the records of its volumes.
 func (g *guard) removal(n *api.Node) error {
 	for v := range each[*api.Volume](g.txn, api.Kind_KIND_VOLUME, byNode, n.GetId()) {
-		if g.require(policy.Deploy, v.GetZone()) != nil {
+		if g.require(policy.Deploy, v.GetZone()) != nil && g.require(policy.Drain, v.GetZone()) != nil {
 			return g.adminOnly("remove a node that has volumes of another zone")
 		}
 	}
@@ -325,7 +336,7 @@ func (g *guard) tombstone(t *api.Tombstone) error {
 	if n == nil {
 		return nil
 	}
-	if err := cmp.Or(g.worker(n), g.removal(n)); err != nil {
+	if err := cmp.Or(g.worker(n, policy.Drain), g.removal(n)); err != nil {
 		return err
 	}
 	foreign := func(h []byte) bool {

@@ -111,6 +111,9 @@ func takenBack(old Record, now int64, back func(int64) int64) Record {
 		for _, k := range r.GetKeys() {
 			follow(&k.ExpiresNs, k.GetIssuedNs())
 		}
+		for _, g := range r.GetGrants() {
+			follow(&g.EndsNs, r.GetMeta().GetUpdatedNs())
+		}
 	}
 	for _, at := range pastTimes(next) {
 		*at = back(*at)

@@ -20,11 +20,16 @@ import (
 func Trespass(before, after *store.View, operatorID string) error {
 	j := judge{before: before, after: after, operator: before.Operator(operatorID)}
 	for _, g := range j.operator.GetGrants() {
+		if g.EndsNs != 0 && g.EndsNs <= after.Time() {
+			continue
+		}
 		switch g.Role {
 		case "admin":
 			return nil
+		case "drainer":
+			j.drains = append(j.drains, g.Zones...)
 		case "maintainer":
-			j.maintains = append(j.maintains, g.Zones...)
+			j.maintains, j.drains = append(j.maintains, g.Zones...), append(j.drains, g.Zones...)
 			fallthrough
 		case "deployer":
 			j.deploys = append(j.deploys, g.Zones...)
@@ -49,18 +54,19 @@ func Trespass(before, after *store.View, operatorID string) error {
 }
 
 type judge struct {
-	before, after      *store.View
-	operator           *api.Operator
-	deploys, maintains []string // zones
+	before, after              *store.View
+	operator                   *api.Operator
+	deploys, drains, maintains []string // zones
 }
 
-// revokesTokenOfEvicted reports whether the change only revokes the join token of a node that was
-// removed as compromised. That token is of another zone if the node has moved.
+// revokesTokenOfEvicted reports whether the change only revokes a join token that the host of a node
+// can have, which was removed as compromised. That token is of another zone if the node has moved.
 func (j judge) revokesTokenOfEvicted(old, next store.Record) bool {
 	was, _ := old.(*api.Token)
 	is, _ := next.(*api.Token)
 	return was != nil && was.RevokedNs == 0 && is.GetRevokedNs() != 0 && slices.ContainsFunc(j.before.Nodes(), func(n *api.Node) bool {
-		return n.TokenId == was.Id && j.after.Tombstone(n.Id).GetCompromised()
+		ofZone := was.Role == api.Role_ROLE_WORKER && slices.Contains([]string{n.Zone, n.NextZone}, cmp.Or(was.Zone, warden.DefaultZone))
+		return (n.TokenId == was.Id || ofZone) && j.after.Tombstone(n.Id).GetCompromised()
 	})
 }
 
@@ -82,12 +88,15 @@ func (j judge) owns(v *store.View, record store.Record) bool {
 	case *api.Network:
 		return within(j.deploys, r.GetZones()...)
 	case *api.Volume:
+		if j.after.Node(r.NodeId) == nil { // The removal of a node takes its volumes along.
+			return within(slices.Concat(j.deploys, j.drains), r.Zone, v.Node(r.NodeId).GetZone())
+		}
 		return within(j.deploys, r.Zone, v.Node(r.NodeId).GetZone())
 	case *api.AddressBlock:
 		// A service of the operator takes its virtual IP from a network that zones share.
 		return j.owns(v, v.Node(r.NodeId)) || slices.ContainsFunc(v.Network(r.NetworkId).GetZones(), func(z string) bool { return within(j.deploys, z) })
 	case *api.Node:
-		return within(j.maintains, r.GetZone(), cmp.Or(r.GetNextZone(), r.GetZone())) &&
+		return within(j.drains, r.GetZone(), cmp.Or(r.GetNextZone(), r.GetZone())) &&
 			r.GetRole() == api.Role_ROLE_WORKER && r.GetDesiredRole() == api.Role_ROLE_WORKER && !r.GetWasManager()
 	case *api.Tombstone:
 		return j.owns(v, j.before.Node(r.Id)) && r.Zone == j.before.Node(r.Id).Zone && !r.WasManager
@@ -108,7 +117,9 @@ func (j judge) mayChange(old, next store.Record) bool {
 		return j.mayRun(r.Spec) && (r.Previous == nil || j.mayRun(r.Previous.Spec))
 	case *api.Node:
 		was, _ := old.(*api.Node)
-		return was != nil && slices.Equal(was.AddedIps, r.AddedIps) && was.Ip == r.Ip && slices.Equal(was.NextKeyHash, r.NextKeyHash)
+		drained := maps.Equal(was.GetLabels(), r.Labels) && was.GetNextZone() == r.NextZone && was.GetApprovedNs() == r.ApprovedNs
+		return was != nil && (drained || within(j.maintains, was.Zone, cmp.Or(r.NextZone, r.Zone))) &&
+			slices.Equal(was.AddedIps, r.AddedIps) && was.Ip == r.Ip && slices.Equal(was.NextKeyHash, r.NextKeyHash)
 	}
 	return true
 }

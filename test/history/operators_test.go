@@ -36,7 +36,10 @@ const operatorCallsMax = 25
 const (
 	deploys   = "deployer:" + desk
 	views     = "viewer:" + desk
+	observes  = "observer:" + desk
 	elsewhere = "viewer:" + warden.DefaultZone
+	// ended stands for a grant to deploy whose end has passed, and for no grant at all.
+	ended = "none"
 )
 
 // operatorModel allows an operator's call to succeed only at a moment at which the operator has the
@@ -61,7 +64,7 @@ var operatorModel = func() porcupine.Model {
 		case "write":
 			return refused || state == deploys, state
 		case "look":
-			return refused || state == deploys || state == views, state
+			return refused || state == deploys || state == views || state == observes, state
 		}
 		return step(state, input, output)
 	}
@@ -110,7 +113,7 @@ func (c *client) operator(at *member) bool {
 			return err
 		})
 	case n < 15:
-		grant := []string{deploys, deploys, views, elsewhere}[c.rand.IntN(4)]
+		grant := []string{deploys, deploys, deploys, views, observes, elsewhere, ended}[c.rand.IntN(7)]
 		return change(call{Verb: "grant", Word: grant}, func(ctx context.Context) error {
 			_, err := at.control.UpdateOperator(ctx, &api.UpdateOperatorRequest{Reference: o.name, Grants: grantsOf(grant)})
 			return err
@@ -124,7 +127,7 @@ func (c *client) operator(at *member) bool {
 			case err != nil:
 				return 0, nil, err
 			}
-			return 0, api.GrantsText(reply.Objects[0].GetOperator().GetGrants()), nil
+			return 0, api.GrantsText(reply.Objects[0].GetOperator().LastingGrants()), nil
 		})
 		return sent
 	}
@@ -132,6 +135,9 @@ func (c *client) operator(at *member) bool {
 }
 
 func grantsOf(text string) []*api.Grant {
+	if text == ended {
+		return []*api.Grant{{Role: "deployer", Zones: []string{desk}, EndsNs: 1}}
+	}
 	role, zone, _ := strings.Cut(text, ":")
 	return []*api.Grant{{Role: role, Zones: []string{zone}}}
 }
@@ -263,6 +269,8 @@ func TestOperatorModel(t *testing.T) {
 		{call{Verb: "grant", Word: views}, "write", 25, false},
 		{call{Verb: "grant", Word: views}, "look", 25, true},
 		{call{Verb: "grant", Word: elsewhere}, "look", 25, false},
+		{call{Verb: "grant", Word: observes}, "write", 25, false},
+		{call{Verb: "grant", Word: ended}, "look", 25, false},
 		{call{Verb: "rm"}, "write", 25, false},
 		{call{Verb: "rm"}, "look", 25, false},
 	} {

@@ -39,7 +39,7 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 		case v.Operator(id) != nil:
 			return c, core.UsedBefore(op)
 		}
-		o, err := invited(s, v, &api.InviteOperatorRequest{Name: r.Name, Grants: r.Grants})
+		o, err := invited(s, v, &api.InviteOperatorRequest{Name: r.Name, Grants: r.Grants, ForNs: r.ForNs})
 		if err == nil {
 			o.Subjects, err = changedSubjects(s, v, o, r.Subjects, nil)
 		}

@@ -1,10 +1,12 @@
 package access
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -15,8 +17,21 @@ import (
 	"warden/store"
 )
 
-// grantSet maps each granted role to its zones.
-type grantSet map[string][]string
+// grantPart is a role in one zone. The zone is empty for a role of the whole cluster.
+type grantPart struct{ role, zone string }
+
+// grantSet maps each part of an operator's grants to its end, or to 0 if the part lasts.
+type grantSet map[grantPart]int64
+
+func partsOf(g *api.Grant) (parts []grantPart) {
+	if len(g.GetZones()) == 0 {
+		return []grantPart{{role: g.GetRole()}}
+	}
+	for _, zone := range g.GetZones() {
+		parts = append(parts, grantPart{g.GetRole(), zone})
+	}
+	return parts
+}
 
 // roleOf returns the role of a grant, or an error that lists the roles.
 func roleOf(g *api.Grant) (policy.Role, error) {
@@ -36,26 +51,40 @@ func roleOf(g *api.Grant) (policy.Role, error) {
 	return role, nil
 }
 
-// add checks the grants and adds them to the set.
-func (set grantSet) add(v *store.View, grants []*api.Grant) error {
+// add checks the grants and adds them to the set. With a period other than 0, they end after that
+// period. A new end replaces an earlier or later one, but a lasting grant does not get an end.
+func (set grantSet) add(v *store.View, grants []*api.Grant, period time.Duration) error {
+	if period != 0 && (period < time.Second || period > warden.GrantPeriodMax) {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a grant cannot end after %s", warden.FormatSpan(period)),
+			fmt.Sprintf("give a time between one second and %d days", warden.GrantPeriodMax/(24*time.Hour)))
+	}
+	now := time.Now()
 	for _, g := range grants {
 		role, err := roleOf(g)
 		if err != nil {
 			return err
 		}
-		if role.Name == policy.Backup && v.ApplyVersion() < warden.BackupVersion {
-			return needs.Upgrade("", "older managers do not know the role backup")
+		end := g.GetEndsNs()
+		if period != 0 {
+			end = now.Add(period).UnixNano()
 		}
-		if role.Zoned && len(g.GetZones()) == 0 {
+		switch {
+		case v.ApplyVersion() < role.Since:
+			return needs.Upgrade("", "older managers do not know the role %s", role.Name)
+		case end != 0 && v.ApplyVersion() < warden.GrantsVersion:
+			return needs.Upgrade("", "older managers do not know grants that end")
+		case role.Zoned && len(g.GetZones()) == 0:
 			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the role %s needs a zone", role.Name),
 				fmt.Sprintf("add --zone ZONE, or write the grant as %s:ZONE; `wardenctl zone ls` lists the zones", role.Name))
 		}
-		for _, zone := range g.GetZones() {
-			if v.Zone(zone) == nil {
-				return lookup.NoZone("", zone)
+		for _, part := range partsOf(g) {
+			if role.Zoned && v.Zone(part.zone) == nil {
+				return lookup.NoZone("", part.zone)
+			}
+			if was, held := set[part]; !held || was != 0 {
+				set[part] = end
 			}
 		}
-		set[role.Name] = append(set[role.Name], g.GetZones()...)
 	}
 	return nil
 }
@@ -68,45 +97,63 @@ func (set grantSet) remove(g *api.Grant) error {
 	if err != nil {
 		return err
 	}
-	zones, held := set[role.Name]
-	if !held || slices.ContainsFunc(g.GetZones(), func(z string) bool { return !slices.Contains(zones, z) }) {
+	before, zones := len(set), slices.Compact(slices.Sorted(slices.Values(g.GetZones())))
+	maps.DeleteFunc(set, func(p grantPart, _ int64) bool {
+		return p.role == role.Name && (len(zones) == 0 || slices.Contains(zones, p.zone))
+	})
+	if before-len(set) < max(1, len(zones)) {
 		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "the operator does not have the grant %q", warden.Clip(g.Text())),
 			"`wardenctl operator ls` shows the grants")
-	}
-	set[role.Name] = slices.DeleteFunc(zones, func(z string) bool { return slices.Contains(g.GetZones(), z) })
-	if len(g.GetZones()) == 0 || len(set[role.Name]) == 0 {
-		delete(set, role.Name)
 	}
 	return nil
 }
 
 // sorted returns the grants in the form that an operator's record requires.
 func (set grantSet) sorted() (grants []*api.Grant) {
-	for _, role := range slices.Sorted(maps.Keys(set)) {
-		grants = append(grants, &api.Grant{Role: role, Zones: slices.Compact(slices.Sorted(slices.Values(set[role])))})
+	for part, end := range set {
+		g := &api.Grant{Role: part.role, EndsNs: end}
+		i, found := slices.BinarySearchFunc(grants, g, (*api.Grant).Compare)
+		if !found {
+			grants = slices.Insert(grants, i, g)
+		}
+		if part.zone != "" {
+			grants[i].Zones = append(grants[i].Zones, part.zone)
+		}
+	}
+	for _, g := range grants {
+		slices.Sort(g.Zones)
 	}
 	return grants
 }
 
-// changedGrants returns the grants that an operator has after the request. Removals come before
-// additions, so that one request can replace the zones of a role.
-func changedGrants(v *store.View, now []*api.Grant, r *api.UpdateOperatorRequest) ([]*api.Grant, error) {
-	if len(r.Grants) > 0 {
-		now = r.Grants
-	}
-	set := grantSet{}
-	if err := set.add(v, now); err != nil {
-		return nil, err
+// changedGrants returns the grants that the operator has after the request. Removals come before
+// additions, so that one request can replace the zones of a role, or give a lasting grant an end.
+func changedGrants(v *store.View, o *api.Operator, r *api.UpdateOperatorRequest) ([]*api.Grant, error) {
+	set, period := grantSet{}, time.Duration(r.ForNs)
+	err := set.add(v, r.Grants, period)
+	if len(r.Grants) == 0 {
+		err = cmp.Or(err, set.add(v, o.Grants, 0))
 	}
 	for _, g := range r.Remove {
-		if err := set.remove(g); err != nil {
-			return nil, err
+		err = cmp.Or(err, set.remove(g))
+	}
+	err = cmp.Or(err, set.add(v, r.Add, period))
+	return set.sorted(), err
+}
+
+// lastingWarnings names the grants that the request gives for a period, but that the operator
+// already has for good.
+func lastingWarnings(o *api.Operator, r *api.UpdateOperatorRequest) (warnings []string) {
+	for _, lasting := range o.LastingGrants() {
+		for _, part := range partsOf(lasting) {
+			if r.ForNs != 0 && slices.ContainsFunc(r.Add, func(g *api.Grant) bool { return slices.Contains(partsOf(g), part) }) {
+				text := strings.TrimSuffix(part.role+":"+part.zone, ":")
+				warnings = append(warnings, fmt.Sprintf("the grant %s does not end, because the operator already had it without an end. "+
+					"To give it one, repeat the command with --grant-rm %[1]s", text))
+			}
 		}
 	}
-	if err := set.add(v, r.Add); err != nil {
-		return nil, err
-	}
-	return set.sorted(), nil
+	return warnings
 }
 
 // grantWarnings says how the tasks of a zone can reach their nodes, for each zone in which the

@@ -73,8 +73,8 @@ func InviteOperator(ctx context.Context, s *core.Call, r *api.InviteOperatorRequ
 // invited returns the operator that the request invites. The record has no Meta if it is new. An
 // invitation never changes grants, so that a mistyped name cannot give a role to somebody else.
 func invited(s *core.Call, v *store.View, r *api.InviteOperatorRequest) (*api.Operator, error) {
-	set := grantSet{}
-	if err := set.add(v, r.Grants); err != nil {
+	set, id := grantSet{}, s.Request.NewID(s.ClusterID, api.Kind_KIND_OPERATOR)
+	if err := set.add(v, r.Grants, time.Duration(r.ForNs)); err != nil {
 		return nil, err
 	}
 	switch o := v.OperatorByName(r.Name); {
@@ -82,7 +82,9 @@ func invited(s *core.Call, v *store.View, r *api.InviteOperatorRequest) (*api.Op
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a new operator needs a role"),
 			"add --role, for example `--role deployer --zone prod`")
 	case o == nil:
-		return &api.Operator{Id: s.Request.NewID(s.ClusterID, api.Kind_KIND_OPERATOR), Name: r.Name, Grants: set.sorted()}, nil
+		return &api.Operator{Id: id, Name: r.Name, Grants: set.sorted()}, nil
+	case o.Id == id && r.ForNs != 0: // An earlier run of this call has given the grants an earlier end.
+		return o, nil
 	case len(set) > 0 && !api.SameGrants(o.Grants, set.sorted()):
 		return nil, warden.Hint(warden.Errorf(warden.CodeExists, "",
 			"the operator already exists, with other grants: %s", api.GrantsText(o.Grants)),

@@ -30,7 +30,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 		now := v.Operator(c.ID)
 		next := api.Clone(now)
 		c.Name = now.Name
-		next.Grants, err = changedGrants(v, now.Grants, r)
+		next.Grants, err = changedGrants(v, now, r)
 		if warden.CodeOf(err) == warden.CodeNotFound && s.Request.Effect(v) != nil {
 			c.Already = now.Meta // An earlier run of this call has removed the grant.
 			return c, nil
@@ -51,7 +51,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 					fmt.Sprintf("`wardenctl operator inspect %s` shows the IDs", now.Name))
 			}
 		}
-		c.Warnings = grantWarnings(v, now.Grants, next.Grants)
+		c.Warnings = slices.Concat(grantWarnings(v, now.Grants, next.Grants), lastingWarnings(next, r))
 		if len(c.Ops) == 0 && len(next.Keys) == len(now.Keys) &&
 			api.SameGrants(now.Grants, next.Grants) && slices.Equal(now.Subjects, next.Subjects) {
 			c.Already = now.Meta
@@ -88,7 +88,7 @@ func WhoAmI(_ context.Context, s *core.Call, _ *api.WhoAmIRequest) (*api.WhoAmIR
 		ApplyVersion: warden.ApplyVersion,
 	}
 	if s.Actor.Kind == policy.KindOperator {
-		o := v.Operator(s.Actor.Id)
+		o := s.Caller(v)
 		reply.OperatorId, reply.Grants, reply.Key = s.Actor.Id, o.GetGrants(), o.Key(s.Actor.KeyId)
 	}
 	describeDockerPort(s, v, reply)

@@ -21,11 +21,10 @@ import (
 // checks the planned operations even if the object is already as the caller wants it.
 func (s *Call) planAllowed(v *store.View, plan func(*store.View) (Change, error)) (Change, error) {
 	if s.Actor.Kind == policy.KindOperator {
-		o, err := v.Acting(s.Actor)
-		if err != nil {
+		if _, err := v.Acting(s.Actor); err != nil {
 			return Change{}, Denied(err)
 		}
-		s.Grants = o.Grants
+		s.Grants = s.Caller(v).GetGrants()
 	}
 	c, err := plan(v)
 	if err != nil {

@@ -31,12 +31,13 @@ func (s *Server) decide(a *api.Actor, method string, req any) (*Call, error) {
 
 // permit looks up the operator's grants, and checks them against the policy's table of calls.
 func (s *Call) permit(method string, req any) error {
-	o, err := s.Store.View().Acting(s.Actor)
+	v := s.Store.View()
+	o, err := v.Acting(s.Actor)
 	if err != nil {
 		return err
 	}
-	s.Grants = o.Grants
-	return policy.Permit(o.Name, o.Grants, method, lookup.ZoneOf(req))
+	s.Grants = s.Caller(v).GetGrants()
+	return policy.Permit(o.Name, s.Grants, method, lookup.ZoneOf(req))
 }
 
 // Limited reports whether the caller is an operator who is not an admin.

@@ -1,6 +1,8 @@
 package core
 
 import (
+	"time"
+
 	"warden"
 	"warden/api"
 	"warden/policy"
@@ -22,7 +24,13 @@ func (s *Call) narrow(v *store.View) *store.View {
 	if s.Actor.Kind != policy.KindOperator {
 		return v
 	}
-	return v.Narrow(v.Operator(s.Actor.Id))
+	return v.Narrow(s.Caller(v))
+}
+
+// Caller returns the record of the calling operator in v, without the grants that have ended. It
+// goes by the clock, because a leader with a full disk cannot remove such a grant.
+func (s *Call) Caller(v *store.View) *api.Operator {
+	return v.Whole().Operator(s.Actor.Id).At(time.Now().UnixNano())
 }
 
 // CheckNothingHidden refuses an operator's update that would replace a value with the placeholder

@@ -101,7 +101,10 @@ func mayUpdateNode(s *core.Call, v *store.View, now *api.Node, r *api.UpdateNode
 	}
 	asked := api.Clone(now)
 	asked.DesiredRole = cmp.Or(r.Role, now.DesiredRole)
-	return cmp.Or(s.Authorise(v, store.Put(asked, now.Meta.Version)), s.Require(policy.Maintain, cmp.Or(r.Zone, now.Zone)))
+	if r.Zone != "" && r.Zone != now.Zone {
+		return cmp.Or(s.Require(policy.Maintain, now.Zone), s.Authorise(v, store.Put(asked, now.Meta.Version)), s.Require(policy.Maintain, r.Zone))
+	}
+	return s.Authorise(v, store.Put(asked, now.Meta.Version))
 }
 
 func relabel(n *api.Node, r *api.UpdateNodeRequest) (warnings []string, err error) {

@@ -116,7 +116,7 @@ type seer func(kind api.Kind, zones []string) bool
 
 // newSeer returns the seer for the grants that the caller has in v.
 func newSeer(s *core.Call, v *store.View) seer {
-	all, grants := v.SeesAllZones(), v.Whole().Operator(s.Actor.Id).GetGrants()
+	all, grants := v.SeesAllZones(), s.Caller(v).GetGrants()
 	return func(kind api.Kind, zones []string) bool { return all || store.Sees(grants, kind, zones) }
 }
 

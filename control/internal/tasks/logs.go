@@ -136,7 +136,7 @@ func beforeLogs(ctx context.Context, s *core.Call, v *store.View, c logChoice) e
 		add(api.Kind_KIND_SERVICE, t.ServiceId, t.ServiceName, t.GetSpec().GetZone())
 	}
 	for _, o := range read {
-		if err := s.Require(policy.Read, o.Zones[0]); err != nil {
+		if err := s.Require(policy.Logs, o.Zones[0]); err != nil {
 			return err
 		}
 	}
@@ -186,7 +186,7 @@ type failedLog struct {
 // tasks returns the chosen tasks whose logs the caller may read, newest first. A service that moves
 // has tasks in two zones.
 func (l *logCall) tasks(v *store.View) []*api.Task {
-	return slices.DeleteFunc(l.chosen.in(v), func(t *api.Task) bool { return !l.s.Holds(policy.Read, t.GetSpec().GetZone()) })
+	return slices.DeleteFunc(l.chosen.in(v), func(t *api.Task) bool { return !l.s.Holds(policy.Logs, t.GetSpec().GetZone()) })
 }
 
 // readTasks starts reading the logs of the existing tasks.

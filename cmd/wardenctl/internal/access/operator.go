@@ -1,22 +1,19 @@
 package access
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/policy"
 )
 
 func OperatorCommand(c *cli.Run) *cobra.Command {
@@ -24,60 +21,6 @@ func OperatorCommand(c *cli.Run) *cobra.Command {
 		"  wardenctl operator invite alice --role deployer --zone prod\n  wardenctl operator ls",
 		operatorInviteCommand(c), operatorCreateCommand(c), operatorListCommand(c), operatorInspectCommand(c), operatorUpdateCommand(c),
 		operatorRemoveCommand(c))
-}
-
-const rolesHelp = `Three roles apply to zones. A viewer lists and inspects. A deployer also reads logs, runs commands in
-tasks, and changes services, secrets, configs, networks and volumes. A deployer can therefore read every secret of the zone. A
-maintainer also adds, drains and removes workers.
-
-Three roles apply to the whole cluster. The role backup takes encrypted backups and sees nothing. An auditor views all zones and
-reads the audit log. An admin may do everything.`
-
-// roleFlags are --role and --zone, which together make one grant.
-type roleFlags struct {
-	role  string
-	zones []string
-}
-
-func (f *roleFlags) add(flags *pflag.FlagSet, help string) {
-	var names []string
-	for _, r := range policy.Roles() {
-		names = append(names, r.Name)
-	}
-	opt.Var(flags, &f.role, "role", strings.Join(names, "|"), help, func(s string) (string, error) {
-		if f.role != "" {
-			return "", errors.New("give one role; `wardenctl operator update --grant-add` adds more")
-		}
-		if s = strings.ToLower(strings.TrimSpace(s)); !slices.Contains(names, s) {
-			return "", errors.New("want one of " + strings.Join(names, ", "))
-		}
-		return s, nil
-	})
-	flags.StringSliceVar(&f.zones, "zone", nil, "`ZONE` in which the role applies (repeatable)")
-}
-
-// grants returns the grant that the flags describe, or nil if neither was given.
-func (f *roleFlags) grants(cmd *cobra.Command) ([]*api.Grant, error) {
-	switch {
-	case f.role != "":
-		return []*api.Grant{{Role: f.role, Zones: trimmed(f.zones)}}, nil
-	case len(f.zones) > 0:
-		return nil, opt.Usage(cmd, "--zone needs --role")
-	}
-	return nil, nil
-}
-
-// parseGrants parses grants of the form ROLE or ROLE:ZONE[,ZONE...]. The manager checks the names.
-func parseGrants(texts []string) (grants []*api.Grant) {
-	for _, text := range texts {
-		role, zones, zoned := strings.Cut(text, ":")
-		g := &api.Grant{Role: strings.ToLower(strings.TrimSpace(role))}
-		if zoned {
-			g.Zones = trimmed(strings.Split(zones, ","))
-		}
-		grants = append(grants, g)
-	}
-	return grants
 }
 
 // trimmed returns the words without the spaces around them.
@@ -124,11 +67,11 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 				return err
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := needsOperators(ctx, d); err != nil {
+				if err := role.needs(ctx, d); err != nil {
 					return err
 				}
 				reply, err := d.Control.InviteOperator(ctx,
-					&api.InviteOperatorRequest{Name: args[0], Grants: grants, TtlNs: int64(ttl), StaticNs: int64(static)})
+					&api.InviteOperatorRequest{Name: args[0], Grants: grants, TtlNs: int64(ttl), StaticNs: int64(static), ForNs: int64(role.period)})
 				if err != nil {
 					return err
 				}
@@ -174,11 +117,11 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 				return err
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := d.Needs(ctx, warden.DockerTLSVersion, "`wardenctl operator create`"); err != nil {
+				if err := cmp.Or(d.Needs(ctx, warden.DockerTLSVersion, "`wardenctl operator create`"), role.needs(ctx, d)); err != nil {
 					return err
 				}
 				if err := c.Outcome(d.Control.CreateOperator(ctx,
-					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects})); err != nil {
+					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects, ForNs: int64(role.period)})); err != nil {
 					return err
 				}
 				return c.Println(args[0])
@@ -227,6 +170,7 @@ connections that use the key.
 ` + subjectsHelp + "\n\n" + rolesHelp,
 		Example: `  wardenctl operator update alice --role viewer --zone prod
   wardenctl operator update alice --grant-add deployer:test --grant-rm auditor
+  wardenctl operator update alice --grant-add maintainer:prod --for 4h
   wardenctl operator update alice --key-rm 7kq0d2m4x1zz
   wardenctl operator update alice --subject-add 'CN=alice,O=Acme'`,
 		Args:              opt.Takes(1, 1),
@@ -236,11 +180,14 @@ connections that use the key.
 			if err != nil {
 				return err
 			}
+			if role.period != 0 && len(grants)+len(add) == 0 {
+				return opt.Usage(cmd, "--for needs --grant-add or --role")
+			}
 			if len(grants)+len(add)+len(remove)+len(keys)+len(bind)+len(unbind) == 0 {
 				return opt.Usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --subject-add or --subject-rm")
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := needsOperators(ctx, d); err != nil {
+				if err := role.needs(ctx, d); err != nil {
 					return err
 				}
 				if err := d.NeedsIf(ctx, len(bind)+len(unbind) > 0, warden.DockerTLSVersion, "a subject"); err != nil {
@@ -248,7 +195,7 @@ connections that use the key.
 				}
 				reply, err := d.Control.UpdateOperator(ctx, &api.UpdateOperatorRequest{
 					Reference: args[0], Grants: grants, Add: parseGrants(add), Remove: parseGrants(remove), RemoveKeys: keys, AddSubjects: bind,
-					RemoveSubjects: unbind,
+					RemoveSubjects: unbind, ForNs: int64(role.period),
 				})
 				if err != nil {
 					return err

@@ -195,12 +195,10 @@ func privileges(f facts, add report) {
 	}
 }
 
-func isAdmin(o *api.Operator) bool { return policy.Holds(o.GetGrants(), policy.Administer, "") }
-
 func namedAdmin(f facts, add report) {
 	isValid := func(k *api.OperatorKey) bool { return k.GetExpiresNs() > f.now.UnixNano() }
 	canAct := func(o *api.Operator) bool {
-		return isAdmin(o) && (len(o.GetSubjects()) > 0 || slices.ContainsFunc(o.GetKeys(), isValid))
+		return policy.Holds(o.LastingGrants(), policy.Administer, "") && (len(o.GetSubjects()) > 0 || slices.ContainsFunc(o.GetKeys(), isValid))
 	}
 	if !slices.ContainsFunc(f.operators, canAct) {
 		add("", "no admin is logged in as an operator, so admins work at a manager's socket, and the audit log cannot name them",
@@ -218,7 +216,7 @@ func staticAdmins(f facts, add report) {
 				flags += " --key-rm " + shellword.Quote(k.GetId())
 			}
 		}
-		if flags != "" && isAdmin(o) {
+		if flags != "" && policy.Holds(o.GetGrants(), policy.Administer, "") {
 			add(o.GetName(), "admin "+o.GetName()+" has a static key, and a copy of such a key raises no alarm",
 				"wardenctl operator update "+shellword.Quote(o.GetName())+flags)
 		}

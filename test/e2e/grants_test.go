@@ -1,0 +1,47 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"warden/test/testcluster"
+)
+
+// TestRolesForAnIncident gives a viewer the two narrow roles for a while.
+func TestRolesForAnIncident(t *testing.T) {
+	t.Parallel()
+	testcluster.Root(t)
+	c := testcluster.New(t)
+	m, w := c.Host("m1"), c.Host("w1")
+	m.Ctl("swarm", "init")
+	m.Ctl("zone", "create", "prod")
+	w.Join(m.Token("worker", "--zone", "prod"), m)
+	m.Ctl("service", "create", "--no-resolve-image", "--zone", "prod", "--name", "web", "--env", "PASSWORD="+canary,
+		"host", "sh", "-c", "echo hello; exec sleep 1000")
+	testcluster.AwaitRunning(t, m, "web", 1)
+	alice := m.Invite("alice", "--role", "viewer", "--zone", "prod")
+	wantRefusal(t, alice, "--grant-add observer:prod", "service", "logs", "web")
+
+	m.Ctl("operator", "update", "alice", "--grant-add", "observer:prod", "--grant-add", "drainer:prod", "--for", "4h")
+	if got := alice.Ctl("service", "inspect", "web"); strings.Contains(got, canary) || !strings.Contains(got, "PASSWORD=(hidden)") {
+		t.Errorf("an observer's inspect = %s, want the value hidden", got)
+	}
+	testcluster.AwaitOutput(t, alice, "hello", "service", "logs", "web")
+	wantRefusal(t, alice, "deployer:prod", "service", "scale", "web=2")
+	wantRefusal(t, alice, "maintainer:prod", "node", "update", "--label-add", "a=b", "w1")
+	wantRefusal(t, alice, "maintainer:prod", "swarm", "join-token", "worker")
+
+	// A second --for moves the end. The follower connects after that change, so only the end cuts it.
+	m.Ctl("operator", "update", "alice", "--grant-add", "observer:prod", "--for", "4s")
+	logs := alice.Start("service", "logs", "-f", "web")
+	if code := logs.Wait(); code == 0 || !strings.Contains(logs.Output(), "grant") {
+		t.Errorf("the follower after the end = exit %d, %s", code, logs.Output())
+	}
+	testcluster.AwaitOutput(t, m, "end grant", "audit", "ls", "--object", "alice")
+	if got := alice.Line("whoami", "--format", "{{.Grants}}"); !strings.HasPrefix(got, "drainer:prod (until ") || !strings.HasSuffix(got, ") viewer:prod") {
+		t.Errorf("the grants after the end = %q", got)
+	}
+
+	alice.Ctl("node", "update", "--availability", "drain", "w1")
+	alice.Ctl("node", "rm", "--compromised", "w1")
+}
