@@ -79,7 +79,9 @@ var may = map[string]string{
 	"store/rafttransport": ".",
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
 	"store/state": ". api audit policy taskspec secrets/recipe internal/fieldrule internal/releases internal/shellword " +
-		"store/state/internal/describe store/state/internal/check",
+		"store/state/internal/describe store/state/internal/check store/state/internal/intern store/state/internal/veil",
+	"store/state/internal/intern":   ". api",
+	"store/state/internal/veil":     ". api internal/fieldrule",
 	"store/state/internal/check":    ". api audit",
 	"store/state/internal/describe": ". api internal/fieldrule",
 	"store/storetest":               ". api identity secrets store internal/keyset internal/sensitive",

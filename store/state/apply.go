@@ -3,6 +3,7 @@ package state
 import (
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/intern"
 )
 
 // tx is the transaction that applies one command. Its methods read and write records and cache sums
@@ -30,7 +31,7 @@ type tx struct {
 	holders map[Key]*holder           // cache: the addresses of nodes and networks
 	usedUp  bool                      // the pools have no free address block
 	company company                   // cache for the checks of affinities
-	moments moments                   // state times that the command's tasks share
+	moments intern.Moments            // state times that the command's tasks share
 	meta    *api.Meta                 // of the last stored record; a task may share it
 	maker   *api.Task                 // the task whose values the command stores, or nil
 	cursors
@@ -108,7 +109,7 @@ func (x *tx) copies(serviceID string) map[string]int {
 
 func newTx(s *State, txn *db, index uint64, now int64, cmd *api.Command) *tx {
 	x := &tx{s: s, base: s.db, txn: txn, index: index, now: now, cmd: cmd, written: make(map[Key]Record, len(cmd.GetOperations())), added: map[api.Kind]int{},
-		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: moments{}, cursors: s.cursors}
+		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: intern.Moments{}, cursors: s.cursors}
 	x.age = s.log.age
 	x.genesis, x.rules = x.cluster() == nil, x.cluster().GetApplyVersion()
 	for _, o := range cmd.GetOperations() {
@@ -336,7 +337,7 @@ func (x *tx) store(kind api.Kind, old, next Record) uint64 {
 		x.rules = c.GetApplyVersion()
 	}
 	if kind == api.Kind_KIND_TASK {
-		x.s.specs.share(as[*api.Task](old), next.(*api.Task))
+		x.s.specs.Share(as[*api.Task](old), next.(*api.Task))
 		x.shift(as[*api.Task](old), next.(*api.Task))
 	}
 	x.txn.put(kind, next)
@@ -367,7 +368,7 @@ func (x *tx) remove(kind api.Kind, old Record) {
 	if kind == api.Kind_KIND_TASK {
 		x.shift(as[*api.Task](old), nil)
 		if id := old.(*api.Task).GetServiceId(); x.find(api.Kind_KIND_SERVICE, id) == nil {
-			x.s.specs.forget(id)
+			x.s.specs.Forget(id)
 		}
 	}
 	x.added[kind]--

@@ -1,24 +1,12 @@
 package state
 
 import (
-	"fmt"
-	"slices"
-	"strings"
-
-	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/store/state/internal/veil"
 )
 
 // This file decides which fields of a visible record an operator sees. Each sensitive field has a
 // replacement of its own. No function here modifies its argument.
-
-const (
-	// hidden replaces a value that the operator may not read.
-	hidden = "(hidden)"
-	// detailsHidden replaces a text that may quote the output or the settings of a task.
-	detailsHidden = "the details need the role deployer"
-)
 
 // veiled returns a visible record without the texts and the data that the operator may not read.
 // Every record of a narrowed view passes here, so no message that is built from the view can quote
@@ -29,7 +17,7 @@ func (s *sight) veiled(db source, record any) any {
 		if r.GetStatus().GetError() != "" && !s.read.has(r.GetSpec().GetZone()) {
 			r = api.Shallow(r)
 			r.Status = api.Shallow(r.Status)
-			r.Status.Error = failure(r.Status) + "; " + detailsHidden
+			r.Status.Error = veil.Failure(r.Status) + "; " + veil.Details
 		}
 		return r
 	case *api.Service:
@@ -44,17 +32,6 @@ func (s *sight) veiled(db source, record any) any {
 	return record
 }
 
-// failure says what went wrong with a task, from those fields of its status that hold no text.
-func failure(st *api.TaskStatus) string {
-	switch {
-	case st.GetHealth() == api.Health_HEALTH_UNHEALTHY:
-		return "the task is unhealthy"
-	case st.GetExitCode() != 0:
-		return fmt.Sprintf("exit code %d", st.GetExitCode())
-	}
-	return "the node reported an error"
-}
-
 // veiledService hides the message of an update or round, which quotes the error of a task. Of a
 // previous spec in a hidden zone it keeps only the zone, which decides who may roll the service
 // back.
@@ -67,12 +44,12 @@ func (s *sight) veiledService(r *api.Service) *api.Service {
 	if r.GetUpdateStatus().GetMessage() != "" && !(s.read.has(zone) && s.read.has(was)) {
 		r = api.Shallow(r)
 		r.UpdateStatus = api.Shallow(r.UpdateStatus)
-		r.UpdateStatus.Message = detailsHidden
+		r.UpdateStatus.Message = veil.Details
 	}
 	if r.GetRounds().GetMessage() != "" && !s.read.has(zone) {
 		r = api.Shallow(r)
 		r.Rounds = api.Shallow(r.Rounds)
-		r.Rounds.Message = detailsHidden
+		r.Rounds.Message = veil.Details
 	}
 	if !s.view.has(was) {
 		r = api.Shallow(r)
@@ -93,7 +70,7 @@ func (v *View) Shown(o *api.Object) *api.Object {
 	switch _, record := Unwrap(o); r := record.(type) {
 	case *api.Cluster:
 		if !s.view.all {
-			return Wrap(clusterForZones(r))
+			return Wrap(veil.Cluster(r))
 		}
 	case *api.Task:
 		r = api.Shallow(r)
@@ -111,20 +88,6 @@ func (v *View) Shown(o *api.Object) *api.Object {
 	return o
 }
 
-// clusterForZones returns what an operator who sees only some zones may read of the cluster.
-func clusterForZones(c *api.Cluster) *api.Cluster {
-	out := &api.Cluster{}
-	for f, v := range c.ProtoReflect().Range {
-		if fieldrule.Is(f, fieldrule.Private) {
-			out.ProtoReflect().Set(f, v)
-		}
-	}
-	if c.Restore != nil {
-		out.Restore = &api.Restore{Held: c.Restore.Held, Exported: c.Restore.Exported}
-	}
-	return out
-}
-
 func (s *sight) shownService(spec *api.ServiceSpec) *api.ServiceSpec {
 	if spec == nil {
 		return nil
@@ -134,52 +97,13 @@ func (s *sight) shownService(spec *api.ServiceSpec) *api.ServiceSpec {
 	return spec
 }
 
-// shownTask hides the values of the environment and the command lines, because passwords are often
-// passed as arguments. The names of the variables stay.
 func (s *sight) shownTask(spec *api.TaskSpec) *api.TaskSpec {
 	if spec == nil || s.read.has(spec.GetZone()) {
 		return spec
 	}
-	out := api.Shallow(spec)
-	out.Command, out.Env = hideAfter(0, spec.Command), nil
-	for _, variable := range spec.Env {
-		name, _, _ := strings.Cut(variable, "=")
-		out.Env = append(out.Env, name+"="+hidden)
-	}
-	if c := spec.Container; c != nil {
-		out.Container = api.Shallow(c)
-		out.Container.Entrypoint = hideAfter(0, c.Entrypoint)
-	}
-	if h := spec.Health; h != nil {
-		out.Health = api.Shallow(h)
-		out.Health.Test = hideAfter(1, h.Test) // The first word is the form of the test.
-	}
-	return out
+	return veil.Task(spec)
 }
 
 // HiddenPart names a part of the spec that holds the placeholder which Shown puts in place of a
 // value, such as "variable PASSWORD". It returns "" if no part does. Pure.
-func HiddenPart(spec *api.TaskSpec) string {
-	for _, variable := range spec.GetEnv() {
-		if name, value, _ := strings.Cut(variable, "="); value == hidden {
-			return "variable " + warden.Clip(name)
-		}
-	}
-	switch {
-	case slices.Contains(spec.GetCommand(), hidden):
-		return "the command"
-	case slices.Contains(spec.GetContainer().GetEntrypoint(), hidden):
-		return "the entrypoint"
-	case slices.Contains(spec.GetHealth().GetTest(), hidden):
-		return "the health check"
-	}
-	return ""
-}
-
-// hideAfter keeps the first n words, and replaces all others with a single word.
-func hideAfter(n int, words []string) []string {
-	if len(words) <= n {
-		return words
-	}
-	return append(words[:n:n], hidden)
-}
+func HiddenPart(spec *api.TaskSpec) string { return veil.HiddenPart(spec) }

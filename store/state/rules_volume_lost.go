@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/veil"
 )
 
 // This file keeps Service.LostVolumes. Each change that cuts a slot off from its data adds a loss,
@@ -301,7 +302,7 @@ func (s *sight) veiledLosses(r *api.Service) *api.Service {
 	r = api.Clone(r)
 	for _, l := range r.LostVolumes {
 		if !s.view.has(l.Zone) {
-			l.NodeId, l.Hostname, l.Zone = "", hidden, ""
+			l.NodeId, l.Hostname, l.Zone = "", veil.Value, ""
 		}
 	}
 	return r

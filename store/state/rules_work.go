@@ -462,7 +462,7 @@ func noteStateTime(x *tx, old, next *api.Task) {
 		// record.
 		next.States = make([]*api.StateTime, len(had)+1)
 		copy(next.States, had)
-		next.States[len(had)] = x.moments.at(state, x.now)
+		next.States[len(had)] = x.moments.At(state, x.now)
 	}
 }
 

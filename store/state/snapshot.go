@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/intern"
 )
 
 // snapshotFormat is the lowest format number of a snapshot. A state with a higher apply version
@@ -217,11 +218,11 @@ type restorer struct {
 	s       *State
 	txn     *db
 	records int
-	moments moments
+	moments intern.Moments
 }
 
 func newRestorer(s *State) *restorer {
-	return &restorer{s: s, txn: s.db.edit(), moments: moments{}}
+	return &restorer{s: s, txn: s.db.edit(), moments: intern.Moments{}}
 }
 
 // object inserts one record. It returns CodeCorrupt if the record has no ID, was already
@@ -245,8 +246,8 @@ func (r *restorer) object(o *api.Object) error {
 		if max(len(t.NodeId), len(t.ServiceName)) > warden.NameMax || len(t.GetSpec().GetMounts()) > mountsReadMax {
 			return warden.Errorf(warden.CodeCorrupt, op, "task %s is too large", warden.Clip(t.Id))
 		}
-		r.s.specs.share(nil, t)
-		r.moments.share(t)
+		r.s.specs.Share(nil, t)
+		r.moments.Share(t)
 	}
 	r.s.counts[kind]++
 	r.txn.put(kind, rec)

@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store/state/internal/describe"
+	"warden/store/state/internal/intern"
 )
 
 // State is the replicated state of a cluster. It takes encoded commands and returns their results,
@@ -18,7 +19,7 @@ type State struct {
 	time   int64  // time of the last command in Unix nanoseconds; only resetTime lowers it
 	stored int    // number of rows in the table requests
 	counts map[api.Kind]int
-	specs  specs
+	specs  intern.Specs
 	cursors
 	log     auditLog
 	audited [][]byte // see Audited

@@ -68,7 +68,7 @@ func resetTime(x *tx) error {
 		}
 		if t, ok := next.(*api.Task); ok {
 			t.Spec = old.(*api.Task).GetSpec()
-			x.moments.share(t)
+			x.moments.Share(t)
 		}
 		x.amend(kind, next)
 	}

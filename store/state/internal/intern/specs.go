@@ -1,4 +1,5 @@
-package state
+// Package intern lets the tasks in the state share equal values, to save memory.
+package intern
 
 import (
 	"bytes"
@@ -9,11 +10,11 @@ import (
 	"warden/api"
 )
 
-// specs interns task specs, so that equal tasks of a service share one spec in memory. Otherwise
+// Specs interns task specs, so that equal tasks of a service share one spec in memory. Otherwise
 // 10,000 tasks that were decoded from commands or a snapshot would hold 10,000 copies. Sharing is
-// safe because records are immutable. The zero value is ready to use. specs is not safe for
+// safe because records are immutable. The zero value is ready to use. Specs is not safe for
 // concurrent use.
-type specs struct {
+type Specs struct {
 	known map[string][]knownSpec // by service ID, at most specsPerService each, the newest last
 	names map[string]string      // interned IDs and names of services and nodes, at most namesMax
 	buf   []byte
@@ -34,7 +35,7 @@ type knownSpec struct {
 
 // name interns text. Strings that share their memory compare faster, which helps code that scans
 // many tasks.
-func (s *specs) name(text string) string {
+func (s *Specs) name(text string) string {
 	known, ok := s.names[text]
 	if ok {
 		return known
@@ -46,12 +47,12 @@ func (s *specs) name(text string) string {
 	return text
 }
 
-// forget drops the cached specs of a removed service. It may be called repeatedly.
-func (s *specs) forget(serviceID string) { delete(s.known, serviceID) }
+// Forget drops the cached specs of a removed service. It may be called repeatedly.
+func (s *Specs) Forget(serviceID string) { delete(s.known, serviceID) }
 
-// share replaces the spec, the service's ID and name, and the node ID of next with equal shared
+// Share replaces the spec, the service's ID and name, and the node ID of next with equal shared
 // values, just before next is stored. old is the stored version of the task, or nil.
-func (s *specs) share(old, next *api.Task) {
+func (s *Specs) Share(old, next *api.Task) {
 	next.ServiceId, next.ServiceName, next.NodeId = s.name(next.ServiceId), s.name(next.ServiceName), s.name(next.NodeId)
 	if next.GetSpec() == nil || next.Spec == old.GetSpec() {
 		return
