@@ -42,7 +42,7 @@ func TestInviteOperator(t *testing.T) {
 	}{
 		{invite("alice", "admin"), warden.CodeExists, "deployer:pci"},
 		{invite("bob", ""), warden.CodeInvalid, "--role"},
-		{invite("bob", "root"), warden.CodeInvalid, "viewer, deployer"},
+		{invite("bob", "root"), warden.CodeInvalid, "viewer, observer"},
 		{invite("bob", "viewer"), warden.CodeInvalid, "--zone"},
 		{invite("bob", "admin:pci"), warden.CodeInvalid, "whole cluster"},
 		{invite("bob", "viewer:pcj"), warden.CodeNotFound, "pcj"},

@@ -34,7 +34,7 @@ var wholeViews = map[string]string{
 	"sendNotes":       "reads the apply version",
 	"Named":           "describes a refusal for the audit log, not for the caller",
 	"Hidden":          "describes hidden objects for the audit log, never for the caller",
-	"newSeer":         "reads the caller's own grants",
+	"Caller":          "reads the caller's own grants",
 	"WhoAmI":          "names the manager",
 	"Status":          "names the managers",
 	"hiddenManagers":  "names the managers",
@@ -176,7 +176,8 @@ func TestValuesNeedTheRightToRead(t *testing.T) {
 		{method: "Logs", request: &api.ControlLogsRequest{References: []string{"a-web"}}},
 		{method: "Logs", request: &api.ControlLogsRequest{References: []string{steadyID(api.Kind_KIND_TASK, "a-task")}}},
 	}
-	for grants, want := range map[string]bool{"viewer:a": false, "auditor": false, "deployer:b viewer:a": false, "deployer:a": true, "auditor deployer:a": true, "admin": true} {
+	for grants, want := range map[string]bool{"viewer:a": false, "observer:a": false, "drainer:a": false, "auditor": false,
+		"deployer:b viewer:a": false, "deployer:a": true, "auditor deployer:a": true, "admin": true} {
 		amongTenants(t, grants, func(t *testing.T, w tenancy) {
 			for _, r := range reads {
 				replies, err := w.ask(t.Context(), w.alice, r.method, r.request)
@@ -192,7 +193,7 @@ func TestValuesNeedTheRightToRead(t *testing.T) {
 					t.Errorf("%s: %s(%v) shows a value of zone x:\n%s", grants, r.method, r.request, text)
 				}
 				if err != nil {
-					wantError(t, grants+": "+r.method, err, warden.CodeDenied, "--grant-add deployer:")
+					wantError(t, grants+": "+r.method, err, warden.CodeDenied, map[bool]string{true: "--grant-add observer:", false: "--grant-add deployer:"}[r.method == "Logs"])
 				}
 			}
 		})

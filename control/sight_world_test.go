@@ -240,7 +240,12 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 	}
 	w := &world{store: storetest.Open(t, c.Id, self, objects...), cluster: f, self: self}
 	f.relay = func(_ context.Context, nodeID string, r *api.LogsRequest, send func(*api.LogChunk) error) error {
-		env := w.store.View().Task(r.TaskId).GetSpec().GetEnv()
+		v := w.store.View()
+		spec, grants := v.Task(r.TaskId).GetSpec(), v.OperatorByName("alice").GetGrants()
+		env := spec.GetEnv()
+		if policy.Holds(grants, policy.Logs, spec.GetZone()) && !policy.Holds(grants, policy.Read, spec.GetZone()) {
+			env = nil // An observer sees whatever a task prints.
+		}
 		return send(&api.LogChunk{TaskId: r.TaskId, NodeId: nodeID, TimeNs: 1, Data: []byte(cmp.Or(strings.Join(env, " "), "line"))})
 	}
 	w.Server = control.New(control.Config{

@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/policy"
 	"warden/store"
 )
 
@@ -49,7 +51,7 @@ func approve(ctx context.Context, s *core.Call, ref string, key []byte) (*api.Ch
 		}
 		n := v.Node(id)
 		c.ID, c.Name = id, n.Hostname
-		if err := s.Owns(v, n); err != nil {
+		if err := cmp.Or(s.Require(policy.Maintain, n.Zone), s.Owns(v, n)); err != nil {
 			return c, warden.Wrap(op, err)
 		}
 		now := time.Now()

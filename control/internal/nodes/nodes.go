@@ -101,10 +101,11 @@ func mayUpdateNode(s *core.Call, v *store.View, now *api.Node, r *api.UpdateNode
 	}
 	asked := api.Clone(now)
 	asked.DesiredRole = cmp.Or(r.Role, now.DesiredRole)
-	if r.Zone != "" && r.Zone != now.Zone {
-		return cmp.Or(s.Require(policy.Maintain, now.Zone), s.Authorise(v, store.Put(asked, now.Meta.Version)), s.Require(policy.Maintain, r.Zone))
+	relabel(asked, r) // The plan reports a malformed label.
+	if r.Zone == "" || r.Zone == now.Zone {
+		return s.Authorise(v, store.Put(asked, now.Meta.Version))
 	}
-	return s.Authorise(v, store.Put(asked, now.Meta.Version))
+	return cmp.Or(s.Require(policy.Maintain, now.Zone), s.Authorise(v, store.Put(asked, now.Meta.Version)), s.Require(policy.Maintain, r.Zone))
 }
 
 func relabel(n *api.Node, r *api.UpdateNodeRequest) (warnings []string, err error) {

@@ -1,0 +1,40 @@
+package control_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"warden"
+	"warden/api"
+)
+
+// No leader's loop runs here, so the ended grant stays in the record.
+func TestAnEndedGrantShowsNothing(t *testing.T) {
+	amongTenants(t, "viewer:b", func(t *testing.T, w tenancy) {
+		give := func(grant string, period time.Duration) *api.ChangeReply {
+			t.Helper()
+			request := &api.UpdateOperatorRequest{Reference: "alice", Add: typedGrants(grant), ForNs: int64(period)}
+			return w.must(t, root, "UpdateOperator", request)[0].(*api.ChangeReply)
+		}
+		sees := func() error {
+			_, err := w.ask(t.Context(), w.alice, "List", &api.ListRequest{Kind: api.Kind_KIND_SERVICE, References: []string{"a-web"}})
+			return err
+		}
+		give("viewer:a", time.Hour)
+		if reply := give("viewer:a,b", time.Minute); len(reply.Warnings) != 1 || !strings.Contains(reply.Warnings[0], "--grant-rm viewer:b") {
+			t.Errorf("the warnings about a grant that lasts already = %q", reply.Warnings)
+		}
+		if err := sees(); err != nil {
+			t.Errorf("List before the end = %v", err)
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		wantError(t, "List after the end", sees(), warden.CodeNotFound, "a-web")
+		give("viewer:a", 0)
+		if got := api.GrantsText(w.store.View().OperatorByName("alice").Grants); got != "viewer:a,b" {
+			t.Errorf("the grants after one without an end = %s, want viewer:a,b", got)
+		}
+	})
+}
