@@ -310,6 +310,23 @@ func TestOnlyTheFirstRoundAfterARestoreSkipsTheWait(t *testing.T) {
 	w.wantStatus("its round waits for tasks of app")
 }
 
+// Two attempts must not run at once, so the next round waits until the node has stopped the task.
+func TestAnEvictionsRoundWaitsForTheTaskOfTheRoundThatItReplaces(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec())
+	w.succeed("one")
+	request := &api.RequestRound{ServiceId: w.store.View().ServiceByName("job").Id, Cause: api.RoundCause_ROUND_CAUSE_RESTORE}
+	storetest.Propose(t, w.store, &api.Operation{Of: &api.Operation_RequestRound{RequestRound: request}})
+	replaced := w.placed("job")
+	w.request(&api.RoundOptions{Eviction: true})
+	w.until("the task is told to stop", func(v *store.View) bool { return v.Task(replaced.Id).Past() })
+	w.wantStatus("its round waits for tasks of job")
+	storetest.Propose(t, w.store, storetest.Report(replaced, api.TaskState_TASK_SHUTDOWN))
+	if task := w.placed("job"); !slices.Contains(task.Spec.Env, "WARDEN_ROUND=eviction") {
+		t.Errorf("the next task's environment is %q, want the eviction as the cause", task.Spec.Env)
+	}
+}
+
 func TestARollbackDoesNotMixTheValuesOfTwoRounds(t *testing.T) {
 	w := newRenewing(t)
 	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Makes = &api.Making{Secrets: []string{"cert", "pw"}} }))
