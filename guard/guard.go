@@ -3,7 +3,12 @@
 // A zone has one chain of signed entries. Each entry adds or removes lines, and the lines that
 // remain are the [Charter]. Signers prepare an entry with a [Draft] and sign it with [Sign]. Nodes,
 // signers and managers all check entries with [Charter.Append]. A node runs what [Charter.Match]
-// returns, and opens secrets with its [Keys].
+// returns, and opens secrets with its [Keys]. Managers check signatures only to keep the chain
+// sound.
+//
+// No field of a task names its order. Match finds the orders that cover the manager's spec, and the
+// agent builds and stores its own record from the signed spec. A manager therefore cannot relabel a
+// running task.
 //
 // Invariant: what the charter does not list is invalid. A valid chain proves nothing by itself,
 // because anybody can start one. The caller must also find a pin that it trusts in the chain.

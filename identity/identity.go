@@ -5,6 +5,14 @@
 // the commit to its caller. Package dispatcher talks to nodes, and identity/keeper is the nodes'
 // side.
 //
+// A manager calls Identify, the node answers with a new public key for each task that is due, and
+// the next call brings the certificates. The manager thus remembers nothing about single tasks, and
+// any manager can take over.
+//
+// Nodes confirm the steps of a rotation outside the log, and rotation.go decides when the next step
+// is due. The need for a rotation follows from tombstones and the CA's age, so a new leader cannot
+// miss one.
+//
 // Invariants:
 //   - Every name in a task's SVID comes from the task's record, never from its node.
 //   - In a rotation, a CA enters the bundle before it signs for tasks, and leaves the bundle after

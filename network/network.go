@@ -2,6 +2,9 @@
 // updates (api.NetworkSet, "sets") that managers send. It is divided into scopes: one table for
 // each network, one for the node's peers, and one for published ports. The package does no I/O.
 //
+// A network is a set of services, not a range of addresses, so a task has one address in all its
+// networks. Package store/state gives out addresses and ports while it applies a command.
+//
 // On managers, network/feed computes the sets from the replicated state. On nodes, the network
 // process (network/plane) makes the host's network match the State. It uses network/rules for
 // addresses, routes and the packet filter, network/tunnel for encryption between nodes,

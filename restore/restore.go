@@ -5,8 +5,9 @@
 // has checked it. [ReadLater] reads an export of the audit log, from which Prepare repeats the
 // removals and the changes of nodes' keys.
 //
-// The package writes no file. Package backup reads the backup, and package daemon stores the
-// result.
+// The package writes no file: it applies ordinary commands to the backup's state in memory. Package
+// backup reads the backup, and package daemon stores the result as one snapshot. The field
+// Cluster.restore.held then stops all assignments.
 //
 // Invariants of the result:
 //   - No node but the new manager is approved. No token and no key of an operator is valid.

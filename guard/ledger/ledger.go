@@ -4,6 +4,8 @@
 // Invariants:
 //   - The node acts only on a whole charter: the chain contains the node's pin, and each listed
 //     order has its spec. Anything less counts as held back, and the older charter stays in force.
+//     Otherwise a manager could withhold one spec, and the node would pass that service's name to
+//     an outside resolver.
 //   - A charter is on disk before the node acts on it.
 //   - No manager can shorten the chain or move the node to another branch.
 package ledger

@@ -3,6 +3,7 @@
 // Package guard decides what is valid.
 //
 // The folder is the signer's trust anchor: whoever can write it can name another zone key.
+// wardenctl stores a signed entry in the folder, uploads it, and then makes the ordinary calls.
 //
 // Invariants:
 //   - The folder holds no zone key and no plaintext of a secret.

@@ -2,7 +2,7 @@
 // (api.NetworkSet, "sets") for each node.
 //
 // Package dispatcher sends the sets. It requests the next set when the node has acknowledged the
-// previous one.
+// previous one. A set has the changes since the checksums that the node names (network.Sum).
 //
 // Invariants:
 //   - A node that has applied all its sets agrees with the newest state of its manager. The order

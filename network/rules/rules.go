@@ -8,8 +8,8 @@
 // size of the change, and each update is one transaction.
 //
 // A node "passes on" an outside client when it forwards the client's connection from a published
-// port to a task on another node. Such packets travel in VXLAN inside the tunnel, so that they keep
-// the client's address.
+// port to a task on another node. WireGuard accepts from each node only packets of that node's
+// tasks. Passed packets therefore travel in VXLAN inside the tunnel, and keep the client's address.
 //
 //	h, err := rules.New(rules.Config{}) // keeps the setup of an earlier process
 //	h.Apply(state, delta, ways)         // after State.Take, and when ways changes

@@ -4,6 +4,12 @@
 //
 // The binaries come from WARDEN_TEST_BIN, which `make test` sets to the test build; without it they
 // are built once.
+//
+// The suite's duration depends on processor time, not on timers. At most three tests per processor
+// run clusters at once, and the Makefile gives GOMAXPROCS=1 to the programs that tests start. The
+// test build keeps the release's heartbeats, because with shorter ones a busy machine would make
+// healthy nodes look dead. It shortens only the limits in limits_wardentest.go. TestCore uses none
+// of these savings.
 package testcluster
 
 import (

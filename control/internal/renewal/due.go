@@ -4,7 +4,7 @@
 // maker. Its seed is a generated secret, which the job can use as the next password. The leader
 // begins a round, with a new seed if the job has one. The orchestrator runs the job, and ends the
 // round unless a maker has succeeded. The leader then collects the values from the node, and
-// commits them with the end of the round.
+// commits them with the end of the round. A round changes no spec, so stacks see no difference.
 //
 // Service.rounds is the only state, and every due time follows from the times in the records, so a
 // new leader goes on where the old one stopped. The decisions in this file are pure. Invariants:
