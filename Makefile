@@ -305,7 +305,7 @@ guest: setup bin/test/warden ## the process executor on cgroup v2, with and with
 .PHONY: guest
 
 # `make vm`: the README's first screen and a long story of three nodes, on Debian's kernels 6.1 and
-# 6.12, with each rp_filter.
+# 6.12, with each rp_filter. `make vm RUN=6.12.*=2` chooses one guest.
 vm: needs-kernels setup-vm bin/test/warden ## a long story on Debian's kernels 6.1 and 6.12
 	@test/vm/kernel.sh linux-image-6.12-amd64 bin/kernels/linux-image-6.12-amd64
 	@WARDEN_VM_LONG=1 WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/vm -run 'TestLong/$(RUN)' -count=1 -v -timeout 4h
@@ -319,7 +319,7 @@ fuzz: ## every fuzz target for FUZZTIME
 	@set -e; targets=$$($(GO) test ./fuzz -list '^Fuzz'); for t in $$(echo "$$targets" | grep '^Fuzz' | grep -e '$(FUZZ)'); do \
 		echo "== $$t"; $(GO) test ./fuzz -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x; done
 
-# A failure prints its seed. `RAPID_SEED=N make laws` repeats it.
+# Other targets try 100 fixed cases. A failure prints its seed. `RAPID_SEED=N make laws` repeats it.
 CHECKS    ?= 2000
 LAW_FILES  = $(shell git grep -l 'rapid\.Check' '*_test.go')
 LAWS       = $(shell awk -F '[ ()]' '/^func /{name=$$2} /rapid\.Check/{print name}' $(LAW_FILES) | paste -sd '|')
@@ -327,6 +327,7 @@ laws: setup ## every property test with CHECKS new cases
 	@RAPID_CHECKS=$(CHECKS) RAPID_NOFAILFILE=true $(GO) test -count=1 -shuffle=on -timeout 2h -run '^($(LAWS))$$' $(addprefix ./,$(sort $(dir $(LAW_FILES))))
 .PHONY: laws
 
+# `make soak` checks the answers to its calls against a model.
 SOAK ?= 30m
 soak: bin/test/warden ## random calls on clusters under faults, one run after the other, for SOAK
 	@WARDEN_SOAK=$(SOAK) WARDEN_BED_SEED=$${WARDEN_BED_SEED:-random} WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/history -race -count=1 -run TestSoak -v -timeout 0

@@ -29,4 +29,32 @@
 //     burst it waits 3 ms, so that it holds up no write.
 //   - An append has at most 128 entries, because each may have 1 MiB and raft allows 5 seconds.
 //   - A snapshot follows every 2,048 entries, which bounds what a restart applies again.
+//
+// # Corrections of raft
+//
+// raft trusts its members and its disk. Warden does not fork it, but corrects each problem in the
+// transport or the log. The comment of each correction describes raft's fault. With a newer raft,
+// run each test without its correction to see whether raft still needs it:
+//   - witness: TestAnswersFromBeforeProveNothing.
+//   - witness.withhold: TestRemovedGetsNoEntry.
+//   - rewindable: TestDiskFullWhereTheLogIsRewound.
+//   - The barrier in [Store.RemoveVote]: TestFullDiskRemovesNoVote.
+//   - HangUp in store/rafttransport: TestHangUp and TestNobodyStaysConnectedToAnEvictedManager.
+//   - Beside in store/rafttransport: TestHeartbeatsThatTakeTheirTurn.
+//   - twice in store/rafttransport: TestCallAfterARestart.
+//   - pipeline in store/rafttransport: TestPipelineThatNobodyReads.
+//   - That package's refusal of calls that do not decode: TestWhatRaftWouldEndTheProcessOver.
+//
+// After a change of this package or of raft's version, run:
+//
+//	go test ./store/... ./membership ./liveness
+//
+// These gaps remain:
+//   - A removed server does not get the entry that removes it, and hears of that over its session.
+//   - A disk that fills just before a change of membership is not covered. If replacing the log's
+//     end fails, such a change may count as not made, and is made again.
+//   - A follower may become a candidate in the few instructions between the check in Beside and
+//     raft's own.
+//   - One call of 160 MiB, which only a manager can send, keeps raft's decoder busy for many
+//     seconds.
 package store

@@ -5,6 +5,11 @@
 // The binaries come from WARDEN_TEST_BIN, which `make test` sets to the test build; without it they
 // are built once.
 //
+// Any process can stall for seconds, and any step can be faster than expected, so a test waits for
+// an event with [Await] or [Until]. If a timeout only ends a test that has failed anyway, make it a
+// minute or more. A test that needs root or a program skips with [Root] or [Need]. It gets its
+// programs from [Program], which builds each one once.
+//
 // The suite's duration depends on processor time, not on timers. At most three tests per processor
 // run clusters at once, and the Makefile gives GOMAXPROCS=1 to the programs that tests start. The
 // test build keeps the release's heartbeats, because with shorter ones a busy machine would make
