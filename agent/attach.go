@@ -48,6 +48,9 @@ func (c *client) attach(a executor.Attacher) bool {
 // serve connects a call to the task's program as soon as there is one. It returns how the program
 // has ended, when c.output has taken the last of its output. The removal of the task does not end
 // the call.
+//
+// A library that attaches to a running program, and asks for its logs too, can miss what the
+// program writes between the log and the live output. `docker logs --follow` misses nothing.
 func (t *task) serve(c *command, start *api.ExecStart) (executor.Exit, error) {
 	t.a.mu.Lock()
 	t.clients++

@@ -279,6 +279,9 @@ func (c *command) receive(stream execStream) error {
 	}
 }
 
+// Commands share the node's connection with its heartbeats. Each busy command delays a heartbeat by
+// the time that 16 KiB take, and the connection ends after 10 seconds without an answer.
+
 // send sends the command's output, and an empty message in each heartbeat period, until the command
 // has ended. If the stream fails, send calls end and still waits for the command.
 func (c *command) send(stream execStream, end context.CancelCauseFunc) {

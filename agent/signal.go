@@ -35,6 +35,8 @@ type signalKey struct {
 
 // Signal sends a signal to a task's program. With req.Stop, it also kills the task after the grace
 // period. It does not wait for any effect, and ignores a request that it has already carried out.
+// If the request names another signal than the task's stop signal, a restart of the daemon during
+// the grace period cancels the kill.
 func (s *session) Signal(ctx context.Context, req *api.SignalRequest) (*api.SignalReply, error) {
 	if err := req.Check(); err != nil {
 		return nil, err

@@ -25,7 +25,8 @@ import (
 //	neither                 /dev/null
 
 // Attach connects a client to the program; see executor.Attacher. It also fails with CodeLimited if
-// too many clients are attached.
+// too many clients are attached. If the task is killed while a client lags behind, the output that
+// the task's terminal still holds is lost.
 func (t *task) Attach(ctx context.Context, s executor.Streams) (<-chan error, error) {
 	op := "attaching to task " + t.id
 	if t.hasEnded() {

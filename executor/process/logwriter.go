@@ -54,7 +54,8 @@ func olderLogFile(n int64) string { return fmt.Sprintf("%s%016x", olderLogPrefix
 // write this line, and skip it as a torn record when they read it.
 const logHead = "warden log 2\n"
 
-// logRate is the limit on a task's log records in bytes per second. It is also the burst size.
+// logRate is the limit on a task's log records in bytes per second. It is also the burst size. Each
+// line counts 23 further bytes, which the log adds.
 const logRate = 8 << 20
 
 // rotationCost is how many bytes of logRate a rotation counts for, so that small files do not make

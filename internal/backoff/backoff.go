@@ -1,6 +1,12 @@
 // Package backoff spaces out the pulls of a node after a registry has failed. All tasks and images
 // share one pause for each registry and login. The caller decides what counts as a failure.
 //
+// If the registry limits pulls, all its images wait as long as Retry-After says, up to an hour. If
+// it is unreachable, the failed images wait for a time that doubles up to a minute. If a Docker
+// Engine fails for another reason, such as a full disk, the pause doubles from 30 seconds to 10
+// minutes. While the daemon's own test downloads fail too, executor/docker lets the engine pull
+// only every 30 minutes. A task waits for pauses as long as [Patience] allows.
+//
 // Invariants:
 //   - While a registry's limit lasts, no pull reaches that registry.
 //   - Without a limit, an image that has not failed never waits.

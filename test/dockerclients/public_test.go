@@ -64,10 +64,11 @@ const rowManager = "accepted, with the constraint `node.role==manager`"
 // TestPublicStacks deploys each public stack file with both commands, and compares the counts with
 // the page. The only node is a drained manager without a route, so nothing is pulled or run.
 //
-// The files are not part of Warden. Their folder has a list of sources with each repository, commit
-// and licence. The test supplies the external objects, variables and files that a stack names. Both
-// commands must refuse a file for the same cause and name the way out, or both must store the same
-// objects. The API must return each value that the docker command has sent.
+// The files are not part of Warden, and the test is skipped without them. Their folder has a list
+// of sources with each repository, commit and licence. The test supplies the external objects,
+// variables and files that a stack names. Both commands must refuse a file for the same cause and
+// name the way out, or both must store the same objects. The API must return each value that the
+// docker command has sent.
 func TestPublicStacks(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat(publicStacks); err != nil {

@@ -32,7 +32,9 @@ import (
 )
 
 const (
-	// LastWait is how long the removal of any task waits for the delivery of its last lines.
+	// LastWait is how long the removal of any task waits for the delivery of its last lines. A
+	// node that leaves its zone or the cluster waits no longer, and an evicted node waits one
+	// second.
 	LastWait = 10 * time.Second
 	// holdTime is how much longer the removal waits, for at most heldMax tasks of the node.
 	holdTime = time.Hour

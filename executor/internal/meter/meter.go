@@ -20,7 +20,9 @@ const (
 	// openFor is how long a task's files stay open after a reading. It is longer than the pause
 	// between two readings of `wardenctl service stats`.
 	openFor = 6 * time.Second
-	// walkMax bounds the processes of a task whose disk counters are added up.
+	// walkMax bounds the processes of a task whose disk counters are added up. With cgroup v1, a
+	// task with more processes has no disk figures, and a task that an older Warden started may
+	// lack CPU figures.
 	walkMax = 256
 	// cgroup v1 reports a number above noLimit if there is no memory limit.
 	noLimit = 1 << 62
