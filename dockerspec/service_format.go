@@ -13,6 +13,11 @@ import (
 // FormatServiceSpec shows a spec. With defaults, it also shows the settings that have their default
 // values, as Docker does for insertDefaults. The result has its own Labels, but shares other lists
 // and maps with spec, so the caller must not change those.
+//
+// The result can differ in form from the spec that a client has posted. Resources, Placement and
+// EndpointSpec are always present. A line of Hosts with several names becomes one line for each
+// name, and repeated variables and aliases appear once. A task's spec lacks the fields that are
+// only stored, and the placement preferences.
 func FormatServiceSpec(spec *api.ServiceSpec, defaults bool) swarm.ServiceSpec {
 	f := serviceFormat{stored: spec.GetDockerFields(), defaults: defaults, job: spec.GetMode().Job()}
 	labels := make(map[string]string, len(spec.GetLabels())+1)

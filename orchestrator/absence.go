@@ -11,6 +11,10 @@ import (
 // becomes absent (see api.Task.Absent), and its slot gets a stand-in: an ordinary new task. The
 // absent task is orphaned only when the stand-in takes over. If the node returns before that, the
 // stand-in goes. The other rules of this package see only the stand-in.
+//
+// An absent task is orphaned at once if its node is removed, drained or moved, or if its volume is
+// removed by force. The same holds if its service no longer wants it on that node, or 15 seconds
+// after the zone's offline limit has passed.
 
 // keepsAway reports whether t belongs among the absent tasks of its slot. That includes a task
 // whose node has just returned. A task that would have to end even on a ready node is not kept.

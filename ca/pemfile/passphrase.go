@@ -11,7 +11,8 @@ import (
 //
 // Keyboards and editors encode the same text in different ways: "é" is one code point or two. Key
 // files take the bytes as they come, so unlock tries the given bytes and then each Unicode normal
-// form that differs. Cost: one key derivation for an ASCII passphrase, and at most five.
+// form that differs. Cost: one key derivation for an ASCII passphrase, and at most five. OpenSSL
+// opens a key file only if the passphrase has the normal form in which it was first typed.
 func unlock(decrypt decrypter, passphrase []byte) []byte {
 	spellings := [][]byte{bytes.Clone(passphrase)}
 	for _, form := range []norm.Form{norm.NFC, norm.NFD, norm.NFKC, norm.NFKD} {

@@ -78,6 +78,9 @@ func slotOf(v *store.View, n *api.Node, volume, ref string) (*api.Service, uint6
 }
 
 // needsOwner returns an error if the node's claimed volume could hold the data of several slots.
+// If the request names no slot, the volume goes to the slot that lost it on a host of the same
+// name, or else to the only slot that lacks it. If no slot lacks it, the next task that needs the
+// volume gets it.
 // The cost is linear in the tasks of the zone's services with volumes.
 func needsOwner(v *store.View, n *api.Node, volume string) error {
 	heirs, sameHost := v.VolumeHeirs(n, volume)
