@@ -207,8 +207,14 @@ format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 	bin/tools/comments -w
 .PHONY: format
 
-# To add a release, add its commit to this line, run `make compat`, and commit the new file in
-# tools/compat/released.
+# To make a release:
+#  1. Add its commit to this line, run `make compat`, and commit the new file in
+#     tools/compat/released.
+#  2. Raise ApplyVersion in version.go, and add the next number to internal/releases.
+#  3. Raise `released` in store/state/internal/describe/parts_test.go, and update the file that this
+#     test reads.
+#  4. Add a section to docs/operate/upgrading.md. An intended difference from a release also needs a
+#     line with its reason in tools/compat/accepted.txt.
 RELEASES := d63bde1 be0a581 28744471
 compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt) ## compares names, flags, columns and fields with the releases
 	bin/tools/compat $(RELEASES)

@@ -46,7 +46,8 @@ func Root(t testing.TB) {
 }
 
 // Need skips the test unless all the programs are installed. A program counts as missing while
-// tools/testreport hides it, because the test's tier does not install it.
+// tools/testreport hides it, because the test's tier does not install it. Tasks do not see the
+// stand-ins that hide programs, so a test also names each program that it runs as a task.
 func Need(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, program := range programs {
