@@ -30,7 +30,8 @@ func (s *Source) Registers() bool {
 // Register keeps the entry of the node nodeID equal to address() until ctx ends, and then withdraws
 // the entry, which takes at most 3 seconds. While address returns "", there is no entry. An entry
 // that the back end has lost is written again within 10 seconds. If the process is killed, the
-// entry expires.
+// entry expires after about 30 seconds, or up to 60 in Consul; ZooKeeper applies its own bounds for
+// sessions. The entry has the node ID as its key, and HOST:PORT as its value.
 //
 // Register passes the result of each attempt to report. It returns at once unless s.Registers().
 func (s *Source) Register(ctx context.Context, nodeID string, address func() string, report func(error)) {
