@@ -319,7 +319,7 @@ func TestAnEvictionsRoundWaitsForTheTaskOfTheRoundThatItReplaces(t *testing.T) {
 	storetest.Propose(t, w.store, &api.Operation{Of: &api.Operation_RequestRound{RequestRound: request}})
 	replaced := w.placed("job")
 	w.request(&api.RoundOptions{Eviction: true})
-	w.until("the task is told to stop", func(v *store.View) bool { return v.Task(replaced.Id).Past() })
+	w.until("the task is told to stop", func(v *store.View) bool { return v.Task(replaced.Id).DesiredState >= api.TaskState_TASK_SHUTDOWN })
 	w.wantStatus("its round waits for tasks of job")
 	storetest.Propose(t, w.store, storetest.Report(replaced, api.TaskState_TASK_SHUTDOWN))
 	if task := w.placed("job"); !slices.Contains(task.Spec.Env, "WARDEN_ROUND=eviction") {
