@@ -79,7 +79,8 @@ var may = map[string]string{
 	"store/rafttransport": ".",
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
 	"store/state": ". api audit policy taskspec secrets/recipe internal/fieldrule internal/releases internal/shellword " +
-		"store/state/internal/describe store/state/internal/check store/state/internal/intern store/state/internal/veil",
+		"store/state/internal/describe store/state/internal/check store/state/internal/intern store/state/internal/veil " +
+		"internal/oidcrule",
 	"store/state/internal/intern":   ". api",
 	"store/state/internal/veil":     ". api internal/fieldrule",
 	"store/state/internal/check":    ". api audit",
@@ -92,6 +93,8 @@ var may = map[string]string{
 	"identity/keeper":      ". api executor internal/jwtsvid internal/keystore internal/sensitive",
 	"identity":             ". api ca secrets taskspec internal/jwtsvid internal/servicehost",
 	"internal/jwtsvid":     "",
+	"internal/oidcrule":    ". api",
+	"internal/idtoken":     ". api internal/oidcrule",
 	"internal/charterwarn": "api guard internal/namelist",
 	"guard/ledger":         ". api guard internal/durable",
 	"guard":                ". api taskspec internal/sensitive internal/textfile",
@@ -145,7 +148,7 @@ var may = map[string]string{
 	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
 	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
-		"internal/browse policy store" + belowControl("report needs lookup guarded"),
+		"internal/browse internal/oidcrule policy store" + belowControl("report needs lookup guarded"),
 	"control/internal/secrets":  handlers + " internal/sensitive secrets secrets/recipe",
 	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth",
 	"control/internal/networks": handlers + " internal/shellword",
@@ -156,10 +159,10 @@ var may = map[string]string{
 	"control/internal/nodes":    handlers + " internal/namelist clusterhealth identity tokens" + belowControl("secrets networks volumes"),
 	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/servicehost scheduler servicespec" +
 		belowControl("renewal secrets networks volumes"),
-	"control/internal/access": handlers + " ca/subject tokens" + belowControl("nodes"),
+	"control/internal/access": handlers + " ca/subject tokens internal/oidcrule" + belowControl("nodes"),
 	"control/internal/reads":  handlers + " audit store/auditlog" + belowControl("renewal secrets networks volumes audits nodes"),
 	"control/internal/zones":  handlers + " guard internal/charterwarn" + belowControl("nodes"),
-	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity" +
+	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity internal/idtoken internal/oidcrule" +
 		belowControl("networks volumes nodes zones"),
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
 	"control/internal/status": handlers + " clusterhealth guard internal/shellword internal/tally scheduler" +
@@ -178,11 +181,11 @@ var may = map[string]string{
 	"restore":             ". api audit autolock ca clusterkeys identity store",
 	"peers":               ". advertise api audit ca door store store/auditlog",
 	"membership":          ". api liveness store",
-	"admission":           ". api ca clusterkeys internal/allowance join peers store tokens guard",
+	"admission":           ". api ca clusterkeys internal/allowance join peers store tokens guard identity internal/idtoken internal/oidcrule",
 	"manager": ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door identity " +
 		"image join liveness membership orchestrator peers store store/sealedlog store/rafttransport " +
 		"internal/allowance internal/collector internal/tally dockerapi dockertls internal/inproc backup " +
-		"internal/fairshare",
+		"internal/fairshare internal/idtoken",
 	"metrics":            ". api internal/plainhttp",
 	"internal/plainhttp": ".",
 	"daemon": ". restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program " +
@@ -206,6 +209,7 @@ var may = map[string]string{
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
 	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
+		" internal/idtoken internal/oidcrule" +
 		" internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",

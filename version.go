@@ -180,6 +180,8 @@ const (
 	// SecretEnvVersion lets a task get a secret as an environment variable, and lets a zone forbid
 	// that.
 	SecretEnvVersion = 13
+	// OIDCVersion adds logins with ID tokens, and names the holder of such a key in the audit log.
+	OIDCVersion = 13
 	// AudiencesVersion adds the tokens of tasks (JWT-SVIDs), and the audiences that a zone allows.
 	AudiencesVersion = 13
 	// VolumeTransferVersion adds the backup, the restore and the move of a volume.

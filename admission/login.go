@@ -64,7 +64,7 @@ func loggedIn(v *store.View, a join.Admission) (*api.JoinGrant, error) {
 	o := v.Operator(t.OperatorId)
 	if key := o.Key(t.Id); key.Accepts(a.KeyHash[:]) {
 		own := api.Clone(o)
-		own.Keys = []*api.OperatorKey{key}
+		own.Keys, own.SpentIdTokens = []*api.OperatorKey{key}, nil
 		return &api.JoinGrant{ClusterId: v.Cluster().Id, Chain: [][]byte{v.Cluster().RootCert}, Managers: peers.List(v), Operator: own}, nil
 	}
 	rule := ruleOf(v, t)

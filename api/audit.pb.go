@@ -39,6 +39,8 @@ type AuditRecord struct {
 	ActorId   string `protobuf:"bytes,6,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The ID of the operator's key.
 	KeyId string `protobuf:"bytes,7,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	// A copy of Actor.person. Requires apply version 13.
+	Person string `protobuf:"bytes,200,opt,name=person,proto3" json:"person,omitempty"`
 	// The node ID of the manager that received the call.
 	Via string `protobuf:"bytes,8,opt,name=via,proto3" json:"via,omitempty"`
 	// The IP address of the caller.
@@ -138,6 +140,13 @@ func (x *AuditRecord) GetActorId() string {
 func (x *AuditRecord) GetKeyId() string {
 	if x != nil {
 		return x.KeyId
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetPerson() string {
+	if x != nil {
+		return x.Person
 	}
 	return ""
 }
@@ -554,7 +563,7 @@ var File_audit_proto protoreflect.FileDescriptor
 
 const file_audit_proto_rawDesc = "" +
 	"\n" +
-	"\vaudit.proto\x12\twarden.v1\x1a\robjects.proto\"\xea\x03\n" +
+	"\vaudit.proto\x12\twarden.v1\x1a\robjects.proto\"\x83\x04\n" +
 	"\vAuditRecord\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
@@ -564,7 +573,8 @@ const file_audit_proto_rawDesc = "" +
 	"\n" +
 	"actor_name\x18\x05 \x01(\tR\tactorName\x12\x19\n" +
 	"\bactor_id\x18\x06 \x01(\tR\aactorId\x12\x15\n" +
-	"\x06key_id\x18\a \x01(\tR\x05keyId\x12\x10\n" +
+	"\x06key_id\x18\a \x01(\tR\x05keyId\x12\x17\n" +
+	"\x06person\x18\xc8\x01 \x01(\tR\x06person\x12\x10\n" +
 	"\x03via\x18\b \x01(\tR\x03via\x12\x18\n" +
 	"\aaddress\x18\t \x01(\tR\aaddress\x12\x1d\n" +
 	"\n" +

@@ -30,7 +30,8 @@ type SearchAuditRequest struct {
 	// The earliest and the latest time of a record, both inclusive.
 	SinceNs int64 `protobuf:"varint,1,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
 	UntilNs int64 `protobuf:"varint,2,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
-	// The name or ID of an operator, a kind of actor, or "KIND:NAME" of any actor.
+	// The name or ID of an operator, a kind of actor, "KIND:NAME" of any actor, or either part of a
+	// record's person.
 	Operator string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
 	// The name or ID of an object, or the start of its ID. It also selects what belongs to the
 	// object, such as the versions and exposures of a secret.

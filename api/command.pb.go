@@ -40,7 +40,9 @@ type Actor struct {
 	KeyId   string `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	KeyHash []byte `protobuf:"bytes,6,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`
 	// The IP address of a caller that came over the network.
-	Address       string `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
+	Address string `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
+	// Who holds a key from an ID token; see OIDCLogin.Person. Requires apply version 13.
+	Person        string `protobuf:"bytes,200,opt,name=person,proto3" json:"person,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,6 +122,13 @@ func (x *Actor) GetKeyHash() []byte {
 func (x *Actor) GetAddress() string {
 	if x != nil {
 		return x.Address
+	}
+	return ""
+}
+
+func (x *Actor) GetPerson() string {
+	if x != nil {
+		return x.Person
 	}
 	return ""
 }
@@ -226,6 +235,7 @@ type Operation struct {
 	//	*Operation_WitnessTime
 	//	*Operation_PruneAudit
 	//	*Operation_ExportKey
+	//	*Operation_AcceptIdToken
 	//	*Operation_DecideVolumes
 	//	*Operation_RequestRound
 	//	*Operation_BeginRound
@@ -426,6 +436,15 @@ func (x *Operation) GetExportKey() *ExportKey {
 	return nil
 }
 
+func (x *Operation) GetAcceptIdToken() *AcceptIDToken {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_AcceptIdToken); ok {
+			return x.AcceptIdToken
+		}
+	}
+	return nil
+}
+
 func (x *Operation) GetDecideVolumes() *DecideVolumes {
 	if x != nil {
 		if x, ok := x.Of.(*Operation_DecideVolumes); ok {
@@ -548,6 +567,11 @@ type Operation_ExportKey struct {
 	ExportKey *ExportKey `protobuf:"bytes,40,opt,name=export_key,json=exportKey,proto3,oneof"`
 }
 
+type Operation_AcceptIdToken struct {
+	// Requires apply version 13.
+	AcceptIdToken *AcceptIDToken `protobuf:"bytes,200,opt,name=accept_id_token,json=acceptIdToken,proto3,oneof"`
+}
+
 type Operation_DecideVolumes struct {
 	// These operations require apply version 13.
 	DecideVolumes *DecideVolumes `protobuf:"bytes,60,opt,name=decide_volumes,json=decideVolumes,proto3,oneof"`
@@ -602,6 +626,8 @@ func (*Operation_WitnessTime) isOperation_Of() {}
 func (*Operation_PruneAudit) isOperation_Of() {}
 
 func (*Operation_ExportKey) isOperation_Of() {}
+
+func (*Operation_AcceptIdToken) isOperation_Of() {}
 
 func (*Operation_DecideVolumes) isOperation_Of() {}
 
@@ -1941,7 +1967,8 @@ var File_command_proto protoreflect.FileDescriptor
 
 const file_command_proto_rawDesc = "" +
 	"\n" +
-	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\x1a\frounds.proto\x1a\x14volume_records.proto\"\x9d\x01\n" +
+	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\x1a\n" +
+	"oidc.proto\x1a\frounds.proto\x1a\x14volume_records.proto\"\xb6\x01\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -1949,7 +1976,8 @@ const file_command_proto_rawDesc = "" +
 	"\x02id\x18\x04 \x01(\tR\x02id\x12\x15\n" +
 	"\x06key_id\x18\x05 \x01(\tR\x05keyId\x12\x19\n" +
 	"\bkey_hash\x18\x06 \x01(\fR\akeyHash\x12\x18\n" +
-	"\aaddress\x18\a \x01(\tR\aaddress\"\xb7\x01\n" +
+	"\aaddress\x18\a \x01(\tR\aaddress\x12\x17\n" +
+	"\x06person\x18\xc8\x01 \x01(\tR\x06person\"\xb7\x01\n" +
 	"\aCommand\x12&\n" +
 	"\x05actor\x18\x01 \x01(\v2\x10.warden.v1.ActorR\x05actor\x12\x1d\n" +
 	"\n" +
@@ -1958,7 +1986,8 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xf3\t\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xb8\n" +
+	"\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -1981,7 +2010,8 @@ const file_command_proto_rawDesc = "" +
 	"\vprune_audit\x18\" \x01(\v2\x15.warden.v1.PruneAuditH\x00R\n" +
 	"pruneAudit\x125\n" +
 	"\n" +
-	"export_key\x18( \x01(\v2\x14.warden.v1.ExportKeyH\x00R\texportKey\x12A\n" +
+	"export_key\x18( \x01(\v2\x14.warden.v1.ExportKeyH\x00R\texportKey\x12C\n" +
+	"\x0faccept_id_token\x18\xc8\x01 \x01(\v2\x18.warden.v1.AcceptIDTokenH\x00R\racceptIdToken\x12A\n" +
 	"\x0edecide_volumes\x18< \x01(\v2\x18.warden.v1.DecideVolumesH\x00R\rdecideVolumes\x12>\n" +
 	"\rrequest_round\x18= \x01(\v2\x17.warden.v1.RequestRoundH\x00R\frequestRound\x128\n" +
 	"\vbegin_round\x18> \x01(\v2\x15.warden.v1.BeginRoundH\x00R\n" +
@@ -2127,18 +2157,19 @@ var file_command_proto_goTypes = []any{
 	(*Result)(nil),           // 21: warden.v1.Result
 	(*SnapshotHeader)(nil),   // 22: warden.v1.SnapshotHeader
 	(*StoredResult)(nil),     // 23: warden.v1.StoredResult
-	(*RequestRound)(nil),     // 24: warden.v1.RequestRound
-	(*BeginRound)(nil),       // 25: warden.v1.BeginRound
-	(*EndRound)(nil),         // 26: warden.v1.EndRound
-	(*HoldVolume)(nil),       // 27: warden.v1.HoldVolume
-	(*AuditObject)(nil),      // 28: warden.v1.AuditObject
-	(*Object)(nil),           // 29: warden.v1.Object
-	(Kind)(0),                // 30: warden.v1.Kind
-	(*TaskStatus)(nil),       // 31: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 32: warden.v1.NodeDescription
-	(UpdateState)(0),         // 33: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 34: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 35: warden.v1.AuditAge
+	(*AcceptIDToken)(nil),    // 24: warden.v1.AcceptIDToken
+	(*RequestRound)(nil),     // 25: warden.v1.RequestRound
+	(*BeginRound)(nil),       // 26: warden.v1.BeginRound
+	(*EndRound)(nil),         // 27: warden.v1.EndRound
+	(*HoldVolume)(nil),       // 28: warden.v1.HoldVolume
+	(*AuditObject)(nil),      // 29: warden.v1.AuditObject
+	(*Object)(nil),           // 30: warden.v1.Object
+	(Kind)(0),                // 31: warden.v1.Kind
+	(*TaskStatus)(nil),       // 32: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 33: warden.v1.NodeDescription
+	(UpdateState)(0),         // 34: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 35: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 36: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2160,26 +2191,27 @@ var file_command_proto_depIdxs = []int32{
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
-	16, // 19: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
-	24, // 20: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
-	25, // 21: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
-	26, // 22: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
-	27, // 23: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
-	28, // 24: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 25: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	29, // 26: warden.v1.Put.object:type_name -> warden.v1.Object
-	30, // 27: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	31, // 28: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	32, // 29: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	33, // 30: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	34, // 31: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	35, // 32: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	21, // 33: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	24, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
+	16, // 20: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
+	25, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
+	26, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
+	27, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
+	28, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
+	29, // 25: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 26: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	30, // 27: warden.v1.Put.object:type_name -> warden.v1.Object
+	31, // 28: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	32, // 29: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	33, // 30: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	34, // 31: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	35, // 32: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	36, // 33: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	21, // 34: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2189,6 +2221,7 @@ func file_command_proto_init() {
 	}
 	file_objects_proto_init()
 	file_audit_proto_init()
+	file_oidc_proto_init()
 	file_rounds_proto_init()
 	file_volume_records_proto_init()
 	file_command_proto_msgTypes[2].OneofWrappers = []any{
@@ -2209,6 +2242,7 @@ func file_command_proto_init() {
 		(*Operation_WitnessTime)(nil),
 		(*Operation_PruneAudit)(nil),
 		(*Operation_ExportKey)(nil),
+		(*Operation_AcceptIdToken)(nil),
 		(*Operation_DecideVolumes)(nil),
 		(*Operation_RequestRound)(nil),
 		(*Operation_BeginRound)(nil),

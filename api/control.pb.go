@@ -7586,6 +7586,7 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
 	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
+	"oidc.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -8283,7 +8284,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xbeG\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xa9I\n" +
 	"\aControl\x12^\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list\x12f\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list0\x01\x12\x81\x01\n" +
@@ -8364,7 +8365,9 @@ const file_control_proto_rawDesc = "" +
 	"\x0eCreateOperator\x12 .warden.v1.CreateOperatorRequest\x1a\x16.warden.v1.ChangeReply\"/\xc2\xf3\x18+\b\a\x10\x02\x1a\x10create operators\"\x0fcreate operator(\n" +
 	"0\b\x12g\n" +
 	"\tExportKey\x12\x1b.warden.v1.ExportKeyRequest\x1a\x19.warden.v1.ExportKeyReply\"\"\xc2\xf3\x18\x1e\x10\x04\x1a\fexport a key\"\n" +
-	"export key0\b\x12y\n" +
+	"export key0\b\x12o\n" +
+	"\tAddIssuer\x12\x1b.warden.v1.AddIssuerRequest\x1a\x16.warden.v1.ChangeReply\"-\xc2\xf3\x18)\b\a\x10\x02\x1a\x10add OIDC issuers\"\x0fadd OIDC issuer0\r\x12x\n" +
+	"\fRemoveIssuer\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"3\xc2\xf3\x18/\b\a\x10\x02\x1a\x13remove OIDC issuers\"\x12remove OIDC issuer0\r\x12y\n" +
 	"\vSearchAudit\x12\x1d.warden.v1.SearchAuditRequest\x1a\x1b.warden.v1.SearchAuditReply\",\xc2\xf3\x18(\b\x05\x10\x02\x1a\x12read the audit log\"\x0eread audit log0\x01\x12w\n" +
 	"\vExportAudit\x12\x1d.warden.v1.ExportAuditRequest\x1a\x15.warden.v1.AuditLines\"0\xc2\xf3\x18,\b\x05\x10\x02\x1a\x14export the audit log\"\x10export audit log0\x01\x12z\n" +
 	"\n" +
@@ -8525,37 +8528,38 @@ var file_control_proto_goTypes = []any{
 	(*RenewKeyRequest)(nil),           // 124: warden.v1.RenewKeyRequest
 	(*CreateOperatorRequest)(nil),     // 125: warden.v1.CreateOperatorRequest
 	(*ExportKeyRequest)(nil),          // 126: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 127: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 128: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 129: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 130: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 131: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 132: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 133: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 134: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 135: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 136: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 137: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 138: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 139: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 140: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 141: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 142: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 143: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 144: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 145: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 146: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 147: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 148: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 149: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 150: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 151: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 152: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 153: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 154: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 155: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 156: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 157: warden.v1.VerifyZoneReply
+	(*AddIssuerRequest)(nil),          // 127: warden.v1.AddIssuerRequest
+	(*SearchAuditRequest)(nil),        // 128: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 129: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 130: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 131: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 132: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 133: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 134: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 135: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 136: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 137: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 138: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 139: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 140: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 141: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 142: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 143: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 144: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 145: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 146: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 147: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 148: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 149: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 150: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 151: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 152: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 153: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 154: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 155: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 156: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 157: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 158: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	93,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8715,98 +8719,102 @@ var file_control_proto_depIdxs = []int32{
 	124, // 154: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
 	125, // 155: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
 	126, // 156: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	127, // 157: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	128, // 158: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	129, // 159: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 160: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	130, // 161: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 162: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	131, // 163: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	132, // 164: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	133, // 165: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	134, // 166: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	135, // 167: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	136, // 168: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	137, // 169: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 170: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 171: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 172: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 173: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 174: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 175: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 176: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 177: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 178: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 179: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	138, // 180: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 181: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 182: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 183: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 184: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 185: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 186: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 187: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 188: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 189: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 191: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 192: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 193: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 194: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 195: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 196: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 197: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 198: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 199: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 200: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 201: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	139, // 202: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 203: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 204: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 205: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 207: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 208: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 209: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 210: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 211: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 212: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 213: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 214: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	140, // 215: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	140, // 216: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	140, // 217: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 218: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	85,  // 219: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	141, // 220: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	142, // 221: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	143, // 222: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	143, // 223: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	144, // 224: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 225: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 226: warden.v1.Control.Events:output_type -> warden.v1.Event
-	145, // 227: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 228: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 229: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	146, // 230: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	147, // 231: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 232: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	148, // 233: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	149, // 234: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	150, // 235: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	151, // 236: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 237: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 238: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 239: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	152, // 240: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	153, // 241: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 242: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	154, // 243: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	155, // 244: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	156, // 245: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	157, // 246: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	170, // [170:247] is the sub-list for method output_type
-	93,  // [93:170] is the sub-list for method input_type
+	127, // 157: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 158: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	128, // 159: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	129, // 160: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	130, // 161: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 162: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	131, // 163: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 164: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	132, // 165: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	133, // 166: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	134, // 167: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	135, // 168: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	136, // 169: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	137, // 170: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	138, // 171: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 172: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 173: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 174: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 175: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 176: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 177: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 178: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 179: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 180: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 181: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	139, // 182: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 183: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 184: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 185: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 186: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 187: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 188: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 189: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 191: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 192: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 193: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 194: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 195: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 196: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 197: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 198: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 199: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 200: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 201: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 202: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 203: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	140, // 204: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 205: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 206: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 207: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 208: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 210: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 211: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 212: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 213: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 214: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 215: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 216: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	141, // 217: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	141, // 218: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	141, // 219: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 220: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	85,  // 221: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	142, // 222: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	143, // 223: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	144, // 224: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	144, // 225: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	145, // 226: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 227: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 228: warden.v1.Control.Events:output_type -> warden.v1.Event
+	146, // 229: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 230: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 231: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	147, // 232: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	148, // 233: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 234: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	149, // 235: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 236: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 237: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	150, // 238: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	151, // 239: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	152, // 240: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 241: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 242: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 243: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	153, // 244: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	154, // 245: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 246: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	155, // 247: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	156, // 248: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	157, // 249: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	158, // 250: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	172, // [172:251] is the sub-list for method output_type
+	93,  // [93:172] is the sub-list for method input_type
 	93,  // [93:93] is the sub-list for extension type_name
 	93,  // [93:93] is the sub-list for extension extendee
 	0,   // [0:93] is the sub-list for field type_name
@@ -8830,6 +8838,7 @@ func file_control_proto_init() {
 	file_metrics_proto_init()
 	file_restore_proto_init()
 	file_operator_proto_init()
+	file_oidc_proto_init()
 	file_node_proto_init()
 	file_control_proto_msgTypes[11].OneofWrappers = []any{}
 	file_control_proto_msgTypes[17].OneofWrappers = []any{}

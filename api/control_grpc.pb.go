@@ -83,6 +83,8 @@ const (
 	Control_RenewKey_FullMethodName              = "/warden.v1.Control/RenewKey"
 	Control_CreateOperator_FullMethodName        = "/warden.v1.Control/CreateOperator"
 	Control_ExportKey_FullMethodName             = "/warden.v1.Control/ExportKey"
+	Control_AddIssuer_FullMethodName             = "/warden.v1.Control/AddIssuer"
+	Control_RemoveIssuer_FullMethodName          = "/warden.v1.Control/RemoveIssuer"
 	Control_SearchAudit_FullMethodName           = "/warden.v1.Control/SearchAudit"
 	Control_ExportAudit_FullMethodName           = "/warden.v1.Control/ExportAudit"
 	Control_CheckAudit_FullMethodName            = "/warden.v1.Control/CheckAudit"
@@ -254,6 +256,10 @@ type ControlClient interface {
 	RenewKey(ctx context.Context, in *RenewKeyRequest, opts ...grpc.CallOption) (*RenewKeyReply, error)
 	CreateOperator(ctx context.Context, in *CreateOperatorRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	ExportKey(ctx context.Context, in *ExportKeyRequest, opts ...grpc.CallOption) (*ExportKeyReply, error)
+	// AddIssuer adds an identity provider, or replaces its settings.
+	AddIssuer(ctx context.Context, in *AddIssuerRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// RemoveIssuer removes an identity provider, with its bindings and the keys of its logins.
+	RemoveIssuer(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// SearchAudit streams the audit records that meet conditions, oldest first.
 	SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error)
 	// ExportAudit streams the audit log as JSON lines, with signed checkpoints.
@@ -1004,6 +1010,26 @@ func (c *controlClient) ExportKey(ctx context.Context, in *ExportKeyRequest, opt
 	return out, nil
 }
 
+func (c *controlClient) AddIssuer(ctx context.Context, in *AddIssuerRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_AddIssuer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RemoveIssuer(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RemoveIssuer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[10], Control_SearchAudit_FullMethodName, cOpts...)
@@ -1320,6 +1346,10 @@ type ControlServer interface {
 	RenewKey(context.Context, *RenewKeyRequest) (*RenewKeyReply, error)
 	CreateOperator(context.Context, *CreateOperatorRequest) (*ChangeReply, error)
 	ExportKey(context.Context, *ExportKeyRequest) (*ExportKeyReply, error)
+	// AddIssuer adds an identity provider, or replaces its settings.
+	AddIssuer(context.Context, *AddIssuerRequest) (*ChangeReply, error)
+	// RemoveIssuer removes an identity provider, with its bindings and the keys of its logins.
+	RemoveIssuer(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	// SearchAudit streams the audit records that meet conditions, oldest first.
 	SearchAudit(*SearchAuditRequest, grpc.ServerStreamingServer[SearchAuditReply]) error
 	// ExportAudit streams the audit log as JSON lines, with signed checkpoints.
@@ -1549,6 +1579,12 @@ func (UnimplementedControlServer) CreateOperator(context.Context, *CreateOperato
 }
 func (UnimplementedControlServer) ExportKey(context.Context, *ExportKeyRequest) (*ExportKeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExportKey not implemented")
+}
+func (UnimplementedControlServer) AddIssuer(context.Context, *AddIssuerRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddIssuer not implemented")
+}
+func (UnimplementedControlServer) RemoveIssuer(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveIssuer not implemented")
 }
 func (UnimplementedControlServer) SearchAudit(*SearchAuditRequest, grpc.ServerStreamingServer[SearchAuditReply]) error {
 	return status.Error(codes.Unimplemented, "method SearchAudit not implemented")
@@ -2680,6 +2716,42 @@ func _Control_ExportKey_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_AddIssuer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddIssuerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).AddIssuer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_AddIssuer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).AddIssuer(ctx, req.(*AddIssuerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RemoveIssuer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RemoveIssuer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RemoveIssuer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RemoveIssuer(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_SearchAudit_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(SearchAuditRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -3104,6 +3176,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExportKey",
 			Handler:    _Control_ExportKey_Handler,
+		},
+		{
+			MethodName: "AddIssuer",
+			Handler:    _Control_AddIssuer_Handler,
+		},
+		{
+			MethodName: "RemoveIssuer",
+			Handler:    _Control_RemoveIssuer_Handler,
 		},
 		{
 			MethodName: "CheckAudit",

@@ -55,7 +55,9 @@ type JoinRequest struct {
 	GuardPin []byte `protobuf:"bytes,24,opt,name=guard_pin,json=guardPin,proto3" json:"guard_pin,omitempty"`
 	// The pin that a guarded host has from before this join, if it differs from guard_pin. The host
 	// accepts only a chain that contains both pins.
-	KeptGuardPin  []byte `protobuf:"bytes,40,opt,name=kept_guard_pin,json=keptGuardPin,proto3" json:"kept_guard_pin,omitempty"`
+	KeptGuardPin []byte `protobuf:"bytes,40,opt,name=kept_guard_pin,json=keptGuardPin,proto3" json:"kept_guard_pin,omitempty"`
+	// If set, the request is about a login with an ID token. Of the other fields, only csr counts.
+	Oidc          *OIDCRequest `protobuf:"bytes,200,opt,name=oidc,proto3" json:"oidc,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -195,6 +197,13 @@ func (x *JoinRequest) GetKeptGuardPin() []byte {
 	return nil
 }
 
+func (x *JoinRequest) GetOidc() *OIDCRequest {
+	if x != nil {
+		return x.Oidc
+	}
+	return nil
+}
+
 // JoinReply carries a grant and its MAC, or an error.
 type JoinReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -274,7 +283,9 @@ type JoinGrant struct {
 	Approved bool `protobuf:"varint,21,opt,name=approved,proto3" json:"approved,omitempty"`
 	// Confirms JoinRequest.login. The operator's record has only the new key, and the chain has only
 	// the root.
-	Operator      *Operator `protobuf:"bytes,22,opt,name=operator,proto3" json:"operator,omitempty"`
+	Operator *Operator `protobuf:"bytes,22,opt,name=operator,proto3" json:"operator,omitempty"`
+	// Answers JoinRequest.oidc without a token. Only cluster_id is set besides.
+	OidcIssuer    *OIDCIssuer `protobuf:"bytes,200,opt,name=oidc_issuer,json=oidcIssuer,proto3" json:"oidc_issuer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -379,6 +390,13 @@ func (x *JoinGrant) GetOperator() *Operator {
 	return nil
 }
 
+func (x *JoinGrant) GetOidcIssuer() *OIDCIssuer {
+	if x != nil {
+		return x.OidcIssuer
+	}
+	return nil
+}
+
 // ErrorDetail is the wire format of an error.
 type ErrorDetail struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -455,7 +473,8 @@ const file_join_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"join.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"node.proto\"\xc8\x03\n" +
+	"node.proto\x1a\n" +
+	"oidc.proto\"\xf5\x03\n" +
 	"\vJoinRequest\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x10\n" +
 	"\x03csr\x18\x02 \x01(\fR\x03csr\x12\x14\n" +
@@ -471,11 +490,12 @@ const file_join_proto_rawDesc = "" +
 	"\aapprove\x18\x16 \x01(\bR\aapprove\x12\x14\n" +
 	"\x05login\x18\x17 \x01(\bR\x05login\x12\x1b\n" +
 	"\tguard_pin\x18\x18 \x01(\fR\bguardPin\x12$\n" +
-	"\x0ekept_guard_pin\x18( \x01(\fR\fkeptGuardPin\"a\n" +
+	"\x0ekept_guard_pin\x18( \x01(\fR\fkeptGuardPin\x12+\n" +
+	"\x04oidc\x18\xc8\x01 \x01(\v2\x16.warden.v1.OIDCRequestR\x04oidc\"a\n" +
 	"\tJoinReply\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\fR\x05grant\x12\x10\n" +
 	"\x03mac\x18\x02 \x01(\fR\x03mac\x12,\n" +
-	"\x05error\x18\x03 \x01(\v2\x16.warden.v1.ErrorDetailR\x05error\"\xdb\x02\n" +
+	"\x05error\x18\x03 \x01(\v2\x16.warden.v1.ErrorDetailR\x05error\"\x94\x03\n" +
 	"\tJoinGrant\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -487,7 +507,9 @@ const file_join_proto_rawDesc = "" +
 	"\bmanagers\x18\a \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\x12\x1c\n" +
 	"\twithdrawn\x18\x14 \x01(\bR\twithdrawn\x12\x1a\n" +
 	"\bapproved\x18\x15 \x01(\bR\bapproved\x12/\n" +
-	"\boperator\x18\x16 \x01(\v2\x13.warden.v1.OperatorR\boperator\"b\n" +
+	"\boperator\x18\x16 \x01(\v2\x13.warden.v1.OperatorR\boperator\x127\n" +
+	"\voidc_issuer\x18\xc8\x01 \x01(\v2\x15.warden.v1.OIDCIssuerR\n" +
+	"oidcIssuer\"b\n" +
 	"\vErrorDetail\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
@@ -514,23 +536,27 @@ var file_join_proto_goTypes = []any{
 	(*JoinGrant)(nil),   // 2: warden.v1.JoinGrant
 	(*ErrorDetail)(nil), // 3: warden.v1.ErrorDetail
 	(Availability)(0),   // 4: warden.v1.Availability
-	(Role)(0),           // 5: warden.v1.Role
-	(*LockState)(nil),   // 6: warden.v1.LockState
-	(*ManagerList)(nil), // 7: warden.v1.ManagerList
-	(*Operator)(nil),    // 8: warden.v1.Operator
+	(*OIDCRequest)(nil), // 5: warden.v1.OIDCRequest
+	(Role)(0),           // 6: warden.v1.Role
+	(*LockState)(nil),   // 7: warden.v1.LockState
+	(*ManagerList)(nil), // 8: warden.v1.ManagerList
+	(*Operator)(nil),    // 9: warden.v1.Operator
+	(*OIDCIssuer)(nil),  // 10: warden.v1.OIDCIssuer
 }
 var file_join_proto_depIdxs = []int32{
-	4, // 0: warden.v1.JoinRequest.availability:type_name -> warden.v1.Availability
-	3, // 1: warden.v1.JoinReply.error:type_name -> warden.v1.ErrorDetail
-	5, // 2: warden.v1.JoinGrant.role:type_name -> warden.v1.Role
-	6, // 3: warden.v1.JoinGrant.lock:type_name -> warden.v1.LockState
-	7, // 4: warden.v1.JoinGrant.managers:type_name -> warden.v1.ManagerList
-	8, // 5: warden.v1.JoinGrant.operator:type_name -> warden.v1.Operator
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	4,  // 0: warden.v1.JoinRequest.availability:type_name -> warden.v1.Availability
+	5,  // 1: warden.v1.JoinRequest.oidc:type_name -> warden.v1.OIDCRequest
+	3,  // 2: warden.v1.JoinReply.error:type_name -> warden.v1.ErrorDetail
+	6,  // 3: warden.v1.JoinGrant.role:type_name -> warden.v1.Role
+	7,  // 4: warden.v1.JoinGrant.lock:type_name -> warden.v1.LockState
+	8,  // 5: warden.v1.JoinGrant.managers:type_name -> warden.v1.ManagerList
+	9,  // 6: warden.v1.JoinGrant.operator:type_name -> warden.v1.Operator
+	10, // 7: warden.v1.JoinGrant.oidc_issuer:type_name -> warden.v1.OIDCIssuer
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_join_proto_init() }
@@ -540,6 +566,7 @@ func file_join_proto_init() {
 	}
 	file_objects_proto_init()
 	file_node_proto_init()
+	file_oidc_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

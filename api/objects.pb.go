@@ -1625,6 +1625,12 @@ type Cluster struct {
 	// The keys to which backups are encrypted.
 	// Requires apply version 10.
 	BackupRecipients []*BackupRecipient `protobuf:"bytes,120,rep,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
+	// The identity providers with which operators log in, sorted by name.
+	// Requires apply version 13.
+	OidcIssuers []*OIDCIssuer `protobuf:"bytes,200,rep,name=oidc_issuers,json=oidcIssuers,proto3" json:"oidc_issuers,omitempty"`
+	// The spent ID tokens of operators who were removed. Set by the store.
+	// Requires apply version 13.
+	SpentIdTokens []*SpentIDToken `protobuf:"bytes,201,rep,name=spent_id_tokens,json=spentIdTokens,proto3" json:"spent_id_tokens,omitempty"`
 	// Absent if the cluster was never restored from a backup. An operator who sees only some zones
 	// gets only held and exported.
 	// Requires apply version 10.
@@ -2047,6 +2053,20 @@ func (x *Cluster) GetBackupRecipients() []*BackupRecipient {
 	return nil
 }
 
+func (x *Cluster) GetOidcIssuers() []*OIDCIssuer {
+	if x != nil {
+		return x.OidcIssuers
+	}
+	return nil
+}
+
+func (x *Cluster) GetSpentIdTokens() []*SpentIDToken {
+	if x != nil {
+		return x.SpentIdTokens
+	}
+	return nil
+}
+
 func (x *Cluster) GetRestore() *Restore {
 	if x != nil {
 		return x.Restore
@@ -2220,7 +2240,14 @@ type Operator struct {
 	// The subjects of certificates from the user's own CA whose holders act as this operator on
 	// Docker's port, in canonical form and sorted.
 	// Requires apply version 8.
-	Subjects      []string `protobuf:"bytes,6,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	Subjects []string `protobuf:"bytes,6,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	// Whoever has an ID token that matches one of these bindings can log in as this operator. Each
+	// has the canonical form ISSUER:CLAIM=VALUE[,CLAIM=VALUE...], and the list is sorted.
+	// Requires apply version 13.
+	OidcBindings []string `protobuf:"bytes,200,rep,name=oidc_bindings,json=oidcBindings,proto3" json:"oidc_bindings,omitempty"`
+	// The ID tokens that have logged in as this operator. Set by the store.
+	// Requires apply version 13.
+	SpentIdTokens []*SpentIDToken `protobuf:"bytes,201,rep,name=spent_id_tokens,json=spentIdTokens,proto3" json:"spent_id_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2293,6 +2320,20 @@ func (x *Operator) GetKeys() []*OperatorKey {
 func (x *Operator) GetSubjects() []string {
 	if x != nil {
 		return x.Subjects
+	}
+	return nil
+}
+
+func (x *Operator) GetOidcBindings() []string {
+	if x != nil {
+		return x.OidcBindings
+	}
+	return nil
+}
+
+func (x *Operator) GetSpentIdTokens() []*SpentIDToken {
+	if x != nil {
+		return x.SpentIdTokens
 	}
 	return nil
 }
@@ -2384,7 +2425,10 @@ type OperatorKey struct {
 	// For a key that was exported for Docker's clients, the ID of the key that made it. An exported
 	// key is static, and ends with that key at the latest.
 	// Requires apply version 8.
-	ParentId      string `protobuf:"bytes,8,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
+	ParentId string `protobuf:"bytes,8,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
+	// Set if the login was made with an ID token. Such a key is static, and has a random ID.
+	// Requires apply version 13.
+	Oidc          *OIDCLogin `protobuf:"bytes,200,opt,name=oidc,proto3" json:"oidc,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2473,6 +2517,13 @@ func (x *OperatorKey) GetParentId() string {
 		return x.ParentId
 	}
 	return ""
+}
+
+func (x *OperatorKey) GetOidc() *OIDCLogin {
+	if x != nil {
+		return x.Oidc
+	}
+	return nil
 }
 
 // RootChain lists the CAs above the cluster's root if that root is itself an intermediate CA. The
@@ -8926,14 +8977,15 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x14volume_records.proto\"t\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\n" +
+	"oidc.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x14volume_records.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xa2\x13\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x9f\x14\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -8995,7 +9047,9 @@ const file_objects_proto_rawDesc = "" +
 	"auditEpoch\x12\x1e\n" +
 	"\vapi_ca_cert\x18Z \x01(\fR\tapiCaCert\x12)\n" +
 	"\x11sealed_api_ca_key\x18[ \x01(\fR\x0esealedApiCaKey\x12G\n" +
-	"\x11backup_recipients\x18x \x03(\v2\x1a.warden.v1.BackupRecipientR\x10backupRecipients\x12-\n" +
+	"\x11backup_recipients\x18x \x03(\v2\x1a.warden.v1.BackupRecipientR\x10backupRecipients\x129\n" +
+	"\foidc_issuers\x18\xc8\x01 \x03(\v2\x15.warden.v1.OIDCIssuerR\voidcIssuers\x12@\n" +
+	"\x0fspent_id_tokens\x18\xc9\x01 \x03(\v2\x17.warden.v1.SpentIDTokenR\rspentIdTokens\x12-\n" +
 	"\arestore\x18\x82\x01 \x01(\v2\x12.warden.v1.RestoreR\arestore\x12\"\n" +
 	"\ftrust_domain\x18\x8c\x01 \x01(\tR\vtrustDomain\x12'\n" +
 	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x127\n" +
@@ -9009,18 +9063,20 @@ const file_objects_proto_rawDesc = "" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x18\n" +
 	"\adigests\x18\x03 \x03(\fR\adigests\"&\n" +
 	"\bAuditKey\x12\x1a\n" +
-	"\bverifier\x18\x01 \x01(\tR\bverifier\"\xc5\x01\n" +
+	"\bverifier\x18\x01 \x01(\tR\bverifier\"\xad\x02\n" +
 	"\bOperator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x04 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12*\n" +
 	"\x04keys\x18\x05 \x03(\v2\x16.warden.v1.OperatorKeyR\x04keys\x12\x1a\n" +
-	"\bsubjects\x18\x06 \x03(\tR\bsubjects\"J\n" +
+	"\bsubjects\x18\x06 \x03(\tR\bsubjects\x12$\n" +
+	"\roidc_bindings\x18\xc8\x01 \x03(\tR\foidcBindings\x12@\n" +
+	"\x0fspent_id_tokens\x18\xc9\x01 \x03(\v2\x17.warden.v1.SpentIDTokenR\rspentIdTokens\"J\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x14\n" +
 	"\x05zones\x18\x02 \x03(\tR\x05zones\x12\x17\n" +
-	"\aends_ns\x18\x03 \x01(\x03R\x06endsNs\"\xdb\x01\n" +
+	"\aends_ns\x18\x03 \x01(\x03R\x06endsNs\"\x86\x02\n" +
 	"\vOperatorKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1b\n" +
@@ -9030,7 +9086,8 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x06 \x01(\x03R\texpiresNs\x12\x16\n" +
 	"\x06static\x18\a \x01(\bR\x06static\x12\x1b\n" +
-	"\tparent_id\x18\b \x01(\tR\bparentId\"!\n" +
+	"\tparent_id\x18\b \x01(\tR\bparentId\x12)\n" +
+	"\x04oidc\x18\xc8\x01 \x01(\v2\x14.warden.v1.OIDCLoginR\x04oidc\"!\n" +
 	"\tRootChain\x12\x14\n" +
 	"\x05certs\x18\x01 \x03(\fR\x05certs\"u\n" +
 	"\aOldRoot\x12\x12\n" +
@@ -9959,17 +10016,20 @@ var file_objects_proto_goTypes = []any{
 	nil,                       // 100: warden.v1.Secret.LabelsEntry
 	nil,                       // 101: warden.v1.Volume.LabelsEntry
 	(*BackupRecipient)(nil),   // 102: warden.v1.BackupRecipient
-	(*Restore)(nil),           // 103: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 104: warden.v1.WorkloadCA
-	(*LogTrouble)(nil),        // 105: warden.v1.LogTrouble
-	(*LogForward)(nil),        // 106: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 107: warden.v1.TaskIdentity
-	(*Making)(nil),            // 108: warden.v1.Making
-	(*Schedule)(nil),          // 109: warden.v1.Schedule
-	(*Rounds)(nil),            // 110: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 111: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 112: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 113: warden.v1.VolumeSlot
+	(*OIDCIssuer)(nil),        // 103: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 104: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 105: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 106: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 107: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 108: warden.v1.LogTrouble
+	(*LogForward)(nil),        // 109: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 110: warden.v1.TaskIdentity
+	(*Making)(nil),            // 111: warden.v1.Making
+	(*Schedule)(nil),          // 112: warden.v1.Schedule
+	(*Rounds)(nil),            // 113: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 114: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 115: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 116: warden.v1.VolumeSlot
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -9982,150 +10042,154 @@ var file_objects_proto_depIdxs = []int32{
 	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
 	102, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	103, // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	104, // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	24,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	29,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	30,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	4,   // 15: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	87,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	40,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	36,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	88,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	47,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	35,  // 21: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	105, // 22: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	84,  // 23: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	38,  // 24: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	37,  // 25: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	49,  // 26: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
-	5,   // 27: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	38,  // 28: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	24,  // 29: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 30: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 31: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 32: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	89,  // 33: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	34,  // 34: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 35: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	39,  // 36: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	42,  // 37: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	24,  // 38: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 39: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	42,  // 40: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	24,  // 41: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	49,  // 42: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	48,  // 43: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	45,  // 44: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	24,  // 45: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	10,  // 46: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	6,   // 47: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	24,  // 48: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	90,  // 49: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	91,  // 50: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	24,  // 51: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	24,  // 52: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 53: warden.v1.Token.role:type_name -> warden.v1.Role
-	7,   // 54: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	92,  // 55: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	93,  // 56: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	53,  // 57: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	54,  // 58: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	8,   // 59: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	63,  // 60: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	60,  // 61: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	53,  // 62: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	59,  // 63: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	58,  // 64: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	57,  // 65: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	56,  // 66: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	106, // 67: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	94,  // 68: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	107, // 69: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	108, // 70: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	9,   // 71: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	95,  // 72: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	96,  // 73: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	10,  // 74: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	97,  // 75: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	61,  // 76: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	62,  // 77: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 78: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 79: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 80: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	64,  // 81: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 82: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 83: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 84: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 85: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	98,  // 86: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	55,  // 87: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	66,  // 88: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	65,  // 89: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 90: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	66,  // 91: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 92: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	69,  // 93: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	99,  // 94: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	68,  // 95: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	109, // 96: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	18,  // 97: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 98: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	67,  // 99: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	72,  // 100: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	73,  // 101: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	71,  // 102: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	65,  // 103: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	83,  // 104: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	110, // 105: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	111, // 106: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	20,  // 107: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 108: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 109: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 110: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 111: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 112: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 113: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 114: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 115: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 116: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 117: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 118: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 119: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 120: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 121: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	100, // 122: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 123: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 124: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 125: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 126: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 127: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 128: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	101, // 129: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	112, // 130: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	113, // 131: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	25,  // 132: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 133: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 134: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 135: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 136: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 137: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 138: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 139: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 140: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 141: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 142: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 143: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 144: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 145: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 146: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 147: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 148: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	149, // [149:149] is the sub-list for method output_type
-	149, // [149:149] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	103, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	104, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	105, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	106, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	24,  // 14: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	29,  // 15: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	30,  // 16: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	104, // 17: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	107, // 18: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	4,   // 19: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	87,  // 20: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	40,  // 21: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	36,  // 22: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	88,  // 23: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	47,  // 24: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	35,  // 25: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	108, // 26: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	84,  // 27: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	38,  // 28: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	37,  // 29: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	49,  // 30: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	5,   // 31: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
+	38,  // 32: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	24,  // 33: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 34: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 35: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 36: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	89,  // 37: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	34,  // 38: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 39: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	39,  // 40: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	42,  // 41: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 42: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 43: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	42,  // 44: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 45: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	49,  // 46: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	48,  // 47: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	45,  // 48: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	24,  // 49: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	10,  // 50: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	6,   // 51: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	24,  // 52: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	90,  // 53: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	91,  // 54: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	24,  // 55: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	24,  // 56: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 57: warden.v1.Token.role:type_name -> warden.v1.Role
+	7,   // 58: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	92,  // 59: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	93,  // 60: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	53,  // 61: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	54,  // 62: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	8,   // 63: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	63,  // 64: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	60,  // 65: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	53,  // 66: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	59,  // 67: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	58,  // 68: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	57,  // 69: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	56,  // 70: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	109, // 71: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	94,  // 72: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	110, // 73: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	111, // 74: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	9,   // 75: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	95,  // 76: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	96,  // 77: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	10,  // 78: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	97,  // 79: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	61,  // 80: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	62,  // 81: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 82: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 83: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 84: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	64,  // 85: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 86: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 87: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 88: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 89: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	98,  // 90: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	55,  // 91: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	66,  // 92: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	65,  // 93: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 94: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	66,  // 95: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 96: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	69,  // 97: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	99,  // 98: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	68,  // 99: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	112, // 100: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 101: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 102: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	67,  // 103: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	72,  // 104: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	73,  // 105: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	71,  // 106: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	65,  // 107: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	83,  // 108: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	113, // 109: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	114, // 110: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	20,  // 111: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 112: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 113: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 114: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 115: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 116: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 117: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 118: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 119: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 120: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 121: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 122: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 123: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 124: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 125: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	100, // 126: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 127: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 128: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 129: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 130: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 131: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 132: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	101, // 133: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	115, // 134: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	116, // 135: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	25,  // 136: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 137: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 138: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 139: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 140: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 141: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 142: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 143: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 144: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 145: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 146: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 147: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 148: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 149: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 150: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 151: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 152: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	153, // [153:153] is the sub-list for method output_type
+	153, // [153:153] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -10135,6 +10199,7 @@ func file_objects_proto_init() {
 	}
 	file_backup_proto_init()
 	file_identity_proto_init()
+	file_oidc_proto_init()
 	file_metrics_proto_init()
 	file_restore_proto_init()
 	file_rounds_proto_init()

@@ -192,7 +192,9 @@ type CreateOperatorRequest struct {
 	// See Operator.subjects. The manager brings the subjects into canonical form.
 	Subjects []string `protobuf:"bytes,3,rep,name=subjects,proto3" json:"subjects,omitempty"`
 	// See UpdateOperatorRequest.for_ns.
-	ForNs         int64 `protobuf:"varint,4,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
+	ForNs int64 `protobuf:"varint,4,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
+	// See Operator.oidc_bindings. They require apply version 13.
+	OidcBindings  []string `protobuf:"bytes,200,rep,name=oidc_bindings,json=oidcBindings,proto3" json:"oidc_bindings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -255,6 +257,13 @@ func (x *CreateOperatorRequest) GetForNs() int64 {
 	return 0
 }
 
+func (x *CreateOperatorRequest) GetOidcBindings() []string {
+	if x != nil {
+		return x.OidcBindings
+	}
+	return nil
+}
+
 // UpdateOperatorRequest changes an operator's grants or subjects, or removes keys.
 type UpdateOperatorRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -271,9 +280,12 @@ type UpdateOperatorRequest struct {
 	RemoveSubjects []string `protobuf:"bytes,7,rep,name=remove_subjects,json=removeSubjects,proto3" json:"remove_subjects,omitempty"`
 	// If not 0, the grants that the request gives end after this time, by the leader's clock. Requires
 	// apply version 13: an older manager gives the grants for good.
-	ForNs         int64 `protobuf:"varint,8,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ForNs int64 `protobuf:"varint,8,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
+	// The bindings of claims to add and to remove. Both require apply version 13.
+	AddOidcBindings    []string `protobuf:"bytes,200,rep,name=add_oidc_bindings,json=addOidcBindings,proto3" json:"add_oidc_bindings,omitempty"`
+	RemoveOidcBindings []string `protobuf:"bytes,201,rep,name=remove_oidc_bindings,json=removeOidcBindings,proto3" json:"remove_oidc_bindings,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *UpdateOperatorRequest) Reset() {
@@ -360,6 +372,20 @@ func (x *UpdateOperatorRequest) GetForNs() int64 {
 		return x.ForNs
 	}
 	return 0
+}
+
+func (x *UpdateOperatorRequest) GetAddOidcBindings() []string {
+	if x != nil {
+		return x.AddOidcBindings
+	}
+	return nil
+}
+
+func (x *UpdateOperatorRequest) GetRemoveOidcBindings() []string {
+	if x != nil {
+		return x.RemoveOidcBindings
+	}
+	return nil
 }
 
 type WhoAmIRequest struct {
@@ -817,12 +843,13 @@ const file_operator_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x03 \x01(\x03R\texpiresNs\x12\x1c\n" +
 	"\taddresses\x18\x04 \x03(\tR\taddresses\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x88\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xae\x01\n" +
 	"\x15CreateOperatorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\x1a\n" +
 	"\bsubjects\x18\x03 \x03(\tR\bsubjects\x12\x15\n" +
-	"\x06for_ns\x18\x04 \x01(\x03R\x05forNs\"\xb1\x02\n" +
+	"\x06for_ns\x18\x04 \x01(\x03R\x05forNs\x12$\n" +
+	"\roidc_bindings\x18\xc8\x01 \x03(\tR\foidcBindings\"\x91\x03\n" +
 	"\x15UpdateOperatorRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\"\n" +
@@ -832,7 +859,9 @@ const file_operator_proto_rawDesc = "" +
 	"removeKeys\x12!\n" +
 	"\fadd_subjects\x18\x06 \x03(\tR\vaddSubjects\x12'\n" +
 	"\x0fremove_subjects\x18\a \x03(\tR\x0eremoveSubjects\x12\x15\n" +
-	"\x06for_ns\x18\b \x01(\x03R\x05forNs\"\x0f\n" +
+	"\x06for_ns\x18\b \x01(\x03R\x05forNs\x12+\n" +
+	"\x11add_oidc_bindings\x18\xc8\x01 \x03(\tR\x0faddOidcBindings\x121\n" +
+	"\x14remove_oidc_bindings\x18\xc9\x01 \x03(\tR\x12removeOidcBindings\"\x0f\n" +
 	"\rWhoAmIRequest\"\x8a\x04\n" +
 	"\vWhoAmIReply\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +

@@ -103,6 +103,7 @@ func (p *parser) record() *api.AuditRecord {
 	r.ActorName = p.want(`,"name":`).string()
 	r.ActorId = p.optionalString(`,"id":`)
 	r.KeyId = p.optionalString(`,"key":`)
+	r.Person = p.optionalString(`,"person":`)
 	r.Via = p.want(`}`).optionalString(`,"via":`)
 	r.Address = p.optionalString(`,"address":`)
 	r.RequestId = p.optionalString(`,"request":`)

@@ -34,6 +34,7 @@ func AppendRecord(dst []byte, r *api.AuditRecord) []byte {
 	b = appendString(append(b, `,"name":`...), r.GetActorName())
 	b = optionalString(b, `,"id":`, r.GetActorId())
 	b = optionalString(b, `,"key":`, r.GetKeyId())
+	b = optionalString(b, `,"person":`, r.GetPerson()) // from apply version 13 on
 	b = optionalString(append(b, '}'), `,"via":`, r.GetVia())
 	b = optionalString(b, `,"address":`, r.GetAddress())
 	b = optionalString(b, `,"request":`, r.GetRequestId())

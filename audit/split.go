@@ -15,7 +15,7 @@ const (
 	nameMax  = 300  // bytes of a text that is not the value of a field
 	valueMax = 1024 // bytes of a value of a field
 	// objectsMax is the room for the objects of one line. The rest is for the 9 texts and the
-	// numbers before them.
+	// numbers before them. A person is a tenth text, and fits because a command's request ID is short.
 	objectsMax = LineMax - 17<<10
 	// listsMax is the room for the zones and fields of one object. The rest is for its 3 texts.
 	listsMax = objectsMax - 6<<10
@@ -31,7 +31,7 @@ const cutMark = "...[cut]"
 // "...[cut]". It modifies r, its objects and their fields, but no slice of strings.
 func Split(r *api.AuditRecord) []*api.AuditRecord {
 	size := 0 // an upper bound for the encoded objects
-	for _, s := range []*string{&r.ActorKind, &r.ActorName, &r.ActorId, &r.KeyId, &r.Via, &r.Address, &r.RequestId, &r.Action, &r.Code} {
+	for _, s := range []*string{&r.ActorKind, &r.ActorName, &r.ActorId, &r.KeyId, &r.Via, &r.Address, &r.RequestId, &r.Action, &r.Code, &r.Person} {
 		*s = cut(*s, nameMax)
 	}
 	for _, o := range r.Objects {

@@ -26,7 +26,7 @@ func FolderOwners(c *api.Cluster, operators []*api.Operator, now time.Time) stri
 		var exported, static int
 		for _, k := range o.GetKeys() {
 			switch {
-			case k.GetExpiresNs() <= now.UnixNano():
+			case k.GetExpiresNs() <= now.UnixNano(), k.GetOidc() != nil: // A key from an ID token ends within hours.
 			case k.GetParentId() != "":
 				exported++
 			case k.GetStatic():

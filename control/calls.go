@@ -280,6 +280,14 @@ func (c caller) ExportKey(ctx context.Context, r *api.ExportKeyRequest) (*api.Ex
 	return core.Answer(ctx, c.Caller, api.Control_ExportKey_FullMethodName, r, access.ExportKey)
 }
 
+func (c caller) AddIssuer(ctx context.Context, r *api.AddIssuerRequest) (*api.ChangeReply, error) {
+	return core.Answer(ctx, c.Caller, api.Control_AddIssuer_FullMethodName, r, cluster.AddIssuer)
+}
+
+func (c caller) RemoveIssuer(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return core.Answer(ctx, c.Caller, api.Control_RemoveIssuer_FullMethodName, r, cluster.RemoveIssuer)
+}
+
 func (c caller) SearchAudit(r *api.SearchAuditRequest, to api.Control_SearchAuditServer) error {
 	return core.Stream(c.Caller, api.Control_SearchAudit_FullMethodName, r, to, audits.SearchAudit)
 }

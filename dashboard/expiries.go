@@ -54,7 +54,9 @@ func (s *scene) expiryRows() map[string]any {
 	for _, o := range s.operators {
 		names[o.GetId()] = o.GetName()
 		for _, k := range o.GetKeys() {
-			add(k.GetId(), k.GetExpiresNs(), time.Duration(k.GetExpiresNs()-k.GetIssuedNs())/4, s.keyRow(o, k))
+			if k.GetOidc() == nil { // The end of a key from an ID token needs no action.
+				add(k.GetId(), k.GetExpiresNs(), time.Duration(k.GetExpiresNs()-k.GetIssuedNs())/4, s.keyRow(o, k))
+			}
 		}
 	}
 	for _, t := range s.tokens {

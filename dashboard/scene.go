@@ -190,6 +190,9 @@ func (s *scene) auditRows() map[string]any {
 			if r.GetActorKind() != policy.KindOperator {
 				row.Actor = strings.TrimSpace(r.GetActorKind() + " " + r.GetActorName())
 			}
+			if person := r.GetPerson(); person != "" {
+				row.Actor += ", " + person
+			}
 			for i, o := range r.GetObjects() {
 				if i == objectsShown {
 					row.Objects = append(row.Objects, "and "+strconv.Itoa(len(r.GetObjects())-i)+" more")

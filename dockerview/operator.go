@@ -18,11 +18,12 @@ func Operator(o *api.Operator, invitations []*api.Token) Object {
 	}
 	for _, k := range o.GetKeys() {
 		keys = append(keys, Object{{"ID", k.GetId()}, {"Hash", hex.EncodeToString(k.GetHash())}, {"Static", k.GetStatic()},
-			{"IssuedAt", Stamp(k.GetIssuedNs())}, {"ExpiresAt", Stamp(k.GetExpiresNs())}, {"ExportedBy", k.GetParentId()}})
+			{"IssuedAt", Stamp(k.GetIssuedNs())}, {"ExpiresAt", Stamp(k.GetExpiresNs())}, {"ExportedBy", k.GetParentId()},
+			{"Person", k.GetOidc().Person()}, {"Binding", k.GetOidc().GetBinding()}})
 	}
 	for _, t := range invitations {
 		invited = append(invited, Object{{"ID", t.GetId()}, {"Static", t.GetStaticNs() != 0}, {"ExpiresAt", Stamp(t.GetExpiresNs())}})
 	}
 	return record(o.GetId(), o.GetMeta(), Member{"Name", o.GetName()}, Member{"Grants", grants}, Member{"Keys", keys}, Member{"Invitations", invited},
-		Member{"Subjects", List(o.GetSubjects())})
+		Member{"Subjects", List(o.GetSubjects())}, Member{"OIDCBindings", List(o.GetOidcBindings())})
 }

@@ -22,6 +22,8 @@ import (
 const (
 	operatorConnsMax = 2048
 	connsPerOperator = 64
+	// connsPerShared is the limit for keys from ID tokens, of which one operator has hundreds.
+	connsPerShared = 512
 	// A refused client has refusalTime to ask for the reason, and may send refusalBytes. The bytes
 	// cover the first flow-control window of HTTP/2, so that a large request gets its answer too.
 	refusalTime  = 5 * time.Second
@@ -36,6 +38,7 @@ type Operator struct {
 	KeyID    string
 	KeyHash  [32]byte // SHA-256 of the public key (SPKI) that the client has proven
 	Grants   string   // the grants as text, so that Operators.Keep can notice a change
+	Person   string   // who holds a key from an ID token; otherwise empty
 	Voucher  Voucher  // set instead of KeyHash for a client of a CA at Docker's port
 }
 
@@ -169,11 +172,15 @@ func (s *Server) Operators() int { return s.operators.count() }
 
 func (s *Server) addOperator(c *Conn) error {
 	const op, hint = "accepting the connection", "wait until other commands have ended"
-	own, all, added := s.operators.add(c.Operator.ID, c, connsPerOperator, operatorConnsMax)
+	ownMax := connsPerOperator
+	if c.Operator.Person != "" {
+		ownMax = connsPerShared
+	}
+	own, all, added := s.operators.add(c.Operator.ID, c, ownMax, operatorConnsMax)
 	switch {
 	case added:
 		return nil
-	case own >= connsPerOperator:
+	case own >= ownMax:
 		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "operator %s has %d connections to this manager, which is the limit",
 			c.Operator.Name, own), hint)
 	}

@@ -41,6 +41,7 @@ type Request struct {
 	KeptGuardPin [32]byte
 	withdraw     bool
 	login        bool
+	oidc         *api.OIDCRequest
 }
 
 // Join asks the manager at addr for an identity. It waits at most JoinTimeout, and does not retry
@@ -143,6 +144,8 @@ func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial fun
 	conn, root, err := shake(ctx, turns, t.RootHash)
 	if req.login && warden.CodeOf(err) == warden.CodeWrongRoot {
 		err = errOtherRoot
+	} else if req.oidc != nil && warden.CodeOf(err) == warden.CodeWrongRoot {
+		err = errOtherRootHash
 	}
 	if err != nil {
 		return nil, nil, err
@@ -230,7 +233,7 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 		TokenId: t.ID, Csr: csr, Proof: tokens.Prove(key, export, csr), Hostname: req.Hostname, Advertise: req.Advertise,
 		Availability: req.Availability, TimeNs: time.Now().UnixNano(), Version: req.Version, ApplyVersion: applyVersion,
 		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve, Login: req.login, GuardPin: req.pin(),
-		KeptGuardPin: req.keptPin(),
+		KeptGuardPin: req.keptPin(), Oidc: req.oidc,
 	}, warden.JoinFrameMax)
 	if err != nil {
 		return nil, err
@@ -250,10 +253,13 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	if req.login && reply.GetError().GetCode() == string(warden.CodeInvalid) {
 		return nil, errNoLogins
 	}
+	if req.oidc != nil && reply.GetError().GetCode() == string(warden.CodeInvalid) {
+		return nil, errNoOIDC
+	}
 	if reply.Error != nil {
 		return nil, refusal(reply.Error)
 	}
-	if !tokens.CheckGrant(key, export, reply.Grant, reply.Mac) {
+	if req.oidc == nil && !tokens.CheckGrant(key, export, reply.Grant, reply.Mac) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUnauthentic, "checking the grant", "the manager has not proven that it holds the token"),
 			"do not use this token again: revoke it, and find out who answers at this address")
 	}

@@ -1,6 +1,7 @@
 // Package join implements both sides of the protocol warden-join/1. With it, a node that has only a
 // join token gets its identity from a manager that it has never seen. An operator who has only an
 // invitation logs in with the same protocol, and gets a recorded key instead of a leaf (Login).
+// An operator with an ID token has no such secret; see oidc.go.
 //
 // The joining node checks the cluster's root against its token during the first handshake (I2). It
 // then sends a CSR and a proof that it holds the token. It trusts the grant in the reply only after

@@ -34,6 +34,8 @@ func ParseRequest(body []byte) (*api.JoinRequest, error) {
 		return bad("it is not a JoinRequest")
 	}
 	switch {
+	case r.Oidc != nil:
+		return parseOIDC(r)
 	case !tokens.ValidID(r.TokenId):
 		return bad("the token ID is malformed")
 	case len(r.Csr) == 0:

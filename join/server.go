@@ -55,6 +55,10 @@ type Server struct {
 	// repeated login succeeds even if the invitation has ended meanwhile. If Login is nil, logins
 	// are refused.
 	Login func(ctx context.Context, a Admission) (*api.JoinGrant, error)
+	// OIDC answers a request about an ID token, and checks that token itself. It calls proven once
+	// the token is verified, and gives up if proven fails. If OIDC is nil, such requests are
+	// refused.
+	OIDC func(ctx context.Context, a Admission, r *api.OIDCRequest, proven func() error) (*api.JoinGrant, error)
 	// InvitationRefused is called for each refused request that has proven an invitation, whether
 	// the request was a login or a join. It may be nil.
 	InvitationRefused func(a Admission, err error)
@@ -136,6 +140,7 @@ func (s *Server) answer(ctx context.Context, t *attempt) error {
 		return err
 	}
 	switch {
+	case grant.GetOidcIssuer() != nil: // Anybody may ask.
 	case t.a.Login:
 		s.Logger.Info("logged an operator in", about...)
 	case grant.GetApproved():
@@ -175,6 +180,9 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	r, err := s.receive(ctx, t)
 	if err != nil {
 		return nil, err
+	}
+	if r.Oidc != nil {
+		return s.loginOIDC(ctx, t, r)
 	}
 	t.a.TokenID, t.a.Hostname, t.a.Availability, t.a.Version = r.TokenId, r.Hostname, r.Availability, r.Version
 	t.a.ApplyVersion, t.a.Answers, t.a.Withdraw, t.a.Approve = max(1, r.ApplyVersion), r.Answers, r.Withdraw, r.Approve

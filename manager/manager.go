@@ -36,6 +36,7 @@ import (
 	"warden/dispatcher"
 	"warden/door"
 	"warden/image"
+	"warden/internal/idtoken"
 	"warden/join"
 	"warden/liveness"
 	"warden/membership"
@@ -102,6 +103,7 @@ type Manager struct {
 	reporter   *liveness.Reporter
 	leader     *liveness.Leader
 	admission  *admission.Registrar
+	idTokens   idtoken.Verifier
 	origins    peers.Origins
 	counts     counts
 	callMemory *callMemory
@@ -235,7 +237,7 @@ func Start(cfg Config) (*Manager, error) {
 		Attest:    (&peers.Statements{Peers: m.peers, Own: m.dispatcher.Attest, Claim: claim}).Attest,
 		NodeUsage: (&peers.Samples{Peers: m.peers, Own: m.dispatcher.Usage, Claim: claim}).Usage,
 		Forecast:  m.forecast, Reconcile: func(ctx context.Context) error { return m.newOrchestrator().Once(ctx) },
-		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send, TendWorkloadCA: m.keys.TendWorkloadCA,
+		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send, TendWorkloadCA: m.keys.TendWorkloadCA, IDTokens: &m.idTokens,
 		Audit: control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
 		OpenTransfer: (&peers.Transfers{Peers: m.peers, Own: m.dispatcher.OpenTransfer}).Open,
 	})
@@ -277,6 +279,8 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		CatchUp:           m.reporter.CatchUp,
 		InvitationRefused: func(a join.Admission, err error) { operators.refusedInvitation(m.admission.Invited(a), a.Login, err) },
 	}
+	joins.OIDC = (&admission.OIDC{Registrar: m.admission, Verifier: &m.idTokens,
+		Refused: func(a *api.Actor, err error) { m.control.NoteRefusal(a, "log in", err) }}).Answer
 	m.doors = door.New(door.Config{
 		Certificate: m.keys.ForAllVersions(m.cfg.Certificate),
 		Handovers:   m.cfg.Handovers,
@@ -316,6 +320,8 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	g.Go(func() error { m.lease.Watch(ctx, m.closeSessions); return nil })
 	g.Go(func() error { return m.keepAddress(ctx) })
 	g.Go(func() error { m.keepAuditCopy(ctx); return nil })
+	issuers := func() []*api.OIDCIssuer { return m.store.View().Cluster().GetOidcIssuers() }
+	g.Go(func() error { m.idTokens.Run(ctx, issuers, m.logger); return nil })
 	g.Go(func() error { m.backups.Run(ctx); return nil })
 	g.Go(func() error { return m.control.SendNotes(ctx) })
 	changes := m.store.LeaderChanges()

@@ -19,6 +19,7 @@ import (
 // Limits on the calls of operators.
 const (
 	callsPerOperator = 256 // in progress at one manager, over all connections
+	callsPerShared   = 512 // the same for keys from ID tokens, of which one operator has hundreds
 	// A client whose connection has no free stream waits without an error. So a connection has a
 	// stream for each call of its operator, and a few more on which further calls are refused.
 	streamsPerConnection = callsPerOperator + 16
@@ -42,7 +43,7 @@ const (
 
 // finishes lists the calls with which admins can cut their own connection. Such a call runs to its
 // end, so that the admin learns that it succeeded. The apply checks the grants once more.
-var finishes = map[string]bool{"UpdateOperator": true, "RemoveOperator": true}
+var finishes = map[string]bool{"UpdateOperator": true, "RemoveOperator": true, "RemoveIssuer": true}
 
 // operatorCalls passes the calls that arrive at the operators' door to package control. Safe for
 // concurrent use.
@@ -182,8 +183,12 @@ func (o *operatorCalls) admit(who door.Operator, method string) error {
 func (o *operatorCalls) begin(who door.Operator) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.open[who.ID] >= callsPerOperator {
-		return warden.Hint(warden.Errorf(warden.CodeLimited, "accepting the call", "operator %s has %d calls in progress at this manager, which is the limit", who.Name, callsPerOperator),
+	limit := callsPerOperator
+	if who.Person != "" {
+		limit = callsPerShared
+	}
+	if o.open[who.ID] >= limit {
+		return warden.Hint(warden.Errorf(warden.CodeLimited, "accepting the call", "operator %s has %d calls in progress at this manager, which is the limit", who.Name, limit),
 			"wait until other commands have ended")
 	}
 	o.open[who.ID]++

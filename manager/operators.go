@@ -179,6 +179,7 @@ func judgeKey(v *store.View, keyHash [32]byte, now time.Time) (door.Operator, er
 		return door.Operator{}, warden.Hint(errUnknownKey, inviteHint("NAME"))
 	}
 	o := door.Operator{ID: record.Id, Name: record.Name, KeyID: key.Id, KeyHash: keyHash, Grants: grantsAt(record, now)}
+	o.Person = key.Oidc.Person()
 	if !key.Accepts(keyHash[:]) {
 		return o, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "this key of operator %s was replaced, so another copy of the context is in use", o.Name),
 			fmt.Sprintf("if you did not copy the context, the key was stolen: ask an admin to run `wardenctl operator update %s --key-rm %s`. Each machine needs its own login: `wardenctl operator invite %[1]s`", o.Name, key.Id))
@@ -209,9 +210,12 @@ func judgeConnection(v *store.View, o door.Operator, now time.Time) (until time.
 	case !now.Before(until):
 		err = warden.Hint(warden.Errorf(warden.CodeExpired, "", "the key of operator %s expired at %s", o.Name, warden.FormatTime(until)), inviteHint(o.Name))
 	default:
-		err = judgeGrants(record, o)
+		return record.NextEnd(until), judgeGrants(record, o)
 	}
-	return record.NextEnd(until), err
+	if o.Person != "" {
+		err = warden.Hint(err, "log in again with `wardenctl login --oidc "+api.IssuerOf(o.Person)+"`")
+	}
+	return until, err
 }
 
 const exportHint = "run `wardenctl context export --docker CONTEXT FOLDER` again"
@@ -249,5 +253,6 @@ func inviteHint(name string) string {
 
 // actorOf returns the operator as the author of commands. via is the ID of this manager.
 func actorOf(o door.Operator, via string, remote netip.Addr) *api.Actor {
-	return &api.Actor{Kind: policy.KindOperator, Name: o.Name, Id: o.ID, KeyId: o.KeyID, KeyHash: o.KeyHash[:], Via: via, Address: remote.String()}
+	return &api.Actor{Kind: policy.KindOperator, Name: o.Name, Id: o.ID, KeyId: o.KeyID, KeyHash: o.KeyHash[:], Via: via, Address: remote.String(),
+		Person: o.Person}
 }

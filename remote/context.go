@@ -74,6 +74,11 @@ type Context struct {
 	// Exported has the hashes of the keys that this context has made for Docker's clients.
 	Exported [][]byte `json:",omitempty"`
 
+	// Issuer is the name of the OIDC issuer whose token has logged in. TokenTag is a hash of that
+	// token if the user has supplied it, so that the login can be repeated.
+	Issuer   string `json:",omitempty"`
+	TokenTag string `json:",omitempty"`
+
 	Root     []byte    // the newest root that the context knows, in DER
 	Managers List      // the last list that was accepted
 	Listed   time.Time // when Managers was stored, by this machine's clock

@@ -216,6 +216,10 @@ func (f Folder) add(ctx context.Context, name string, c *Context) error {
 		return warden.Hint(warden.Errorf(warden.CodeExists, "", "context %s exists, and is damaged or belongs to another operator or cluster", name),
 			"repeat the command with another name, or after `wardenctl context rm "+name+"`")
 	}
+	if old != nil && old.Issuer == "" && c.Issuer != "" {
+		return warden.Hint(warden.Errorf(warden.CodeExists, "", "context %s was made with an invitation, and works without the provider", name),
+			"repeat the command with another --name")
+	}
 	if old != nil { // A new login must not make wardenctl forget which zones are guarded.
 		c.GuardDir, c.SignKey = cmp.Or(old.GuardDir, c.GuardDir), cmp.Or(old.SignKey, c.SignKey)
 	}

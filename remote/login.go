@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"context"
+	"crypto"
 	"errors"
 	"io/fs"
 	"path/filepath"
@@ -76,32 +77,50 @@ func (f Folder) withKey(id string) string {
 
 // login stores a new context. pending is the file that keeps the key until then.
 func (f Folder) login(ctx context.Context, name, pending string, invitation tokens.Token, at places) (string, error) {
+	der, err := pendingKey(pending)
+	if err != nil {
+		return "", err
+	}
+	grant, address, err := askToLogIn(ctx, der, at.sources, "repeat the command; the invitation stays valid for this machine",
+		func(ctx context.Context, address string, key crypto.Signer) (*api.JoinGrant, error) {
+			return join.Login(ctx, address, invitation, key, nil)
+		})
+	if err != nil {
+		return "", err
+	}
+	return f.storeLogin(ctx, name, newContext(grant, der, address, at))
+}
+
+// pendingKey returns the key that an earlier attempt has left in the file, or stores a new key.
+func pendingKey(pending string) ([]byte, error) {
 	der, _, err := readFile(pending, FileMax)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", durable.InputError("reading the key of an earlier attempt", err)
+		return nil, durable.InputError("reading the key of an earlier attempt", err)
 	}
 	if _, unusable := ca.ParseKey(der); unusable != nil {
 		if der, err = newKey(); err != nil {
-			return "", err
+			return nil, err
 		}
 	}
 	// Write an existing key, too: the command that made the key may have been killed before the
 	// sync.
-	if err := durable.WriteFile(pending, der, 0o600); err != nil {
-		return "", err
-	}
-	grant, address, err := askToLogIn(ctx, invitation, der, at.sources)
-	if err != nil {
-		return "", err
-	}
+	return der, durable.WriteFile(pending, der, 0o600)
+}
+
+// newContext returns the context for a login that the manager at address has granted.
+func newContext(grant *api.JoinGrant, der []byte, address string, at places) *Context {
 	key, now := grant.GetOperator().GetKeys()[0], time.Now()
-	c := &Context{
+	return &Context{
 		Format: format, ClusterID: grant.GetClusterId(), Operator: grant.GetOperator().GetName(), Addresses: at.addresses, Discovery: at.urls, Last: address,
 		KeyID: key.GetId(), Static: key.GetStatic(), Expires: time.Unix(0, key.GetExpiresNs()).UTC(), Renewed: now, Key: der,
 		Root: grant.GetChain()[0], Managers: List{grant.GetManagers()}, Listed: now,
 	}
+}
+
+// storeLogin stores a new context, and returns its name. If name is empty, it chooses one.
+func (f Folder) storeLogin(ctx context.Context, name string, c *Context) (string, error) {
 	if err := c.check(); err != nil {
-		return "", warden.Recode(warden.CodeInvalid, "checking the answer of "+address, err)
+		return "", warden.Recode(warden.CodeInvalid, "checking the answer of "+c.Last, err)
 	}
 	if name != "" {
 		return name, f.addLogin(ctx, name, c)
@@ -127,22 +146,29 @@ func (f Folder) addLogin(ctx context.Context, name string, c *Context) error {
 
 // signerPathsFor returns the paths of a stored context of the same operator at the same cluster, so
 // that a login under another name does not forget which zones are guarded. The current context
-// comes first. A static key is for another machine, so it shares paths only with other static keys.
+// comes first. An invitation's static key is for another machine, so it shares paths only with
+// other such keys.
 func (f Folder) signerPathsFor(c *Context) (guardDir, signKey string) {
 	names, _ := f.Names()
 	current, _ := f.Current()
 	for _, name := range slices.Insert(names, 0, current) {
 		old, err := f.Read(name)
-		if err == nil && old.GuardDir != "" && old.ClusterID == c.ClusterID && old.Operator == c.Operator && old.Static == c.Static {
+		if err == nil && old.GuardDir != "" && old.ClusterID == c.ClusterID && old.Operator == c.Operator && old.travels() == c.travels() {
 			return old.GuardDir, old.SignKey
 		}
 	}
 	return "", ""
 }
 
-// askToLogIn tries the addresses of the sources until a manager grants the login or refuses the
-// invitation.
-func askToLogIn(ctx context.Context, invitation tokens.Token, der []byte, sources []*discovery.Source) (*api.JoinGrant, string, error) {
+// travels reports whether the context was made to be exported.
+func (c *Context) travels() bool { return c.Static && c.Issuer == "" }
+
+// An askFunc makes one request at the join door of a manager.
+type askFunc func(ctx context.Context, address string, key crypto.Signer) (*api.JoinGrant, error)
+
+// askToLogIn tries the addresses of the sources until a manager grants the login or refuses it for
+// good. hint is for a failure that has none.
+func askToLogIn(ctx context.Context, der []byte, sources []*discovery.Source, hint string, ask askFunc) (*api.JoinGrant, string, error) {
 	key, err := ca.ParseKey(der)
 	if err != nil {
 		return nil, "", err
@@ -154,7 +180,7 @@ func askToLogIn(ctx context.Context, invitation tokens.Token, der []byte, source
 			address string
 		}
 		a, more := discovery.First(ctx, addresses, func(ctx context.Context, address string) (answer, error) {
-			grant, err := join.Login(ctx, address, invitation, key, nil)
+			grant, err := ask(ctx, address, key)
 			return answer{grant, address}, err
 		}, join.Final)
 		if more == nil {
@@ -172,5 +198,5 @@ func askToLogIn(ctx context.Context, invitation tokens.Token, der []byte, source
 		}
 	}
 	return nil, "", warden.Hint(warden.Errorf(warden.CodeOf(first), "", "%s", strings.Join(texts, "; ")),
-		cmp.Or(warden.HintOf(first), "repeat the command; the invitation stays valid for this machine"))
+		cmp.Or(warden.HintOf(first), hint))
 }

@@ -226,10 +226,20 @@ func (p *prover) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts) (
 func (c *Context) unreachable(name string, failures []error) error {
 	op := "connecting to the managers of context " + name
 	again := fmt.Sprintf("ask an admin for `wardenctl operator invite %s`, and log in again", c.Operator)
+	if c.Issuer != "" {
+		again = "ask an admin for the command in `wardenctl oidc ls --format '{{.Login}}'`, and log in again"
+	}
 	var texts []string
 	var code warden.Code
 	for _, err := range failures {
 		if verdict, ok := errors.AsType[refusal](err); ok {
+			// A manager forgets such a key soon after its expiry, and then suggests an invitation.
+			if c.Issuer != "" && warden.CodeOf(verdict.error) == warden.CodeDenied {
+				if time.Now().After(c.Expires) {
+					verdict.error = warden.Errorf(warden.CodeExpired, "", "the key of operator %s expired at %s", c.Operator, warden.FormatTime(c.Expires))
+				}
+				verdict.error = warden.Hint(verdict.error, "log in again with `wardenctl login --oidc "+c.Issuer+"`")
+			}
 			return warden.Wrap("using context "+name, verdict.error)
 		}
 		if warden.CodeOf(err).Refusal() {

@@ -132,6 +132,10 @@ func (c *Context) warning(name string, cause error, now time.Time) error {
 	what := fmt.Sprintf("the key of context %s expires at %s", name, warden.FormatTime(c.Expires))
 	switch {
 	case left > expiresSoon:
+	case c.Issuer != "":
+		if left < c.Expires.Sub(c.Renewed)/24 {
+			return warden.Errorf(warden.CodeExpired, "", "%s; log in again with `wardenctl login --oidc %s`", what, c.Issuer)
+		}
 	case c.Static && left < c.Expires.Sub(c.Renewed)/4:
 		return warden.Errorf(warden.CodeExpired, "", "%s; ask an admin for `wardenctl operator invite %s --static`", what, c.Operator)
 	case cause != nil:

@@ -20,6 +20,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"warden"
@@ -136,13 +137,17 @@ func (r *restorer) revokeTokens() error {
 	return r.applyAll(store.RevokeTokens(r.seed.View(), r.Now.UnixNano(), func(*api.Token) bool { return true }))
 }
 
-// lockOperatorsOut removes all keys and bound subjects, because any of them may have been taken
-// away after the backup.
+// lockOperatorsOut removes all keys, bound subjects and bindings of claims, because any of them may
+// have been taken away after the backup.
 func (r *restorer) lockOperatorsOut() error {
 	var ops []*api.Operation
 	for _, o := range r.seed.View().Operators() {
 		next := api.Clone(o)
-		next.Keys, next.Subjects = nil, nil
+		next.Keys, next.Subjects, next.OidcBindings = nil, nil, nil
+		if len(o.OidcBindings) > 0 {
+			r.Warnings = append(r.Warnings, "operator "+o.Name+" has lost its OIDC bindings. Add those that still hold with "+
+				"`wardenctl operator update "+o.Name+" --oidc-add`: "+strings.Join(o.OidcBindings, " "))
+		}
 		ops = append(ops, store.Put(next, o.Meta.Version))
 	}
 	r.Operators = len(ops)

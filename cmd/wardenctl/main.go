@@ -109,6 +109,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 	root.AddCommand(cluster.Command(c), nodes.Command(c), services.Command(c), stacks.Command(c), secrets.Command(c), secrets.ConfigCommand(c),
 		volumes.Command(c), secrets.RegistryCommand(c), services.ImageCommand(c), networks.Command(c), zones.Command(c), tasks.Command(c),
 		access.LoginCommand(c), access.WhoamiCommand(c), access.ContextCommand(c), docker.Command(c, version), access.OperatorCommand(c),
+		access.OIDCCommand(c),
 		audit.Command(c), backup.Command(c), ca.IdentityCommand(c), cluster.EventsCommand(c), cluster.StatusCommand(c),
 		docker.DashboardCommand(c), versionCommand(c), cli.DialStdioCommand(c), manpage.Command("wardenctl", version))
 	addDockerFlags(root)

@@ -124,6 +124,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.JoinGrant.operator":
 		return Rule{words: Ignored}
+	case "warden.v1.JoinGrant.oidc_issuer":
+		return Rule{words: Ignored}
 	case "warden.v1.LogForward.destination":
 		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.LogForward.tag":
@@ -432,6 +434,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Global | Audited, Since: 8}
 	case "warden.v1.Cluster.backup_recipients":
 		return Rule{words: Global | Unaudited, Since: 10}
+	case "warden.v1.Cluster.oidc_issuers":
+		return Rule{words: Global | Audited, Since: 13}
+	case "warden.v1.Cluster.spent_id_tokens":
+		return Rule{words: Global | Unaudited, Since: 13}
 	case "warden.v1.Cluster.restore":
 		return Rule{words: Private | Unaudited, Since: 10}
 	case "warden.v1.Cluster.trust_domain":
@@ -448,10 +454,16 @@ func ruleOf(field string) Rule {
 		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Operator.subjects":
 		return Rule{Since: 8}
+	case "warden.v1.Operator.oidc_bindings":
+		return Rule{Since: 13}
+	case "warden.v1.Operator.spent_id_tokens":
+		return Rule{Since: 13}
 	case "warden.v1.Grant.ends_ns":
 		return Rule{Since: 13}
 	case "warden.v1.OperatorKey.parent_id":
 		return Rule{Since: 8}
+	case "warden.v1.OperatorKey.oidc":
+		return Rule{Since: 13}
 	case "warden.v1.OldRoot.cert":
 		return Rule{words: Obeyed}
 	case "warden.v1.OldRoot.issuing_cert":

@@ -210,6 +210,11 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			err = exportKey(x, of.ExportKey)
+		case *api.Operation_AcceptIdToken:
+			if x.version() < warden.OIDCVersion {
+				return errUnknownOperation
+			}
+			err = acceptIDToken(x, of.AcceptIdToken)
 		case *api.Operation_Note:
 			if x.version() < warden.AuditVersion {
 				return errUnknownOperation

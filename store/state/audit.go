@@ -61,6 +61,9 @@ func (x *tx) newRecord(a *api.Actor, action string) *api.AuditRecord {
 	r := x.s.scratch.Record()
 	r.Index, r.TimeNs, r.Via, r.RequestId, r.Action = x.index, x.now, x.cmd.GetActor().GetVia(), x.cmd.GetRequestId(), action
 	r.ActorKind, r.ActorName, r.ActorId, r.KeyId, r.Address = a.GetKind(), a.GetName(), a.GetId(), a.GetKeyId(), a.GetAddress()
+	if x.version() >= warden.OIDCVersion {
+		r.Person = a.GetPerson()
+	}
 	return r
 }
 
@@ -210,6 +213,10 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 	case *api.Operation_ExportKey:
 		if x.version() >= warden.DockerTLSVersion {
 			return Key{api.Kind_KIND_OPERATOR, x.cmd.GetActor().GetId()}, "export key"
+		}
+	case *api.Operation_AcceptIdToken:
+		if x.version() >= warden.OIDCVersion {
+			return Key{api.Kind_KIND_OPERATOR, x.cmd.GetActor().GetId()}, "log in"
 		}
 	case *api.Operation_ResetTime:
 		return Key{api.Kind_KIND_CLUSTER, x.oldCluster().GetId()}, "reset time"

@@ -96,6 +96,7 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 		if c := as[*api.Cluster](next); c.GetApplyVersion() >= warden.IdentityVersion {
 			f.Issued(as[*api.Cluster](old).GetWorkloadCa(), c.GetWorkloadCa())
 		}
+		f.Logins(as[*api.Operator](old), as[*api.Operator](next))
 		if old != nil {
 			f.Add("changed", describe.ChangedParts(old, next, x.version())...)
 		}
@@ -204,7 +205,9 @@ func (x *tx) facts(r Record) describe.Facts {
 		f.Add("grants", describe.Texts(r.GetGrants(), (*api.Grant).Text)...)
 		var keys, next []string
 		for _, k := range r.GetKeys() {
-			keys = append(keys, k.GetId()+":"+hex.EncodeToString(k.GetHash()))
+			if k.GetOidc() == nil {
+				keys = append(keys, k.GetId()+":"+hex.EncodeToString(k.GetHash()))
+			}
 			if len(k.GetNextHash()) > 0 {
 				next = append(next, k.GetId()+":"+hex.EncodeToString(k.GetNextHash()))
 			}
@@ -213,6 +216,9 @@ func (x *tx) facts(r Record) describe.Facts {
 		f.Add("next_keys", next...)
 		if x.version() >= warden.DockerTLSVersion {
 			f.Add("subjects", r.GetSubjects()...)
+		}
+		if x.version() >= warden.OIDCVersion {
+			f.Add("oidc_bindings", r.GetOidcBindings()...)
 		}
 	}
 	return f

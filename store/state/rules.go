@@ -152,7 +152,8 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 		return err
 	}
 	if err := cmp.Or(check.AutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), check.AuditKey(old, next),
-		check.APICA(next), check.BackupRecipients(next), check.WorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
+		check.APICA(next), check.BackupRecipients(next), check.WorkloadCA(next), ruleTrustDomain(x, old, next),
+		ruleIssuers(x, old, next)); err != nil {
 		return err
 	}
 	if old == nil {

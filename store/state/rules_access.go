@@ -76,6 +76,7 @@ func (v *View) AuthorisePull(a *api.Actor, image, zone string) error {
 type guard struct {
 	operator *api.Operator // as it was before the command, without the grants that have ended
 	gone     error         // why the operator cannot act at all
+	key      *api.OperatorKey
 	txn      *db
 	checking []string // the made secrets that have passed, or are being checked; see made
 	find     func(kind api.Kind, id string) Record
@@ -83,7 +84,7 @@ type guard struct {
 
 func newGuard(a *api.Actor, now int64, txn *db, find func(api.Kind, string) Record) *guard {
 	o := as[*api.Operator](find(api.Kind_KIND_OPERATOR, a.GetId())).At(now)
-	return &guard{operator: o, gone: checkActing(a, o, now), txn: txn, find: find}
+	return &guard{operator: o, gone: checkActing(a, o, now), key: o.Key(a.GetKeyId()), txn: txn, find: find}
 }
 
 func (x *tx) guard() *guard {
@@ -145,7 +146,10 @@ func (g *guard) operation(op *api.Operation) error {
 	if op.GetAcceptInvitation() != nil || op.GetRenewKey() != nil || op.GetExportKey() != nil || op.GetNote().GetCode() != "" {
 		return nil
 	}
-	if err := g.outlasts(op.GetPut().GetObject()); err != nil {
+	if g != nil && op.GetAcceptIdToken() != nil && g.version() >= warden.OIDCVersion {
+		return nil
+	}
+	if err := g.lasting(op); err != nil {
 		return err
 	}
 	return g.ifLimited(func(g *guard) error {

@@ -103,10 +103,10 @@ func exportKey(x *tx, e *api.ExportKey) error {
 }
 
 // countKeys returns the number of the operator's keys that have this parent. The keys of logins
-// have the parent "".
+// have the parent "". Keys from ID tokens have a limit of their own, and do not count.
 func countKeys(o *api.Operator, parentID string) (n int) {
 	for _, k := range o.GetKeys() {
-		if k.GetParentId() == parentID {
+		if k.GetParentId() == parentID && k.GetOidc() == nil {
 			n++
 		}
 	}

@@ -25,7 +25,7 @@ const (
 )
 
 // ruleOperator checks an operator's record. A Put can remove keys, but only acceptInvitation,
-// renewKey and exportKey can add or change one.
+// acceptIDToken, renewKey and exportKey can add or change one.
 func ruleOperator(x *tx, old, next *api.Operator) error {
 	for i, k := range next.GetKeys() {
 		stored, repeated := old.Key(k.GetId()), next.Key(k.GetId()) != next.Keys[i]
@@ -34,6 +34,9 @@ func ruleOperator(x *tx, old, next *api.Operator) error {
 		}
 	}
 	if err := cmp.Or(checkGrants(x, next.GetGrants()), checkManagersOutOfReach(x, next)); err != nil {
+		return err
+	}
+	if err := ruleBindings(x, old, next); err != nil {
 		return err
 	}
 	docker := x.version() >= warden.DockerTLSVersion
@@ -48,6 +51,9 @@ func ruleOperator(x *tx, old, next *api.Operator) error {
 		return frozen(old, next, func(c *api.Operator) {
 			if c.Grants, c.Keys = old.GetGrants(), old.GetKeys(); docker {
 				c.Subjects = old.GetSubjects()
+			}
+			if x.version() >= warden.OIDCVersion {
+				c.OidcBindings = old.GetOidcBindings()
 			}
 		})
 	}
@@ -85,6 +91,7 @@ func checkGrants(x *tx, grants []*api.Grant) error {
 // operator with the same ID.
 func ruleDeleteOperator(x *tx, old *api.Operator) error {
 	revokeAfterwards(x, old.GetId())
+	keepSpent(x, old)
 	for t := range every[*api.Token](x.txn, api.Kind_KIND_TOKEN) {
 		if t.GetOperatorId() == old.GetId() {
 			x.remove(api.Kind_KIND_TOKEN, t)

@@ -43,6 +43,9 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 		if err == nil {
 			o.Subjects, err = changedSubjects(s, v, o, r.Subjects, nil)
 		}
+		if err == nil {
+			o.OidcBindings, err = changedBindings(s, v, o, r.OidcBindings, nil)
+		}
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}

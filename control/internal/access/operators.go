@@ -17,8 +17,8 @@ import (
 	"warden/store"
 )
 
-// UpdateOperator changes the grants or subjects of an operator, or removes keys and unused
-// invitations.
+// UpdateOperator changes the grants, subjects or bindings of an operator, or removes keys and
+// unused invitations.
 func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequest) (*api.ChangeReply, error) {
 	op := "changing operator " + warden.Clip(r.Reference)
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
@@ -40,6 +40,9 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 		if next.Subjects, err = changedSubjects(s, v, now, r.AddSubjects, r.RemoveSubjects); err != nil {
 			return c, warden.Wrap(op, err)
 		}
+		if next.OidcBindings, err = changedBindings(s, v, now, r.AddOidcBindings, r.RemoveOidcBindings); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		for _, id := range slices.Compact(slices.Sorted(slices.Values(r.RemoveKeys))) {
 			switch t := v.Token(id); {
 			case now.Key(id) != nil:
@@ -52,7 +55,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 			}
 		}
 		c.Warnings = slices.Concat(grantWarnings(v, now.Grants, next.Grants), lastingWarnings(next, r))
-		if len(c.Ops) == 0 && len(next.Keys) == len(now.Keys) &&
+		if len(c.Ops) == 0 && len(next.Keys) == len(now.Keys) && slices.Equal(now.OidcBindings, next.OidcBindings) &&
 			api.SameGrants(now.Grants, next.Grants) && slices.Equal(now.Subjects, next.Subjects) {
 			c.Already = now.Meta
 		}

@@ -215,7 +215,7 @@ func selects(q *api.SearchAuditRequest, r *api.AuditRecord) bool {
 	case q.Action != "" && !strings.HasPrefix(r.Action+" ", q.Action+" "):
 		return false
 	case q.Operator != "" && !(r.ActorKind == policy.KindOperator && names(q.Operator, r.ActorId, r.ActorName)) &&
-		q.Operator != r.ActorKind && q.Operator != r.ActorKind+":"+r.ActorName:
+		q.Operator != r.ActorKind && q.Operator != r.ActorKind+":"+r.ActorName && !api.IsPerson(q.Operator, r.Person):
 		return false
 	case q.Object == "" && q.Kind == 0 && q.Zone == "":
 		return true

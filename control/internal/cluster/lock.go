@@ -47,6 +47,9 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 		if changed, warnings, err = setIdentities(op, c, r); err != nil {
 			return false, err
 		}
+		if err := checkOwnIssuer(op, c); err != nil {
+			return false, err
+		}
 		if period := time.Duration(r.HeartbeatNs); period != 0 && period != c.Heartbeat() {
 			if err := checkHeartbeat(op, c, period); err != nil {
 				return false, err

@@ -49,6 +49,12 @@ type Cluster interface {
 	RelayLogs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error
 }
 
+// IssuerKeys tells whether this manager can fetch the keys of the OIDC issuer with a URL.
+type IssuerKeys interface {
+	Probe(ctx context.Context, url string) error // fetches the keys now
+	Trouble(url string) error                    // returns the failure of the last regular fetch
+}
+
 // Config configures a Server. A field is required unless its comment allows nil.
 type Config struct {
 	NodeID, ClusterID string
@@ -106,6 +112,8 @@ type Config struct {
 	// TendWorkloadCA starts the rotation of the workload CA that a removed node calls for. The
 	// field may be nil.
 	TendWorkloadCA func(context.Context) error
+	// IDTokens has the keys of the OIDC issuers. If the field is nil, no issuer is contacted.
+	IDTokens IssuerKeys
 	// Audit may be left empty.
 	Audit AuditConfig
 }

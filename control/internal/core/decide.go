@@ -4,6 +4,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
+	"warden/internal/oidcrule"
 	"warden/policy"
 )
 
@@ -37,7 +38,10 @@ func (s *Call) permit(method string, req any) error {
 		return err
 	}
 	s.Grants = s.Caller(v).GetGrants()
-	return policy.Permit(o.Name, s.Grants, method, lookup.ZoneOf(req))
+	if err := policy.Permit(o.Name, s.Grants, method, lookup.ZoneOf(req)); err != nil || o.Key(s.Actor.KeyId).GetOidc() == nil {
+		return err
+	}
+	return oidcrule.Refuse(oidcrule.LastingCall(req))
 }
 
 // Limited reports whether the caller is an operator who is not an admin.

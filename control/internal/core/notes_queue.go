@@ -87,10 +87,11 @@ func (b *notes) add(now time.Time, actor *api.Actor, note *api.AuditNote) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	q, a := b.queueOf(actor)
-	n.Actor = &api.Actor{Kind: a.GetKind(), Name: a.GetName(), Id: a.GetId(), KeyId: a.GetKeyId(), Address: a.GetAddress()}
+	n.Actor = &api.Actor{Kind: a.GetKind(), Name: a.GetName(), Id: a.GetId(), KeyId: a.GetKeyId(), Address: a.GetAddress(), Person: a.GetPerson()}
 	counted := func() bool {
 		for _, w := range q.waiting {
 			if w.Action == n.Action && w.Code == n.Code && w.Actor.KeyId == n.Actor.KeyId && w.Actor.Address == n.Actor.Address &&
+				w.Actor.Person == n.Actor.Person &&
 				slices.EqualFunc(w.Objects, n.Objects, func(a, b *api.AuditObject) bool { return a.Name == b.Name && proto.Equal(a, b) }) {
 				w.Count += n.Count
 				return true
@@ -108,7 +109,7 @@ func (b *notes) add(now time.Time, actor *api.Actor, note *api.AuditNote) {
 	}
 	if len(q.waiting) >= notesWaiting {
 		// The code stays, so that a read is never counted as a refusal. There are few codes.
-		if n.Action, n.Actor.KeyId, n.Actor.Address = "other", "", ""; counted() {
+		if n.Action, n.Actor.KeyId, n.Actor.Address, n.Actor.Person = "other", "", "", ""; counted() {
 			return
 		}
 	}

@@ -58,6 +58,9 @@ func CreateToken(ctx context.Context, s *core.Call, r *api.CreateTokenRequest) (
 			Id: id, Role: r.Role, Zone: zone, Hostname: r.Hostname, Cidr: r.Cidr, ExpiresNs: now.Add(ttl).UnixNano(), UsesMax: r.UsesMax,
 			Key: key[:], RootHash: token.RootHash[:],
 		}
+		if own := v.Operator(s.Actor.Id).Key(s.Actor.KeyId); own.GetOidc() != nil && r.TtlNs == 0 {
+			t.ExpiresNs = min(t.ExpiresNs, own.ExpiresNs) // The apply refuses a token that outlasts such a key.
+		}
 		reply.ExpiresNs, reply.Revoked = t.ExpiresNs, 0
 		// An earlier call created the token, but its reply was lost. Give the token a new secret.
 		if lost := v.Token(id); lost != nil {

@@ -133,6 +133,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	if err == nil {
 		r.Unwell = append(r.Unwell, cluster.KeyAlarms(ctx, s, v)...)
 	}
+	r.Unwell = append(r.Unwell, cluster.IssuerTroubles(s, c)...)
 	authority.Report(out, v, now)
 	authority.ReportEarlyCA(out, v, now)
 	r.Notes = slices.Concat(r.Notes, nearLimits(v, now), nodes.StaleFolders(v, now))

@@ -74,7 +74,7 @@ func contextListCommand(c *cli.Run) *cobra.Command {
 					r["Operator"], r["Cluster"], r["Addresses"] = stored.Operator, flags.ID(stored.ClusterID),
 						strings.Join(stored.Endpoints(), ",")
 					r["GuardDir"], r["SignKey"] = stored.GuardDir, stored.SignKey
-					r["Key"], r["Expires"] = keyKind(stored.Static), ui.Moment(stored.Expires.UnixNano())
+					r["Key"], r["Expires"] = keyKind(stored.Static, stored.Issuer), ui.Moment(stored.Expires.UnixNano())
 				}
 				rows = append(rows, r)
 			}

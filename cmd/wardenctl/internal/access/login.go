@@ -1,5 +1,5 @@
-// Package access has the commands "login", "whoami", "context" and "operator". It leaves the files
-// of contexts to package remote.
+// Package access has the commands "login", "whoami", "context", "operator" and "oidc". It leaves
+// the files of contexts to package remote.
 package access
 
 import (
@@ -26,9 +26,10 @@ import (
 
 func LoginCommand(c *cli.Run) *cobra.Command {
 	var invitation, fromFile, name string
+	var oidc oidcFlags
 	cmd := &cobra.Command{
-		Use:   "login (--invitation INVITATION | --invitation-file FILE) ADDR...",
-		Short: "Log in to a cluster with an invitation",
+		Use:   "login (--invitation INVITATION | --invitation-file FILE | --oidc ISSUER --root-hash HASH) ADDR...",
+		Short: "Log in to a cluster with an invitation or an identity provider",
 		Long: `Log in to a cluster with an invitation. An admin gets the whole command from "wardenctl operator invite". ADDR is an
 address at which this machine reaches a manager; it may be that of a load balancer. The context remembers a URL, and asks there when
 no known manager answers.
@@ -39,12 +40,19 @@ commands go to this cluster. If the login fails, repeat it.
 Other users of this host can read command lines. --invitation-file reads the invitation from a file instead, or from standard input
 if FILE is "-". A terminal does not echo the invitation.
 
+` + oidcLoginHelp + `
+
 To log in to a registry of images, use "wardenctl registry login".
 
 ` + cli.AddressForms,
 		Example: `  wardenctl login --invitation WDNINV-1-... 192.0.2.1:2377
-  wardenctl login --name prod --invitation-file - m1.example m2.example < invitation`,
+  wardenctl login --name prod --invitation-file - m1.example m2.example < invitation
+  wardenctl login --oidc corp --root-hash 5f1c... m1.example
+  wardenctl login --oidc corp`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("oidc") {
+				return oidc.login(c, cmd, name, args)
+			}
 			if !cmd.Flags().Changed("invitation") && fromFile == "" {
 				return noInvitation()
 			}
@@ -97,6 +105,7 @@ To log in to a registry of images, use "wardenctl registry login".
 	flags.StringVar(&name, "name", "", "`NAME` of the new context (default: the operator's name)")
 	cmd.MarkFlagsMutuallyExclusive("invitation", "invitation-file")
 	cmd.RegisterFlagCompletionFunc("invitation-file", opt.FileNames)
+	oidc.add(cmd)
 	// These flags of `docker login` lead to the hint about registries.
 	flags.StringP("username", "u", "", "")
 	flags.StringP("password", "p", "", "")
@@ -109,7 +118,7 @@ To log in to a registry of images, use "wardenctl registry login".
 }
 
 func noInvitation() error {
-	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "logging in to a cluster needs --invitation or --invitation-file"),
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "logging in to a cluster needs --invitation, --invitation-file or --oidc"),
 		"an admin gets the whole command from `wardenctl operator invite`; for a registry of images, use `wardenctl registry login`")
 }
 
@@ -155,7 +164,7 @@ func WhoamiCommand(c *cli.Run) *cobra.Command {
 					{"Context", used}, {"ClusterID", me.GetClusterId()}, {"Manager", me.GetHostname()}, {"ManagerID", me.GetNodeId()},
 					{"Address", me.GetAddress()},
 					{"KeyID", key.GetId()}, {"KeyStatic", key.GetStatic()}, {"KeyIssuedAt", dockerview.Stamp(key.GetIssuedNs())},
-					{"KeyExpiresAt", dockerview.Stamp(key.GetExpiresNs())},
+					{"KeyExpiresAt", dockerview.Stamp(key.GetExpiresNs())}, {"Person", key.GetOidc().Person()},
 				}}, format)
 			}
 			tw := tabwriter.NewWriter(c.Stdout, 0, 1, 2, ' ', 0)
@@ -165,13 +174,16 @@ func WhoamiCommand(c *cli.Run) *cobra.Command {
 			} else {
 				line("Operator", me.GetName())
 			}
+			if key.GetOidc() != nil {
+				line("Person", key.Oidc.Person())
+			}
 			line("Grants", api.GrantsText(me.GetGrants()))
 			line("Context", used)
 			line("Cluster", me.GetClusterId())
 			line("Manager", me.GetHostname()+" ("+ui.ShortID(me.GetNodeId())+")")
 			if key != nil {
 				line("Your address", me.GetAddress())
-				line("Key", key.GetId()+", "+keyKind(key.GetStatic())+", expires at "+ui.Moment(key.GetExpiresNs()))
+				line("Key", key.GetId()+", "+keyKind(key.GetStatic(), key.GetOidc().Issuer())+", expires at "+ui.Moment(key.GetExpiresNs()))
 			}
 			return ui.WriteFailed(tw.Flush())
 		}),
@@ -180,8 +192,10 @@ func WhoamiCommand(c *cli.Run) *cobra.Command {
 	return cmd
 }
 
-func keyKind(static bool) string {
-	if static {
+func keyKind(static bool, issuer string) string {
+	if issuer != "" {
+		return "oidc"
+	} else if static {
 		return "static"
 	}
 	return "renewing"

@@ -104,12 +104,14 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 	var (
 		role     roleFlags
 		subjects []string
+		bindings []string
 	)
 	cmd := &cobra.Command{
-		Use:               "create [flags] NAME",
-		Short:             "Create an operator without an invitation, for a certificate of your own CA",
-		Long:              "Create an operator without an invitation. " + subjectsHelp + "\n\n" + rolesHelp,
-		Example:           "  wardenctl operator create jenkins --role deployer --zone test --subject 'CN=jenkins,O=Acme'",
+		Use:   "create [flags] NAME",
+		Short: "Create an operator without an invitation, for OIDC or a certificate of your own CA",
+		Long:  "Create an operator without an invitation. " + subjectsHelp + "\n\n" + bindingsHelp + "\n\n" + rolesHelp,
+		Example: "  wardenctl operator create jenkins --role deployer --zone test --subject 'CN=jenkins,O=Acme'\n" +
+			"  wardenctl operator create shop --role deployer --zone shop --oidc corp:groups=shop",
 		Args:              opt.Takes(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -121,8 +123,11 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 				if err := cmp.Or(d.Needs(ctx, warden.DockerTLSVersion, "`wardenctl operator create`"), role.needs(ctx, d)); err != nil {
 					return err
 				}
+				if err := d.NeedsIf(ctx, len(bindings) > 0, warden.OIDCVersion, "OIDC"); err != nil {
+					return err
+				}
 				if err := c.Outcome(d.Control.CreateOperator(ctx,
-					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects, ForNs: int64(role.period)})); err != nil {
+					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects, OidcBindings: bindings, ForNs: int64(role.period)})); err != nil {
 					return err
 				}
 				return c.Println(args[0])
@@ -130,6 +135,7 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 		},
 	}
 	role.add(cmd.Flags(), "role of the operator")
+	cmd.Flags().StringArrayVar(&bindings, "oidc", nil, "add a `BINDING` of claims, such as corp:groups=shop (repeatable)")
 	cmd.Flags().StringArrayVar(&subjects, "subject", nil, "bind a certificate's `SUBJECT` to the operator (repeatable)")
 	return cmd
 }
@@ -160,19 +166,21 @@ func operatorUpdateCommand(c *cli.Run) *cobra.Command {
 		role              roleFlags
 		add, remove, keys []string
 		bind, unbind      []string
+		claim, unclaim    []string
 	)
 	cmd := &cobra.Command{
 		Use:   "update [flags] OPERATOR",
-		Short: "Change the grants or subjects of an operator, or remove a key",
-		Long: `Change the grants or subjects of an operator, or remove a key. A grant is a role with its zones, and is written as
+		Short: "Change the grants, subjects or bindings of an operator, or remove a key",
+		Long: `Change the grants, subjects or bindings of an operator, or remove a key. A grant is a role with its zones, and is written as
 ROLE or ROLE:ZONE[,ZONE...]. A change of the grants ends the operator's open connections on all managers. Removing a key ends the
 connections that use the key.
 
-` + subjectsHelp + "\n\n" + rolesHelp,
+` + subjectsHelp + "\n\n" + bindingsHelp + "\n\n" + rolesHelp,
 		Example: `  wardenctl operator update alice --role viewer --zone prod
   wardenctl operator update alice --grant-add deployer:test --grant-rm auditor
   wardenctl operator update alice --grant-add maintainer:prod --for 4h
   wardenctl operator update alice --key-rm 7kq0d2m4x1zz
+  wardenctl operator update ci --oidc-add github:repository_id=42,ref=refs/heads/main
   wardenctl operator update alice --subject-add 'CN=alice,O=Acme'`,
 		Args:              opt.Takes(1, 1),
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_OPERATOR, opt.NoFiles),
@@ -184,8 +192,8 @@ connections that use the key.
 			if role.period != 0 && len(grants)+len(add) == 0 {
 				return opt.Usage(cmd, "--for needs --grant-add or --role")
 			}
-			if len(grants)+len(add)+len(remove)+len(keys)+len(bind)+len(unbind) == 0 {
-				return opt.Usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --subject-add or --subject-rm")
+			if len(grants)+len(add)+len(remove)+len(keys)+len(bind)+len(unbind)+len(claim)+len(unclaim) == 0 {
+				return opt.Usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --oidc-add, --oidc-rm, --subject-add or --subject-rm")
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
 				if err := role.needs(ctx, d); err != nil {
@@ -194,9 +202,12 @@ connections that use the key.
 				if err := d.NeedsIf(ctx, len(bind)+len(unbind) > 0, warden.DockerTLSVersion, "a subject"); err != nil {
 					return err
 				}
+				if err := d.NeedsIf(ctx, len(claim)+len(unclaim) > 0, warden.OIDCVersion, "OIDC"); err != nil {
+					return err
+				}
 				reply, err := d.Control.UpdateOperator(ctx, &api.UpdateOperatorRequest{
 					Reference: args[0], Grants: grants, Add: parseGrants(add), Remove: parseGrants(remove), RemoveKeys: keys, AddSubjects: bind,
-					RemoveSubjects: unbind, ForNs: int64(role.period),
+					RemoveSubjects: unbind, AddOidcBindings: claim, RemoveOidcBindings: unclaim, ForNs: int64(role.period),
 				})
 				if err != nil {
 					return err
@@ -211,6 +222,8 @@ connections that use the key.
 	flags.StringArrayVar(&add, "grant-add", nil, "add a `GRANT`, such as deployer:prod or auditor (repeatable)")
 	flags.StringArrayVar(&remove, "grant-rm", nil, "remove a `GRANT`; a role without zones is removed in all zones (repeatable)")
 	flags.StringArrayVar(&keys, "key-rm", nil, "remove the key or the invitation with this `ID` (repeatable)")
+	flags.StringArrayVar(&claim, "oidc-add", nil, "add a `BINDING` of claims, such as corp:groups=shop (repeatable)")
+	flags.StringArrayVar(&unclaim, "oidc-rm", nil, "remove a `BINDING` of claims, and the keys of its logins (repeatable)")
 	flags.StringArrayVar(&bind, "subject-add", nil, "bind a certificate's `SUBJECT` to the operator (repeatable)")
 	flags.StringArrayVar(&unbind, "subject-rm", nil, "remove a `SUBJECT` from the operator (repeatable)")
 	return cmd

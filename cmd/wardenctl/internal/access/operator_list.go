@@ -87,6 +87,10 @@ func keysText(o *api.Operator, invited int, now time.Time) string {
 	counts := map[string]int{"invited": invited}
 	for _, k := range o.GetKeys() {
 		switch {
+		case k.GetOidc() != nil:
+			if k.GetExpiresNs() > now.UnixNano() {
+				counts["oidc"]++
+			}
 		case k.GetExpiresNs() <= now.UnixNano():
 			counts["expired"]++
 		case k.GetParentId() != "":
@@ -98,13 +102,16 @@ func keysText(o *api.Operator, invited int, now time.Time) string {
 		}
 	}
 	var parts []string
-	for _, state := range []string{"renewing", "static", "exported", "expired", "invited"} {
+	for _, state := range []string{"renewing", "static", "oidc", "exported", "expired", "invited"} {
 		if counts[state] > 0 {
 			parts = append(parts, namelist.Plural(counts[state], state, state))
 		}
 	}
 	if n := len(o.GetSubjects()); n > 0 {
 		parts = append(parts, namelist.Plural(n, "subject", "subjects"))
+	}
+	if n := len(o.GetOidcBindings()); n > 0 {
+		parts = append(parts, namelist.Plural(n, "binding", "bindings"))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "none")
 }

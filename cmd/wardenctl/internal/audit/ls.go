@@ -50,7 +50,7 @@ volumes of a node. An exposure says that a node has received a version of a secr
 			l := ui.Listing{Key: "Number", Rows: ui.RowsOf(nil),
 				Shown: []string{"Number", "Time", "Operator", "Address", "Via", "Action", "Result", "Object", "Details"},
 				Fields: []string{"Number", "Time", "Operator", "Address", "Via", "Action", "Result", "Object", "Details", "Count",
-					"Kind", "ID", "Name", "Zones", "Change", "Node", "Version", "KeyID", "RequestID"}}
+					"Kind", "ID", "Name", "Zones", "Change", "Node", "Version", "KeyID", "RequestID", "Person"}}
 			if tail != 0 {
 				l.Rows = auditRows(c, searchAudit(ctx, d, request), f.NoTrunc || f.Format == "json", f.Quiet)
 			}
@@ -62,7 +62,8 @@ volumes of a node. An exposure says that a node has received a version of a secr
 	flags.Lookup("no-trunc").Usage = "show all details, do not shorten IDs and hashes, and keep each row on one line"
 	cli.PeriodFlags(flags, "records", &request.SinceNs, &request.UntilNs)
 	opt.Var(flags, &request.Operator, "operator", "NAME",
-		"show only what this operator did, by name or ID; also uid, system, node, or KIND:NAME as in the table", notEmpty)
+		"show only what this operator did, by name or ID; also uid, system, node, or KIND:NAME as in the table; "+
+			"for OIDC also ISSUER:SUBJECT, or the person's name", notEmpty)
 	opt.Var(flags, &request.Object, "object", "[KIND/]NAME", "show only records about this object, by name or ID",
 		func(s string) (reference string, err error) {
 			request.ObjectKind, reference, err = parseObject(s)
@@ -207,11 +208,14 @@ func auditRow(r *api.AuditRecord, o *api.AuditObject, hostnames map[string]strin
 	if ns := r.GetOccurredNs(); ns != 0 && (whole || time.Duration(r.GetTimeNs()-ns).Abs() > 5*time.Second) {
 		details = strings.TrimSpace("occurred=" + ui.Moment(ns) + " " + details)
 	}
+	if person := r.GetPerson(); person != "" {
+		details = strings.TrimSpace("person=" + strconv.Quote(person) + " " + details)
+	}
 	return ui.Row{"Number": strconv.FormatUint(r.GetNumber(), 10), "Time": at, "Operator": actor, "Address": r.GetAddress(),
 		"Via": cmp.Or(hostnames[r.GetVia()], id(r.GetVia())), "Action": r.GetAction(), "Result": result, "Object": object, "Details": details,
 		"Count": strconv.FormatUint(max(1, r.GetCount()), 10), "Kind": auditKind(o.GetKind()), "ID": o.GetId(), "Name": o.GetName(),
 		"Zones": strings.Join(o.GetZones(), ","), "Change": o.GetChange(), "Node": strings.Join(o.Field("hostname"), ""),
-		"Version": strings.Join(o.Field("secret_version"), ""), "KeyID": r.GetKeyId(), "RequestID": r.GetRequestId()}
+		"Version": strings.Join(o.Field("secret_version"), ""), "KeyID": r.GetKeyId(), "RequestID": r.GetRequestId(), "Person": r.GetPerson()}
 }
 
 // longHash matches an ID or a hash, and its group is the part that a table shows.
@@ -236,7 +240,7 @@ func auditDetails(o *api.AuditObject, whole bool) string {
 			value = cmp.Or(strings.Join(o.Field("old_"+name), ","), "none") + "->" + value
 		case isOld:
 			name = f.GetName()
-		case !whole && o.GetChange() == "update" && name != "changed" && name != "variables" && name != "labels" &&
+		case !whole && o.GetChange() == "update" && name != "changed" && name != "variables" && name != "labels" && name != "removed_keys" &&
 			!strings.HasPrefix(name, "issued_"):
 			continue
 		}

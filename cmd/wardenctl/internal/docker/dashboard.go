@@ -6,13 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"html"
 	"io"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -66,8 +63,8 @@ address can be reloaded. Press Enter for another address. At a terminal on a des
 				}
 				fmt.Fprintf(c.Stderr, "The address above works once, within %s. Press Enter for another one. Ctrl-C ends the dashboard.\n",
 					ui.Span(dashboard.AddressLife))
-				if !noOpen && ui.TerminalOf(c.Stdout.W) != nil && hasDesktop() {
-					remove, err := openInBrowser(address())
+				if !noOpen && ui.TerminalOf(c.Stdout.W) != nil && ui.HasDesktop() {
+					remove, err := ui.OpenInBrowser(address())
 					if err != nil {
 						c.Warn("opening the browser: %v", err)
 					}
@@ -137,42 +134,4 @@ func onEnter(ctx context.Context, input io.Reader, f func()) {
 			return
 		}
 	}
-}
-
-// hasDesktop reports whether a browser would appear in front of the user.
-func hasDesktop() bool {
-	if os.Getenv("SSH_CONNECTION") != "" {
-		return false
-	}
-	return runtime.GOOS == "darwin" || runtime.GOOS == "windows" || os.Getenv("DISPLAY") != "" || os.Getenv("WAYLAND_DISPLAY") != ""
-}
-
-// openInBrowser shows the address in the user's browser. Other users can read a command line, so
-// the browser gets the path of a private file that leads to the address. remove deletes that file,
-// and is never nil.
-func openInBrowser(address string) (remove func(), err error) {
-	folder, err := os.MkdirTemp("", "wardenctl-dashboard-")
-	if err != nil {
-		return func() {}, err
-	}
-	remove = func() { os.RemoveAll(folder) }
-	path := filepath.Join(folder, "dashboard.html")
-	forward := `<!doctype html><meta charset="utf-8"><meta http-equiv="refresh" content="0;url=` + html.EscapeString(address) +
-		`"><title>Warden</title>`
-	if err := os.WriteFile(path, []byte(forward), 0o600); err != nil {
-		return remove, err
-	}
-	opener := exec.Command("xdg-open", path)
-	switch runtime.GOOS {
-	case "darwin":
-		opener = exec.Command("open", path)
-	case "windows":
-		opener = exec.Command("rundll32", "url.dll,FileProtocolHandler", path)
-	}
-	ui.Detach(opener)
-	if err := opener.Start(); err != nil {
-		return remove, err
-	}
-	go opener.Wait() // ends with the opener, which may be the browser itself
-	return remove, nil
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"warden/cmd/wardenctl/internal/ui"
 )
 
 func TestEachEnterGivesOneAddress(t *testing.T) {
@@ -31,7 +33,7 @@ func TestOpenInBrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", folder)
-	remove, err := openInBrowser(address)
+	remove, err := ui.OpenInBrowser(address)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,6 +73,7 @@ var checks = []check{
 	{"privileges", 4, privileges},
 	{"admin", 5, namedAdmin},
 	{"static-admin", 5, staticAdmins},
+	{"oidc", 5, plainIssuers},
 	{"backup", 6, backups},
 	{"logs", 8, logs},
 	{"versions", 11, versions},
@@ -196,11 +197,18 @@ func privileges(f facts, add report) {
 }
 
 func namedAdmin(f facts, add report) {
-	isValid := func(k *api.OperatorKey) bool { return k.GetExpiresNs() > f.now.UnixNano() }
+	// An admin from OIDC cannot invite operators, and is locked out while the provider is down.
+	isValid := func(k *api.OperatorKey) bool { return k.GetExpiresNs() > f.now.UnixNano() && k.GetOidc() == nil }
 	canAct := func(o *api.Operator) bool {
 		return policy.Holds(o.LastingGrants(), policy.Administer, "") && (len(o.GetSubjects()) > 0 || slices.ContainsFunc(o.GetKeys(), isValid))
 	}
-	if !slices.ContainsFunc(f.operators, canAct) {
+	isBound := func(o *api.Operator) bool { return isAdmin(o) && len(o.GetOidcBindings()) > 0 }
+	switch {
+	case slices.ContainsFunc(f.operators, canAct):
+	case slices.ContainsFunc(f.operators, isBound):
+		add("", "all admins log in with OIDC, so only a manager's socket is left while the provider is down",
+			"wardenctl operator invite NAME --role admin")
+	default:
 		add("", "no admin is logged in as an operator, so admins work at a manager's socket, and the audit log cannot name them",
 			"wardenctl operator invite NAME --role admin")
 	}
@@ -212,13 +220,22 @@ func staticAdmins(f facts, add report) {
 		for _, k := range o.GetKeys() {
 			// A key that was exported for Docker's clients stops working when its parent key is
 			// removed.
-			if k.GetStatic() && k.GetParentId() == "" && k.GetExpiresNs() > f.now.UnixNano() {
+			if k.GetStatic() && k.GetParentId() == "" && k.GetOidc() == nil && k.GetExpiresNs() > f.now.UnixNano() {
 				flags += " --key-rm " + shellword.Quote(k.GetId())
 			}
 		}
 		if flags != "" && policy.Holds(o.GetGrants(), policy.Administer, "") {
 			add(o.GetName(), "admin "+o.GetName()+" has a static key, and a copy of such a key raises no alarm",
 				"wardenctl operator update "+shellword.Quote(o.GetName())+flags)
+		}
+	}
+}
+
+func plainIssuers(f facts, add report) {
+	for _, i := range f.cluster.GetOidcIssuers() {
+		if strings.HasPrefix(i.GetUrl(), "http:") && len(i.GetKeys()) == 0 {
+			add(i.GetName(), "OIDC issuer "+i.GetName()+" uses plain HTTP, so any program on a manager that gets its port can sign logins",
+				"wardenctl oidc rm "+shellword.Quote(i.GetName()))
 		}
 	}
 }

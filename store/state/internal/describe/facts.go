@@ -134,6 +134,9 @@ func (f *Facts) Cluster(c *api.Cluster, held bool) {
 		f.Seconds("identity_ttl_seconds", c.GetIdentityTtlNs())
 		f.workloadCA(c.GetWorkloadCa())
 	}
+	if c.GetApplyVersion() >= warden.OIDCVersion {
+		f.Add("oidc_issuers", Texts(c.GetOidcIssuers(), issuerText)...)
+	}
 	if c.GetApplyVersion() >= warden.AudiencesVersion {
 		f.Add("identity_issuer", c.GetIdentityIssuer())
 		f.Add("token_keys", Texts(c.GetWorkloadCa().TokenKeys(), digestText)...)
