@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"strings"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -91,7 +92,7 @@ func (o *OIDC) Answer(ctx context.Context, a join.Admission, r *api.OIDCRequest,
 	if grant := keyGrant(cfg.Store.View(), operator.Id, a, login); grant != nil {
 		return grant, nil
 	}
-	return nil, warden.Errorf(warden.CodeDenied, "", "the key was removed just after the login")
+	return nil, warden.Errorf(warden.CodeDenied, "", "the key has ended just after the login")
 }
 
 func (o *OIDC) catchUp(ctx context.Context) error {
@@ -103,10 +104,10 @@ func (o *OIDC) catchUp(ctx context.Context) error {
 }
 
 // keyGrant returns the grant if the view shows that this token has given this key to the operator,
-// and otherwise nil.
+// and the key has not expired. Otherwise it returns nil.
 func keyGrant(v *store.View, operatorID string, a join.Admission, login *api.OIDCLogin) *api.JoinGrant {
 	o, key := v.OperatorByKey(a.KeyHash[:])
-	if o.GetId() != operatorID || !bytes.Equal(key.GetOidc().GetTokenHash(), login.TokenHash) {
+	if o.GetId() != operatorID || !bytes.Equal(key.GetOidc().GetTokenHash(), login.TokenHash) || key.ExpiresNs <= time.Now().UnixNano() {
 		return nil
 	}
 	return &api.JoinGrant{ClusterId: v.Cluster().Id, Chain: [][]byte{v.Cluster().RootCert}, Managers: peers.List(v),

@@ -99,6 +99,7 @@ var changesElsewhere = []sightStep{
 	{method: "CreateToken", request: &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER, Zone: "x"}},
 	{method: "CreateToken", request: &api.CreateTokenRequest{Role: api.Role_ROLE_MANAGER, Zone: "a"}},
 	{method: "InviteOperator", request: &api.InviteOperatorRequest{Name: "x-new", Grants: []*api.Grant{{Role: policy.Viewer, Zones: []string{"x"}}}}},
+	{method: "RemoveOperator", request: &api.ReferenceRequest{Reference: "x-boss"}},
 	{method: "RemoveNode", request: &api.RemoveNodeRequest{Reference: "x-one", Compromised: true}},
 	{method: "CreateSecret", request: &api.CreateSecretRequest{Name: "x-zoneless", Data: []byte("new")}},
 	{method: "CreateService", request: &api.CreateServiceRequest{Spec: inNetwork(tenant{}.spec("x-new", "x"), "shared")}},

@@ -142,7 +142,9 @@ func (z tenant) records() []store.Record {
 		all = append(append(all, login...),
 			&api.Token{Id: id(api.Kind_KIND_TOKEN, "token"), Meta: firstVersion(), Role: api.Role_ROLE_WORKER, Zone: z.Zone, ExpiresNs: 1 << 62, Key: steadyHash("key"), RootHash: steadyHash("root")},
 			&api.Tombstone{Id: id(api.Kind_KIND_NODE, "gone"), Meta: firstVersion(), Hostname: z.Zone + "-gone", Zone: z.Zone, Compromised: true},
-			&api.Operator{Id: id(api.Kind_KIND_OPERATOR, "boss"), Meta: firstVersion(), Name: z.Zone + "-boss", Grants: []*api.Grant{{Role: policy.Viewer, Zones: []string{z.Zone}}}})
+			&api.Operator{Id: id(api.Kind_KIND_OPERATOR, "boss"), Meta: firstVersion(), Name: z.Zone + "-boss", Grants: []*api.Grant{{Role: policy.Viewer, Zones: []string{z.Zone}}},
+				OidcBindings:  []string{"corp:groups=" + z.Zone},
+				SpentIdTokens: []*api.SpentIDToken{{Hash: steadyHash(z.Zone + "-token"), ExpiresNs: 1 << 62}}})
 	}
 	return all
 }

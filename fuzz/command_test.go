@@ -139,6 +139,13 @@ var commands = sync.OnceValue(func() [][]byte {
 	for _, ops := range byMia {
 		add(mia, ops)
 	}
+	federated, bound := api.Clone(pooled), api.Clone(left)
+	federated.OidcIssuers, bound.OidcBindings = []*api.OIDCIssuer{{Name: "corp", Url: "https://id.example"}}, []string{"corp:sub=7"}
+	add(system, []*api.Operation{store.Put(federated, 2), store.Put(bound, 4)})
+	add(&api.Actor{Kind: "operator", Name: operator.Name, Id: operator.Id, KeyId: "000000000004", KeyHash: commandHash(11), Person: "corp:7"},
+		[]*api.Operation{{Of: &api.Operation_AcceptIdToken{AcceptIdToken: &api.AcceptIDToken{IssuerUrl: "https://id.example", TokenExpiresNs: 1e12,
+			Login: &api.OIDCLogin{Binding: "corp:sub=7", Subject: "7", TokenHash: commandHash(12)}}}}})
+	left.Meta.Version = 6
 	add(system, []*api.Operation{store.Delete(left)})
 	return out
 })
@@ -257,8 +264,8 @@ func applyBoth(t *testing.T, a, b *store.State, cmd []byte) {
 	if r.GetCode() == "" && len(keys) > 0 {
 		expected(t, cmd, was)
 	}
-	// Anybody who has an invitation may use it up.
-	accepts := slices.ContainsFunc(parsed.Operations, func(o *api.Operation) bool { return o.GetAcceptInvitation() != nil })
+	// Anybody who has an invitation or an ID token may use it up.
+	accepts := slices.ContainsFunc(parsed.Operations, func(o *api.Operation) bool { return o.GetAcceptInvitation() != nil || o.GetAcceptIdToken() != nil })
 	if a := parsed.GetActor(); a.GetKind() == "operator" && before.ApplyVersion() >= warden.OperatorsVersion && !accepts {
 		if err := storetest.Trespass(before, v, a.Id); err != nil {
 			t.Fatal(err)

@@ -121,6 +121,8 @@ func init() {
 		{1, "RenewKey", renewKey, nil, never},
 		{1, "CreateOperator", createOperator, nil, never},
 		{1, "ExportKey", exportKey, nil, never},
+		{2, "AddIssuer", addIssuer, nil, never},
+		{1, "RemoveIssuer", func(*controlled) proto.Message { return &api.ReferenceRequest{Reference: "corp"} }, nil, never},
 		{1, "CheckAudit", func(*controlled) proto.Message { return &api.CheckAuditRequest{} }, nil, never},
 		{1, "ReportRefusal", func(c *controlled) proto.Message {
 			return &api.ReportRefusalRequest{Method: api.Control_Exec_FullMethodName, Code: "denied", Reference: c.ref(api.Kind_KIND_TASK)}

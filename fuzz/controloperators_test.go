@@ -55,7 +55,11 @@ func updateOperator(c *controlled) proto.Message {
 	r := &api.UpdateOperatorRequest{Reference: c.ref(api.Kind_KIND_OPERATOR)}
 	switch c.in.pick(5) {
 	case 4:
-		r.AddSubjects, r.RemoveSubjects = c.subjects(), c.subjects()
+		if c.in.pick(2) == 0 {
+			r.AddSubjects, r.RemoveSubjects = c.subjects(), c.subjects()
+		} else {
+			r.AddOidcBindings, r.RemoveOidcBindings = c.bindings(), c.bindings()
+		}
 	case 0:
 		r.Grants = c.grants()
 	case 1:
@@ -70,6 +74,15 @@ func updateOperator(c *controlled) proto.Message {
 
 func (c *controlled) subjects() []string {
 	return [][]string{nil, {"CN=a"}, {"/O=b/CN=A", "CN=a"}, {"a"}}[c.in.pick(4)]
+}
+
+func (c *controlled) bindings() []string {
+	return [][]string{nil, nil, {"corp:groups=a"}, {"Corp: sub=1, groups=a", "corp:groups=a"}, {"corp:ref=main"}, {"other:a=b"}}[c.in.pick(6)]
+}
+
+func addIssuer(c *controlled) proto.Message {
+	url := []string{"https://a.example", "https://a.example", "https://b.example", "a"}[c.in.pick(4)]
+	return &api.AddIssuerRequest{Issuer: &api.OIDCIssuer{Name: "corp", Url: url, KeyTtlNs: []int64{0, 1e12, -1}[c.in.pick(3)]}}
 }
 
 func createOperator(c *controlled) proto.Message {

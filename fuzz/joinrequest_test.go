@@ -20,7 +20,7 @@ func FuzzJoinRequest(f *testing.F) {
 	request := &api.JoinRequest{TokenId: "0123456789ab", Csr: bytes.Repeat([]byte{0x30}, 200), Proof: bytes.Repeat([]byte{7}, 32), Hostname: "node-1", TimeNs: 1}
 	full := api.Clone(request)
 	full.Advertise, full.Availability, full.Version = "[2001:db8::1]:2377", api.Availability_AVAILABILITY_DRAIN, "0.1.0"
-	for _, r := range []*api.JoinRequest{request, full} {
+	for _, r := range []*api.JoinRequest{request, full, {Csr: request.Csr, Oidc: &api.OIDCRequest{Issuer: "corp", IdToken: "a.b.c"}}} {
 		body, err := proto.Marshal(r)
 		if err != nil {
 			f.Fatal(err)
@@ -39,6 +39,12 @@ func FuzzJoinRequest(f *testing.F) {
 		if err != nil {
 			if code := warden.CodeOf(err); code != warden.CodeInvalid && code != warden.CodeTooLarge {
 				t.Fatalf("ParseRequest = %v [%s]", err, code)
+			}
+			return
+		}
+		if r.Oidc != nil {
+			if warden.CheckName("issuer", r.Oidc.Issuer) != nil || len(r.Csr) > warden.CSRBytesMax || !proto.Equal(r, &api.JoinRequest{Csr: r.Csr, Oidc: r.Oidc}) {
+				t.Fatalf("ParseRequest lets %v through", r)
 			}
 			return
 		}

@@ -227,7 +227,10 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	if err != nil {
 		return nil, err
 	}
-	key := t.Key()
+	var key [32]byte // A login with an ID token has none.
+	if req.oidc == nil {
+		key = t.Key()
+	}
 	newer := applyVersion > 0
 	err = writeFrame(conn, &api.JoinRequest{
 		TokenId: t.ID, Csr: csr, Proof: tokens.Prove(key, export, csr), Hostname: req.Hostname, Advertise: req.Advertise,

@@ -12,9 +12,9 @@ import (
 	"warden/tokens"
 )
 
-// A login with an ID token has no secret that both sides know. Its request has no proof, and its
-// reply's MAC proves nothing. The pinned root alone proves the manager (I2), and the token is sent
-// only after the handshake has checked that root.
+// A login with an ID token has no secret that both sides know. The request's proof and the reply's
+// MAC therefore count for nothing. The pinned root alone proves the manager (I2), and the token is
+// sent only after the handshake has checked that root.
 
 var (
 	// A manager that knows no such logins misses the ID of a join token.

@@ -150,6 +150,8 @@ func TestNothingOfTheBackupLetsAnybodyIn(t *testing.T) {
 	worker, other := c.join("w1", api.Role_ROLE_WORKER), c.join("m2", api.Role_ROLE_MANAGER)
 	edit(c, worker, func(n *api.Node) { n.ApprovedNs = 1 })
 	alice := &api.Operator{Id: warden.NewID(), Name: "alice", Grants: []*api.Grant{{Role: "admin"}}, Subjects: []string{"CN=alice"}}
+	edit(c, c.View().Cluster(), func(c *api.Cluster) { c.OidcIssuers = []*api.OIDCIssuer{{Name: "corp", Url: "https://id.example"}} })
+	alice.OidcBindings = []string{"corp:sub=alice"}
 	invitation := storetest.Token(0)
 	invitation.OperatorId, invitation.UsesMax = alice.Id, 1
 	c.do(store.Put(alice, 0), store.Put(invitation, 0))
@@ -169,7 +171,7 @@ func TestNothingOfTheBackupLetsAnybodyIn(t *testing.T) {
 		"the other manager is left behind":      v.Tombstone(other.Id).GetLeftBehind(),
 		"the manager has a new key":             !self.Restored && !bytes.Equal(self.KeyHash, c.View().Node(c.NodeID).KeyHash),
 		"no token is valid":                     len(v.RevocableTokens(time.Now().UnixNano())) == 0,
-		"the operator has only grants":          len(o.Keys)+len(o.Subjects) == 0 && len(o.Grants) == 1,
+		"the operator has only grants":          len(o.Keys)+len(o.Subjects)+len(o.OidcBindings) == 0 && len(o.Grants) == 1,
 		"the old issuing CA is distrusted":      bytes.Equal(is.DistrustedIssuers, is.Restore.IssuerSums[0]),
 		"the keyset and the API CA are new":     is.KeysetGeneration > was.KeysetGeneration && !bytes.Equal(is.ApiCaCert, was.ApiCaCert),
 		"the audit log has a new epoch":         is.AuditEpoch == 1,

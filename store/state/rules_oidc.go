@@ -17,8 +17,12 @@ import (
 // ruleIssuers checks the cluster's issuers. An issuer that leaves or changes its URL takes its
 // bindings and their keys along.
 func ruleIssuers(x *tx, old, next *api.Cluster) error {
+	if x.version() < warden.OIDCVersion {
+		return nil
+	}
+	next.SpentIdTokens = old.GetSpentIdTokens()
 	was, is := old.GetOidcIssuers(), next.GetOidcIssuers()
-	if x.version() < warden.OIDCVersion || slices.EqualFunc(was, is, func(a, b *api.OIDCIssuer) bool { return proto.Equal(a, b) }) {
+	if slices.EqualFunc(was, is, func(a, b *api.OIDCIssuer) bool { return proto.Equal(a, b) }) {
 		return nil
 	}
 	gone := func(binding string) bool {
@@ -51,7 +55,7 @@ func keepSpent(x *tx, o *api.Operator) {
 	if x.version() >= warden.OIDCVersion && len(o.GetSpentIdTokens()) > 0 {
 		next := api.Clone(x.cluster())
 		next.SpentIdTokens = oidcrule.Inherit(next, o, x.now)
-		x.store(api.Kind_KIND_CLUSTER, x.cluster(), next)
+		x.mark(api.Kind_KIND_CLUSTER, next)
 	}
 }
 

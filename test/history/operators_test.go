@@ -2,6 +2,8 @@ package history
 
 import (
 	"context"
+	"crypto"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -12,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/anishathalye/porcupine"
 	"google.golang.org/grpc"
@@ -20,8 +23,10 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/door"
+	"warden/internal/idtoken"
 	"warden/join"
 	"warden/store"
+	"warden/test/oidctest"
 	"warden/tokens"
 )
 
@@ -142,7 +147,47 @@ func grantsOf(text string) []*api.Grant {
 	return []*api.Grant{{Role: role, Zones: []string{zone}}}
 }
 
-// hire invites an operator and logs in.
+type dialer = func(ctx context.Context, address string) (net.Conn, error)
+
+func (c *client) withInvitation(ctx context.Context, at *member, name string, key crypto.Signer, dial dialer) (*api.JoinGrant, error) {
+	invited, err := at.control.InviteOperator(ctx, &api.InviteOperatorRequest{Name: name, Grants: grantsOf(deploys)})
+	if err != nil {
+		return nil, err
+	}
+	c.plant("the invitation of "+name, invited.Invitation)
+	invitation, err := tokens.ParseInvitation(invited.Invitation)
+	if err != nil {
+		panic(err)
+	}
+	return join.Login(ctx, at.Address(), invitation, key, dial)
+}
+
+// provider has no port, because the managers are given its keys.
+var provider = oidctest.New("https://id.example")
+
+// withIDToken also uses the token a second time, and panics if another key gets in with it.
+func (c *client) withIDToken(ctx context.Context, at *member, name string, key crypto.Signer, dial dialer) (*api.JoinGrant, error) {
+	_, err1 := at.control.AddIssuer(ctx, &api.AddIssuerRequest{
+		Issuer: &api.OIDCIssuer{Name: "corp", Url: provider.URL, Keys: provider.Keys(), KeyTtlNs: int64(12 * time.Hour)}})
+	_, err2 := at.control.CreateOperator(ctx, &api.CreateOperatorRequest{Name: name, Grants: grantsOf(deploys), OidcBindings: []string{"corp:sub=" + name}})
+	listed, err3 := at.control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_CLUSTER})
+	thief, err4 := ca.NewKey()
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
+		return nil, err
+	}
+	cluster := listed.Objects[0].GetCluster()
+	r := &api.OIDCRequest{Issuer: "corp", IdToken: provider.Token(idtoken.Audience(cluster.Id), map[string]any{"sub": name})}
+	c.plant("the ID token of "+name, r.IdToken)
+	grant, err := join.LoginOIDC(ctx, at.Address(), sha256.Sum256(cluster.RootCert), r, key, dial)
+	if err == nil {
+		if _, err := join.LoginOIDC(ctx, at.Address(), sha256.Sum256(cluster.RootCert), r, thief, dial); err == nil {
+			panic("the ID token of " + name + " has logged in twice")
+		}
+	}
+	return grant, err
+}
+
+// hire creates an operator and logs in, with an invitation or an ID token.
 func (c *client) hire(at *member) bool {
 	if !c.staff.hiring.TryLock() {
 		return true
@@ -154,23 +199,22 @@ func (c *client) hire(at *member) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	name := fmt.Sprint("operator-", c.staff.names.Add(1))
-	invited, err := at.control.InviteOperator(ctx, &api.InviteOperatorRequest{Name: name, Grants: grantsOf(deploys)})
+	key, err := ca.NewKey()
 	if err != nil {
-		return false
-	}
-	c.plant("the invitation of "+name, invited.Invitation)
-	invitation, err1 := tokens.ParseInvitation(invited.Invitation)
-	key, err2 := ca.NewKey()
-	if err := errors.Join(err1, err2); err != nil {
 		panic(err)
 	}
-	grant, err := join.Login(ctx, at.Address(), invitation, key, func(ctx context.Context, address string) (conn net.Conn, err error) {
+	logIn := c.withInvitation
+	if c.rand.IntN(2) == 0 {
+		logIn = c.withIDToken
+	}
+	grant, err := logIn(ctx, at, name, key, func(ctx context.Context, address string) (conn net.Conn, err error) {
 		err = inNetwork(at.Host, func() (err error) { conn, err = new(net.Dialer).DialContext(ctx, "tcp", address); return err })
 		return conn, err
 	})
 	if err != nil {
 		return false
 	}
+	var err1, err2 error
 	o := &operator{name: name}
 	o.cert, err1 = door.SelfSigned(key)
 	o.root, err2 = x509.ParseCertificate(grant.Chain[0])
@@ -247,7 +291,7 @@ func checkOperator(c *api.Command) error {
 	if i := slices.IndexFunc(c.Operations, func(op *api.Operation) bool {
 		kind, _ := store.Unwrap(op.GetPut().GetObject())
 		own := strings.HasPrefix(op.GetPut().GetObject().GetConfig().GetName(), c.Actor.Name+".")
-		return !own && kind != api.Kind_KIND_CONFIG_VERSION && op.GetAcceptInvitation() == nil && op.GetNote() == nil
+		return !own && kind != api.Kind_KIND_CONFIG_VERSION && op.GetAcceptInvitation() == nil && op.GetAcceptIdToken() == nil && op.GetNote() == nil
 	}); i >= 0 {
 		return fmt.Errorf("operator %s did not ask for %v", c.Actor.Name, c.Operations[i])
 	}

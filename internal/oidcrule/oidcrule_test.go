@@ -1,0 +1,135 @@
+package oidcrule
+
+import (
+	"encoding/json"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"warden"
+	"warden/api"
+)
+
+func TestParseBinding(t *testing.T) {
+	for text, want := range map[string]string{
+		" Corp : ref = main , groups=Shop Team\r\n": "corp:groups=Shop Team,ref=main",
+		`corp:groups=cn=shop\,ou=teams`:             `corp:groups=cn=shop\,ou=teams`,
+		`corp:groups=ACME\shop`:                     `corp:groups=ACME\\shop`,
+		"corp:https://example.org/roles=a:b":        "corp:https://example.org/roles=a:b",
+
+		"corp": "", "corp:": "", "groups=shop": "", "corp:groups": "", "corp:groups=": "", "corp:a=b,": "", "corp:a=b,a=c": "", "corp:a=\x1b": "",
+		"corp:a=" + strings.Repeat("b", bindingBytesMax-6): "",
+	} {
+		if b, err := ParseBinding(text); (err == nil) != (want != "") || err == nil && b.String() != want {
+			t.Errorf("ParseBinding(%q) = %s, %v; want %q", text, b, err, want)
+		}
+	}
+}
+
+func TestBindingsHaveOneSpelling(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		text := "corp:" + rapid.StringMatching(`([ab\\ ]{1,3}=[ab\\=,: é]{1,5},?){1,3}`).Draw(t, "claims")
+		if b, err := ParseBinding(text); err == nil {
+			if again, err := ParseBinding(b.String()); err != nil || !reflect.DeepEqual(again, b) {
+				t.Fatalf("ParseBinding(%q) = %#v, but its text gives %#v, %v", text, b, again, err)
+			}
+		}
+	})
+}
+
+func TestMatches(t *testing.T) {
+	decoder := json.NewDecoder(strings.NewReader(`{"sub":"7","groups":["shop","ops"],"id":12345678901234567890,"protected":true,
+		"realm":{"roles":["admin"]},"a.b":"c","email":"boss@example.org","email_verified":false,"preferred_username":"eve"}`))
+	decoder.UseNumber()
+	var claims Claims
+	if err := decoder.Decode(&claims); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]bool{
+		"groups=ops": true, "groups=shop,sub=7": true, "id=12345678901234567890": true, "protected=true": true, "realm.roles=admin": true, "a.b=c": true,
+		"groups=sho": false, "groups=Shop": false, "groups=shop,sub=8": false, "realm=admin": false, "sub.x=7": false, "team=shop": false,
+		"email=boss@example.org": false,
+	} {
+		if b, err := ParseBinding("corp:" + text); err != nil || b.Matches(claims) != want {
+			t.Errorf("Matches(%s) = %v, %v; want %v", text, !want, err, want)
+		}
+	}
+	if got := claims.Name(); got != "eve" {
+		t.Errorf("Name() with an unverified address = %q, want eve", got)
+	}
+	operators := []*api.Operator{{Name: "shop", OidcBindings: []string{"corp:groups=shop"}}, {Name: "ops", OidcBindings: []string{"corp:groups=ops"}},
+		{Name: "ci", OidcBindings: []string{"github:sub=7"}}}
+	for as, want := range map[string]warden.Code{"": warden.CodeAmbiguous, "ops": "", "ci": warden.CodeDenied, "nobody": warden.CodeDenied} {
+		if o, _, err := Match(operators, "corp", claims, as); warden.CodeOf(err) != want || err == nil && o.Name != as {
+			t.Errorf("Match(as %q) = %v, %v; want [%s]", as, o, err, want)
+		}
+	}
+}
+
+func TestCheckIssuer(t *testing.T) {
+	for url, want := range map[string]bool{
+		"https://id.example/realms/a": true, "http://127.0.0.1:8080/": true, "http://localhost": true,
+		"http://id.example": false, "http://localhost.example": false, "id.example": false, "https://a:b@id.example": false,
+		"https://id.example?a": false, "https://id.example/.well-known/openid-configuration": false, "": false,
+	} {
+		if err := CheckIssuer(&api.OIDCIssuer{Name: "corp", Url: url}); (err == nil) != want {
+			t.Errorf("CheckIssuer(%q) = %v", url, err)
+		}
+	}
+	for _, i := range []*api.OIDCIssuer{{KeyTtlNs: int64(PersonTTL) + 1}, {KeyTtlNs: -1}, {ClientId: "c", RedirectUrl: "http://0.0.0.0/"}, {Scopes: []string{"a"}}} {
+		if i.Name, i.Url = "corp", "https://id.example"; CheckIssuer(i) == nil {
+			t.Errorf("CheckIssuer(%v) = nil", i)
+		}
+	}
+}
+
+func TestLimitsOfLogins(t *testing.T) {
+	c := &api.Cluster{OidcIssuers: []*api.OIDCIssuer{{Name: "corp", Url: "u"}}}
+	o := &api.Operator{OidcBindings: []string{"corp:a=b"}}
+	logIn := func(browser bool, now time.Duration) error {
+		next, err := LogIn(c, o, &api.Actor{KeyId: warden.NewID()}, &api.AcceptIDToken{IssuerUrl: "u", TokenExpiresNs: int64(now + time.Hour),
+			Login: &api.OIDCLogin{Binding: "corp:a=b", Subject: "7", Browser: browser, TokenHash: make([]byte, 32)}}, int64(now))
+		if err == nil {
+			o = next
+		}
+		return err
+	}
+	for i := range KeysMax + 1 {
+		if err := logIn(false, 0); (err != nil) != (i == KeysMax) {
+			t.Fatalf("the login of job %d = %v", i+1, err)
+		}
+	}
+	for i := KeysMax; i <= spentMax; i++ {
+		if err := logIn(true, JobTTL); (err != nil) != (i == spentMax) || len(o.Keys) > warden.OperatorKeysMax {
+			t.Fatalf("login %d = %v, with %d keys", i+1, err, len(o.Keys))
+		}
+	}
+	if err := logIn(true, 2*time.Hour); err != nil || len(o.SpentIdTokens) != 1 {
+		t.Errorf("a login after the tokens' expiry = %v, with %d spent tokens", err, len(o.SpentIdTokens))
+	}
+}
+
+func TestWhatOutlastsALogin(t *testing.T) {
+	for _, r := range []any{&api.RotateCARequest{RootCert: []byte{1}}, &api.RotateCARequest{Data: []byte{1}}, &api.ApproveKeyRequest{}, &api.IssueIdentityRequest{}} {
+		if LastingCall(r) == "" {
+			t.Errorf("LastingCall(%T) allows the call", r)
+		}
+	}
+	if got := LastingCall(&api.RotateCARequest{}); got != "" {
+		t.Errorf("LastingCall(a rotation to the cluster's own key) = %q", got)
+	}
+	locked := &api.Cluster{Autolock: true, UnlockRecipient: []byte{1}}
+	for want, next := range map[string]*api.Cluster{
+		"":                       locked,
+		"turn autolock off":      {},
+		"set the unlock key":     {Autolock: true, UnlockRecipient: []byte{2}},
+		"add a backup recipient": {BackupRecipients: []*api.BackupRecipient{{Id: "a"}}},
+	} {
+		if got := LastingWrite(nil, locked, next); got != want {
+			t.Errorf("LastingWrite(%v) = %q, want %q", next, got, want)
+		}
+	}
+}
