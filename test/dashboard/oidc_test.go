@@ -68,7 +68,7 @@ func TestLoginWithABrowser(t *testing.T) {
 		}
 		p.see("body", "Return to the terminal")
 	}
-	logIn("test-user2", 1, `the ID token of "id2" matches no binding`, login...)
+	logIn("test-user2", 3, `the ID token of "id2" matches no binding`, login...)
 	logIn("test-user@127.0.0.1", 0, "as ops, until", login...)
 	logIn("test-user@127.0.0.1", 0, "as ops, until", "login", "--oidc", "corp")
 	laptop.Ctl("zone", "create", "shop")

@@ -88,7 +88,7 @@ func TestOIDC(t *testing.T) {
 	m.Ctl("oidc", "add", "forge", "--issuer", p.URL, "--ttl", "3s")
 	brief := gitlab(nil)
 	brief.Ctl(login()...)
-	if events := brief.Start("events"); events.Wait() != 1 || !strings.Contains(events.Output(), "wardenctl login --oidc forge") {
+	if events := brief.Start("events"); events.Wait() != 3 || !strings.Contains(events.Output(), "wardenctl login --oidc forge") {
 		t.Errorf("events with a key that expires = %s", events.Output())
 	}
 
@@ -110,7 +110,7 @@ func TestOIDC(t *testing.T) {
 	if got := m.Line("operator", "ls", "--filter", "name=ci", "--format", "{{.Keys}}"); got != "1 renewing" {
 		t.Errorf("the keys of ci after the issuer's removal = %q, want 1 renewing", got)
 	}
-	m.Ctl("audit", "verify")
+	admin.Ctl("--context", "ops", "audit", "verify")
 }
 
 // crowdLogsIn has 200 jobs log in from one address at once, and then be connected at once.
