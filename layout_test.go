@@ -34,6 +34,7 @@ var may = map[string]string{
 		"internal/textfile backup/backupkey",
 	"shares":             ". api internal/sensitive",
 	"internal/tally":     ". api",
+	"internal/quota":     ". api",
 	"internal/manpage":   ".",
 	"internal/shellword": "",
 	"internal/releases":  "",
@@ -52,7 +53,7 @@ var may = map[string]string{
 	"internal/inproc":    "",
 	"dockerspec":         ". api taskspec scheduler servicespec",
 	"dockerapi": ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted" +
-		" internal/safejson shares",
+		" internal/safejson shares internal/quota",
 	"stack/compose": ". api dockerspec taskspec secrets/recipe",
 	"stack": ". api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy " +
 		"internal/browse internal/fieldrule internal/namelist",
@@ -82,9 +83,9 @@ var may = map[string]string{
 		"store/state/internal/describe store/state/internal/check store/state/internal/intern store/state/internal/veil " +
 		"internal/oidcrule",
 	"store/state/internal/intern":   ". api",
-	"store/state/internal/veil":     ". api internal/fieldrule",
+	"store/state/internal/veil":     ". api internal/fieldruleinternal/quota",
 	"store/state/internal/check":    ". api audit",
-	"store/state/internal/describe": ". api internal/fieldrule",
+	"store/state/internal/describe": ". api internal/fieldrule internal/quota",
 	"store/storetest":               ". api identity secrets store internal/keyset internal/sensitive",
 	"door":                          ". ca",
 	"join":                          ". advertise api ca tokens",
@@ -149,7 +150,7 @@ var may = map[string]string{
 	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
 		"internal/browse internal/oidcrule policy store" + belowControl("report needs lookup guarded"),
-	"control/internal/secrets":  handlers + " internal/sensitive secrets secrets/recipe",
+	"control/internal/secrets":  handlers + " internal/quota internal/sensitive secrets secrets/recipe",
 	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth",
 	"control/internal/networks": handlers + " internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
@@ -161,7 +162,7 @@ var may = map[string]string{
 		belowControl("renewal secrets networks volumes"),
 	"control/internal/access": handlers + " ca/subject tokens internal/oidcrule" + belowControl("nodes"),
 	"control/internal/reads":  handlers + " audit store/auditlog" + belowControl("renewal secrets networks volumes audits nodes"),
-	"control/internal/zones":  handlers + " guard internal/charterwarn" + belowControl("nodes"),
+	"control/internal/zones":  handlers + " guard internal/charterwarn internal/quota" + belowControl("nodes"),
 	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity internal/idtoken internal/oidcrule" +
 		belowControl("networks volumes nodes zones"),
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
@@ -192,13 +193,13 @@ var may = map[string]string{
 		"internal/cgroups ca clusterkeys door executor join manager peers policy tokens internal/courier " +
 		"internal/cpulevel internal/durable internal/hosttasks internal/netdump internal/sensitive internal/tally " +
 		"internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls " +
-		"internal/unixsocket shares backup guard guard/ledger",
+		"internal/unixsocket shares backup guard guard/ledger internal/quota",
 	"remote":             ". api ca discovery door join tokens internal/filelock internal/durable internal/sensitive internal/textfile",
 	"internal/filelock":  ".",
 	"guard/signer":       ". api guard internal/records internal/durable internal/filelock internal/textfile",
 	"discovery":          ". advertise internal/textfile internal/pasted",
 	"internal/textfile":  ".",
-	"dashboard":          ". api clusterhealth convergence dockerspec dockerview policy internal/plainhttp",
+	"dashboard":          ". api clusterhealth convergence dockerspec dockerview policy internal/plainhttp internal/quota",
 	"internal/collector": "",
 	"internal/cpulevel":  "",
 	"cmd/warden": ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane " +
@@ -210,7 +211,7 @@ var may = map[string]string{
 	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/idtoken internal/oidcrule" +
-		" internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
+		"internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",
 

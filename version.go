@@ -186,6 +186,8 @@ const (
 	AudiencesVersion = 13
 	// VolumeTransferVersion adds the backup, the restore and the move of a volume.
 	VolumeTransferVersion = 13
+	// QuotasVersion adds the quotas of zones.
+	QuotasVersion = 13
 	// CountsVersion counts the restarts and the memory kills of each service.
 	CountsVersion = 13
 	// NetworkSharesVersion adds volumes on NFS and CIFS servers, and the servers that a zone

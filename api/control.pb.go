@@ -517,7 +517,9 @@ type ListReply struct {
 	// same order as objects, oldest version first.
 	Uses []*SecretUse `protobuf:"bytes,4,rep,name=uses,proto3" json:"uses,omitempty"`
 	// For a list of networks, the services in each network, in the same order as objects.
-	Networks      []*NetworkUse `protobuf:"bytes,5,rep,name=networks,proto3" json:"networks,omitempty"`
+	Networks []*NetworkUse `protobuf:"bytes,5,rep,name=networks,proto3" json:"networks,omitempty"`
+	// For a list of zones, all quotas of each zone. Older managers send none.
+	Quotas        []*QuotaUse `protobuf:"bytes,220,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -583,6 +585,13 @@ func (x *ListReply) GetUses() []*SecretUse {
 func (x *ListReply) GetNetworks() []*NetworkUse {
 	if x != nil {
 		return x.Networks
+	}
+	return nil
+}
+
+func (x *ListReply) GetQuotas() []*QuotaUse {
+	if x != nil {
+		return x.Quotas
 	}
 	return nil
 }
@@ -1746,7 +1755,8 @@ type UpdateClusterRequest struct {
 	// The first of the two UDP ports that the tunnels use. 0 keeps the current ports.
 	DataPathPort uint32 `protobuf:"varint,6,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
 	// How long audit records are kept. 0 keeps the current value.
-	AuditRetentionNs int64 `protobuf:"varint,7,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
+	AuditRetentionNs int64        `protobuf:"varint,7,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
+	DefaultQuotas    *QuotaChange `protobuf:"bytes,220,opt,name=default_quotas,json=defaultQuotas,proto3" json:"default_quotas,omitempty"`
 	// Like UpdateNodeRequest.version, for the cluster's record.
 	Version uint64 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`
 	// The trust domain of the tasks' identities. Empty keeps the current value.
@@ -1861,6 +1871,13 @@ func (x *UpdateClusterRequest) GetAuditRetentionNs() int64 {
 		return x.AuditRetentionNs
 	}
 	return 0
+}
+
+func (x *UpdateClusterRequest) GetDefaultQuotas() *QuotaChange {
+	if x != nil {
+		return x.DefaultQuotas
+	}
+	return nil
 }
 
 func (x *UpdateClusterRequest) GetVersion() uint64 {
@@ -2903,6 +2920,7 @@ func (x *HostCredential) GetState() string {
 type CreateZoneRequest struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
 	Name                 string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Quotas               *QuotaChange           `protobuf:"bytes,220,opt,name=quotas,proto3" json:"quotas,omitempty"`
 	HostNetworkForbidden bool                   `protobuf:"varint,2,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3" json:"host_network_forbidden,omitempty"`
 	HostPorts            []*HostPort            `protobuf:"bytes,3,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`
 	TaskPolicy           *TaskPolicy            `protobuf:"bytes,4,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`
@@ -2951,6 +2969,13 @@ func (x *CreateZoneRequest) GetName() string {
 	return ""
 }
 
+func (x *CreateZoneRequest) GetQuotas() *QuotaChange {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
 func (x *CreateZoneRequest) GetHostNetworkForbidden() bool {
 	if x != nil {
 		return x.HostNetworkForbidden
@@ -2989,6 +3014,7 @@ func (x *CreateZoneRequest) GetWaitForLostVolumes() bool {
 type UpdateZoneRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	Quotas    *QuotaChange           `protobuf:"bytes,220,opt,name=quotas,proto3" json:"quotas,omitempty"`
 	// If absent, the setting is unchanged.
 	HostNetworkForbidden *bool `protobuf:"varint,2,opt,name=host_network_forbidden,json=hostNetworkForbidden,proto3,oneof" json:"host_network_forbidden,omitempty"`
 	// Removals are applied before host_ports_add.
@@ -3072,6 +3098,13 @@ func (x *UpdateZoneRequest) GetReference() string {
 		return x.Reference
 	}
 	return ""
+}
+
+func (x *UpdateZoneRequest) GetQuotas() *QuotaChange {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
 }
 
 func (x *UpdateZoneRequest) GetHostNetworkForbidden() bool {
@@ -4778,6 +4811,8 @@ type RotateSecretReply struct {
 	Refreshed []string `protobuf:"bytes,5,rep,name=refreshed,proto3" json:"refreshed,omitempty"`
 	// The unused version that was removed to make room for the new one, or 0.
 	PrunedVersion uint64 `protobuf:"varint,6,opt,name=pruned_version,json=prunedVersion,proto3" json:"pruned_version,omitempty"`
+	// The number of further unused versions that were removed, because a quota was used up.
+	PrunedFurther uint32 `protobuf:"varint,220,opt,name=pruned_further,json=prunedFurther,proto3" json:"pruned_further,omitempty"`
 	// The name of the job that makes the secret, or whose seed it is.
 	Job string `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`
 	// True if the secret was rotated on a schedule, and the supplied value has ended that schedule.
@@ -4854,6 +4889,13 @@ func (x *RotateSecretReply) GetRefreshed() []string {
 func (x *RotateSecretReply) GetPrunedVersion() uint64 {
 	if x != nil {
 		return x.PrunedVersion
+	}
+	return 0
+}
+
+func (x *RotateSecretReply) GetPrunedFurther() uint32 {
+	if x != nil {
+		return x.PrunedFurther
 	}
 	return 0
 }
@@ -7584,7 +7626,7 @@ var File_control_proto protoreflect.FileDescriptor
 
 const file_control_proto_rawDesc = "" +
 	"\n" +
-	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
+	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\vquota.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
 	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"oidc.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
@@ -7608,13 +7650,14 @@ const file_control_proto_rawDesc = "" +
 	"\treference\x18\x03 \x01(\tR\treference\x12\x12\n" +
 	"\x04zone\x18\x04 \x01(\tR\x04zone\x12\x1a\n" +
 	"\bsettings\x18\x05 \x03(\tR\bsettings\"\x14\n" +
-	"\x12ReportRefusalReply\"\xd7\x01\n" +
+	"\x12ReportRefusalReply\"\x85\x02\n" +
 	"\tListReply\x12+\n" +
 	"\aobjects\x18\x01 \x03(\v2\x11.warden.v1.ObjectR\aobjects\x12*\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x14.warden.v1.NodeStateR\x05nodes\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12(\n" +
 	"\x04uses\x18\x04 \x03(\v2\x14.warden.v1.SecretUseR\x04uses\x121\n" +
-	"\bnetworks\x18\x05 \x03(\v2\x15.warden.v1.NetworkUseR\bnetworks\"a\n" +
+	"\bnetworks\x18\x05 \x03(\v2\x15.warden.v1.NetworkUseR\bnetworks\x12,\n" +
+	"\x06quotas\x18\xdc\x01 \x03(\v2\x13.warden.v1.QuotaUseR\x06quotas\"a\n" +
 	"\n" +
 	"NetworkUse\x12\x1d\n" +
 	"\n" +
@@ -7723,7 +7766,7 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\x83\x06\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xc3\x06\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
@@ -7735,7 +7778,8 @@ const file_control_proto_rawDesc = "" +
 	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAdd\x12K\n" +
 	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12$\n" +
 	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPort\x12,\n" +
-	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNs\x12\x18\n" +
+	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNs\x12>\n" +
+	"\x0edefault_quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\rdefaultQuotas\x12\x18\n" +
 	"\aversion\x18\b \x01(\x04R\aversion\x12\"\n" +
 	"\ftrust_domain\x18\x8c\x01 \x01(\tR\vtrustDomain\x12'\n" +
 	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x12-\n" +
@@ -7827,19 +7871,20 @@ const file_control_proto_rawDesc = "" +
 	"\bwarnings\x18\r \x03(\tR\bwarnings\":\n" +
 	"\x0eHostCredential\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05state\x18\x02 \x01(\tR\x05state\"\xa6\x02\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\"\xd7\x02\n" +
 	"\x11CreateZoneRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
+	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x124\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bR\x14hostNetworkForbidden\x122\n" +
 	"\n" +
 	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
-	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\xe0\n" +
-	"\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\x91\v\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
+	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
 	"\x11host_ports_remove\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\x0fhostPortsRemove\x129\n" +
 	"\x0ehost_ports_add\x18\x04 \x03(\v2\x13.warden.v1.HostPortR\fhostPortsAdd\x128\n" +
@@ -7989,14 +8034,15 @@ const file_control_proto_rawDesc = "" +
 	"\x0frotate_every_ns\x18\x05 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01\x12)\n" +
 	"\x03job\x18\x06 \x01(\v2\x17.warden.v1.RoundOptionsR\x03job\x12!\n" +
 	"\fknows_makers\x18\a \x01(\bR\vknowsMakersB\x12\n" +
-	"\x10_rotate_every_ns\"\xe8\x01\n" +
+	"\x10_rotate_every_ns\"\x90\x02\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
 	"\bservices\x18\x04 \x03(\tR\bservices\x12\x1c\n" +
 	"\trefreshed\x18\x05 \x03(\tR\trefreshed\x12%\n" +
-	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\x12\x10\n" +
+	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\x12&\n" +
+	"\x0epruned_further\x18\xdc\x01 \x01(\rR\rprunedFurther\x12\x10\n" +
 	"\x03job\x18\a \x01(\tR\x03job\x12 \n" +
 	"\vunscheduled\x18\b \x01(\bR\vunscheduled\"\xba\x02\n" +
 	"\x13UpdateSecretRequest\x12\x1c\n" +
@@ -8496,70 +8542,72 @@ var file_control_proto_goTypes = []any{
 	nil,                               // 92: warden.v1.LogsResume.SinceNsEntry
 	(Kind)(0),                         // 93: warden.v1.Kind
 	(*Object)(nil),                    // 94: warden.v1.Object
-	(*Renewal)(nil),                   // 95: warden.v1.Renewal
-	(*Readiness)(nil),                 // 96: warden.v1.Readiness
-	(*KeyProtection)(nil),             // 97: warden.v1.KeyProtection
-	(*IdentityState)(nil),             // 98: warden.v1.IdentityState
-	(*KeyShares)(nil),                 // 99: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 100: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 101: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 102: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 103: warden.v1.RootChain
-	(Role)(0),                         // 104: warden.v1.Role
-	(Availability)(0),                 // 105: warden.v1.Availability
-	(*Exposure)(nil),                  // 106: warden.v1.Exposure
-	(*HostPort)(nil),                  // 107: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 108: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 109: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 110: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 111: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 112: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 113: warden.v1.RoundOptions
-	(*ResumeRequest)(nil),             // 114: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 115: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 116: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 117: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 118: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 119: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 120: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 121: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 122: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 123: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 124: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 125: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 126: warden.v1.ExportKeyRequest
-	(*AddIssuerRequest)(nil),          // 127: warden.v1.AddIssuerRequest
-	(*SearchAuditRequest)(nil),        // 128: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 129: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 130: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 131: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 132: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 133: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 134: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 135: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 136: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 137: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 138: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 139: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 140: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 141: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 142: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 143: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 144: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 145: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 146: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 147: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 148: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 149: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 150: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 151: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 152: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 153: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 154: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 155: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 156: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 157: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 158: warden.v1.VerifyZoneReply
+	(*QuotaUse)(nil),                  // 95: warden.v1.QuotaUse
+	(*Renewal)(nil),                   // 96: warden.v1.Renewal
+	(*Readiness)(nil),                 // 97: warden.v1.Readiness
+	(*KeyProtection)(nil),             // 98: warden.v1.KeyProtection
+	(*IdentityState)(nil),             // 99: warden.v1.IdentityState
+	(*KeyShares)(nil),                 // 100: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 101: warden.v1.PlacementStrategy
+	(*QuotaChange)(nil),               // 102: warden.v1.QuotaChange
+	(RootPlace)(0),                    // 103: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 104: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 105: warden.v1.RootChain
+	(Role)(0),                         // 106: warden.v1.Role
+	(Availability)(0),                 // 107: warden.v1.Availability
+	(*Exposure)(nil),                  // 108: warden.v1.Exposure
+	(*HostPort)(nil),                  // 109: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 110: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 111: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 112: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 113: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 114: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 115: warden.v1.RoundOptions
+	(*ResumeRequest)(nil),             // 116: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 117: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 118: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 119: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 120: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 121: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 122: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 123: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 124: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 125: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 126: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 127: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 128: warden.v1.ExportKeyRequest
+	(*AddIssuerRequest)(nil),          // 129: warden.v1.AddIssuerRequest
+	(*SearchAuditRequest)(nil),        // 130: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 131: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 132: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 133: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 134: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 135: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 136: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 137: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 138: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 139: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 140: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 141: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 142: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 143: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 144: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 145: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 146: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 147: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 148: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 149: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 150: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 151: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 152: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 153: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 154: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 155: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 156: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 157: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 158: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 159: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 160: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	93,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8568,256 +8616,260 @@ var file_control_proto_depIdxs = []int32{
 	18,  // 3: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
 	11,  // 4: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
 	9,   // 5: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
-	10,  // 6: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	93,  // 7: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
-	13,  // 8: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
-	5,   // 9: warden.v1.BrowseRequest.purpose:type_name -> warden.v1.Purpose
-	15,  // 10: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	94,  // 11: warden.v1.Line.object:type_name -> warden.v1.Object
-	18,  // 12: warden.v1.Line.node:type_name -> warden.v1.NodeState
-	16,  // 13: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
-	17,  // 14: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
-	95,  // 15: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
-	96,  // 16: warden.v1.Line.readiness:type_name -> warden.v1.Readiness
-	0,   // 17: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	97,  // 18: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
-	2,   // 19: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	98,  // 20: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
-	1,   // 21: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
-	99,  // 22: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	100, // 23: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	99,  // 24: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	101, // 25: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	102, // 26: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	103, // 27: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	104, // 28: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	105, // 29: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	86,  // 30: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	104, // 31: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	104, // 32: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	106, // 33: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	35,  // 34: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
-	107, // 35: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	108, // 36: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	107, // 37: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	107, // 38: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	109, // 39: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	87,  // 40: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	88,  // 41: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	41,  // 42: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	41,  // 43: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	110, // 44: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	111, // 45: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	111, // 46: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	111, // 47: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	50,  // 48: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	52,  // 49: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	38,  // 50: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	56,  // 51: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	56,  // 52: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	58,  // 53: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	58,  // 54: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	42,  // 55: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	43,  // 56: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	20,  // 57: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	54,  // 58: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 59: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	55,  // 60: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	89,  // 61: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	112, // 62: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	112, // 63: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	113, // 64: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	90,  // 65: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 66: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	91,  // 67: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 68: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 69: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 70: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	73,  // 71: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 72: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 73: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 74: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 75: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 76: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 77: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 78: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 79: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 80: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 81: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 82: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 83: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 84: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 85: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 86: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 87: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	80,  // 88: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	92,  // 89: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	93,  // 90: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	93,  // 91: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	83,  // 92: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	4,   // 93: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 94: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 95: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 96: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 97: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 98: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 99: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 100: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 101: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 102: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	114, // 103: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 104: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 105: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 106: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 107: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	115, // 108: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 109: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 110: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 111: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 112: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 113: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 114: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 115: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 116: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 117: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 118: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 119: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 120: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 121: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 122: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 123: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 124: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 125: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 126: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 127: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 128: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 129: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 130: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 131: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 132: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 133: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 134: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 135: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 136: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 137: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	116, // 138: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	117, // 139: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	116, // 140: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	64,  // 141: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	84,  // 142: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 143: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	118, // 144: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	119, // 145: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	119, // 146: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	120, // 147: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 148: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 149: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	121, // 150: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	122, // 151: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 152: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	123, // 153: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	124, // 154: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	125, // 155: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	126, // 156: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	127, // 157: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 158: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	128, // 159: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	129, // 160: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	130, // 161: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 162: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	131, // 163: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 164: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	132, // 165: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	133, // 166: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	134, // 167: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	135, // 168: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	136, // 169: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	137, // 170: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	138, // 171: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 172: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 173: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 174: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 175: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 176: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 177: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 178: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 179: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 180: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 181: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	139, // 182: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 183: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 184: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 185: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 186: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 187: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 188: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 189: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 191: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 192: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 193: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 194: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 195: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 196: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 197: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 198: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 199: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 200: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 201: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 202: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 203: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	140, // 204: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 205: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 206: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 207: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 208: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 209: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 210: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 211: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 212: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 213: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 214: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 215: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 216: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	141, // 217: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	141, // 218: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	141, // 219: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 220: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	85,  // 221: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	142, // 222: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	143, // 223: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	144, // 224: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	144, // 225: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	145, // 226: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 227: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 228: warden.v1.Control.Events:output_type -> warden.v1.Event
-	146, // 229: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 230: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 231: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	147, // 232: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	148, // 233: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 234: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	149, // 235: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 236: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 237: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	150, // 238: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	151, // 239: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	152, // 240: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 241: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 242: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 243: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	153, // 244: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	154, // 245: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 246: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	155, // 247: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	156, // 248: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	157, // 249: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	158, // 250: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	172, // [172:251] is the sub-list for method output_type
-	93,  // [93:172] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	95,  // 6: warden.v1.ListReply.quotas:type_name -> warden.v1.QuotaUse
+	10,  // 7: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
+	93,  // 8: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	13,  // 9: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
+	5,   // 10: warden.v1.BrowseRequest.purpose:type_name -> warden.v1.Purpose
+	15,  // 11: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
+	94,  // 12: warden.v1.Line.object:type_name -> warden.v1.Object
+	18,  // 13: warden.v1.Line.node:type_name -> warden.v1.NodeState
+	16,  // 14: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
+	17,  // 15: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
+	96,  // 16: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
+	97,  // 17: warden.v1.Line.readiness:type_name -> warden.v1.Readiness
+	0,   // 18: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
+	98,  // 19: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	2,   // 20: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
+	99,  // 21: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	1,   // 22: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
+	100, // 23: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	101, // 24: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	102, // 25: warden.v1.UpdateClusterRequest.default_quotas:type_name -> warden.v1.QuotaChange
+	100, // 26: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	103, // 27: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	104, // 28: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	105, // 29: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	106, // 30: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	107, // 31: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	86,  // 32: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	106, // 33: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	106, // 34: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	108, // 35: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	35,  // 36: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
+	102, // 37: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	109, // 38: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	110, // 39: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	102, // 40: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	109, // 41: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	109, // 42: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	111, // 43: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	87,  // 44: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	88,  // 45: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	41,  // 46: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	41,  // 47: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	112, // 48: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	113, // 49: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	113, // 50: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	113, // 51: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 52: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 53: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 54: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 55: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 56: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 57: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 58: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 59: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 60: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 61: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	54,  // 62: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 63: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 64: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	89,  // 65: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	114, // 66: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	114, // 67: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	115, // 68: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	90,  // 69: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 70: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	91,  // 71: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 72: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 73: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 74: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	73,  // 75: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 76: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 77: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 78: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 79: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 80: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 81: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 82: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 83: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 84: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 85: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 86: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 87: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 88: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 89: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 90: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 91: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	80,  // 92: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	92,  // 93: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	93,  // 94: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	93,  // 95: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	83,  // 96: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	4,   // 97: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 98: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 99: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 100: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 101: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 102: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 103: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 104: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 105: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 106: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	116, // 107: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 108: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 109: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 110: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 111: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	117, // 112: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 113: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 114: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 115: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 116: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 117: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 118: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 119: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 120: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 121: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 122: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 123: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 124: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 125: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 126: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 127: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 128: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 129: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 130: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 131: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 132: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 133: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 134: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 135: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 136: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 137: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 138: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 139: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 140: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 141: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	118, // 142: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	119, // 143: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	118, // 144: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	64,  // 145: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	84,  // 146: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 147: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	120, // 148: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	121, // 149: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	121, // 150: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	122, // 151: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 152: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 153: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	123, // 154: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	124, // 155: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 156: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	125, // 157: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	126, // 158: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	127, // 159: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	128, // 160: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	129, // 161: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 162: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	130, // 163: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	131, // 164: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	132, // 165: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 166: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	133, // 167: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 168: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	134, // 169: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	135, // 170: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	136, // 171: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	137, // 172: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	138, // 173: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	139, // 174: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	140, // 175: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 176: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 177: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 178: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 179: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 180: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 181: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 182: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 183: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 184: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 185: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	141, // 186: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 187: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 188: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 189: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 191: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 192: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 193: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 194: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 195: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 196: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 197: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 198: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 199: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 200: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 201: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 202: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 203: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 204: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 205: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 206: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 207: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	142, // 208: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 209: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 210: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 211: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 212: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 213: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 214: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 215: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 216: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 217: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 218: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 219: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 220: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	143, // 221: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	143, // 222: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	143, // 223: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 224: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	85,  // 225: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	144, // 226: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	145, // 227: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	146, // 228: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	146, // 229: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	147, // 230: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 231: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 232: warden.v1.Control.Events:output_type -> warden.v1.Event
+	148, // 233: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 234: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 235: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	149, // 236: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	150, // 237: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 238: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	151, // 239: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 240: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 241: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	152, // 242: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	153, // 243: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	154, // 244: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 245: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 246: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 247: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	155, // 248: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	156, // 249: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 250: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	157, // 251: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	158, // 252: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	159, // 253: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	160, // 254: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	176, // [176:255] is the sub-list for method output_type
+	97,  // [97:176] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -8826,6 +8878,7 @@ func file_control_proto_init() {
 		return
 	}
 	file_objects_proto_init()
+	file_quota_proto_init()
 	file_rounds_proto_init()
 	file_audit_export_proto_init()
 	file_audit_search_proto_init()

@@ -1655,8 +1655,12 @@ type Cluster struct {
 	// were silent then.
 	// Requires apply version 13.
 	BrakeReleasedNs int64 `protobuf:"varint,151,opt,name=brake_released_ns,json=brakeReleasedNs,proto3" json:"brake_released_ns,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The limits of each zone that has none of its own, and of all secrets and configs without zones
+	// together. See Zone.quotas. Empty in a cluster that was upgraded.
+	// Requires apply version 13.
+	DefaultQuotas map[string]int64 `protobuf:"bytes,220,rep,name=default_quotas,json=defaultQuotas,proto3" json:"default_quotas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -2114,6 +2118,13 @@ func (x *Cluster) GetBrakeReleasedNs() int64 {
 		return x.BrakeReleasedNs
 	}
 	return 0
+}
+
+func (x *Cluster) GetDefaultQuotas() map[string]int64 {
+	if x != nil {
+		return x.DefaultQuotas
+	}
+	return nil
 }
 
 // KeyShares is the public record of a key that was split into shares. The record proves a single
@@ -4041,8 +4052,12 @@ type Zone struct {
 	// another volume.
 	// Requires apply version 13.
 	WaitForLostVolumes bool `protobuf:"varint,20,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3" json:"wait_for_lost_volumes,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The zone's limits by the name of the quota. -1 means no limit. A name without an entry has the
+	// limit in Cluster.default_quotas. Only managers enforce quotas, so no charter has them.
+	// Requires apply version 13.
+	Quotas        map[string]int64 `protobuf:"bytes,220,rep,name=quotas,proto3" json:"quotas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Zone) Reset() {
@@ -4136,6 +4151,13 @@ func (x *Zone) GetWaitForLostVolumes() bool {
 		return x.WaitForLostVolumes
 	}
 	return false
+}
+
+func (x *Zone) GetQuotas() map[string]int64 {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
 }
 
 // ZoneGuard names the newest entry of a guarded zone's chain that the managers have.
@@ -8985,7 +9007,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x9f\x14\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xb0\x15\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -9057,7 +9079,11 @@ const file_objects_proto_rawDesc = "" +
 	"workloadCa\x12(\n" +
 	"\x0fidentity_issuer\x18\x8f\x01 \x01(\tR\x0eidentityIssuer\x12\"\n" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12+\n" +
-	"\x11brake_released_ns\x18\x97\x01 \x01(\x03R\x0fbrakeReleasedNs\"Z\n" +
+	"\x11brake_released_ns\x18\x97\x01 \x01(\x03R\x0fbrakeReleasedNs\x12M\n" +
+	"\x0edefault_quotas\x18\xdc\x01 \x03(\v2%.warden.v1.Cluster.DefaultQuotasEntryR\rdefaultQuotas\x1a@\n" +
+	"\x12DefaultQuotasEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"Z\n" +
 	"\tKeyShares\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x18\n" +
@@ -9252,7 +9278,7 @@ const file_objects_proto_rawDesc = "" +
 	" \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
 	"leftBehind\x12\"\n" +
-	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\xfa\x02\n" +
+	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\xeb\x03\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9264,7 +9290,11 @@ const file_objects_proto_rawDesc = "" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\x12*\n" +
 	"\x05guard\x18\b \x01(\v2\x14.warden.v1.ZoneGuardR\x05guard\x121\n" +
-	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"c\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\x124\n" +
+	"\x06quotas\x18\xdc\x01 \x03(\v2\x1b.warden.v1.Zone.QuotasEntryR\x06quotas\x1a9\n" +
+	"\vQuotasEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"c\n" +
 	"\tZoneGuard\x12\x16\n" +
 	"\x06length\x18\x01 \x01(\x04R\x06length\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\fR\x03pin\x12,\n" +
@@ -9911,7 +9941,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -10000,36 +10030,38 @@ var file_objects_proto_goTypes = []any{
 	(*ClaimedVolume)(nil),     // 84: warden.v1.ClaimedVolume
 	(*Volume)(nil),            // 85: warden.v1.Volume
 	(*Object)(nil),            // 86: warden.v1.Object
-	nil,                       // 87: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 88: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 89: warden.v1.Node.LabelsEntry
-	nil,                       // 90: warden.v1.Network.LabelsEntry
-	nil,                       // 91: warden.v1.Network.OptionsEntry
-	nil,                       // 92: warden.v1.Resources.GenericEntry
-	nil,                       // 93: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 94: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 95: warden.v1.Mount.LabelsEntry
-	nil,                       // 96: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 97: warden.v1.Container.SysctlsEntry
-	nil,                       // 98: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 99: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 100: warden.v1.Secret.LabelsEntry
-	nil,                       // 101: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 102: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 103: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 104: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 105: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 106: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 107: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 108: warden.v1.LogTrouble
-	(*LogForward)(nil),        // 109: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 110: warden.v1.TaskIdentity
-	(*Making)(nil),            // 111: warden.v1.Making
-	(*Schedule)(nil),          // 112: warden.v1.Schedule
-	(*Rounds)(nil),            // 113: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 114: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 115: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 116: warden.v1.VolumeSlot
+	nil,                       // 87: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 88: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 89: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 90: warden.v1.Node.LabelsEntry
+	nil,                       // 91: warden.v1.Zone.QuotasEntry
+	nil,                       // 92: warden.v1.Network.LabelsEntry
+	nil,                       // 93: warden.v1.Network.OptionsEntry
+	nil,                       // 94: warden.v1.Resources.GenericEntry
+	nil,                       // 95: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 96: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 97: warden.v1.Mount.LabelsEntry
+	nil,                       // 98: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 99: warden.v1.Container.SysctlsEntry
+	nil,                       // 100: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 101: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 102: warden.v1.Secret.LabelsEntry
+	nil,                       // 103: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 104: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 105: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 106: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 107: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 108: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 109: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 110: warden.v1.LogTrouble
+	(*LogForward)(nil),        // 111: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 112: warden.v1.TaskIdentity
+	(*Making)(nil),            // 113: warden.v1.Making
+	(*Schedule)(nil),          // 114: warden.v1.Schedule
+	(*Rounds)(nil),            // 115: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 116: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 117: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 118: warden.v1.VolumeSlot
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -10041,155 +10073,157 @@ var file_objects_proto_depIdxs = []int32{
 	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	102, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	103, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	104, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	105, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	106, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	24,  // 14: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	29,  // 15: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	30,  // 16: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	104, // 17: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	107, // 18: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
-	4,   // 19: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	87,  // 20: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	40,  // 21: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	36,  // 22: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	88,  // 23: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	47,  // 24: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	35,  // 25: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	108, // 26: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	84,  // 27: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	38,  // 28: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	37,  // 29: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	49,  // 30: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
-	5,   // 31: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	38,  // 32: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	24,  // 33: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 34: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 35: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 36: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	89,  // 37: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	34,  // 38: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 39: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	39,  // 40: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	42,  // 41: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	24,  // 42: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 43: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	42,  // 44: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	24,  // 45: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	49,  // 46: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	48,  // 47: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	45,  // 48: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	24,  // 49: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	10,  // 50: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	6,   // 51: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	24,  // 52: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	90,  // 53: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	91,  // 54: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	24,  // 55: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	24,  // 56: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 57: warden.v1.Token.role:type_name -> warden.v1.Role
-	7,   // 58: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	92,  // 59: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	93,  // 60: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	53,  // 61: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	54,  // 62: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	8,   // 63: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	63,  // 64: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	60,  // 65: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	53,  // 66: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	59,  // 67: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	58,  // 68: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	57,  // 69: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	56,  // 70: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	109, // 71: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	94,  // 72: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	110, // 73: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	111, // 74: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	9,   // 75: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	95,  // 76: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	96,  // 77: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	10,  // 78: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	97,  // 79: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	61,  // 80: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	62,  // 81: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 82: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 83: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 84: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	64,  // 85: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 86: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 87: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 88: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 89: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	98,  // 90: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	55,  // 91: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	66,  // 92: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	65,  // 93: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 94: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	66,  // 95: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 96: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	69,  // 97: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	99,  // 98: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	68,  // 99: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	112, // 100: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	18,  // 101: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 102: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	67,  // 103: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	72,  // 104: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	73,  // 105: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	71,  // 106: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	65,  // 107: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	83,  // 108: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	113, // 109: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	114, // 110: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	20,  // 111: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 112: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 113: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 114: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 115: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 116: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 117: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 118: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 119: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 120: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 121: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 122: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 123: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 124: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 125: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	100, // 126: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 127: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 128: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 129: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 130: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 131: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 132: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	101, // 133: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	115, // 134: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	116, // 135: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	25,  // 136: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 137: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 138: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 139: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 140: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 141: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 142: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 143: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 144: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 145: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 146: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 147: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 148: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 149: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 150: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 151: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 152: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	153, // [153:153] is the sub-list for method output_type
-	153, // [153:153] is the sub-list for method input_type
-	153, // [153:153] is the sub-list for extension type_name
-	153, // [153:153] is the sub-list for extension extendee
-	0,   // [0:153] is the sub-list for field type_name
+	104, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	105, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	106, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	107, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	108, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	87,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	24,  // 15: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	29,  // 16: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	30,  // 17: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	106, // 18: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	109, // 19: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	4,   // 20: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	88,  // 21: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	40,  // 22: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	36,  // 23: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	89,  // 24: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	47,  // 25: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	35,  // 26: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	110, // 27: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	84,  // 28: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	38,  // 29: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	37,  // 30: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	49,  // 31: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	5,   // 32: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
+	38,  // 33: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	24,  // 34: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 35: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 36: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 37: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	90,  // 38: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	34,  // 39: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 40: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	39,  // 41: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	42,  // 42: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 43: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 44: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	42,  // 45: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 46: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	49,  // 47: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	48,  // 48: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	45,  // 49: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	91,  // 50: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	24,  // 51: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	10,  // 52: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	6,   // 53: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	24,  // 54: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	92,  // 55: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	93,  // 56: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	24,  // 57: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	24,  // 58: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 59: warden.v1.Token.role:type_name -> warden.v1.Role
+	7,   // 60: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	94,  // 61: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	95,  // 62: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	53,  // 63: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	54,  // 64: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	8,   // 65: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	63,  // 66: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	60,  // 67: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	53,  // 68: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	59,  // 69: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	58,  // 70: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	57,  // 71: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	56,  // 72: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	111, // 73: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	96,  // 74: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	112, // 75: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	113, // 76: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	9,   // 77: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	97,  // 78: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	98,  // 79: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	10,  // 80: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	99,  // 81: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	61,  // 82: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	62,  // 83: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 84: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 85: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 86: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	64,  // 87: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 88: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 89: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 90: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 91: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	100, // 92: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	55,  // 93: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	66,  // 94: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	65,  // 95: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 96: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	66,  // 97: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 98: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	69,  // 99: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	101, // 100: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	68,  // 101: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	114, // 102: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 103: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 104: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	67,  // 105: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	72,  // 106: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	73,  // 107: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	71,  // 108: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	65,  // 109: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	83,  // 110: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	115, // 111: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	116, // 112: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	20,  // 113: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 114: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 115: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 116: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 117: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 118: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 119: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 120: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 121: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 122: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 123: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 124: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 125: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 126: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 127: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	102, // 128: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 129: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 130: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 131: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 132: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 133: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 134: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	103, // 135: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	117, // 136: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	118, // 137: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	25,  // 138: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 139: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 140: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 141: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 142: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 143: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 144: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 145: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 146: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 147: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 148: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 149: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 150: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 151: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 152: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 153: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 154: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	155, // [155:155] is the sub-list for method output_type
+	155, // [155:155] is the sub-list for method input_type
+	155, // [155:155] is the sub-list for extension type_name
+	155, // [155:155] is the sub-list for extension extendee
+	0,   // [0:155] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -10230,7 +10264,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   78,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

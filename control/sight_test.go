@@ -64,6 +64,8 @@ var wholeViews = map[string]string{
 	"UnansweredPorts": "says that a visible service's port answers nowhere, and names no node",
 	"take":            "checks a node's answer for all callers, and names no task",
 	"shownEvent":      "says that a record which the caller saw has left",
+
+	"versionsOverQuota": "keeps the versions that hidden services need, and reads the quotas of zones that an allowed change names",
 }
 
 // sources returns the files of this package and of the packages below it, without tests.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -51,11 +52,13 @@ type tenant struct {
 	Moved  bool   // the service was in zone x before, and a task of that time remains
 	Extras bool   // the zone has a token, a tombstone, a login and an operator
 	Past   bool   // an ended task may be removed
+
+	Quotas map[string]int64
 }
 
 // fullTenant returns a tenant that has everything but a past task.
 func fullTenant(zone string) tenant {
-	return tenant{zone, "sesame-" + zone, 2, true, true, true, true, zone != "x", true, false}
+	return tenant{zone, "sesame-" + zone, 2, true, true, true, true, zone != "x", true, false, nil}
 }
 
 func steadyFile(config bool, name, value string, zones ...string) (*api.SecretReference, []store.Record) {
@@ -193,7 +196,11 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 	alice := &api.Operator{Id: steadyID(api.Kind_KIND_OPERATOR, "alice"), Meta: firstVersion(), Name: "alice", Grants: grants,
 		Keys: []*api.OperatorKey{{Id: "aaaaaaaaaaaa", Hash: steadyHash("alice"), ExpiresNs: 1 << 62}}}
 	zone := func(name string) *api.Zone {
-		return &api.Zone{Id: steadyID(api.Kind_KIND_ZONE, name), Meta: firstVersion(), Name: name}
+		z := &api.Zone{Id: steadyID(api.Kind_KIND_ZONE, name), Meta: firstVersion(), Name: name}
+		if i := slices.IndexFunc(tenants, func(z tenant) bool { return z.Zone == name }); i >= 0 {
+			z.Quotas = tenants[i].Quotas
+		}
+		return z
 	}
 	all := []store.Record{c, m, alice, zone(warden.DefaultZone), steadyNetwork("shared", "a", "b", "x"),
 		&api.AddressBlock{Id: "0a00ff00", Meta: firstVersion(), Prefix: "10.0.255.0/24", NetworkId: steadyID(api.Kind_KIND_NETWORK, "shared")}}

@@ -12,6 +12,7 @@ import (
 	"warden/ca"
 	"warden/clusterkeys"
 	"warden/internal/durable"
+	"warden/internal/quota"
 	"warden/manager"
 	"warden/store"
 )
@@ -80,6 +81,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 		return nil, err
 	}
 	cluster.AddressPools, cluster.AddressMaskLength = poolsFor(r.AddressPools), r.AddressMaskLength
+	cluster.DefaultQuotas = quota.Defaults()
 	cluster.DataPathPort, cluster.UnlockShares, cluster.HeartbeatNs = r.DataPathPort, r.UnlockShares, r.HeartbeatNs
 	if err := r.UnlockShares.Check(cluster.UnlockKeyId); err != nil {
 		return nil, warden.Wrap(op, err)

@@ -35,6 +35,7 @@ type records struct {
 	versions  map[string]*api.SecretVersion // the current version of each secret, by its ID
 	renewals  map[string]*api.Renewal       // by the ID of a secret or of a job with rounds
 	exposures map[string][]*api.Exposure    // by node ID
+	quotas    map[string][]*api.QuotaUse    // by the name of the zone
 	audit     []*api.SearchAuditReply
 
 	// These errors say why a section is missing, while the rest could be read.
@@ -53,8 +54,8 @@ type reader struct {
 	index   uint64 // of the newest event
 
 	// The raft indexes at which the audit log and the records without events were last read.
-	auditIndex, quietIndex, servicesIndex uint64
-	quietTime                             time.Time
+	auditIndex, quietIndex, servicesIndex, zonesIndex uint64
+	quietTime                                         time.Time
 }
 
 // auditShown is the number of audit records on the page.
@@ -183,10 +184,7 @@ func refresh[R interface{ GetId() string }](ctx context.Context, r *reader, c ch
 
 // readLists reads the kinds that depend on no other kind.
 func (r *reader) readLists(ctx context.Context, c changes) (err error) {
-	if c.touch(api.Kind_KIND_ZONE) {
-		r.zones, err = list(ctx, r, api.Kind_KIND_ZONE, (*api.Object).GetZone)
-	}
-	if err == nil && c.touch(api.Kind_KIND_TOKEN) {
+	if err = r.readZones(ctx, c); err == nil && c.touch(api.Kind_KIND_TOKEN) {
 		r.tokens, err = list(ctx, r, api.Kind_KIND_TOKEN, (*api.Object).GetToken)
 	}
 	if err == nil {

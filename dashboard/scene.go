@@ -105,7 +105,8 @@ func (s *scene) limits() map[string]string {
 func (s *scene) zoneRows() map[string]any {
 	rows := map[string]any{}
 	for _, z := range s.zones {
-		rows[z.GetName()] = zoneRow{Name: z.GetName(), HostPorts: hostPorts(z), Guarded: z.GetGuard() != nil}
+		rows[z.GetName()] = zoneRow{Name: z.GetName(), HostPorts: hostPorts(z), Guarded: z.GetGuard() != nil,
+			Quotas: quotaRows(s.quotas[z.GetName()])}
 	}
 	return rows
 }

@@ -73,6 +73,15 @@ type zoneRow struct {
 	Name      string   `json:"name"`
 	HostPorts []string `json:"hostPorts,omitempty"` // ports of nodes that tasks may call
 	Guarded   bool     `json:"guarded,omitempty"`
+
+	Quotas []quotaRow `json:"quotas,omitempty"` // only those with a limit
+}
+
+type quotaRow struct {
+	Name  string `json:"name"`
+	Used  string `json:"used"` // "1.5GiB"
+	Limit string `json:"limit"`
+	Near  bool   `json:"near,omitempty"` // nine tenths are used
 }
 
 type nodeRow struct {

@@ -39,11 +39,13 @@ type scrape struct {
 	services, secrets []row[*api.Line]
 	nodes             []row[bool] // true if the usage of the node's tasks is missing
 	tasks             []row[*api.TaskUsage]
+	quotas            []row[*api.QuotaUse]
 }
 
 // collectors holds the parts of the page, by their names in the parameter collect.
 var collectors = map[string]func(*scrape) error{
 	"services": (*scrape).collectServices, "secrets": (*scrape).collectSecrets, "tasks": (*scrape).collectTasks,
+	"zones": (*scrape).collectZones,
 }
 
 // showMetrics collects everything before it writes, so that Prometheus never takes a part of the
@@ -65,6 +67,7 @@ func showMetrics(r *request) error {
 	writeFamilies(w, secretFamilies, s.secrets)
 	writeFamilies(w, nodeFamilies, s.nodes)
 	writeFamilies(w, taskFamilies, s.tasks)
+	writeFamilies(w, quotaFamilies, s.quotas)
 	return w.Flush()
 }
 
@@ -76,7 +79,7 @@ func (s *scrape) parse(query url.Values) (parts []string, err error) {
 		case "collect":
 			parts = strings.Split(text, ",")
 			if slices.ContainsFunc(parts, func(part string) bool { return collectors[part] == nil }) {
-				return nil, dockerError(http.StatusBadRequest, "invalid collect '%s': use services, secrets or tasks", warden.Clip(text))
+				return nil, dockerError(http.StatusBadRequest, "invalid collect '%s': use services, secrets, tasks or zones", warden.Clip(text))
 			}
 		case "shard":
 			first, second, _ := strings.Cut(text, "/")
@@ -134,6 +137,16 @@ func (s *scrape) collectSecrets() error {
 			s.secrets = append(s.secrets, newRow(l, "secret", secret.GetName()))
 		}
 	})
+}
+
+func (s *scrape) collectZones() error {
+	reply, err := s.Control.List(s.ctx, &api.ListRequest{Kind: api.Kind_KIND_ZONE})
+	for _, u := range reply.GetQuotas() {
+		if s.has(u.Zone) {
+			s.quotas = append(s.quotas, newRow(u, "zone", u.Zone, "quota", u.Name))
+		}
+	}
+	return err
 }
 
 // collectTasks asks the nodes of the shard. A task belongs to the shard of its node, so each node

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"warden/api"
+	"warden/internal/quota"
 )
 
 // family is one metric of the objects of type T. A name that ends in _total is a counter, and any
@@ -79,6 +80,20 @@ var taskFamilies = []family[*api.TaskUsage]{
 		func(t *api.TaskUsage) (float64, bool) { return measured(t.ReceivedBytes) }},
 	{"warden_task_network_sent_bytes_total", "Data sent; absent for a task on the host's network.",
 		func(t *api.TaskUsage) (float64, bool) { return measured(t.SentBytes) }},
+}
+
+var quotaFamilies = []family[*api.QuotaUse]{
+	{"warden_zone_quota_used", "How much of the quota the zone uses: a count, processors or bytes.",
+		func(u *api.QuotaUse) (float64, bool) { return inBaseUnit(u, u.GetUsed()), true }},
+	{"warden_zone_quota_limit", "The limit of the quota; absent if there is none.",
+		func(u *api.QuotaUse) (float64, bool) { return inBaseUnit(u, u.GetLimit()), u.Limit != nil }},
+}
+
+func inBaseUnit(u *api.QuotaUse, amount int64) float64 {
+	if u.GetName() == quota.CPUs.String() {
+		return float64(amount) / 1e9
+	}
+	return float64(amount)
 }
 
 func oneIf(yes bool) float64 {

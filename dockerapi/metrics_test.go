@@ -123,6 +123,13 @@ warden_task_network_received_bytes_total{TASK} 8000
 warden_task_network_sent_bytes_total{TASK} 9000
 warden_task_processes{TASK} 5
 warden_usage_missing{zone="pci",node="w\"1",node_id="ID"} 0
+warden_zone_quota_used{zone="pci",quota="addresses"} 0
+warden_zone_quota_used{zone="pci",quota="cpus"} 0
+warden_zone_quota_used{zone="pci",quota="memory"} 0
+warden_zone_quota_used{zone="pci",quota="ports"} 0
+warden_zone_quota_used{zone="pci",quota="services"} 2
+warden_zone_quota_used{zone="pci",quota="stored"} 10240
+warden_zone_quota_used{zone="pci",quota="tasks"} 4
 `
 	if got != want {
 		t.Errorf("a viewer of the zone pci gets\n%s\nwant\n%s", got, want)
@@ -133,7 +140,7 @@ warden_usage_missing{zone="pci",node="w\"1",node_id="ID"} 0
 	if all := strings.Join(w.series(""), ""); !strings.Contains(all, `service="hidden"`) || !strings.Contains(all, `secret="hidden"`) {
 		t.Errorf("an admin gets\n%s\nwant all zones", all)
 	}
-	for _, part := range []string{"services", "secrets", "tasks"} {
+	for _, part := range []string{"services", "secrets", "tasks", "zones"} {
 		w.operator("bob").fails("GET /metrics?collect="+part, nil, http.StatusForbidden)
 	}
 	w.reader("task").fails("GET /metrics", nil, http.StatusForbidden, "read-only")
@@ -144,7 +151,7 @@ func TestPartsOfTheMetricsMakeTheWhole(t *testing.T) {
 	whole := w.series("")
 	for _, queries := range [][]string{
 		{"?shard=1/3", "?shard=2/3", "?shard=3/3"},
-		{"?collect=services,secrets&collect=services", "?collect=tasks&shard=1/2", "?collect=tasks&shard=2/2"},
+		{"?collect=services,secrets&collect=services,zones", "?collect=tasks&shard=1/2", "?collect=tasks&shard=2/2"},
 	} {
 		var parts []string
 		for _, query := range queries {

@@ -222,6 +222,7 @@ func FuzzApply(f *testing.F) {
 		if !bytes.Equal(stateBytes(t, a), stateBytes(t, b)) {
 			t.Fatal("the states differ")
 		}
+		storetest.CheckQuotaUse(t, a.View())
 		restored, err := store.ReadState(bytes.NewReader(stateBytes(t, b)))
 		if err != nil || !bytes.Equal(stateBytes(t, a), stateBytes(t, restored)) {
 			t.Fatalf("the state is not what its snapshot restores: %v", err)

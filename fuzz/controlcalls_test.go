@@ -287,6 +287,8 @@ func updateZone(c *controlled) proto.Message {
 	}
 	if n := c.in.pick(8); n < 4 {
 		r.OfflineLimitNs = new([]int64{0, int64(warden.OfflineLimitMin), 1, -1}[n])
+	} else if n > 4 {
+		r.Quotas = &api.QuotaChange{Set: []map[string]int64{{"tasks": 4, "stored": 8 << 10}, {"tasks": -1, "stored": -1}, {"disk": -2}}[n-5]}
 	}
 	return r
 }

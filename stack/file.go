@@ -30,6 +30,7 @@ type fileChange struct {
 	stored     *api.Secret // nil if the file is new
 	rotates    bool        // The value differs from the current version.
 	prunes     uint64      // the unused version that the rotation removes, or 0
+	prunesMore uint32      // how many further versions it removes
 	// update is nil if the managers are too old for the call. Only the value can change then.
 	// In a guarded zone, update changes only the labels, and is nil if they stay.
 	update *api.UpdateSecretRequest
@@ -165,6 +166,7 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	switch {
 	case err == nil:
 		f.update, f.rotates, f.prunes = update, reply.Rotation != nil, reply.Rotation.GetPrunedVersion()
+		f.prunesMore = reply.Rotation.GetPrunedFurther()
 		if reply.LabelsChanged {
 			f.Fields = mapFields("labels", f.stored.Labels, update.Labels, false)
 		}
@@ -201,7 +203,9 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	if f.rotates {
 		f.Fields = append([]Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.nextVersion())}}, f.Fields...)
 	}
-	if f.prunes != 0 {
+	if f.prunesMore != 0 {
+		f.Fields = append(f.Fields, Field{fmt.Sprintf("version %d and %d more", f.prunes, f.prunesMore), "are unused, and are removed to make room"})
+	} else if f.prunes != 0 {
 		f.Fields = append(f.Fields, Field{fmt.Sprintf("version %d", f.prunes), "is unused, and is removed to make room"})
 	}
 	if len(f.Fields) > 0 {

@@ -57,6 +57,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: '{{ $value }} tasks fit no node ({{ $labels.reason }}).'}
+      - alert: WardenQuotaNearlyUsed
+        expr: |
+          0 < max without (instance) (warden_zone_quota_used)
+          >= 0.9 * max without (instance) (warden_zone_quota_limit)
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: 'Zone {{ $labels.zone }} uses nine tenths or more of its quota {{ $labels.quota }}. Run `wardenctl zone ls`.'}
       - alert: WardenUsageMissing
         expr: max without (instance) (warden_usage_missing) == 1
         for: 10m

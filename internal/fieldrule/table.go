@@ -452,6 +452,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Cluster.brake_released_ns":
 		return Rule{words: Global | Audited, Since: 13}
+	case "warden.v1.Cluster.default_quotas":
+		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Operator.subjects":
 		return Rule{Since: 8}
 	case "warden.v1.Operator.oidc_bindings":
@@ -597,6 +599,8 @@ func ruleOf(field string) Rule {
 	case "warden.v1.Zone.guard":
 		return Rule{Since: 12}
 	case "warden.v1.Zone.wait_for_lost_volumes":
+		return Rule{Since: 13}
+	case "warden.v1.Zone.quotas":
 		return Rule{Since: 13}
 	case "warden.v1.ZoneGuard.removed_before_key":
 		return Rule{words: Uninspected, Since: 13}

@@ -48,6 +48,10 @@ tests:
       - {series: 'warden_cluster_wanted_tasks{case="WardenTasksMissing"}', values: 3x270}
       - {series: 'warden_cluster_wanted_tasks{case="WardenTasksMissing 2"}', values: 0x119 1x150}
       - {series: 'warden_cluster_unplaced_tasks{case="WardenTasksUnplaced"}', values: 0x119 1x150}
+      - {series: 'warden_zone_quota_used{case="WardenQuotaNearlyUsed"}', values: 89x119 90x150}
+      - {series: 'warden_zone_quota_limit{case="WardenQuotaNearlyUsed"}', values: 100x270}
+      - {series: 'warden_zone_quota_used{case="quiet: a quota of 0"}', values: 0x270}
+      - {series: 'warden_zone_quota_limit{case="quiet: a quota of 0"}', values: 0x270}
       - {series: 'warden_usage_missing{case="WardenUsageMissing"}', values: 0x119 1x150}
       - {series: 'warden_service_failed_rounds{service="maker",case="WardenRoundFailing"}', values: 0x119 1x150}
       - {series: 'warden_cluster_rounds_failing{case="WardenRoundFailing"}', values: 0x119 1x150}

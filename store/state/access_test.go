@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/quota"
 	"warden/store"
 	"warden/store/state"
 	"warden/store/storetest"
@@ -499,6 +500,9 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 			{grantOf("drainer", "default"), grantOf("observer", "default", "pci")},
 			{grantOf("deployer", "default"), ending(grantOf("maintainer", "default", "pci"), e.now)}})
 		e.ok(put(e.alice.record(), func(o *api.Operator) { o.Grants = grants }))
+		most := drawn(t, []int64{quota.None, quota.None, 0, 8})
+		e.ok(put(e.s.View().Cluster(), func(c *api.Cluster) { c.DefaultQuotas = map[string]int64{"services": most} }))
+		defer func() { storetest.CheckQuotaUse(t, e.s.View()) }()
 		for range 40 {
 			operations := e.drawCommand(t)
 			if operations == nil {
@@ -520,6 +524,13 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 			e.alice.commit(c.Operations...)
 			if err := storetest.Trespass(before, e.s.View(), e.alice.id); err != nil {
 				t.Fatal(err)
+			}
+			rollsBack := slices.ContainsFunc(c.Operations, func(op *api.Operation) bool { return op.GetRollBack() != nil })
+			for _, zone := range []string{"default", "pci"} {
+				was, is := before.Quotas(zone)[quota.Services].Used, e.s.View().Quotas(zone)[quota.Services].Used
+				if most != quota.None && is > max(was, most) && !rollsBack {
+					t.Fatalf("zone %s has gone from %d to %d services, and its quota is %d", zone, was, is, most)
+				}
 			}
 			for _, key := range e.lastKeys {
 				changed[key.Kind]++

@@ -244,6 +244,9 @@ func (x *tx) run() error {
 		}
 	}
 	guard.dropRollbacks(x)
+	if err := checkQuotas(x); err != nil {
+		return err
+	}
 	return guard.keepLogins(x)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/google/btree"
 
 	"warden/api"
+	"warden/internal/quota"
 )
 
 // db is one version of all tables, with a copy-on-write B-tree for each index. A version that edit
@@ -17,6 +18,9 @@ import (
 type db struct {
 	trees [treesMax]*btree.BTreeG[entry]
 	own   uint64 // one bit for each tree that this version may change in place
+
+	use       quota.Ledger // what the records in the trees cost their zones
+	unmetered bool         // use is not kept; only BenchmarkQuotas sets this, for its comparison
 }
 
 // treesMax limits the indexes of all tables together. It is the number of bits in db.own.
@@ -82,7 +86,7 @@ func newDB() *db {
 }
 
 // edit returns a copy of a committed version, which the caller may change.
-func (d *db) edit() *db { return &db{trees: d.trees} }
+func (d *db) edit() *db { return &db{trees: d.trees, use: d.use, unmetered: d.unmetered} }
 
 // commit ends the changes of d, and returns d.
 func (d *db) commit() *db {
@@ -106,12 +110,14 @@ func (d *db) put(kind api.Kind, record any) {
 	next := &row{ids.key(record), record}
 	old, _ := d.writable(ids).ReplaceOrInsert(entryAt(next.id, next))
 	d.reindex(kind, old.row, next)
+	d.book(old.row, next)
 }
 
 // delete removes the record with the ID, if there is one.
 func (d *db) delete(kind api.Kind, id string) {
 	old, _ := d.writable(schema[kind][0]).Delete(entryAt(id, nil))
 	d.reindex(kind, old.row, nil)
+	d.book(old.row, nil)
 }
 
 // reindex replaces old with next in all indexes but that of the IDs. Either row may be nil.

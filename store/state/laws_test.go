@@ -42,6 +42,7 @@ func TestLaws(t *testing.T) {
 				c = restored(t, b)
 			}
 		}
+		storetest.CheckQuotaUse(t, a.View())
 		if x, y, z := snapshotOf(t, a), snapshotOf(t, b), snapshotOf(t, c); !bytes.Equal(x, y) || !bytes.Equal(x, z) {
 			t.Fatal("the states differ")
 		}
@@ -106,6 +107,9 @@ func (g *generator) pick(n int) int { return rapid.IntRange(0, n-1).Draw(g.T, "p
 func (g *generator) command(v *state.View, index uint64) *api.Command {
 	g.now += int64(g.pick(3)-1) * 1e9
 	c := &api.Command{Actor: &api.Actor{Kind: "system"}, RequestId: id(int(index) - g.pick(2)), TimeNs: g.now}
+	if index%4 == 3 { // Quotas bind operators, and not the system.
+		c.Actor = &api.Actor{Kind: "uid", Name: "0"}
+	}
 	if v.Cluster() == nil {
 		for _, o := range storetest.Genesis(id(0), id(1)) {
 			if n := o.GetPut().GetObject().GetNode(); n != nil {
@@ -135,7 +139,7 @@ func (g *generator) command(v *state.View, index uint64) *api.Command {
 // prepared returns operations that create records of every kind, so that random commands have
 // records to act on.
 func (g *generator) prepared() (ops []*api.Operation) {
-	ops = append(ops, store.Put(&api.Zone{Id: id(1), Name: "pci"}, 0))
+	ops = append(ops, store.Put(&api.Zone{Id: id(1), Name: "pci", Quotas: map[string]int64{"tasks": 2, "stored": 9 << 10}}, 0))
 	for n, zone := range []string{"default", "pci"} {
 		token := storetest.Token(api.Role_ROLE_WORKER)
 		token.Id, token.Zone, token.Key, token.RootHash, token.ExpiresNs = fmt.Sprintf("%012d", n), zone, hash(n), hash(n), g.now+3600e9

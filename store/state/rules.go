@@ -148,6 +148,9 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 			return err
 		}
 	}
+	if err := ruleQuotas(next.GetApplyVersion(), old.GetDefaultQuotas(), next.GetDefaultQuotas()); err != nil {
+		return err
+	}
 	if err := ruleShares(x, old, next); err != nil {
 		return err
 	}
@@ -203,6 +206,9 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 }
 
 func ruleZone(x *tx, old, next *api.Zone) error {
+	if err := ruleQuotas(x.version(), old.GetQuotas(), next.GetQuotas()); err != nil {
+		return err
+	}
 	if x.version() >= warden.NetworksVersion {
 		if err := checkHostPorts(next.GetHostPorts()); err != nil {
 			return err
@@ -246,6 +252,9 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 			}
 			if x.version() >= warden.ContainersVersion {
 				c.TaskPolicy = old.GetTaskPolicy()
+			}
+			if x.version() >= warden.QuotasVersion {
+				c.Quotas = old.GetQuotas()
 			}
 			if x.version() >= warden.OfflineVersion {
 				c.OfflineLimitNs = old.GetOfflineLimitNs()

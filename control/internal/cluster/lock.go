@@ -56,6 +56,11 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 			}
 			c.HeartbeatNs, changed, warnings = r.HeartbeatNs, true, append(warnings, heartbeatWarnings(period)...)
 		}
+		if set, more, err := setDefaultQuotas(s.Seen(), op, c, r.DefaultQuotas); err != nil {
+			return false, err
+		} else if set {
+			changed, warnings = true, append(warnings, more...)
+		}
 		if ttl != 0 && c.LeafTtlNs != r.LeafTtlNs {
 			c.LeafTtlNs, changed = r.LeafTtlNs, true
 		}

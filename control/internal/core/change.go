@@ -42,6 +42,8 @@ type Change struct {
 	Warnings []string
 	// Pruned is the unused version of a secret or config that the change removes to make room.
 	Pruned *api.SecretVersion
+	// PrunedFurther counts the other versions that the change removes, to stay within a quota.
+	PrunedFurther uint32
 	// Check, if not nil, reports whether the state contains the result of these operations.
 	Check func(v *store.View) bool
 }

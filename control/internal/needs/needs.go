@@ -33,6 +33,7 @@ var (
 	ReadAPI     = Feature{warden.ReadAPIVersion, "the read-only API becomes available when all managers are upgraded"}
 	Identities  = Feature{warden.IdentityVersion, "older managers have no workload CA"}
 	IdentityDNS = Feature{warden.IdentityVersion, "DNS names for identities become available when all managers are upgraded"}
+	Quotas      = Feature{warden.QuotasVersion, "quotas become available when all managers are upgraded"}
 	Rounds      = Feature{warden.RoundsVersion, "older managers would ignore a schedule, and would run a job that makes secrets as an ordinary one"}
 	Audiences   = Feature{warden.AudiencesVersion, "tokens for tasks become available when all managers are upgraded"}
 	Shares      = Feature{warden.NetworkSharesVersion, "network shares become available when all managers are upgraded"}

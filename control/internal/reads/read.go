@@ -79,6 +79,10 @@ func List(ctx context.Context, s *core.Call, r *api.ListRequest) (*api.ListReply
 		}
 	case api.Kind_KIND_CONFIG:
 		reply.Uses = secrets.SecretUses(v, unwrap(objects, (*api.Object).GetConfig))
+	case api.Kind_KIND_ZONE:
+		for _, o := range objects {
+			reply.Quotas = append(reply.Quotas, v.Quotas(o.GetZone().GetName())...)
+		}
 	case api.Kind_KIND_NETWORK:
 		reply.Networks = networks.NetworkUses(v, unwrap(objects, (*api.Object).GetNetwork))
 	}

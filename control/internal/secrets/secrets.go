@@ -159,7 +159,7 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 	}
 	unscheduled := false
 	full := "" // the secret's ID, if it has reached the limit of versions
-	var pruned *api.SecretVersion
+	var planned core.Change
 	done, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Reference)
 		id, err := v.Resolve(kind, r.Reference)
@@ -197,7 +197,7 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 			}
 			return c, err
 		}
-		pruned = c.Pruned
+		planned = c
 		return c, nil
 	})
 	// An earlier run of this call may have created the last version, and its reply was lost.
@@ -215,7 +215,9 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 		return nil, core.DoneBefore(done.Index, nil)
 	}
 	reply := rotation(v, done.Id, version, done.Index)
-	reply.PrunedVersion, reply.Unscheduled = removedVersion(v, pruned), unscheduled
+	if reply.PrunedVersion, reply.Unscheduled = removedVersion(v, planned.Pruned), unscheduled; reply.PrunedVersion != 0 {
+		reply.PrunedFurther = planned.PrunedFurther
+	}
 	reply.Job = makerOf(v, v.File(done.Id)).GetSpec().GetName()
 	return reply, nil
 }
@@ -244,8 +246,12 @@ func addVersion(guards guarded.Checker, c *core.Change, v *store.View, op string
 		return warden.Wrap(op, err)
 	}
 	c.Ops = []*api.Operation{store.Put(next, now.Meta.Version)}
+	pruned := versionsOverQuota(guards, v, now, version, c.Pruned)
 	if c.Pruned != nil {
-		c.Ops = append(c.Ops, store.Delete(c.Pruned))
+		pruned = slices.Insert(pruned, 0, c.Pruned)
+	}
+	for i, old := range pruned {
+		c.Ops, c.Pruned, c.PrunedFurther = append(c.Ops, store.Delete(old)), pruned[0], uint32(i)
 	}
 	c.Ops = append(c.Ops, store.Put(version, 0))
 	return nil

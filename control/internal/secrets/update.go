@@ -33,7 +33,7 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 	}
 	reply := &api.UpdateSecretReply{Id: id}
 	var version uint64 // the new version, or 0
-	var pruned *api.SecretVersion
+	var planned core.Change
 	repeated := false
 	done, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		now := v.File(id)
@@ -64,7 +64,7 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 			if err := addVersion(s.Guards(), &c, v, op, next, r.Data, nil); err != nil {
 				return c, err
 			}
-			pruned, version, c.Action = c.Pruned, next.CurrentVersion, "rotate "+noun
+			planned, version, c.Action = c, next.CurrentVersion, "rotate "+noun
 		}
 		if !r.DryRun && (reply.LabelsChanged || reply.PeriodChanged || version != 0) {
 			c.Already = nil
@@ -83,8 +83,11 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 	}
 	if version != 0 {
 		reply.Rotation = rotation(v, id, version, done.Index)
-		if reply.Rotation.PrunedVersion = removedVersion(v, pruned); r.DryRun {
-			reply.Rotation.PrunedVersion = pruned.GetVersion()
+		if reply.Rotation.PrunedVersion = removedVersion(v, planned.Pruned); r.DryRun {
+			reply.Rotation.PrunedVersion = planned.Pruned.GetVersion()
+		}
+		if reply.Rotation.PrunedVersion != 0 {
+			reply.Rotation.PrunedFurther = planned.PrunedFurther
 		}
 	}
 	return reply, nil

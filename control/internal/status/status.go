@@ -120,6 +120,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	r.Unwell = slices.Concat(r.Unwell, pausedUpdates(v), networks.UnansweredPorts(v), silentServers(v, visible, r.Nodes))
 	r.Notes = slices.Concat(r.Notes, sharedRoots(v), cluster.TunnelNotes(c, visible), zones.CharterNotes(s, v),
 		networks.WithheldPorts(v, v.Services()), networks.NodesInSubnets(v))
+	r.Notes = append(r.Notes, zones.QuotaNotes(v)...)
 	reportLogs(out, v, visible, r.Nodes)
 	secrets.ReportStolen(out, v)
 	renewal.Describe(ctx, s, v).Report(out)

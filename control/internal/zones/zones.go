@@ -34,6 +34,9 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden,
 			HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
 			OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes}
+		if z.Quotas, err = ChangeQuotas(op, v.ApplyVersion(), nil, r.Quotas); err != nil {
+			return refused, err
+		}
 		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
 			return refused, warden.Wrap(op, err)
 		}
@@ -86,6 +89,9 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		if z.TaskPolicy, err = now.TaskPolicy.Changed(r); err != nil {
 			return c, warden.Wrap(op, err)
 		}
+		if z.Quotas, err = ChangeQuotas(op, v.ApplyVersion(), z.Quotas, r.Quotas); err != nil {
+			return c, err
+		}
 		if r.WaitForLostVolumes != nil {
 			z.WaitForLostVolumes = *r.WaitForLostVolumes
 		}
@@ -119,6 +125,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		}
 		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets,
 			identityDNSWarnings(v, now, z, r.IdentityDnsRemove), audienceWarnings(v, now, z, r.AudiencesRemove))
+		c.Warnings = append(c.Warnings, QuotaWarnings(v, v.Cluster(), z)...)
 		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
 			c.Warnings = append(c.Warnings,
 				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)

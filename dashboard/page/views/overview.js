@@ -26,7 +26,7 @@ export function overview() {
       limits('zones'),
       figures(),
       h('div.split',
-        h('div.stack', attention(), zoneList(), advice.length > 0 && panel('Advice', list('advice', advice))),
+        h('div.stack', attention(), zoneList(), quotas(), advice.length > 0 && panel('Advice', list('advice', advice))),
         h('div.stack', managers(), expiring(), activity())),
     ],
   };
@@ -79,6 +79,17 @@ function zoneList() {
         nodes.length > first.length && note(`${first.length} shown`)),
       h('div.cells', first.map((node) => cell({ node, tasks: model.tasksOn(node.key) }))));
   }), onward(href('nodes'), all.length > MOST_ZONES ? `All ${number(all.length)} zones` : 'All nodes'));
+}
+
+// quotas shows the use and the limits of each zone that has limits.
+function quotas() {
+  const limited = model.zones().filter((zone) => zone.quotas);
+  const quota = ({ name: what, used, limit, near }) => {
+    const text = `${what} ${used} of ${limit}`;
+    return h('li', { key: what }, near ? status({ tone: 'warn', text }) : muted(text));
+  };
+  return limited.length > 0 && panel('Quotas', h('ul.entries', limited.map((zone) =>
+    h('li', { key: zone.key }, h('div', name(zone.name)), h('ul.quotas', zone.quotas.map(quota))))));
 }
 
 function managers() {

@@ -43,6 +43,7 @@ func updateCommand(c *cli.Run) *cobra.Command {
 		issuer *string
 		ttl    time.Duration
 		beat   time.Duration
+		quotas *api.QuotaChange
 	)
 	cmd := &cobra.Command{
 		Use:   "update",
@@ -85,6 +86,9 @@ this URL as its issuer. An empty URL restores the default, which is https:// and
 --dispatcher-heartbeat says how fast a silent node counts as down: after four periods, which is 12s in a new cluster. The period is
 from 1s to 1h.
 
+--default-quota sets the limits of each zone that has none of its own; see "wardenctl zone update --quota". The secrets and configs
+without zones together have these limits too. A new cluster has tasks=250000,stored=1g, and an upgraded cluster has none.
+
 --placement-strategy says which node gets a task where several fit, for services that choose no strategy themselves: "spread" takes
 the one with the fewest tasks of the service, "binpack" the one with the most tasks, so that others stay empty, and "random" any.
 Tasks that run stay where they are.`,
@@ -98,6 +102,7 @@ Tasks that run stay where they are.`,
 		}
 		if err := d.NeedsAll(ctx, []cli.Feature{
 			{auto != nil, warden.AutoUnlockVersion, "--auto-unlock"},
+			{quotas != nil, warden.QuotasVersion, "--default-quota"},
 			{insist != nil, warden.SharesRequiredVersion, "--unlock-shares"},
 			{len(pools) > 0, warden.NetworksVersion, "--addr-pool-add"},
 			{place != 0, warden.ContainersVersion, "--placement-strategy"},
@@ -113,13 +118,13 @@ Tasks that run stay where they are.`,
 		}
 		request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place,
 			DataPathPort: port, AuditRetentionNs: int64(keep), AutoUnlock: auto, SharesRequired: insist, TrustDomain: domain,
-			IdentityTtlNs: int64(ttl), HeartbeatNs: int64(beat), IdentityIssuer: issuer}
+			IdentityTtlNs: int64(ttl), HeartbeatNs: int64(beat), IdentityIssuer: issuer, DefaultQuotas: quotas}
 		if cmd.Flags().Changed("autolock") {
 			return updateAutolock(ctx, c, d, request, lock, &split)
 		}
 		if proto.Size(request) == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
-				"give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, "+
+				"give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, --default-quota, "+
 					"--dispatcher-heartbeat, --placement-strategy, --trust-domain, --identity-ttl, --identity-issuer or --unlock-shares")
 		}
 		if err := c.Outcome(d.Control.UpdateCluster(ctx, request)); err != nil {
@@ -142,6 +147,7 @@ Tasks that run stay where they are.`,
 		func(s string) (*string, error) { return &s, nil })
 	split.Add(cmd.Flags())
 	dataPathFlag(cmd.Flags(), &port, "")
+	opt.QuotaFlag(cmd.Flags(), &quotas, "default-quota", "limit what each zone can use")
 	heartbeatFlag(cmd.Flags(), &beat, "a new cluster has 3s")
 	opt.Var(cmd.Flags(), &auto, "auto-unlock", "allow|forbid",
 		"whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", either("allow", "forbid"))

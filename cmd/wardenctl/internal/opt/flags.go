@@ -89,6 +89,21 @@ func Scaled(number string, factor int64, round bool, bad error) (int64, error) {
 	return n.Int64(), nil
 }
 
+// ParseSize parses a size as Docker does: a number with an optional unit b, k, m, g or t, in
+// powers of 1024. Forms such as "mb" and "mib" are also accepted.
+func ParseSize(s string) (int64, error) {
+	bad := errors.New(`want a size such as "512m" or "1.5g"`)
+	number := strings.TrimRight(strings.ToLower(s), "bikmgt")
+	unit := strings.ToLower(s)[len(number):]
+	shift := map[string]int{"": 0, "b": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20, "g": 30, "gb": 30, "gib": 30,
+		"t": 40, "tb": 40, "tib": 40}
+	by, ok := shift[unit]
+	if !ok {
+		return 0, bad
+	}
+	return Scaled(number, int64(1)<<by, true, bad)
+}
+
 // WordOf returns a parser that accepts the word of any of two or more values.
 func WordOf[T interface{ Word() string }](values ...T) func(string) (T, error) {
 	return func(s string) (none T, _ error) {

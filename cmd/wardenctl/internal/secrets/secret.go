@@ -84,7 +84,9 @@ func Rotated(reply *api.RotateSecretReply) string {
 	if services := reply.GetRefreshed(); len(services) > 0 {
 		line += "; running tasks get it in place: " + ui.Clean(namelist.Some(services, namesShown))
 	}
-	if pruned := reply.GetPrunedVersion(); pruned != 0 {
+	if pruned, further := reply.GetPrunedVersion(), reply.GetPrunedFurther(); further != 0 {
+		line += fmt.Sprintf("; the unused version %d and %d more were removed, because the quota for stored bytes is used up", pruned, further)
+	} else if pruned != 0 {
 		line += fmt.Sprintf("; the unused version %d was removed", pruned)
 	}
 	return line

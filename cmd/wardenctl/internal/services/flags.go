@@ -3,7 +3,6 @@ package services
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
@@ -49,20 +48,7 @@ func splitWords(s string) ([]string, error) {
 	return words, nil
 }
 
-// parseMemory parses a size as Docker does: a number with an optional unit b, k, m, g or t, in
-// powers of 1024. Forms such as "mb" and "mib" are also accepted.
-func parseMemory(s string) (int64, error) {
-	bad := errors.New(`want a size such as "512m" or "1.5g"`)
-	number := strings.TrimRight(strings.ToLower(s), "bikmgt")
-	unit := strings.ToLower(s)[len(number):]
-	shift := map[string]int{"": 0, "b": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20, "g": 30, "gb": 30, "gib": 30,
-		"t": 40, "tb": 40, "tib": 40}
-	by, ok := shift[unit]
-	if !ok {
-		return 0, bad
-	}
-	return opt.Scaled(number, int64(1)<<by, true, bad)
-}
+var parseMemory = opt.ParseSize
 
 // parseCPUs parses a number of processors such as "1.5" into billionths.
 func parseCPUs(s string) (int64, error) {

@@ -22,8 +22,8 @@ import (
 
 const rulesHelp = `
 
-In a guarded zone, the owners sign every change except --offline-limit and --lost-volume. The change starts from the rules in the guard folder.
-Only a guarded zone has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`
+In a guarded zone, the owners sign every change except --offline-limit, --lost-volume and --quota. The change starts from the rules
+in the guard folder. Only a guarded zone has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`
 
 // rulesChange holds the flags of "zone update" that only a guarded zone has.
 type rulesChange struct {
@@ -61,6 +61,9 @@ func (u *rulesChange) given() (flag string) {
 // update signs the change if the zone is guarded. Unless done is true, the caller sends what is
 // left of the request.
 func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, name string, r *api.UpdateZoneRequest) (done bool, err error) {
+	if u.given() == "" && !signing.Proposes(c) && proto.Equal(r, &api.UpdateZoneRequest{Quotas: r.Quotas}) {
+		return false, nil // An admin who is no signer can set quotas.
+	}
 	folder, err := c.Guarded()
 	if err != nil {
 		return false, err
@@ -84,6 +87,11 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--lost-volume needs no signature, so it cannot be part of a proposal"),
 			"set --lost-volume in a separate command; --hardened includes it, so propose --host-network forbid --secret-env forbid instead")
 	}
+	quotas := r.Quotas
+	if quotas != nil && signing.Proposes(c) {
+		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--quota needs no signature, so it cannot be part of a proposal"),
+			"set --quota in a separate command")
+	}
 	if err := signing.Pull(ctx, c, d, z); err != nil {
 		return false, err
 	}
@@ -101,8 +109,8 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 		return true, err
 	}
 	proto.Reset(r)
-	r.OfflineLimitNs, r.WaitForLostVolumes = offline, wait
-	if done = offline == nil && wait == nil; done {
+	r.OfflineLimitNs, r.WaitForLostVolumes, r.Quotas = offline, wait, quotas
+	if done = proto.Size(r) == 0; done {
 		c.Println(name)
 	}
 	return done, nil

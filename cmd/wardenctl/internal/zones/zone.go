@@ -19,6 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/browse"
 )
 
 func Command(c *cli.Run) *cobra.Command {
@@ -37,13 +38,14 @@ func createCommand(c *cli.Run) *cobra.Command {
 		noExec  *bool
 		readAPI *bool
 		wait    *bool
+		quotas  *api.QuotaChange
 		harden  bool
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
 		Short: "Create a zone",
 		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.` +
-			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp,
+			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + quotaHelp,
 		Example: `  wardenctl zone create pci
   wardenctl zone create --hardened prod
   wardenctl zone create --host-network forbid --host-port 53/udp pci
@@ -53,12 +55,13 @@ func createCommand(c *cli.Run) *cobra.Command {
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
 			policy.ExecForbidden, policy.ReadApi = noExec != nil && *noExec, readAPI != nil && *readAPI
 			request := &api.CreateZoneRequest{Name: args[0], HostNetworkForbidden: forbid, HostPorts: ports,
-				OfflineLimitNs: int64(offline), WaitForLostVolumes: wait != nil && *wait}
+				OfflineLimitNs: int64(offline), WaitForLostVolumes: wait != nil && *wait, Quotas: quotas}
 			if proto.Size(&policy) > 0 {
 				request.TaskPolicy = &policy
 			}
 			if err := d.NeedsAll(ctx, []cli.Feature{
 				{harden, hardenedVersion, "--hardened"},
+				{quotas != nil, warden.QuotasVersion, "--quota"},
 				{forbid || len(ports) > 0, warden.NetworksVersion, "--host-network or --host-port"},
 				{policy.SecretEnvForbidden, warden.SecretEnvVersion, "--secret-env"},
 				{policy.ExecForbidden, warden.ExecVersion, "--exec"},
@@ -83,6 +86,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 	}
 	newZoneFlags(cmd.Flags(), &forbid, &ports, &policy)
 	audienceFlag(cmd.Flags(), &policy.Audiences, "audience")
+	opt.QuotaFlag(cmd.Flags(), &quotas, "quota", "limit what the zone can use")
 	offlineFlag(cmd.Flags(), &offline)
 	lostVolumeFlag(cmd.Flags(), &wait, " (default empty)")
 	execFlag(cmd.Flags(), &noExec)
@@ -105,11 +109,12 @@ func updateCommand(c *cli.Run) *cobra.Command {
 			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + `
 
 Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` +
-			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
+			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + quotaHelp + rulesHelp,
 		Example: `  wardenctl zone update --host-network forbid pci
   wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci
   wardenctl zone update --cap-add NET_ADMIN default
   wardenctl zone update --offline-limit 12h shops
+  wardenctl zone update --quota tasks=200,cpus=32,memory=64g shops
   wardenctl zone update --owner-add bob.pub --owner-rm spare.pub --owner-threshold 2 --deployer-add bob.pub --deployer-threshold 2 pci`,
 		Args: opt.Takes(1, 1), ValidArgsFunction: c.FirstName(api.Kind_KIND_ZONE, opt.NoFiles),
 	}
@@ -118,6 +123,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 			request.OfflineLimitNs = new(int64(offline))
 		}
 		if err := d.NeedsIf(ctx, harden, hardenedVersion, "--hardened"); err != nil {
+			return err
+		}
+		if err := d.NeedsIf(ctx, request.Quotas != nil, warden.QuotasVersion, "--quota"); err != nil {
 			return err
 		}
 		if err := d.NeedsIf(ctx, request.SetuidAllowed != nil, warden.PrivilegesVersion, "--setuid"); err != nil {
@@ -181,6 +189,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 	hardenedFlag(cmd, &harden)
 	rules.addFlags(cmd)
 	c.SignFlags(cmd)
+	opt.QuotaFlag(cmd.Flags(), &request.Quotas, "quota", "limit what the zone can use")
 	offlineFlag(cmd.Flags(), &offline)
 	lostVolumeFlag(cmd.Flags(), &request.WaitForLostVolumes, "")
 	execFlag(cmd.Flags(), &request.ExecForbidden)
@@ -205,22 +214,23 @@ func listCommand(c *cli.Run) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			zones, err := cli.Listed(ctx, d, api.Kind_KIND_ZONE, flags.Local, (*api.Object).GetZone)
+			reply, err := d.List(ctx, api.Kind_KIND_ZONE, flags.Local)
 			if err != nil {
 				return err
 			}
+			zones := browse.Pick(reply, (*api.Object).GetZone)
 			c.CompareGuarded(zones)
-			return flags.Print(c, ZoneListing(zones, f, time.Now()))
+			return flags.Print(c, ZoneListing(zones, f, time.Now(), reply.GetQuotas()...))
 		}),
 	})
 }
 
 // ZoneListing returns the table of zones, sorted by name. Pure.
-func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time) ui.Listing {
+func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time, quotas ...*api.QuotaUse) ui.Listing {
 	l := ui.Listing{
 		Fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts",
-			"OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume", "SecretEnv"},
-		Shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded"},
+			"OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume", "SecretEnv", "Quotas"},
+		Shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded", "Quotas"},
 	}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []ui.Row
@@ -232,7 +242,7 @@ func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time) ui.Listing {
 			}
 			policy := z.GetTaskPolicy().Values()
 			rows = append(rows, ui.Row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z),
-				"SecretEnv": dockerview.SecretEnv(z),
+				"SecretEnv": dockerview.SecretEnv(z), "Quotas": quotaColumn(z.GetName(), quotas),
 				"HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z),
 				"DockerAPI": dockerview.DockerAPI(z), "IdentityDNS": strings.Join(policy.IdentityDNS, ","),
 				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","),
@@ -251,11 +261,15 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 		Short:   "Show zones as JSON",
 		Example: "  wardenctl zone inspect pci",
 	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
-		zone, err := cli.One(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, ref)
+		reply, err := d.List(ctx, api.Kind_KIND_ZONE, false, ref)
 		if err != nil {
 			return nil, err
 		}
-		return dockerview.Zone(zone), nil
+		zones := browse.Pick(reply, (*api.Object).GetZone)
+		if len(zones) != 1 {
+			return nil, cli.NoObject("zone", ref)
+		}
+		return append(dockerview.Zone(zones[0]), dockerview.Quotas(reply.GetQuotas())), nil
 	})
 }
 

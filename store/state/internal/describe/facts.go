@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/quota"
 )
 
 // This file and audit_fields.go in package state are the closed list of what an audit record says
@@ -110,6 +111,9 @@ func (f *Facts) Cluster(c *api.Cluster, held bool) {
 	if c.GetApplyVersion() >= warden.SharesRequiredVersion {
 		f.Flag("shares_required", c.GetSharesRequired())
 	}
+	if c.GetApplyVersion() >= warden.QuotasVersion {
+		f.Add("default_quotas", quota.Entries(c.GetDefaultQuotas())...)
+	}
 	f.Number("keyset_generation", c.GetKeysetGeneration())
 	f.Number("dek_generation", c.GetDekGeneration())
 	f.Add("address_pools", c.GetAddressPools()...)
@@ -206,6 +210,9 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 	if version >= warden.LogForwardVersion {
 		f.Add("log_destinations", p.GetLogDestinations()...)
 		f.Add("log_forward", p.GetLogForward())
+	}
+	if version >= warden.QuotasVersion {
+		f.Add("quotas", quota.Entries(z.GetQuotas())...)
 	}
 	f.Seconds("offline_limit_seconds", z.GetOfflineLimitNs())
 	f.Flag("wait_for_lost_volumes", version >= warden.LostVolumesVersion && z.GetWaitForLostVolumes())
