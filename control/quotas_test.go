@@ -34,7 +34,9 @@ func TestOneOfManyDeploysGetsTheLastOfAQuota(t *testing.T) {
 	var all sync.WaitGroup
 	errs := make([]error, 16)
 	for i := range errs {
-		all.Go(func() { _, errs[i] = call(t.Context(), w.Server, "CreateService", newService(fmt.Sprint("s", i), "pci", 2)) })
+		all.Go(func() {
+			_, errs[i] = call(t.Context(), w.Server, "CreateService", newService(fmt.Sprint("s", i), "pci", 2))
+		})
 	}
 	all.Wait()
 	for i, err := range errs {

@@ -199,7 +199,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	}
 	section, _, _ := strings.Cut(string(doc), "\n## Metrics without names")
 	got := regexp.MustCompile(`warden_\w+`).FindAllString(section, -1)
-	want := slices.Concat(namesOf(serviceFamilies), namesOf(secretFamilies), namesOf(nodeFamilies), namesOf(taskFamilies))
+	want := slices.Concat(namesOf(serviceFamilies), namesOf(secretFamilies), namesOf(nodeFamilies), namesOf(taskFamilies),
+		namesOf(quotaFamilies))
 	slices.Sort(got)
 	if slices.Sort(want); !slices.Equal(got, want) {
 		t.Errorf("docs/reference/metrics.md has %q, want %q", got, want)

@@ -381,11 +381,18 @@ func (c *controlled) do(k *call) {
 		if m.name == k.method && m.check != nil {
 			if k.err == nil {
 				m.check(c, k, before, after)
-			} else if want := m.may(before, k.req); want {
+			} else if want := m.may(before, k.req); want && !overQuota(before, k.err) {
 				t.Fatalf("%s(%v) = %v, and nothing forbids it", k.method, k.req, k.err)
 			}
 		}
 	}
+}
+
+// overQuota reports whether err is the refusal of a quota that a zone has.
+func overQuota(v *store.View, err error) bool {
+	return warden.CodeOf(err) == warden.CodeTooLarge && slices.ContainsFunc(v.Zones(), func(z *api.Zone) bool {
+		return len(z.Quotas) > 0 && strings.Contains(err.Error(), "of zone "+z.Name+" is exceeded")
+	})
 }
 
 // send makes the call as the local socket does, or as a manager that forwards.

@@ -23,7 +23,8 @@ import (
 
 const (
 	smallObject = 2 * smallSpec // stored bytes, with all versions or with the previous spec
-	fewVersions = 4             // the new, the current, a maker's previous one, and one still in use
+	// the new, the current, a maker's previous one, and one still in use
+	fewVersions = 4
 )
 
 // room says how far a change may take a zone's use.
@@ -170,7 +171,7 @@ func (cmd Command) roomOfVersion(v *api.SecretVersion) room {
 }
 
 func (cmd Command) roomOfService(old, next *api.Service, r Rise) room {
-	was, is := billOf(old).in(r), billOf(next).in(r)
+	was, is := r.partOf(old), r.partOf(next)
 	switch {
 	case is <= was || old.GetSpec() == next.Spec: // A rotation updates the followers of a secret.
 		return anyRoom
@@ -194,9 +195,10 @@ func (cmd Command) roomOfService(old, next *api.Service, r Rise) room {
 	return upToLimit
 }
 
-// in returns the bill's amount of the rise's resource in the rise's zone.
-func (b serviceBill) in(r Rise) int64 {
-	switch r.Zone {
+// partOf returns how much of the rise's resource a service uses in the rise's zone.
+func (r Rise) partOf(s *api.Service) int64 {
+	var b serviceBill
+	switch b.fill(s); r.Zone {
 	case b.zone:
 		return b.own.on(r.nodes, r.resource)
 	case b.left:

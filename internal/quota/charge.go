@@ -130,11 +130,12 @@ type serviceBill struct {
 	own, there charge
 }
 
-// billOf returns what a service costs. Until an update has ended, each resource counts with the
-// higher amount of the two specs, so that an automatic rollback needs no more. s may be nil.
-func billOf(s *api.Service) (b serviceBill) {
+// fill writes what a service costs into an empty bill. Until an update has ended, each resource
+// counts with the higher amount of the two specs, so that an automatic rollback needs no more. s
+// may be nil.
+func (b *serviceBill) fill(s *api.Service) {
 	if s == nil {
-		return b
+		return
 	}
 	b.zone, b.own = zoneOf(s.Spec), asked(s.Spec, s.Spec.GetReplicas())
 	if mayReturn(s) {
@@ -151,11 +152,12 @@ func billOf(s *api.Service) (b serviceBill) {
 	}
 	b.own.fixed[Services] = 1
 	b.own.fixed[Stored] += specBytes(s)
-	return b
 }
 
 // VersionBytes returns what a version of a secret or config counts as stored.
-func VersionBytes(v *api.SecretVersion) int64 { return stored(len(v.GetCiphertext()) + len(v.GetData())) }
+func VersionBytes(v *api.SecretVersion) int64 {
+	return stored(len(v.GetCiphertext()) + len(v.GetData()))
+}
 
 // noZone is the account of the secrets and configs that name no zone.
 var noZone = []string{""}

@@ -115,15 +115,19 @@ func (l *Ledger) putService(old, next *api.Service) {
 	case old != nil && next != nil && old.Previous == next.Previous && mayReturn(old) == mayReturn(next):
 		return
 	}
-	was, is := billOf(old), billOf(next)
+	var was, is serviceBill
+	was.fill(old)
+	is.fill(next)
 	if was.zone == is.zone {
 		is.own.add(&was.own, -1)
 	} else {
 		l.book(&was.own, -1, was.zone)
 	}
 	l.book(&is.own, 1, is.zone)
-	l.book(&was.there, -1, was.left)
-	l.book(&is.there, 1, is.left)
+	if was.left != "" || is.left != "" {
+		l.book(&was.there, -1, was.left)
+		l.book(&is.there, 1, is.left)
+	}
 }
 
 func (l *Ledger) moveNode(n *api.Node, sign int64) {
@@ -136,10 +140,16 @@ func (l *Ledger) replace(was, is cost) {
 	if was.resource == is.resource && slices.Equal(was.zones, is.zones) {
 		is.amount, was.amount = is.amount-was.amount, 0
 	}
-	var less, more charge
-	less.fixed[was.resource], more.fixed[is.resource] = was.amount, is.amount
-	l.book(&less, -1, was.zones...)
-	l.book(&more, 1, is.zones...)
+	l.bookCost(was, -1)
+	l.bookCost(is, 1)
+}
+
+func (l *Ledger) bookCost(c cost, sign int64) {
+	if c.amount != 0 {
+		var fixed charge
+		fixed.fixed[c.resource] = c.amount
+		l.book(&fixed, sign, c.zones...)
+	}
 }
 
 // book adds the charge to each of the zones, or subtracts it if sign is -1.

@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -16,25 +17,28 @@ import (
 	"warden/store/storetest"
 )
 
-// BenchmarkQuotas applies the same commands to two states in turns. One has all seven quotas, and
-// the other does not even count. The zone has a service and a secret for each unit of its size. The
-// metrics are medians, so that other load on the machine does not enter them. They cover only the
-// apply, which is a small part of a write; store.BenchmarkWrites measures the whole.
+// BenchmarkQuotas measures what quotas add to a write. Each command is first written to a store,
+// and then applied to two states in turns. One state has all seven quotas, and the other does not
+// even count. The store has one manager and no disk, so no real write is cheaper. The zone has a
+// service and a secret for each unit of its size. The metrics are medians, so that other load on
+// the machine does not enter them.
+//
+// The goal is that quotas add less than 3 % to a write.
 func BenchmarkQuotas(b *testing.B) {
 	for _, size := range []int{10, 9_000} {
-		w := newWorld(b)
+		manager := storetest.New(b, store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(storetest.Zone(warden.DefaultZone)))
 		all := limits{}
 		for _, name := range quota.Names {
 			all[name] = quota.LimitMax
 		}
-		w.ok(put(w.s.View().Zone(warden.DefaultZone), func(z *api.Zone) { z.Quotas = all }))
+		storetest.Propose(b, manager, put(manager.View().Zone(warden.DefaultZone), func(z *api.Zone) { z.Quotas = all }))
 		var services []*api.Service
 		var secrets []*api.Secret
 		for i := range size {
 			s, secret := storetest.Service(fmt.Sprint("s", i), warden.DefaultZone), storetest.Secret(fmt.Sprint("s", i), warden.DefaultZone)
 			s.Spec.Task.Env = []string{"LANG=C.UTF-8", "MODE=production", "LISTEN=:8080"}
 			s.Spec.Task.Resources = &api.Resources{ReserveNanoCpus: 1e8, ReserveMemoryBytes: 1 << 26}
-			w.ok(store.Put(s, 0), store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
+			storetest.Propose(b, manager, store.Put(s, 0), store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
 			services, secrets = append(services, s), append(secrets, secret)
 		}
 		for _, c := range []struct {
@@ -54,31 +58,49 @@ func BenchmarkQuotas(b *testing.B) {
 			{"task", func(v *state.View, n int) ops { return ops{store.Put(storetest.Task(services[n%size], uint64(n)), 0)} }},
 		} {
 			b.Run(fmt.Sprintf("%s/%d", c.name, size), func(b *testing.B) {
-				states, spent := [2]*state.State{restored(b, w.s), restored(b, w.s)}, [2][]time.Duration{}
+				states := [2]*state.State{copyOf(b, manager.View()), copyOf(b, manager.View())}
 				states[0].StopCounting()
+				var writes []time.Duration
+				var applies [2][]time.Duration
 				for n := 0; b.Loop(); n++ {
-					data, err := proto.Marshal(store.NamedCommand("change", &api.Actor{Kind: "uid", Name: "0"}, c.ops(w.s.View(), n)...))
-					if err != nil {
-						b.Fatal(err)
+					cmd := store.NamedCommand("change", &api.Actor{Kind: "uid", Name: "0"}, c.ops(manager.View(), n)...)
+					start := time.Now()
+					result, err := manager.Propose(b.Context(), cmd)
+					writes = append(writes, time.Since(start))
+					data, encoding := proto.Marshal(cmd)
+					if err != nil || encoding != nil {
+						b.Fatal(err, encoding)
 					}
-					// The third state plans the commands, so that neither of the two is warmer.
-					w.index++
-					w.s.Apply(w.index, data)
 					for turn := range 2 {
 						i, start := (n+n/size+turn)%2, time.Now()
-						if r, _ := states[i].Apply(w.index, data); r.GetCode() != "" {
+						if r, _ := states[i].Apply(result.Index, data); r.GetCode() != "" {
 							b.Fatal(r)
 						}
-						spent[i] = append(spent[i], time.Since(start))
+						applies[i] = append(applies[i], time.Since(start))
 					}
 				}
-				slices.Sort(spent[0])
-				slices.Sort(spent[1])
-				plain, counted := float64(spent[0][b.N/2]), float64(spent[1][b.N/2])
-				b.ReportMetric(plain, "plain-ns/op")
-				b.ReportMetric(counted-plain, "added-ns/op")
-				b.ReportMetric(100*(counted/plain-1), "added-%")
+				added := median(applies[1]) - median(applies[0])
+				b.ReportMetric(added, "added-ns/op")
+				b.ReportMetric(median(writes), "write-ns/op")
+				b.ReportMetric(100*added/(median(writes)-added), "%-of-write")
+				b.ReportMetric(100*added/median(applies[0]), "%-of-apply")
 			})
 		}
 	}
+}
+
+func median(all []time.Duration) float64 {
+	return float64(slices.Sorted(slices.Values(all))[len(all)/2])
+}
+
+func copyOf(b *testing.B, v *state.View) *state.State {
+	var snapshot bytes.Buffer
+	if err := v.Write(&snapshot); err != nil {
+		b.Fatal(err)
+	}
+	s, err := state.Read(&snapshot)
+	if err != nil {
+		b.Fatal(err)
+	}
+	return s
 }

@@ -31,14 +31,18 @@ func ruleQuotas(version uint32, old, next map[string]int64) error {
 
 // checkQuotas refuses a command that takes a zone beyond a quota. It runs after the operations.
 func checkQuotas(x *tx) error {
-	// The renewal stores the values that a team's jobs make. What the cluster does otherwise follows
-	// from specs that were admitted.
+	// The renewal stores the values that a team's jobs make. What the cluster does otherwise
+	// follows from specs that were admitted.
 	switch a := x.cmd.GetActor(); {
 	case x.version() < warden.QuotasVersion, a.GetKind() == "node", a.GetKind() == policy.KindSystem && a.GetName() != "renewal":
 		return nil
 	}
+	var c *api.Cluster
+	var z *api.Zone
 	for rise := range x.txn.use.Rises(x.base.use) {
-		c, z := x.cluster(), x.zoneNamed(rise.Zone)
+		if c == nil || z.GetName() != rise.Zone {
+			c, z = x.cluster(), x.zoneNamed(rise.Zone)
+		}
 		if !rise.Exceeds(c, z) {
 			continue
 		}

@@ -116,6 +116,8 @@ func TestChecker(t *testing.T) {
 		{"declared, named, empty again and gone", zoneModel, []event{{1, 2, zone, done}, {3, 4, bind, done}, {5, 6, rm, refused(warden.CodeInUse)}, {7, 8, unbind, done}, {9, 10, rm, done}, {11, 12, look, saw(zoneState{})}}, true},
 		{"a zone goes in use", zoneModel, []event{{1, 2, zone, done}, {3, 4, bind, done}, {5, 6, rm, done}}, false},
 		{"a zone stays without use", zoneModel, []event{{1, 2, zone, done}, {3, 4, rm, refused(warden.CodeInUse)}}, false},
+		{"two get the last of a quota", zoneModel, []event{{1, 2, zone, done}, {3, 4, call{Verb: "limit", Number: 1}, done},
+			{5, 8, call{Verb: "bind", Tag: 1, Word: "service"}, done}, {6, 7, call{Verb: "bind", Tag: 2, Word: "service"}, done}}, false},
 		{"a zone that nobody declared", zoneModel, []event{{1, 2, bind, done}}, false},
 		{"at once, and the zone was first", zoneModel, []event{{1, 2, zone, done}, {3, 6, rm, done}, {4, 5, bind, refused(warden.CodeNotFound)}}, true},
 		{"at once, and both", zoneModel, []event{{1, 2, zone, done}, {3, 6, rm, done}, {4, 5, bind, done}}, false},

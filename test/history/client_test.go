@@ -143,7 +143,7 @@ func (r *run) outcome(err error) (out reply, sent bool) {
 
 // mayBeIdle are the calls that change nothing, and that no request ID is kept of, where all is as
 // they ask already: made again later, such a call may have its effect then.
-var mayBeIdle = map[string]bool{"scale": true, "availability": true, "role": true, "ttl": true, "on": true, "off": true, "revoke": true,
+var mayBeIdle = map[string]bool{"scale": true, "availability": true, "role": true, "ttl": true, "limit": true, "on": true, "off": true, "revoke": true,
 	"grant": true, "allow": true, "forbid": true}
 
 // record makes a call and writes it down for an object. A change whose answer was lost is often

@@ -23,6 +23,9 @@ type zoneState struct {
 	Declared bool
 	Allows   uint   // has bit i if the zone allows allowances[i]
 	users    string // " 17 18 ", tags of what names it; no read sees it
+
+	Quota, Services uint64 // the limit for services, or 0 for none, and the use
+	services        string // like users, for the services among them
 }
 
 // allowance is an entry of one of a zone's lists. No task uses it, so nothing is ever dialled.
@@ -53,10 +56,20 @@ var zoneModel = func() porcupine.Model {
 		case c.Verb == "forbid":
 			s.Allows &^= 1 << c.Number
 			return s, 0, ""
+		case c.Verb == "limit":
+			s.Quota = c.Number
+			return s, 0, ""
+		case c.Verb == "bind" && c.Word == "service" && s.Quota > 0 && s.Services >= s.Quota:
+			return s, 0, warden.CodeTooLarge
 		case c.Verb == "bind":
-			s.users += user
+			if s.users += user; c.Word == "service" {
+				s.services, s.Services = s.services+user, s.Services+1
+			}
 			return s, 0, ""
 		case c.Verb == "unbind":
+			if strings.Contains(s.services, user) {
+				s.services, s.Services = strings.Replace(s.services, user, "", 1), s.Services-1
+			}
 			s.users = strings.Replace(s.users, user, "", 1)
 			return s, 0, ""
 		}
@@ -65,7 +78,9 @@ var zoneModel = func() porcupine.Model {
 	step := m.Step
 	m.Step = func(state, input, output any) (bool, any) {
 		if s := state.(zoneState); input.(call).Verb == read {
-			return output.(reply).State == any(zoneState{Declared: s.Declared, Allows: s.Allows}), s
+			seen := s
+			seen.users, seen.services = "", ""
+			return output.(reply).State == any(seen), s
 		}
 		return step(state, input, output)
 	}
@@ -75,7 +90,8 @@ var zoneModel = func() porcupine.Model {
 // zoneUser is what names a zone: a secret, a service or a node.
 type zoneUser struct {
 	tag    uint64
-	doubt  bool // whether it was made nobody knows: it may still be
+	word   string // "service" if it counts for the zone's quota
+	doubt  bool   // whether it was made nobody knows: it may still be
 	remove func(ctx context.Context, at *member) error
 }
 
@@ -118,6 +134,8 @@ func (c *client) zone(at *member) bool {
 	case n < 40:
 		_, sent := c.removeZone(at, zone)
 		return sent
+	case n < 50:
+		return c.raceForQuota(at, zone)
 	case n < 65:
 		return c.contend(at, zone)
 	case n < 78:
@@ -201,11 +219,12 @@ func (c *client) removeZone(at *member, zone string) (reply, bool) {
 func (c *client) bind(at *member, zone string, secret bool) (reply, bool) {
 	tag := c.zones.tag(zone)
 	name := fmt.Sprintf("of-%s-%d", zone, tag)
-	user := zoneUser{tag: tag, remove: func(ctx context.Context, at *member) error {
+	user := zoneUser{tag: tag, word: "service", remove: func(ctx context.Context, at *member) error {
 		_, err := at.control.RemoveService(ctx, &api.ReferenceRequest{Reference: name})
 		return err
 	}}
 	if secret {
+		user.word = ""
 		user.remove = func(ctx context.Context, at *member) error {
 			_, err := at.control.RemoveSecret(ctx, &api.ReferenceRequest{Reference: name})
 			return err
@@ -225,7 +244,7 @@ func (c *client) bind(at *member, zone string, secret bool) (reply, bool) {
 // bound writes a call down that makes something which names the zone. Where it may have been made,
 // it can be removed from now on.
 func (c *client) bound(zone string, user zoneUser, send func(ctx context.Context) error) (reply, bool) {
-	out, sent := c.record("zone/"+zone, call{Verb: "bind", Tag: user.tag}, patience, func(ctx context.Context) (uint64, any, error) {
+	out, sent := c.record("zone/"+zone, call{Verb: "bind", Tag: user.tag, Word: user.word}, patience, func(ctx context.Context) (uint64, any, error) {
 		return 0, nil, send(ctx)
 	})
 	if user.doubt = out.Unknown; sent && out.Code == "" {
@@ -294,6 +313,11 @@ func (c *client) readZones(at *member) bool {
 			for i, a := range allowances {
 				if slices.Contains(p.GetLogDestinations(), a.logDestination) || slices.Contains(p.GetShareServers(), a.shareServer) {
 					s.Allows |= 1 << i
+				}
+			}
+			for _, u := range reply.Quotas {
+				if u.Zone == o.GetZone().GetName() && u.Name == "services" {
+					s.Quota, s.Services = uint64(u.GetLimit()), uint64(u.Used)
 				}
 			}
 			states[o.GetZone().GetName()] = s

@@ -8,8 +8,8 @@ import (
 	"warden/store"
 )
 
-// madePrunesMax bounds the versions that a made secret loses at once, so that the operations for all
-// secrets of a round fit into one command.
+// madePrunesMax bounds the versions that a made secret loses at once, so that the operations for
+// all secrets of a round fit into one command.
 const madePrunesMax = warden.CommandOpsMax/warden.MadeSecretsMax - 3
 
 // versionsOverQuota returns the oldest unused versions of a secret or config that must go so that

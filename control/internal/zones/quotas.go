@@ -23,8 +23,8 @@ func ChangeQuotas(op string, version uint32, limits map[string]int64, change *ap
 	return next, warden.Wrap(op, err)
 }
 
-// QuotaWarnings says what the limits in c and z mean for what the zone has. It leaves out the limits
-// that are as in the view. A nil zone stands for the secrets and configs without zones.
+// QuotaWarnings says what the limits in c and z mean for what the zone has. It leaves out the
+// limits that are as in the view. A nil zone stands for the secrets and configs without zones.
 func QuotaWarnings(v *store.View, c *api.Cluster, z *api.Zone) (warnings []string) {
 	for i, u := range v.Quotas(z.GetName()) {
 		r := quota.Resource(i)
