@@ -6,11 +6,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"warden"
 	"warden/api"
 	"warden/internal/quota"
 	"warden/store/storetest"
+	"warden/test/guardtest"
 )
 
 func quotaOf(name string, limit int64) *api.QuotaChange {
@@ -113,4 +115,40 @@ func TestARotationMakesRoomInAFullZone(t *testing.T) {
 	if r := rotate(); r.PrunedVersion != 7 || r.PrunedFurther != 2 || fmt.Sprint(versions()) != "[1 10 11]" {
 		t.Errorf("RotateConfig = %v with the versions %v, want 7 to 9 removed", r, versions())
 	}
+}
+
+func TestAGuardedZoneHasQuotasWithoutSignatures(t *testing.T) {
+	w, z := newWorld(t), guardtest.New(t, "vault")
+	z.Order(z.Spec("web", "true"))
+	do[*api.CharterProgress](t, w.Server, "PushCharter", pushOf(z))
+	w.setQuota(t, "vault", quotaOf("stored", 0))
+	w.refuses(t, "CreateService", &api.CreateServiceRequest{Spec: z.Spec("web", "true")}, "stored=0B of zone vault")
+
+	// The signers can still change the charter, and their push leaves the quota alone.
+	z.Order(z.Spec("web", "false"))
+	do[*api.CharterProgress](t, w.Server, "PushCharter", pushOf(z))
+	if stored := w.store.View().Quotas("vault")[quota.Stored]; stored.Limit == nil || stored.Used < 5<<10 {
+		t.Errorf("after the push, the quota is %v, want its limit, and three entries and two specs counted", stored)
+	}
+}
+
+func TestAMakersRoundsSucceedInAFullZone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newRenewing(t)
+		w.create(makerSpec())
+		w.succeed("first")
+		w.setQuota(t, makerSpec().Task.Zone, &api.QuotaChange{Set: map[string]int64{"stored": 0, "tasks": 0}})
+		for i := range 8 {
+			value := strings.Repeat(fmt.Sprint(i), 4<<10)
+			w.request(&api.RoundOptions{})
+			w.succeed(value)
+			w.wantValue(value)
+		}
+		v := w.store.View()
+		for _, s := range v.Secrets() {
+			if n := len(v.SecretVersions(s.Id)); n > 3 {
+				t.Errorf("secret %s has %d versions, want at most 3", s.Name, n)
+			}
+		}
+	})
 }

@@ -60,8 +60,8 @@ func BenchmarkQuotas(b *testing.B) {
 			b.Run(fmt.Sprintf("%s/%d", c.name, size), func(b *testing.B) {
 				states := [2]*state.State{copyOf(b, manager.View()), copyOf(b, manager.View())}
 				states[0].StopCounting()
-				var writes []time.Duration
-				var applies [2][]time.Duration
+				var writes, applies []time.Duration
+				var extra [2][]time.Duration // by which state went first, because the second finds warm caches
 				for n := 0; b.Loop(); n++ {
 					cmd := store.NamedCommand("change", &api.Actor{Kind: "uid", Name: "0"}, c.ops(manager.View(), n)...)
 					start := time.Now()
@@ -71,25 +71,30 @@ func BenchmarkQuotas(b *testing.B) {
 					if err != nil || encoding != nil {
 						b.Fatal(err, encoding)
 					}
+					first, spent := (n+n/size)%2, [2]time.Duration{}
 					for turn := range 2 {
-						i, start := (n+n/size+turn)%2, time.Now()
+						i, start := (first+turn)%2, time.Now()
 						if r, _ := states[i].Apply(result.Index, data); r.GetCode() != "" {
 							b.Fatal(r)
 						}
-						applies[i] = append(applies[i], time.Since(start))
+						spent[i] = time.Since(start)
 					}
+					applies, extra[first] = append(applies, spent[0]), append(extra[first], spent[1]-spent[0])
 				}
-				added := median(applies[1]) - median(applies[0])
+				added := (median(extra[0]) + median(extra[1])) / 2
 				b.ReportMetric(added, "added-ns/op")
 				b.ReportMetric(median(writes), "write-ns/op")
 				b.ReportMetric(100*added/(median(writes)-added), "%-of-write")
-				b.ReportMetric(100*added/median(applies[0]), "%-of-apply")
+				b.ReportMetric(100*added/median(applies), "%-of-apply")
 			})
 		}
 	}
 }
 
 func median(all []time.Duration) float64 {
+	if len(all) == 0 {
+		return 0
+	}
 	return float64(slices.Sorted(slices.Values(all))[len(all)/2])
 }
 

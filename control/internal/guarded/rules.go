@@ -91,6 +91,7 @@ func (g Checker) checkGuardedPut(v *store.View, o *api.Object) error {
 	case *api.Zone:
 		if old := v.Zone(r.Name); old.GetGuard() != nil {
 			rest := api.Shallow(r)
+			rest.Quotas = old.Quotas
 			if rest.OfflineLimitNs, rest.WaitForLostVolumes = old.OfflineLimitNs, old.WaitForLostVolumes; !proto.Equal(rest, old) {
 				return Unsigned(r.Name, "zone update")
 			}
