@@ -81,9 +81,9 @@ var may = map[string]string{
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
 	"store/state": ". api audit policy taskspec secrets/recipe internal/fieldrule internal/releases internal/shellword " +
 		"store/state/internal/describe store/state/internal/check store/state/internal/intern store/state/internal/veil " +
-		"internal/oidcrule",
+		"internal/oidcrule internal/quota",
 	"store/state/internal/intern":   ". api",
-	"store/state/internal/veil":     ". api internal/fieldruleinternal/quota",
+	"store/state/internal/veil":     ". api internal/fieldrule",
 	"store/state/internal/check":    ". api audit",
 	"store/state/internal/describe": ". api internal/fieldrule internal/quota",
 	"store/storetest":               ". api identity secrets store internal/keyset internal/sensitive",
@@ -211,7 +211,7 @@ var may = map[string]string{
 	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/idtoken internal/oidcrule" +
-		"internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
+		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",
 

@@ -215,3 +215,9 @@ const (
 	MakingTimeoutMax = 24 * time.Hour
 	RenewalPeriodMax = 10 * 366 * 24 * time.Hour // RenewalPeriodMin depends on the build
 )
+
+// Limits on what is set aside in one zone.
+const (
+	ProtectedServicesMax = 64
+	OwnedMax             = 64 // prefixes of names, and ranges of ports
+)

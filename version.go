@@ -193,4 +193,8 @@ const (
 	// NetworkSharesVersion adds volumes on NFS and CIFS servers, and the servers that a zone
 	// allows.
 	NetworkSharesVersion = 13
+	// ProtectedVersion adds the protected services of a zone, and their allowances.
+	ProtectedVersion = 13
+	// OwnedVersion lets a zone own prefixes of names and ranges of published ports.
+	OwnedVersion = 13
 )

@@ -96,7 +96,10 @@ func (t *task) checkSigned(record *api.Task) error {
 	if l == nil {
 		return nil
 	}
-	orders, err := t.binding(record).Covered(l.Charter())
+	// An allowance must come from the same charter as the order, and obeyCharter may lag behind.
+	charter := l.Charter()
+	t.a.taskPolicy = charter.Rules().GetTaskPolicy()
+	orders, err := t.binding(record).Covered(charter)
 	if err = cmp.Or(l.Trouble(), err); err == nil {
 		_, err = t.checkRoom(orders[0].Spec)
 	}

@@ -268,9 +268,9 @@ func OneLine(s string) string {
 
 // checkNetwork refuses a task that cannot have the network it asks for. Errors: CodeInvalid;
 // CodeUnsupported if this node has no networks.
-func (t *task) checkNetwork(record *api.Task) error {
+func (t *task) checkNetwork(record *api.Task, policy *api.TaskPolicy) error {
 	t.a.mu.Lock()
-	forbidden := t.a.hostForbidden
+	forbidden := t.a.hostForbidden && !policy.AllowsHostNetwork(record.GetServiceName())
 	t.a.mu.Unlock()
 	switch {
 	case forbidden && record.GetSpec().SharesHostNetwork():

@@ -209,20 +209,21 @@ const shareTurn = time.Second
 // client, so that other tasks can start meanwhile.
 func (t *task) start(life context.Context, yield func()) (executor.Task, error) {
 	t.a.mu.Lock()
-	record, policy := t.record, t.a.taskPolicy
+	record := t.record
 	// The spec is built under the lock, because the next assignment set may remove the secret
 	// versions that this record names.
 	spec, err := t.spec(record)
 	if err == nil {
 		err = t.checkSigned(record)
 	}
+	policy := t.a.taskPolicy.For(record.GetServiceName())
 	t.refreshes = record.GetRefreshes()
 	t.a.mu.Unlock()
 	defer wipe(spec)
 	if err := policy.Check(record.GetSpec(), nil); err != nil {
 		return nil, warden.Recode(warden.CodeInvalid, "", err)
 	}
-	if err := t.checkNetwork(record); err != nil {
+	if err := t.checkNetwork(record, policy); err != nil {
 		return nil, err
 	}
 	if err != nil {

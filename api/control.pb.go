@@ -2928,8 +2928,10 @@ type CreateZoneRequest struct {
 	OfflineLimitNs int64 `protobuf:"varint,5,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`
 	// See Zone.wait_for_lost_volumes.
 	WaitForLostVolumes bool `protobuf:"varint,20,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3" json:"wait_for_lost_volumes,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// See Zone.owned.
+	Owned         *Owned `protobuf:"bytes,230,opt,name=owned,proto3" json:"owned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateZoneRequest) Reset() {
@@ -3011,6 +3013,13 @@ func (x *CreateZoneRequest) GetWaitForLostVolumes() bool {
 	return false
 }
 
+func (x *CreateZoneRequest) GetOwned() *Owned {
+	if x != nil {
+		return x.Owned
+	}
+	return nil
+}
+
 type UpdateZoneRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
@@ -3059,8 +3068,17 @@ type UpdateZoneRequest struct {
 	// See TaskPolicy.share_servers. Removals are applied before share_servers_add.
 	ShareServersRemove []string `protobuf:"bytes,70,rep,name=share_servers_remove,json=shareServersRemove,proto3" json:"share_servers_remove,omitempty"`
 	ShareServersAdd    []string `protobuf:"bytes,71,rep,name=share_servers_add,json=shareServersAdd,proto3" json:"share_servers_add,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Protects the named service, and adds to its allowance. See TaskPolicy.protected_services.
+	Protect *ProtectedService `protobuf:"bytes,230,opt,name=protect,proto3" json:"protect,omitempty"`
+	// What that service's allowance loses first. The name is ignored.
+	Withdraw *ProtectedService `protobuf:"bytes,231,opt,name=withdraw,proto3" json:"withdraw,omitempty"`
+	// The names of the services whose protection and allowance end.
+	Unprotect []string `protobuf:"bytes,232,rep,name=unprotect,proto3" json:"unprotect,omitempty"`
+	// See Zone.owned. Removals are applied before owned_add.
+	OwnedRemove   *Owned `protobuf:"bytes,233,opt,name=owned_remove,json=ownedRemove,proto3" json:"owned_remove,omitempty"`
+	OwnedAdd      *Owned `protobuf:"bytes,234,opt,name=owned_add,json=ownedAdd,proto3" json:"owned_add,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -3278,6 +3296,41 @@ func (x *UpdateZoneRequest) GetShareServersRemove() []string {
 func (x *UpdateZoneRequest) GetShareServersAdd() []string {
 	if x != nil {
 		return x.ShareServersAdd
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetProtect() *ProtectedService {
+	if x != nil {
+		return x.Protect
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetWithdraw() *ProtectedService {
+	if x != nil {
+		return x.Withdraw
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetUnprotect() []string {
+	if x != nil {
+		return x.Unprotect
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetOwnedRemove() *Owned {
+	if x != nil {
+		return x.OwnedRemove
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetOwnedAdd() *Owned {
+	if x != nil {
+		return x.OwnedAdd
 	}
 	return nil
 }
@@ -7626,7 +7679,7 @@ var File_control_proto protoreflect.FileDescriptor
 
 const file_control_proto_rawDesc = "" +
 	"\n" +
-	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\vquota.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
+	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\vquota.proto\x1a\x10zone_owned.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
 	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"oidc.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
@@ -7871,7 +7924,7 @@ const file_control_proto_rawDesc = "" +
 	"\bwarnings\x18\r \x03(\tR\bwarnings\":\n" +
 	"\x0eHostCredential\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05state\x18\x02 \x01(\tR\x05state\"\xd7\x02\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\"\x80\x03\n" +
 	"\x11CreateZoneRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x124\n" +
@@ -7881,7 +7934,8 @@ const file_control_proto_rawDesc = "" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
-	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\x91\v\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\x12'\n" +
+	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\"\x88\r\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
 	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x129\n" +
@@ -7912,7 +7966,12 @@ const file_control_proto_rawDesc = "" +
 	"\x10audiences_remove\x18  \x03(\tR\x0faudiencesRemove\x12#\n" +
 	"\raudiences_add\x18! \x03(\tR\faudiencesAdd\x120\n" +
 	"\x14share_servers_remove\x18F \x03(\tR\x12shareServersRemove\x12*\n" +
-	"\x11share_servers_add\x18G \x03(\tR\x0fshareServersAddB\x19\n" +
+	"\x11share_servers_add\x18G \x03(\tR\x0fshareServersAdd\x126\n" +
+	"\aprotect\x18\xe6\x01 \x01(\v2\x1b.warden.v1.ProtectedServiceR\aprotect\x128\n" +
+	"\bwithdraw\x18\xe7\x01 \x01(\v2\x1b.warden.v1.ProtectedServiceR\bwithdraw\x12\x1d\n" +
+	"\tunprotect\x18\xe8\x01 \x03(\tR\tunprotect\x124\n" +
+	"\fowned_remove\x18\xe9\x01 \x01(\v2\x10.warden.v1.OwnedR\vownedRemove\x12.\n" +
+	"\towned_add\x18\xea\x01 \x01(\v2\x10.warden.v1.OwnedR\bownedAddB\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
@@ -8558,56 +8617,58 @@ var file_control_proto_goTypes = []any{
 	(*Exposure)(nil),                  // 108: warden.v1.Exposure
 	(*HostPort)(nil),                  // 109: warden.v1.HostPort
 	(*TaskPolicy)(nil),                // 110: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 111: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 112: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 113: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 114: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 115: warden.v1.RoundOptions
-	(*ResumeRequest)(nil),             // 116: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 117: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 118: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 119: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 120: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 121: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 122: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 123: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 124: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 125: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 126: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 127: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 128: warden.v1.ExportKeyRequest
-	(*AddIssuerRequest)(nil),          // 129: warden.v1.AddIssuerRequest
-	(*SearchAuditRequest)(nil),        // 130: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 131: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 132: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 133: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 134: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 135: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 136: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 137: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 138: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 139: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 140: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 141: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 142: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 143: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 144: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 145: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 146: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 147: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 148: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 149: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 150: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 151: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 152: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 153: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 154: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 155: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 156: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 157: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 158: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 159: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 160: warden.v1.VerifyZoneReply
+	(*Owned)(nil),                     // 111: warden.v1.Owned
+	(Confinement)(0),                  // 112: warden.v1.Confinement
+	(*ProtectedService)(nil),          // 113: warden.v1.ProtectedService
+	(*NetworkFinding)(nil),            // 114: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 115: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 116: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 117: warden.v1.RoundOptions
+	(*ResumeRequest)(nil),             // 118: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 119: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 120: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 121: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 122: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 123: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 124: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 125: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 126: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 127: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 128: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 129: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 130: warden.v1.ExportKeyRequest
+	(*AddIssuerRequest)(nil),          // 131: warden.v1.AddIssuerRequest
+	(*SearchAuditRequest)(nil),        // 132: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 133: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 134: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 135: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 136: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 137: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 138: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 139: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 140: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 141: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 142: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 143: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 144: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 145: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 146: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 147: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 148: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 149: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 150: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 151: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 152: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 153: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 154: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 155: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 156: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 157: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 158: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 159: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 160: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 161: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 162: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	93,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8650,226 +8711,231 @@ var file_control_proto_depIdxs = []int32{
 	102, // 37: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
 	109, // 38: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
 	110, // 39: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	102, // 40: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	109, // 41: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	109, // 42: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	111, // 43: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	87,  // 44: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	88,  // 45: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	41,  // 46: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	41,  // 47: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	112, // 48: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	113, // 49: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	113, // 50: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	113, // 51: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	50,  // 52: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	52,  // 53: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	38,  // 54: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	56,  // 55: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	56,  // 56: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	58,  // 57: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	58,  // 58: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	42,  // 59: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	43,  // 60: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	20,  // 61: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	54,  // 62: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 63: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	55,  // 64: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	89,  // 65: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	114, // 66: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	114, // 67: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	115, // 68: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	90,  // 69: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 70: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	91,  // 71: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 72: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 73: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 74: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	73,  // 75: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 76: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 77: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 78: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 79: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 80: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 81: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 82: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 83: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 84: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 85: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 86: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 87: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 88: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 89: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 90: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 91: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	80,  // 92: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	92,  // 93: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	93,  // 94: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	93,  // 95: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	83,  // 96: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	4,   // 97: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 98: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 99: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 100: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 101: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 102: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 103: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 104: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 105: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 106: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	116, // 107: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 108: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 109: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 110: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 111: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	117, // 112: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 113: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 114: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 115: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 116: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 117: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 118: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 119: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 120: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 121: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 122: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 123: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 124: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 125: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 126: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 127: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 128: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 129: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 130: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 131: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 132: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 133: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 134: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 135: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 136: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 137: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 138: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 139: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 140: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 141: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	118, // 142: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	119, // 143: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	118, // 144: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	64,  // 145: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	84,  // 146: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 147: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	120, // 148: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	121, // 149: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	121, // 150: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	122, // 151: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 152: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 153: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	123, // 154: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	124, // 155: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 156: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	125, // 157: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	126, // 158: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	127, // 159: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	128, // 160: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	129, // 161: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 162: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	130, // 163: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	131, // 164: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	132, // 165: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 166: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	133, // 167: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 168: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	134, // 169: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	135, // 170: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	136, // 171: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	137, // 172: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	138, // 173: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	139, // 174: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	140, // 175: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 176: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 177: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 178: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 179: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 180: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 181: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 182: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 183: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 184: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 185: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	141, // 186: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 187: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 188: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 189: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 191: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 192: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 193: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 194: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 195: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 196: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 197: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 198: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 199: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 200: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 201: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 202: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 203: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 204: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 205: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 206: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 207: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	142, // 208: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 209: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 210: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 211: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 212: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 213: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 214: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 215: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 216: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 217: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 218: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 219: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 220: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	143, // 221: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	143, // 222: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	143, // 223: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 224: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	85,  // 225: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	144, // 226: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	145, // 227: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	146, // 228: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	146, // 229: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	147, // 230: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 231: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 232: warden.v1.Control.Events:output_type -> warden.v1.Event
-	148, // 233: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 234: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 235: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	149, // 236: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	150, // 237: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 238: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	151, // 239: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 240: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 241: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	152, // 242: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	153, // 243: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	154, // 244: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 245: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 246: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 247: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	155, // 248: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	156, // 249: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 250: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	157, // 251: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	158, // 252: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	159, // 253: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	160, // 254: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	176, // [176:255] is the sub-list for method output_type
-	97,  // [97:176] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	111, // 40: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
+	102, // 41: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	109, // 42: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	109, // 43: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	112, // 44: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	113, // 45: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
+	113, // 46: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
+	111, // 47: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
+	111, // 48: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
+	87,  // 49: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	88,  // 50: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	41,  // 51: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	41,  // 52: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	114, // 53: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	115, // 54: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	115, // 55: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	115, // 56: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 57: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 58: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 59: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 60: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 61: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 62: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 63: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 64: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 65: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 66: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	54,  // 67: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 68: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 69: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	89,  // 70: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	116, // 71: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	116, // 72: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	117, // 73: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	90,  // 74: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 75: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	91,  // 76: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 77: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 78: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 79: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	73,  // 80: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 81: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 82: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 83: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 84: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 85: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 86: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 87: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 88: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 89: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 90: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 91: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 92: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 93: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 94: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 95: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 96: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	80,  // 97: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	92,  // 98: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	93,  // 99: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	93,  // 100: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	83,  // 101: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	4,   // 102: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 103: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 104: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 105: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 106: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 107: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 108: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 109: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 110: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 111: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	118, // 112: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 113: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 114: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 115: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 116: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	119, // 117: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 118: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 119: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 120: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 121: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 122: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 123: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 124: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 125: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 126: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 127: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 128: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 129: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 130: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 131: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 132: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 133: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 134: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 135: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 136: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 137: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 138: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 139: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 140: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 141: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 142: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 143: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 144: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 145: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 146: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	120, // 147: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	121, // 148: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	120, // 149: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	64,  // 150: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	84,  // 151: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 152: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	122, // 153: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	123, // 154: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	123, // 155: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	124, // 156: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 157: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 158: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	125, // 159: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	126, // 160: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 161: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	127, // 162: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	128, // 163: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	129, // 164: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	130, // 165: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	131, // 166: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 167: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	132, // 168: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	133, // 169: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	134, // 170: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 171: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	135, // 172: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 173: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	136, // 174: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	137, // 175: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	138, // 176: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	139, // 177: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	140, // 178: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	141, // 179: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	142, // 180: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 181: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 182: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 183: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 184: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 185: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 186: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 187: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 188: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 189: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 190: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	143, // 191: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 192: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 193: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 194: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 195: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 196: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 197: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 198: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 199: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 200: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 201: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 202: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 203: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 204: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 205: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 207: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 208: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 210: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 211: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 212: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	144, // 213: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 214: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 215: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 216: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 217: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 218: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 219: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 220: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 221: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 222: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 223: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 224: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 225: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	145, // 226: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	145, // 227: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	145, // 228: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 229: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	85,  // 230: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	146, // 231: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	147, // 232: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	148, // 233: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	148, // 234: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	149, // 235: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 236: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 237: warden.v1.Control.Events:output_type -> warden.v1.Event
+	150, // 238: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 239: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 240: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	151, // 241: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	152, // 242: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 243: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	153, // 244: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 245: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 246: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	154, // 247: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	155, // 248: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	156, // 249: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 250: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 251: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 252: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	157, // 253: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	158, // 254: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 255: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	159, // 256: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	160, // 257: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	161, // 258: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	162, // 259: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	181, // [181:260] is the sub-list for method output_type
+	102, // [102:181] is the sub-list for method input_type
+	102, // [102:102] is the sub-list for extension type_name
+	102, // [102:102] is the sub-list for extension extendee
+	0,   // [0:102] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -8879,6 +8945,7 @@ func file_control_proto_init() {
 	}
 	file_objects_proto_init()
 	file_quota_proto_init()
+	file_zone_owned_proto_init()
 	file_rounds_proto_init()
 	file_audit_export_proto_init()
 	file_audit_search_proto_init()

@@ -692,7 +692,11 @@ type OrderLine struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Service string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
 	// The SHA-256 sum of the encoded ServiceSpec.
-	Hash          []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	Hash []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	// If the service is protected, what the spec uses, such as "config agent.yml" or "volume pos-*".
+	// The list says which later entries need the owners, also to a reader who lacks the spec. A
+	// removal leaves it out. Requires apply version 13.
+	Uses          []string `protobuf:"bytes,230,rep,name=uses,proto3" json:"uses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -737,6 +741,13 @@ func (x *OrderLine) GetService() string {
 func (x *OrderLine) GetHash() []byte {
 	if x != nil {
 		return x.Hash
+	}
+	return nil
+}
+
+func (x *OrderLine) GetUses() []string {
+	if x != nil {
+		return x.Uses
 	}
 	return nil
 }
@@ -1685,10 +1696,11 @@ const file_guard_proto_rawDesc = "" +
 	"\x06recipe\x18\a \x01(\v2\x17.warden.v1.SecretRecipeR\x06recipe\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"9\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
 	"\tOrderLine\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\fR\x04hash\"f\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x13\n" +
+	"\x04uses\x18\xe6\x01 \x03(\tR\x04uses\"f\n" +
 	"\bProposal\x12,\n" +
 	"\x05entry\x18\x01 \x01(\v2\x16.warden.v1.SignedEntryR\x05entry\x12\x14\n" +
 	"\x05specs\x18\x02 \x03(\fR\x05specs\x12\x16\n" +

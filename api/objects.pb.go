@@ -4055,7 +4055,10 @@ type Zone struct {
 	// The zone's limits by the name of the quota. -1 means no limit. A name without an entry has the
 	// limit in Cluster.default_quotas. Only managers enforce quotas, so no charter has them.
 	// Requires apply version 13.
-	Quotas        map[string]int64 `protobuf:"bytes,220,rep,name=quotas,proto3" json:"quotas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Quotas map[string]int64 `protobuf:"bytes,220,rep,name=quotas,proto3" json:"quotas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Absent if the zone owns no names and no ports.
+	// Requires apply version 13.
+	Owned         *Owned `protobuf:"bytes,230,opt,name=owned,proto3" json:"owned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4156,6 +4159,13 @@ func (x *Zone) GetWaitForLostVolumes() bool {
 func (x *Zone) GetQuotas() map[string]int64 {
 	if x != nil {
 		return x.Quotas
+	}
+	return nil
+}
+
+func (x *Zone) GetOwned() *Owned {
+	if x != nil {
+		return x.Owned
 	}
 	return nil
 }
@@ -4433,9 +4443,12 @@ type TaskPolicy struct {
 	Audiences []string `protobuf:"bytes,11,rep,name=audiences,proto3" json:"audiences,omitempty"`
 	// The host names and IP addresses of the servers whose shares tasks may mount, sorted.
 	// Requires apply version 13.
-	ShareServers  []string `protobuf:"bytes,70,rep,name=share_servers,json=shareServers,proto3" json:"share_servers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ShareServers []string `protobuf:"bytes,70,rep,name=share_servers,json=shareServers,proto3" json:"share_servers,omitempty"`
+	// The services of the platform, sorted by name. They need not exist.
+	// Requires apply version 13.
+	ProtectedServices []*ProtectedService `protobuf:"bytes,230,rep,name=protected_services,json=protectedServices,proto3" json:"protected_services,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TaskPolicy) Reset() {
@@ -4562,6 +4575,13 @@ func (x *TaskPolicy) GetAudiences() []string {
 func (x *TaskPolicy) GetShareServers() []string {
 	if x != nil {
 		return x.ShareServers
+	}
+	return nil
+}
+
+func (x *TaskPolicy) GetProtectedServices() []*ProtectedService {
+	if x != nil {
+		return x.ProtectedServices
 	}
 	return nil
 }
@@ -6860,6 +6880,9 @@ type Service struct {
 	// and empty for an older service.
 	// Requires apply version 13.
 	Author string `protobuf:"bytes,73,opt,name=author,proto3" json:"author,omitempty"`
+	// True once an operator who is not an admin has written the service. Set by the store.
+	// Requires apply version 13.
+	DeployerWrote bool `protobuf:"varint,230,opt,name=deployer_wrote,json=deployerWrote,proto3" json:"deployer_wrote,omitempty"`
 	// The losses that no operator has accepted yet, oldest first. Set by the store.
 	// Requires apply version 13.
 	LostVolumes []*LostVolume `protobuf:"bytes,20,rep,name=lost_volumes,json=lostVolumes,proto3" json:"lost_volumes,omitempty"`
@@ -6976,6 +6999,13 @@ func (x *Service) GetAuthor() string {
 		return x.Author
 	}
 	return ""
+}
+
+func (x *Service) GetDeployerWrote() bool {
+	if x != nil {
+		return x.DeployerWrote
+	}
+	return false
 }
 
 func (x *Service) GetLostVolumes() []*LostVolume {
@@ -9000,7 +9030,7 @@ var File_objects_proto protoreflect.FileDescriptor
 const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\n" +
-	"oidc.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x14volume_records.proto\"t\n" +
+	"oidc.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x10zone_owned.proto\x1a\x14volume_records.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -9278,7 +9308,7 @@ const file_objects_proto_rawDesc = "" +
 	" \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
 	"leftBehind\x12\"\n" +
-	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\xeb\x03\n" +
+	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\x94\x04\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9291,7 +9321,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\x12*\n" +
 	"\x05guard\x18\b \x01(\v2\x14.warden.v1.ZoneGuardR\x05guard\x121\n" +
 	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\x124\n" +
-	"\x06quotas\x18\xdc\x01 \x03(\v2\x1b.warden.v1.Zone.QuotasEntryR\x06quotas\x1a9\n" +
+	"\x06quotas\x18\xdc\x01 \x03(\v2\x1b.warden.v1.Zone.QuotasEntryR\x06quotas\x12'\n" +
+	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\x1a9\n" +
 	"\vQuotasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"c\n" +
@@ -9313,7 +9344,7 @@ const file_objects_proto_rawDesc = "" +
 	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1d\n" +
 	"\n" +
-	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\x9c\x04\n" +
+	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xe9\x04\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -9332,7 +9363,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x14secret_env_forbidden\x18\n" +
 	" \x01(\bR\x12secretEnvForbidden\x12\x1c\n" +
 	"\taudiences\x18\v \x03(\tR\taudiences\x12#\n" +
-	"\rshare_servers\x18F \x03(\tR\fshareServers\"O\n" +
+	"\rshare_servers\x18F \x03(\tR\fshareServers\x12K\n" +
+	"\x12protected_services\x18\xe6\x01 \x03(\v2\x1b.warden.v1.ProtectedServiceR\x11protectedServices\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\"\xcf\x03\n" +
@@ -9579,7 +9611,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xcc\x04\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xf4\x04\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -9591,7 +9623,8 @@ const file_objects_proto_rawDesc = "" +
 	"virtualIps\x12+\n" +
 	"\x05ports\x18\b \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12\x14\n" +
 	"\x05nodes\x18\t \x01(\x04R\x05nodes\x12\x16\n" +
-	"\x06author\x18I \x01(\tR\x06author\x128\n" +
+	"\x06author\x18I \x01(\tR\x06author\x12&\n" +
+	"\x0edeployer_wrote\x18\xe6\x01 \x01(\bR\rdeployerWrote\x128\n" +
 	"\flost_volumes\x18\x14 \x03(\v2\x15.warden.v1.LostVolumeR\vlostVolumes\x12!\n" +
 	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\x12)\n" +
 	"\x06rounds\x18\x16 \x01(\v2\x11.warden.v1.RoundsR\x06rounds\x120\n" +
@@ -10054,14 +10087,16 @@ var file_objects_proto_goTypes = []any{
 	(*WorkloadCA)(nil),        // 108: warden.v1.WorkloadCA
 	(*OIDCLogin)(nil),         // 109: warden.v1.OIDCLogin
 	(*LogTrouble)(nil),        // 110: warden.v1.LogTrouble
-	(*LogForward)(nil),        // 111: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 112: warden.v1.TaskIdentity
-	(*Making)(nil),            // 113: warden.v1.Making
-	(*Schedule)(nil),          // 114: warden.v1.Schedule
-	(*Rounds)(nil),            // 115: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 116: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 117: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 118: warden.v1.VolumeSlot
+	(*Owned)(nil),             // 111: warden.v1.Owned
+	(*ProtectedService)(nil),  // 112: warden.v1.ProtectedService
+	(*LogForward)(nil),        // 113: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 114: warden.v1.TaskIdentity
+	(*Making)(nil),            // 115: warden.v1.Making
+	(*Schedule)(nil),          // 116: warden.v1.Schedule
+	(*Rounds)(nil),            // 117: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 118: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 119: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 120: warden.v1.VolumeSlot
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -10115,115 +10150,117 @@ var file_objects_proto_depIdxs = []int32{
 	48,  // 48: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
 	45,  // 49: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
 	91,  // 50: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	24,  // 51: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	10,  // 52: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	6,   // 53: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	24,  // 54: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	92,  // 55: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	93,  // 56: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	24,  // 57: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	24,  // 58: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 59: warden.v1.Token.role:type_name -> warden.v1.Role
-	7,   // 60: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	94,  // 61: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	95,  // 62: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	53,  // 63: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	54,  // 64: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	8,   // 65: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	63,  // 66: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	60,  // 67: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	53,  // 68: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	59,  // 69: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	58,  // 70: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	57,  // 71: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	56,  // 72: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	111, // 73: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	96,  // 74: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	112, // 75: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	113, // 76: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	9,   // 77: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	97,  // 78: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	98,  // 79: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	10,  // 80: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	99,  // 81: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	61,  // 82: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	62,  // 83: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 84: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 85: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 86: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	64,  // 87: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 88: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 89: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 90: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 91: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	100, // 92: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	55,  // 93: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	66,  // 94: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	65,  // 95: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 96: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	66,  // 97: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 98: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	69,  // 99: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	101, // 100: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	68,  // 101: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	114, // 102: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	18,  // 103: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 104: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	67,  // 105: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	72,  // 106: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	73,  // 107: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	71,  // 108: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	65,  // 109: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	83,  // 110: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	115, // 111: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	116, // 112: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	20,  // 113: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 114: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 115: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 116: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 117: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 118: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 119: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 120: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 121: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 122: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 123: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 124: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 125: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 126: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 127: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	102, // 128: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 129: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 130: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 131: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 132: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 133: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 134: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	103, // 135: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	117, // 136: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	118, // 137: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	25,  // 138: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 139: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 140: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 141: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 142: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 143: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 144: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 145: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 146: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 147: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 148: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 149: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 150: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 151: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 152: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 153: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 154: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	155, // [155:155] is the sub-list for method output_type
-	155, // [155:155] is the sub-list for method input_type
-	155, // [155:155] is the sub-list for extension type_name
-	155, // [155:155] is the sub-list for extension extendee
-	0,   // [0:155] is the sub-list for field type_name
+	111, // 51: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	24,  // 52: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	10,  // 53: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	112, // 54: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	6,   // 55: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	24,  // 56: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	92,  // 57: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	93,  // 58: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	24,  // 59: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	24,  // 60: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 61: warden.v1.Token.role:type_name -> warden.v1.Role
+	7,   // 62: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	94,  // 63: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	95,  // 64: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	53,  // 65: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	54,  // 66: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	8,   // 67: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	63,  // 68: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	60,  // 69: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	53,  // 70: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	59,  // 71: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	58,  // 72: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	57,  // 73: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	56,  // 74: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	113, // 75: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	96,  // 76: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	114, // 77: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	115, // 78: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	9,   // 79: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	97,  // 80: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	98,  // 81: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	10,  // 82: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	99,  // 83: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	61,  // 84: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	62,  // 85: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 86: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 87: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 88: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	64,  // 89: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 90: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 91: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 92: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 93: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	100, // 94: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	55,  // 95: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	66,  // 96: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	65,  // 97: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 98: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	66,  // 99: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 100: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	69,  // 101: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	101, // 102: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	68,  // 103: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	116, // 104: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 105: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 106: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	67,  // 107: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	72,  // 108: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	73,  // 109: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	71,  // 110: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	65,  // 111: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	83,  // 112: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	117, // 113: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	118, // 114: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	20,  // 115: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 116: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 117: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 118: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 119: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 120: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 121: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 122: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 123: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 124: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 125: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 126: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 127: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 128: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 129: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	102, // 130: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 131: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 132: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 133: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 134: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 135: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 136: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	103, // 137: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	119, // 138: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	120, // 139: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	25,  // 140: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 141: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 142: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 143: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 144: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 145: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 146: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 147: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 148: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 149: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 150: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 151: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 152: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 153: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 154: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 155: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 156: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	157, // [157:157] is the sub-list for method output_type
+	157, // [157:157] is the sub-list for method input_type
+	157, // [157:157] is the sub-list for extension type_name
+	157, // [157:157] is the sub-list for extension extendee
+	0,   // [0:157] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -10238,6 +10275,7 @@ func file_objects_proto_init() {
 	file_restore_proto_init()
 	file_rounds_proto_init()
 	file_log_forward_proto_init()
+	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
 	file_objects_proto_msgTypes[62].OneofWrappers = []any{
 		(*Object_Cluster)(nil),

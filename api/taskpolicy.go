@@ -31,6 +31,10 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 		p = Clone(p)
 		p.ShareServers = nil
 	}
+	if applyVersion < warden.ProtectedVersion && len(p.GetProtectedServices()) > 0 {
+		p = Clone(p)
+		p.ProtectedServices = nil
+	}
 	added := p.GetCapabilityAdd()
 	if applyVersion >= warden.PrivilegesVersion || slices.Contains(added, "SYS_CHROOT") || slices.Contains(added, "ALL") {
 		return p

@@ -12,11 +12,17 @@ import (
 
 // Normalized returns the policy as a new zone stores it. Errors: those of Changed.
 func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
-	return new(TaskPolicy).Changed(&UpdateZoneRequest{SecretEnvForbidden: new(p.GetSecretEnvForbidden()),
+	next, err := new(TaskPolicy).Changed(&UpdateZoneRequest{SecretEnvForbidden: new(p.GetSecretEnvForbidden()),
 		LogDestinationsAdd: p.GetLogDestinations(), LogForward: new(p.GetLogForward()),
 		Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
 		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns(),
 		AudiencesAdd: p.GetAudiences(), ShareServersAdd: p.GetShareServers()})
+	for _, s := range p.GetProtectedServices() {
+		if err == nil {
+			next, err = next.Changed(&UpdateZoneRequest{Protect: s})
+		}
+	}
+	return next, err
 }
 
 // Changed returns a zone's task policy after applying r, or nil if the result is the default
@@ -68,7 +74,7 @@ func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
 	if err := taskspec.CheckZoneAudiences(next.Audiences); err != nil {
 		return nil, err
 	}
-	if err := next.Values().Valid(); err != nil {
+	if err := cmp.Or(next.Values().Valid(), next.changeProtected(r)); err != nil {
 		return nil, err
 	}
 	if proto.Size(next) == 0 {

@@ -14,7 +14,7 @@ func needsView(a assignment, policy *api.TaskPolicy) bool {
 		return false
 	}
 	for _, task := range a.tasks {
-		if !task.GetStatus().GetState().Ended() && policy.GivesReadAPI(task.GetSpec()) {
+		if !task.GetStatus().GetState().Ended() && policy.For(task.GetServiceName()).GivesReadAPI(task.GetSpec()) {
 			return true
 		}
 	}

@@ -39,6 +39,7 @@ func Zone(z *api.Zone) Object {
 	if destination := z.GetTaskPolicy().GetLogForward(); destination != "" {
 		view = append(view, Member{"LogForward", destination})
 	}
+	view = append(view, setAside(z)...)
 	// The pin is left out, so that nobody gives a new node a pin that a manager has chosen.
 	if g := z.GetGuard(); g != nil {
 		view = append(view, Member{"Guard", Object{{"Entries", g.GetLength()}}})

@@ -106,7 +106,12 @@ func (d *Draft) AddOrder(spec *api.ServiceSpec) (*Order, error) {
 	} else if i > 0 {
 		d.RemoveOrder(listed[i])
 	}
-	d.entry.Add.Orders, d.specs = append(d.entry.Add.Orders, o.Line()), append(d.specs, o.Encoded)
+	line := o.Line()
+	if cmp.Or(d.entry.Rules, d.base.rules).GetTaskPolicy().Protected(spec.Name) != nil {
+		o.uses = spec.Task.Uses(spec.Name)
+		line.Uses = convert[string](o.uses)
+	}
+	d.entry.Add.Orders, d.specs = append(d.entry.Add.Orders, line), append(d.specs, o.Encoded)
 	return o, nil
 }
 

@@ -13,7 +13,8 @@ import (
 )
 
 // Append checks an entry and applies it. After an error, the charter is unchanged. The cost depends
-// on the size of the entry, and not on the size of the charter.
+// on the size of the entry and on the orders of protected services, and not on the rest of the
+// charter.
 //
 // Errors: CodeConflict if the entry does not continue the chain, CodeUnauthentic for a wrong or
 // missing signature, CodeUnsupported if a signer has signed something that this build does not
@@ -64,7 +65,7 @@ func (c *Charter) append(signed *api.SignedEntry, complete bool) (_ *api.Charter
 		return nil, Tally{}, unauthentic("%s must sign the entry", tally.Lacks())
 	}
 	if entry.Rules != nil {
-		if err := checkRules(entry.Rules); err != nil {
+		if err := cmp.Or(checkRules(entry.Rules), c.checkProtection(entry.Rules.TaskPolicy)); err != nil {
 			return nil, Tally{}, err
 		}
 	}
@@ -105,10 +106,11 @@ func (c *Charter) needs(entry *api.CharterEntry) (rules *api.CharterRules, need 
 	if c.rules == nil {
 		return entry.Rules, Tally{Owners: 1}
 	}
-	if entry.Rules != nil {
+	protected, other := c.Concerns(entry)
+	if entry.Rules != nil || protected {
 		need.Owners = int(c.rules.Owners.Threshold)
 	}
-	if entry.Rules == nil || proto.Size(entry.Add)+proto.Size(entry.Remove) > 0 {
+	if other || !protected && (entry.Rules == nil || proto.Size(entry.Add)+proto.Size(entry.Remove) > 0) {
 		need.Deployers = int(c.rules.Deployers.Threshold)
 	}
 	return c.rules, need

@@ -123,10 +123,11 @@ func (c *Charter) changeOrders(undo *undoLog, e *api.CharterEntry) error {
 		case len(older) >= ordersMax:
 			return c.tidyFirst(tooLarge("service %s already has %d listed orders, which is the limit", line.Service, ordersMax))
 		}
-		o := removed[h]
-		if o == nil || o.Service != line.Service {
-			o = &Order{Service: line.Service, Hash: h, Err: errNoSpec}
+		o := &Order{Service: line.Service, Hash: h, Err: errNoSpec}
+		if kept := removed[h]; kept != nil && kept.Service == line.Service {
+			*o = *kept
 		}
+		o.uses = convert[api.Use](line.Uses)
 		set(undo, c.orders, o.Service, append(slices.Clip(older), h), true)
 		set(undo, c.byHash, h, o, true)
 		c.specsBytes += len(o.Encoded)

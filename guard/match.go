@@ -36,7 +36,7 @@ func (c *Charter) Match(service string, claimed *api.TaskSpec) (signed *api.Task
 	if signed == nil {
 		return nil, nil, c.whyUnsigned(service, claimed)
 	}
-	if err := c.CheckReferences(signed); err != nil {
+	if err := cmp.Or(c.CheckReferences(signed), c.checkUses(orders[0])); err != nil {
 		return nil, nil, err
 	}
 	return signed, orders, nil
@@ -62,7 +62,7 @@ func (c *Charter) MatchService(claimed *api.ServiceSpec) (*Order, error) {
 		if spec.Task, spec.Replicas = bound, claimed.GetReplicas(); !proto.Equal(spec, claimed) {
 			continue
 		}
-		if err := c.CheckReferences(bound); err != nil {
+		if err := cmp.Or(c.CheckReferences(bound), c.checkUses(o)); err != nil {
 			return nil, err
 		}
 		return o, nil

@@ -21,6 +21,8 @@ type Order struct {
 	// why no task may run the order.
 	Spec *api.ServiceSpec
 	Err  error
+
+	uses []api.Use // from the line that has added the order
 }
 
 var errNoSpec = warden.Errorf(warden.CodeNotFound, "", "the spec of the order is missing")
@@ -45,7 +47,7 @@ func (c *Charter) AddSpec(encoded []byte) error {
 	case c.specsBytes+len(encoded) > specsBytesMax:
 		return c.tidyFirst(tooLarge("the specs of zone %s would exceed their limit of %d MiB", c.zone, specsBytesMax>>20))
 	}
-	o := &Order{Service: listed.Service, Hash: listed.Hash, Encoded: encoded}
+	o := &Order{Service: listed.Service, Hash: listed.Hash, Encoded: encoded, uses: listed.uses}
 	o.Spec, o.Err = parseSpec(c.zone, o.Service, encoded)
 	c.byHash[o.Hash] = o
 	c.specsBytes += len(encoded)

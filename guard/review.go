@@ -1,6 +1,8 @@
 package guard
 
 import (
+	"cmp"
+
 	"warden"
 	"warden/api"
 	"warden/taskspec"
@@ -35,6 +37,11 @@ func (c *Charter) Review(p *api.Proposal) (*Review, error) {
 			return nil, warden.Wrap("service "+line.Service, err)
 		}
 	}
+	if protected, _ := c.Concerns(r.Entry); protected {
+		if err := r.checkNoneShutOut(); err != nil {
+			return nil, err
+		}
+	}
 	given := map[Hash][]byte{}
 	for _, value := range p.GetValues() {
 		given[Sum(value)] = value
@@ -54,14 +61,14 @@ func (c *Charter) CheckRunnable(o *Order) error {
 	if o.Err != nil {
 		return o.Err
 	}
-	if err := c.CheckReferences(o.Spec.Task); err != nil {
+	if err := cmp.Or(c.CheckReferences(o.Spec.Task), c.checkUses(o)); err != nil {
 		return err
 	}
-	if c.rules.HostNetworkForbidden && o.Spec.Task.SharesHostNetwork() {
+	if c.rules.HostNetworkForbidden && o.Spec.Task.SharesHostNetwork() && !c.rules.TaskPolicy.AllowsHostNetwork(o.Service) {
 		return warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network", c.zone)
 	}
 	if err := taskspec.RefuseGuardedAudiences(o.Spec.Task.GetIdentity().GetAudiences()); err != nil {
 		return err
 	}
-	return c.rules.TaskPolicy.Check(o.Spec.Task, nil)
+	return c.rules.TaskPolicy.CheckFor(o.Service, warden.ApplyVersion, o.Spec.Task, nil)
 }

@@ -106,6 +106,9 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 			can |= need
 		}
 	}
+	if d.GetApplyVersion() >= warden.ProtectedVersion {
+		can |= scheduler.HonourAllowance
+	}
 	if d.GetApplyVersion() >= warden.ReadAPIVersion {
 		can |= scheduler.ReadAPI
 	}

@@ -251,11 +251,21 @@ func (c *cluster) group(t *api.Task) *group {
 	if why := neverRuns(g.Needs); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassAbility, why)
 	}
-	if why := c.offPolicy(zone, spec); why != "" {
+	policy := zone.GetTaskPolicy().For(t.GetServiceName())
+	if p := policy.Protected(t.GetServiceName()); p != nil {
+		g.Unbarred = true
+		if len(p.Allowance()) > 0 {
+			g.Needs |= scheduler.HonourAllowance
+		}
+		if p.GetHostNetwork() {
+			g.Needs &^= scheduler.ShareHost
+		}
+	}
+	if why := c.offPolicy(zone, t.GetServiceName(), spec); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassZone, why)
-	} else if zone.GetTaskPolicy().GivesReadAPI(spec) {
+	} else if policy.GivesReadAPI(spec) {
 		g.Needs |= scheduler.ReadAPI
-	} else if zone.GetTaskPolicy().At(warden.PrivilegesVersion-1).Check(spec, nil) != nil {
+	} else if policy.At(warden.PrivilegesVersion-1).Check(spec, nil) != nil {
 		g.Needs |= scheduler.NewSettings // an older node would reject the task
 	}
 	c.choose(g, t)

@@ -340,7 +340,7 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 		return
 	}
 	// If the zone forbids the spec, no new task would find a node, so the running tasks stay.
-	if why := r.cluster.forbidden(w.spec); why != "" {
+	if why := r.cluster.forbidden(w.service.GetSpec().GetName(), w.spec); why != "" {
 		switch w.service.GetUpdateStatus().GetState() {
 		case api.UpdateState_UPDATE_UPDATING:
 			r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_PAUSED, Message: why})
@@ -394,19 +394,19 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 	}
 }
 
-// forbidden returns why the spec's zone accepts no new tasks with this spec, or "" if it does.
-func (c *cluster) forbidden(spec *api.TaskSpec) string {
+// forbidden returns why the spec's zone accepts no new tasks of the service, or "" if it does.
+func (c *cluster) forbidden(service string, spec *api.TaskSpec) string {
 	zone := c.zone(spec.GetZone())
-	if zone.GetHostNetworkForbidden() && spec.SharesHostNetwork() {
+	if zone.GetHostNetworkForbidden() && spec.SharesHostNetwork() && !zone.GetTaskPolicy().AllowsHostNetwork(service) {
 		return "zone " + zone.GetName() + " forbids the host network"
 	}
-	return c.offPolicy(zone, spec)
+	return c.offPolicy(zone, service, spec)
 }
 
 // offPolicy returns which part of the spec the zone's task policy forbids, followed by a hint. It
 // returns "" if the policy allows the spec.
-func (c *cluster) offPolicy(zone *api.Zone, spec *api.TaskSpec) string {
-	if err := zone.GetTaskPolicy().CheckAt(c.version, spec, nil); err != nil {
+func (c *cluster) offPolicy(zone *api.Zone, service string, spec *api.TaskSpec) string {
+	if err := zone.GetTaskPolicy().CheckFor(service, c.version, spec, nil); err != nil {
 		return err.Error() + ": " + warden.HintOf(err)
 	}
 	return ""

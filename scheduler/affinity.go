@@ -57,7 +57,9 @@ func (p *placer) separate(s set, g *Group) {
 		s.without(p.with(a).nodes)
 	}
 	for _, a := range g.Is {
-		s.without(p.without(a))
+		if !g.Unbarred {
+			s.without(p.without(a))
+		}
 	}
 }
 

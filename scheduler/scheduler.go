@@ -66,6 +66,8 @@ const (
 	// Renew is the ability to run makers, to forward logs, and to give a task tokens, shares, or
 	// secrets as variables.
 	Renew Needs = 1 << (iota - 1)
+	// HonourAllowance is the ability to apply the allowance of a protected service.
+	HonourAllowance Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -92,6 +94,7 @@ var needs = []struct {
 	{Attach, "attach clients or publish all ports of an image: its warden is older", ClassAbility},
 	{Identify, "give tasks an identity: its warden is older", ClassAbility},
 	{Renew, "honour --log-driver, --makes, --audience, volume-opt or env= of a secret: its warden is older", ClassAbility},
+	{HonourAllowance, "honour the allowance of a protected service: its warden is older", ClassAbility},
 	{DetachMounts, "give tasks an identity or /run/next: its kernel does not support detached mounts", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
@@ -181,6 +184,8 @@ type Group struct {
 	// precedence over Strategy. Each key must pass CheckSpread.
 	Spreads  []string
 	Strategy Strategy
+	// Unbarred says that the anti-affinities of other tasks keep the group's tasks off no node.
+	Unbarred bool
 	// Is lists the affinities that select the group's own tasks.
 	Is []Affinity
 	// With and Without are the group's affinities and anti-affinities. A node must run a matching

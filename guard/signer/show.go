@@ -37,6 +37,9 @@ func (z *Zone) Show(r *guard.Review) string {
 		default:
 			p.item(changes(earlier[0].Spec, o.Spec), "update service %s: order %s, compared with order %s", o.Service, o.Hash.Short(), earlier[0].Hash.Short())
 		}
+		for _, use := range line.Uses {
+			p.item(nil, "leave %s to the owners, for the protected service %s", quote(use), o.Service)
+		}
 	}
 	for _, v := range r.Entry.Add.GetVolumes() {
 		p.item(nil, "allow %s", guard.VolumeText(v))

@@ -15,6 +15,8 @@ import (
 type Usage struct {
 	Services []*api.Service
 	Tasks    []*api.Task
+	// KeepProtected keeps all lines that only owners may remove.
+	KeepProtected bool
 }
 
 // ReadUsage asks the managers what runs in the zone.
@@ -74,6 +76,18 @@ func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 			k.keepService(records.Previous(s), "needed to roll back the unfinished update of service ")
 		}
 	}
+	protected := func(use api.Use) bool { return u.KeepProtected && c.ProtectedUser(use) != "" }
+	owners := Stay{Why: "only owners tidy for a protected service"}
+	for _, o := range c.AllOrders() {
+		if u.KeepProtected && c.Protects(o.Service) {
+			k.orders[o] = cmp.Or(k.orders[o], owners)
+		}
+	}
+	for _, v := range c.Values() {
+		if protected(api.UseOfFile(v.Config, v.Name)) {
+			k.values[v] = cmp.Or(k.values[v], owners)
+		}
+	}
 	d = c.Draft()
 	for _, o := range c.AllOrders() {
 		if stay, kept := k.orders[o]; kept {
@@ -92,6 +106,8 @@ func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 	for _, v := range c.Volumes() {
 		if i := slices.IndexFunc(u.Tasks, func(t *api.Task) bool { return t.HasVolume(v.Volume) }); i >= 0 && v.To == "" {
 			stays = append(stays, Stay{Line: "the recipients of volume " + v.Volume, Why: "service " + u.Tasks[i].ServiceName + " uses the volume"})
+		} else if protected(api.UseOfVolume(v.Volume)) {
+			stays = append(stays, Stay{Line: guard.VolumeText(v), Why: owners.Why})
 		} else {
 			d.RemoveVolume(v)
 		}

@@ -602,6 +602,8 @@ func ruleOf(field string) Rule {
 		return Rule{Since: 13}
 	case "warden.v1.Zone.quotas":
 		return Rule{Since: 13}
+	case "warden.v1.Zone.owned":
+		return Rule{Since: 13}
 	case "warden.v1.ZoneGuard.removed_before_key":
 		return Rule{words: Uninspected, Since: 13}
 	case "warden.v1.GuardReport.length":
@@ -633,6 +635,8 @@ func ruleOf(field string) Rule {
 	case "warden.v1.TaskPolicy.audiences":
 		return Rule{words: Ignored, Since: 13}
 	case "warden.v1.TaskPolicy.share_servers":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.TaskPolicy.protected_services":
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.HostPort.protocol":
 		return Rule{words: Signed}
@@ -948,6 +952,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public | Uninspected}
 	case "warden.v1.Service.author":
 		return Rule{words: Private | Uninspected, Since: 13}
+	case "warden.v1.Service.deployer_wrote":
+		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.Service.lost_volumes":
 		return Rule{words: Private, Since: 13}
 	case "warden.v1.Service.volumes_held":
@@ -1212,6 +1218,34 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.TransferStart.caller":
 		return Rule{words: Ignored}
+	case "warden.v1.ProtectedService.name":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.host_network":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.ordinary_confinement":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.setuid":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.secret_env":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.capabilities":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.images":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.bind_mounts":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.share_servers":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.log_destinations":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.Owned.name_prefixes":
+		return Rule{Since: 13}
+	case "warden.v1.Owned.port_ranges":
+		return Rule{Since: 13}
+	case "warden.v1.OwnedPorts.first":
+		return Rule{Since: 13}
+	case "warden.v1.OwnedPorts.last":
+		return Rule{Since: 13}
 	}
 	return Rule{}
 }

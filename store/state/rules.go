@@ -18,6 +18,11 @@ import (
 // rulePut checks the change of a record from old to next, and fills in the fields of next that the
 // rules maintain. old is nil for a new record.
 func rulePut(x *tx, kind api.Kind, old, next Record) error {
+	if kind != api.Kind_KIND_TASK { // Tasks come in thousands, and have no names of their own.
+		if err := ruleOwnedNames(x, old, next); err != nil {
+			return err
+		}
+	}
 	switch n := next.(type) {
 	case *api.Cluster:
 		return ruleCluster(x, as[*api.Cluster](old), n)
@@ -242,10 +247,17 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 	if err := ruleGuard(x, old, next); err != nil {
 		return err
 	}
+	if err := cmp.Or(next.GetTaskPolicy().CheckProtected(), ruleOwned(x, next)); err != nil && x.version() >= warden.OwnedVersion {
+		return err
+	}
+	ruleProtected(x, next, nil)
 	if old != nil {
 		return frozen(old, next, func(c *api.Zone) {
 			if x.version() >= warden.GuardVersion {
 				c.Guard = old.GetGuard()
+			}
+			if x.version() >= warden.OwnedVersion {
+				c.Owned = old.GetOwned()
 			}
 			if x.version() >= warden.NetworksVersion {
 				c.HostNetworkForbidden, c.HostPorts = old.GetHostNetworkForbidden(), old.GetHostPorts()

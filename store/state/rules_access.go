@@ -180,7 +180,7 @@ func (g *guard) operation(op *api.Operation) error {
 		case *api.Operation_HoldVolume:
 			if h := of.HoldVolume; g.version() >= warden.VolumeTransferVersion {
 				stored := as[*api.Volume](g.find(api.Kind_KIND_VOLUME, VolumeID(h.GetNodeId(), h.GetName())))
-				return g.volume(&api.Volume{NodeId: h.GetNodeId(), Zone: stored.GetZone()})
+				return g.volume(&api.Volume{NodeId: h.GetNodeId(), Name: h.GetName(), Zone: stored.GetZone()})
 			}
 		case *api.Operation_RollBack:
 			s := as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.RollBack.GetServiceId()))

@@ -51,8 +51,9 @@ func checkAntiAffinities(x *tx, node *api.Node, t *api.Task) error {
 		return nil
 	}
 	own := kin{t.GetServiceId(), t.GetSpec()}
+	protected := protection(x.txn, x.version(), node.GetZone()).Protected(t.GetServiceName()) != nil
 	for other, n := range x.kinOn(node) { // the order of the map does not affect the result
-		if n > 0 && (avoids(x, own, other) || avoids(x, other, own)) {
+		if n > 0 && (avoids(x, own, other) || !protected && avoids(x, other, own)) {
 			return warden.Errorf(warden.CodeNoFit, "", "node %s has a task that an anti-affinity keeps apart from service %s", node.GetHostname(), t.GetServiceName())
 		}
 	}

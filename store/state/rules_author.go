@@ -9,7 +9,8 @@ import (
 
 // setAuthor records who has created a service, secret or config. For a login, it records who has
 // last set the password or added a zone. For a tombstone, it records which maintainer has removed
-// the node as compromised. It ignores the proposed values.
+// the node as compromised. For a service, it also records whether a deployer has ever written it.
+// It ignores the proposed values.
 func setAuthor(x *tx, old, next Record) {
 	if x.version() < warden.AuthorsVersion {
 		return
@@ -20,6 +21,7 @@ func setAuthor(x *tx, old, next Record) {
 		if r.Author = as[*api.Service](old).GetAuthor(); old == nil {
 			r.Author = author
 		}
+		r.DeployerWrote = as[*api.Service](old).GetDeployerWrote() || x.guard().limited()
 	case *api.Secret:
 		was := as[*api.Secret](old)
 		widened := slices.ContainsFunc(r.Zones, func(zone string) bool { return !slices.Contains(was.GetZones(), zone) })

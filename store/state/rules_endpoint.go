@@ -18,7 +18,8 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	task, was := spec.GetTask(), old.GetSpec().GetTask()
 	zone := x.zoneNamed(task.GetZone())
-	if shares := task.SharesHostNetwork(); shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
+	shares := task.SharesHostNetwork() && !hostAllowed(x, zone, spec.GetName())
+	if shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
 		return errHostForbidden(zone)
 	}
 	endpoint := spec.Endpoint()
@@ -87,8 +88,8 @@ func assignVirtualIPs(x *tx, old, next *api.Service) error {
 }
 
 // assignPorts copies the ports of the spec to next.Ports and chooses a published port for each
-// entry that has none. A port that the cluster chose earlier is kept if it is still free. As in
-// Docker, a stopped container has no ports.
+// entry that has none, first from the zone's own ranges. A port that the cluster chose earlier is
+// kept if it is still free. As in Docker, a stopped container has no ports.
 func assignPorts(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	if next.Ports = nil; x.stopped(next) {
@@ -106,6 +107,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
+	var tried uint32 // the last of the zone's own ports that was tried
 	for _, p := range next.GetPorts() {
 		if p.GetPublished() != 0 {
 			continue
@@ -118,6 +120,18 @@ func assignPorts(x *tx, old, next *api.Service) error {
 				p.Published = 0
 			}
 		}
+		take := func(port uint32) {
+			if p.Published = port; own[portKey(p.GetProtocol(), port)] || portFree(x, old, next, p) != nil || sharesPort(x, next, p) {
+				p.Published = 0
+			}
+		}
+		for port := range x.zoneNamed(spec.GetTask().GetZone()).GetOwned().Choices(tried) {
+			if p.GetPublished() != 0 || x.version() < warden.OwnedVersion {
+				break
+			}
+			tried = port
+			take(port)
+		}
 		const choice = warden.ChosenPortMax - warden.ChosenPortMin + 1
 		for range choice {
 			if p.GetPublished() != 0 {
@@ -126,9 +140,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			if x.nextPort < warden.ChosenPortMin || x.nextPort > warden.ChosenPortMax {
 				x.nextPort = warden.ChosenPortMin
 			}
-			if p.Published = x.nextPort; own[portKey(p.GetProtocol(), p.GetPublished())] || portFree(x, old, next, p) != nil || sharesPort(x, next, p) {
-				p.Published = 0
-			}
+			take(x.nextPort)
 			x.nextPort++
 		}
 		if p.GetPublished() == 0 {
@@ -143,6 +155,9 @@ func assignPorts(x *tx, old, next *api.Service) error {
 // Two services can publish the same port if both use host mode, because the scheduler places their
 // tasks on different nodes.
 func portFree(x *tx, old, next *api.Service, p *api.PortConfig) error {
+	if err := portOwned(x, old, next, p); err != nil {
+		return err
+	}
 	zones := next.Answers(p)
 	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) {
 		if s.GetId() == next.GetId() {

@@ -42,7 +42,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 		if !starts(x, old, next) {
 			had = old.GetSpec().GetTask()
 		}
-		if err := taskPolicy(x, zone).CheckAt(x.version(), spec.GetTask(), had); err != nil {
+		if err := taskPolicy(x, zone).CheckFor(spec.GetName(), x.version(), spec.GetTask(), had); err != nil {
 			return err
 		}
 		if err := spec.GetPlacement().Check(); err != nil {
@@ -57,6 +57,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	if err := cmp.Or(ruleRun(x, old, next), ruleRounds(x, old, next)); err != nil {
 		return err
 	}
+	ruleProtected(x, x.zoneNamed(zone), next)
 	ruleServiceVolumes(x, old, next)
 	keepCounts(x, old, next)
 	if old == nil {
@@ -275,7 +276,7 @@ func placeTask(x *tx, next *api.Task) error {
 		}
 	}
 	if x.version() >= warden.ContainersVersion {
-		if err := taskPolicy(x, node.GetZone()).CheckAt(x.version(), next.GetSpec(), nil); err != nil {
+		if err := taskPolicy(x, node.GetZone()).CheckFor(next.GetServiceName(), x.version(), next.GetSpec(), nil); err != nil {
 			return err
 		}
 		if err := checkReplicasPerNode(x, node, next); err != nil {
@@ -316,7 +317,7 @@ func taskPolicy(x *tx, zone string) *api.TaskPolicy {
 // namespace gets one of the node's addresses.
 func joinNetworks(x *tx, node *api.Node, next *api.Task) error {
 	zone := x.zoneNamed(node.GetZone())
-	if zone.GetHostNetworkForbidden() && next.GetSpec().SharesHostNetwork() {
+	if zone.GetHostNetworkForbidden() && next.GetSpec().SharesHostNetwork() && !hostAllowed(x, zone, next.GetServiceName()) {
 		return errHostForbidden(zone)
 	}
 	if !next.GetSpec().OwnNetwork() {

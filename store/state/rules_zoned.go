@@ -31,7 +31,7 @@ func (g *guard) write(old, next Record) error {
 		return g.service(as[*api.Service](old), as[*api.Service](next))
 	case *api.Task:
 		if next == nil && r.GetStatus().GetState().Ended() && g.version() >= warden.RunVersion {
-			return g.require(policy.Deploy, r.GetSpec().GetZone())
+			return cmp.Or(g.require(policy.Deploy, r.GetSpec().GetZone()), g.unprotected(r.GetSpec().GetZone(), r.GetServiceName()))
 		}
 	case *api.Secret:
 		return both(old, next, g.file, func(old, next *api.Secret) error {
@@ -114,9 +114,10 @@ func (g *guard) spec(s *api.ServiceSpec) error {
 	return cmp.Or(g.reach(s), g.taskSpec(s.GetTask()))
 }
 
-// reach requires the zone of the service, and each zone in which the service publishes a port.
+// reach requires the zone of the service, and each zone in which the service publishes a port. It
+// refuses a protected service.
 func (g *guard) reach(s *api.ServiceSpec) error {
-	if err := g.require(policy.Deploy, s.GetTask().GetZone()); err != nil {
+	if err := cmp.Or(g.require(policy.Deploy, s.GetTask().GetZone()), g.unprotected(s.GetTask().GetZone(), s.GetName())); err != nil {
 		return err
 	}
 	for _, p := range s.GetPorts() {
@@ -162,7 +163,7 @@ func (g *guard) fileOf(r *api.SecretReference) *api.Secret {
 // task is like taskSpec for a task that may already have its files. A stopping task keeps a secret
 // that was removed, and the zones of that secret are then unknown.
 func (g *guard) task(t *api.Task) error {
-	if err := g.taskSpec(t.GetSpec()); err != nil {
+	if err := cmp.Or(g.taskSpec(t.GetSpec()), g.unprotected(t.GetSpec().GetZone(), t.GetServiceName())); err != nil {
 		return err
 	}
 	for _, r := range t.GetSpec().Files() {
@@ -175,14 +176,15 @@ func (g *guard) task(t *api.Task) error {
 
 // file requires all zones of a secret, config or login.
 func (g *guard) file(s *api.Secret) error {
-	what := Noun(secretKind(s.GetConfig())) + " " + warden.Clip(s.GetName())
+	what, use := Noun(secretKind(s.GetConfig()))+" "+warden.Clip(s.GetName()), api.UseOfFile(s.GetConfig(), s.GetName())
 	if s.GetLogin() != nil {
+		use = api.UseOfLogin(s.GetLogin().GetRegistry())
 		what = "the login for registry " + warden.Clip(s.GetLogin().GetRegistry())
 	}
 	if len(s.GetZones()) == 0 {
 		return g.adminOnly("change " + what + ", which names no zone")
 	}
-	return g.shared(what, s.GetZones())
+	return cmp.Or(g.shared(what, s.GetZones()), g.unused(use, s.GetZones()...))
 }
 
 func (g *guard) network(n *api.Network) error {
@@ -258,14 +260,14 @@ func (g *guard) followers(file *api.Secret) error {
 // stored volume also requires its own zone.
 func (g *guard) volume(v *api.Volume) error {
 	if n := as[*api.Node](g.find(api.Kind_KIND_NODE, v.GetNodeId())); n != nil {
-		if err := g.require(policy.Deploy, n.GetZone()); err != nil {
+		if err := cmp.Or(g.require(policy.Deploy, n.GetZone()), g.unused(api.UseOfVolume(v.GetName()), n.GetZone())); err != nil {
 			return err
 		}
 	}
 	if v.GetZone() != "" && g.require(policy.Deploy, v.GetZone()) != nil {
 		return g.adminOnly("change a volume that has data of another zone")
 	}
-	return nil
+	return g.unused(api.UseOfVolume(v.GetName()), v.GetZone())
 }
 
 // token allows join tokens for workers of the operator's zones.

@@ -201,7 +201,7 @@ func (f *Forwarder) all() []*task {
 // feeds stay as the last policy has left them. The caller holds mu.
 func (f *Forwarder) wants(t *task, destination string) bool {
 	return f.zone != t.Zone ||
-		f.policy.AllowsLogDestination(destination) && (destination == t.Own || destination == f.policy.GetLogForward())
+		f.policy.For(t.Service).AllowsLogDestination(destination) && (destination == t.Own || destination == f.policy.GetLogForward())
 }
 
 // align starts and ends the task's feeds according to the policy. It forgets a removed task that

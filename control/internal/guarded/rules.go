@@ -92,6 +92,7 @@ func (g Checker) checkGuardedPut(v *store.View, o *api.Object) error {
 		if old := v.Zone(r.Name); old.GetGuard() != nil {
 			rest := api.Shallow(r)
 			rest.Quotas = old.Quotas
+			rest.Owned = old.Owned
 			if rest.OfflineLimitNs, rest.WaitForLostVolumes = old.OfflineLimitNs, old.WaitForLostVolumes; !proto.Equal(rest, old) {
 				return Unsigned(r.Name, "zone update")
 			}

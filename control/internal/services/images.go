@@ -52,7 +52,11 @@ func ResolveImage(ctx context.Context, s *core.Call, r *api.ResolveImageRequest)
 		return nil, warden.Wrap("looking up image "+warden.Clip(r.Image), err)
 	}
 	zone := v.Zone(name)
-	if zone == nil || !zone.TaskPolicy.Values().MayAllow(r.Image) {
+	// The request names no service, and an admin may be asking for a protected one.
+	allowed := func(p *api.ProtectedService) bool {
+		return !s.Limited() && zone.TaskPolicy.For(p.Name).Values().MayAllow(r.Image)
+	}
+	if zone == nil || !zone.TaskPolicy.Values().MayAllow(r.Image) && !slices.ContainsFunc(zone.TaskPolicy.GetProtectedServices(), allowed) {
 		return reply, nil
 	}
 	pinned, platforms, err := askRegistry(ctx, s, v, r.Image, zone.Name)

@@ -14,9 +14,9 @@ import (
 
 // socketWarnings says which socket the tasks of a service get for a mount of the engine's socket,
 // if the service's author may expect the other one. had is the service's former spec, or nil.
-func socketWarnings(v *store.View, spec, had *api.TaskSpec) (warnings []string) {
+func socketWarnings(v *store.View, service string, spec, had *api.TaskSpec) (warnings []string) {
 	zone := spec.GetZone()
-	policy := v.Zone(zone).GetTaskPolicy()
+	policy := v.Zone(zone).GetTaskPolicy().For(service)
 	if policy.GivesEngine(spec) && (policy.GetReadApi() || v.Zone(had.GetZone()).GetTaskPolicy().GivesReadAPI(had)) {
 		warnings = append(warnings,
 			fmt.Sprintf("its tasks get the Docker Engine's own socket, which gives root on the node, "+

@@ -232,7 +232,7 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 	if r := *reply; r != nil {
 		v := s.Seen()
 		r.Warnings = slices.Concat(r.Warnings, secrets.StolenPins(v, v.Service(r.Id)),
-			socketWarnings(v, v.Service(r.Id).GetSpec().GetTask(), before.Service(r.Id).GetSpec().GetTask()))
+			socketWarnings(v, v.Service(r.Id).GetSpec().GetName(), v.Service(r.Id).GetSpec().GetTask(), before.Service(r.Id).GetSpec().GetTask()))
 	}
 }
 

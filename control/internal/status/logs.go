@@ -76,7 +76,8 @@ func withHosts(hosts map[string][]string) (lines []string) {
 func unforwarded(v *store.View) (names []string) {
 	for _, s := range v.Services() {
 		t := s.GetSpec().GetTask()
-		if l := t.GetLogForward(); l != nil && !v.Zone(t.GetZone()).GetTaskPolicy().AllowsLogDestination(l.GetDestination()) {
+		policy := v.Zone(t.GetZone()).GetTaskPolicy().For(s.GetSpec().GetName())
+		if l := t.GetLogForward(); l != nil && !policy.AllowsLogDestination(l.GetDestination()) {
 			names = append(names, s.GetSpec().GetName())
 		}
 	}

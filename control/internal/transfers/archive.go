@@ -108,6 +108,10 @@ func (j *job) allowVolume(v *store.View, node *api.Node, volume *api.Volume) err
 	if err := j.allow(v, node); err != nil {
 		return err
 	}
+	// A live backup takes no hold, so the store would not see it.
+	if err := j.Authorise(v, holdStep(api.HoldVolume_TAKE, volume, nil)); err != nil {
+		return err
+	}
 	if volume.Zone != node.Zone {
 		return warden.Errorf(warden.CodeWrongZone, "", "node %s keeps a volume %s from its former zone", node.Hostname, volume.Name)
 	}

@@ -70,6 +70,9 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 		if err := needs.Shares.CheckIf(len(zone.TaskPolicy.GetShareServers()) > 0, op, v.ApplyVersion()); err != nil {
 			return nil, err
 		}
+		if err := needs.Protected.CheckIf(len(zone.TaskPolicy.GetProtectedServices()) > 0, op, v.ApplyVersion()); err != nil {
+			return nil, err
+		}
 		if p.first != nil && v.ApplyVersion() >= warden.CharterPastVersion {
 			zone.Guard.RemovedBeforeKey = core.Kept[keyEntries](s).removedBefore(p.v, stored, p.first)
 		}

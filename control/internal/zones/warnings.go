@@ -19,6 +19,7 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 	was, is := now.GetTaskPolicy(), next.GetTaskPolicy()
 	var raised, toEngine, toAPI, cut, keep []string
 	for _, sv := range v.Services() {
+		was, is := was.For(sv.GetSpec().GetName()), is.For(sv.GetSpec().GetName())
 		for _, t := range specsInUse(v, sv) {
 			switch name := sv.GetSpec().GetName(); {
 			case t.GetZone() != next.GetName():

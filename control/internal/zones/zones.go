@@ -40,7 +40,12 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
 			return refused, warden.Wrap(op, err)
 		}
+		inTheWay, err := changeOwned(v, op, z, nil, r.Owned)
+		if err != nil {
+			return refused, err
+		}
 		c, err := core.Create(v, op, r.Name, z)
+		c.Warnings = append(c.Warnings, inTheWay...)
 		switch {
 		case err != nil || c.Already != nil:
 			return c, err
@@ -61,6 +66,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 			needs.IdentityDNS.CheckIf(len(policy.GetIdentityDns()) > 0, op, version),
 			needs.Audiences.CheckIf(len(policy.GetAudiences()) > 0, op, version),
 			needs.Shares.CheckIf(len(policy.GetShareServers()) > 0, op, version),
+			needs.Protected.CheckIf(len(policy.GetProtectedServices()) > 0, op, version),
 			needs.Containers.CheckIf(policy != nil, op, version),
 			needs.Networks.CheckIf(z.HostNetworkForbidden || len(z.HostPorts) > 0, op, version),
 		)
@@ -116,6 +122,11 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		); err != nil {
 			return c, err
 		}
+		inTheWay, errOwned := changeOwned(v, op, z, r.OwnedRemove, r.OwnedAdd)
+		protection, err := protectionChange(v, op, r, now, z)
+		if err := cmp.Or(errOwned, err); err != nil {
+			return c, err
+		}
 		if proto.Equal(now, z) {
 			c.Already = now.Meta
 		}
@@ -123,7 +134,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		if err != nil {
 			return c, err
 		}
-		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets,
+		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, inTheWay, protection,
 			identityDNSWarnings(v, now, z, r.IdentityDnsRemove), audienceWarnings(v, now, z, r.AudiencesRemove))
 		c.Warnings = append(c.Warnings, QuotaWarnings(v, v.Cluster(), z)...)
 		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
@@ -137,14 +148,17 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 
 // shutOut warns of the services whose tasks a change of their zone from now to next forbids.
 func shutOut(v *store.View, now, next *api.Zone) []string {
-	forbids := func(z *api.Zone, t *api.TaskSpec) bool {
-		return z.HostNetworkForbidden && t.SharesHostNetwork() || z.TaskPolicy.At(v.ApplyVersion()).Check(t, nil) != nil
-	}
 	names := servicesWhere(v, func(sv *api.Service) bool {
-		t := sv.GetSpec().GetTask()
-		return t.GetZone() == next.Name && forbids(next, t) && !forbids(now, t)
+		name, t := sv.GetSpec().GetName(), sv.GetSpec().GetTask()
+		return t.GetZone() == next.Name && forbids(v, next, name, t) && !forbids(v, now, name, t)
 	})
 	return report.Line("running tasks stay as they are, but these services cannot start new ones: ", names, "")
+}
+
+// forbids reports whether the zone refuses new tasks of the service with this spec.
+func forbids(v *store.View, z *api.Zone, service string, t *api.TaskSpec) bool {
+	policy := z.TaskPolicy.At(v.ApplyVersion())
+	return z.HostNetworkForbidden && t.SharesHostNetwork() && !policy.AllowsHostNetwork(service) || policy.For(service).Check(t, nil) != nil
 }
 
 // RemoveZone removes a zone that no object refers to.

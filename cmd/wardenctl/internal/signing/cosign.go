@@ -99,7 +99,7 @@ func cosign(ctx context.Context, c *cli.Run, d *cli.Daemon, z *signer.Zone, r *g
 		}
 	}
 	if err == nil && rest.Complete() {
-		err = checkPushable(ctx, d, r.After)
+		err = checkPushable(ctx, d, r)
 	}
 	if err == nil && key != nil {
 		return rest, ShowAndSign(ctx, c, z, r, p, key)

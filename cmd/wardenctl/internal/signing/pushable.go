@@ -20,8 +20,14 @@ import (
 // from this user. Only an admin changes the policy in the managers' record of a zone. checkPushable
 // compares the charter with that record, so an owner can still sign the reverse of an entry that
 // managers refuse.
-func checkPushable(ctx context.Context, d *cli.Daemon, next *guard.Charter) error {
-	rules, name := next.Rules(), next.Zone()
+func checkPushable(ctx context.Context, d *cli.Daemon, r *guard.Review) error {
+	rules, name := r.After.Rules(), r.After.Zone()
+	if protected, _ := r.Before.Concerns(r.Entry); protected {
+		if err := NeedsAdmin(ctx, d, "change a protected service of zone "+name+", or what it uses",
+			"let an owner with that role give the last signature, with --propose FILE and `wardenctl zone sign FILE`"); err != nil {
+			return err
+		}
+	}
 	if err := CheckHostPortCount(rules); err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func Sign(ctx context.Context, c *cli.Run, d *cli.Daemon, z *signer.Zone, draft 
 			rest.Lacks(), z.Name()),
 			"repeat the command with --propose FILE, and let the others run `wardenctl zone sign FILE`")
 	}
-	if err := checkPushable(ctx, d, r.After); err != nil {
+	if err := checkPushable(ctx, d, r); err != nil {
 		return false, err
 	}
 	if err := ShowAndSign(ctx, c, z, r, p, key); err != nil {

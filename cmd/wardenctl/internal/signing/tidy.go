@@ -6,9 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/guard"
 	"warden/guard/signer"
 	"warden/internal/namelist"
 )
@@ -40,6 +42,7 @@ version.`,
 			if err != nil {
 				return err
 			}
+			used.KeepProtected = len(z.Charter().Rules().GetTaskPolicy().GetProtectedServices()) > 0 && !ownsZone(ctx, c, z)
 			draft, stays := signer.Tidy(z.Charter(), used)
 			if err := printStays(c, stays); err != nil {
 				return err
@@ -62,6 +65,12 @@ version.`,
 	cmd.Flags().BoolVar(&force, "force", false, "also remove the older orders and versions that are in use")
 	c.SignFlags(cmd)
 	return cmd
+}
+
+// ownsZone reports whether the user has the key of an owner.
+func ownsZone(ctx context.Context, c *cli.Run, z *signer.Zone) bool {
+	_, err := keyFor(ctx, c, &guard.Review{Before: z.Charter(), Entry: &api.CharterEntry{}, Tally: guard.Tally{Owners: 1}})
+	return err == nil
 }
 
 func printStays(c *cli.Run, stays []signer.Stay) error {

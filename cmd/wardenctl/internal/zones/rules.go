@@ -22,8 +22,9 @@ import (
 
 const rulesHelp = `
 
-In a guarded zone, the owners sign every change except --offline-limit, --lost-volume and --quota. The change starts from the rules
-in the guard folder. Only a guarded zone has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`
+In a guarded zone, the owners sign every change except --offline-limit, --lost-volume, --quota, prefixes of names and ranges of ports.
+The change starts from the rules in the guard folder.
+Only a guarded zone has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`
 
 // rulesChange holds the flags of "zone update" that only a guarded zone has.
 type rulesChange struct {
@@ -92,6 +93,12 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--quota needs no signature, so it cannot be part of a proposal"),
 			"set --quota in a separate command")
 	}
+	ownedRemove, ownedAdd := r.OwnedRemove, r.OwnedAdd
+	owns := ownedRemove != nil || ownedAdd != nil
+	if owns && signing.Proposes(c) {
+		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "a proposal cannot hold %s, which needs no signature", ownedFlagsText),
+			"change these with a command of their own")
+	}
 	if err := signing.Pull(ctx, c, d, z); err != nil {
 		return false, err
 	}
@@ -110,6 +117,7 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 	}
 	proto.Reset(r)
 	r.OfflineLimitNs, r.WaitForLostVolumes, r.Quotas = offline, wait, quotas
+	r.OwnedRemove, r.OwnedAdd = ownedRemove, ownedAdd
 	if done = proto.Size(r) == 0; done {
 		c.Println(name)
 	}
@@ -175,7 +183,8 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 	}
 	for _, service := range charter.Services() {
 		t := charter.Orders(service)[0].Spec.GetTask()
-		if t != nil && (next.HostNetworkForbidden && t.SharesHostNetwork() || next.TaskPolicy.Check(t, nil) != nil) {
+		hostForbidden := next.HostNetworkForbidden && !next.TaskPolicy.AllowsHostNetwork(service)
+		if t != nil && (hostForbidden && t.SharesHostNetwork() || next.TaskPolicy.For(service).Check(t, nil) != nil) {
 			c.Warn("with these rules, service %s cannot start new tasks", service)
 		}
 	}
@@ -189,6 +198,8 @@ func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *
 	switch was, is := old.TaskPolicy, next.TaskPolicy; {
 	case is.GetSecretEnvForbidden() && !was.GetSecretEnvForbidden():
 		rule, since, meanwhile = "--secret-env forbid", warden.SecretEnvVersion, ". They give no task a secret as a variable until then"
+	case len(is.GetProtectedServices()) > len(was.GetProtectedServices()):
+		rule, since = "a protected service", warden.ProtectedVersion
 	case is.HasLogDestinations() && !was.HasLogDestinations():
 		rule, since = "a destination of logs", warden.LogForwardVersion
 	case len(is.GetShareServers()) > 0 && len(was.GetShareServers()) == 0:

@@ -40,12 +40,14 @@ func createCommand(c *cli.Run) *cobra.Command {
 		wait    *bool
 		quotas  *api.QuotaChange
 		harden  bool
+		owned   *api.Owned
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
 		Short: "Create a zone",
 		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.` +
-			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + quotaHelp,
+			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + ownedHelp + logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp +
+quotaHelp,
 		Example: `  wardenctl zone create pci
   wardenctl zone create --hardened prod
   wardenctl zone create --host-network forbid --host-port 53/udp pci
@@ -55,13 +57,14 @@ func createCommand(c *cli.Run) *cobra.Command {
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
 			policy.ExecForbidden, policy.ReadApi = noExec != nil && *noExec, readAPI != nil && *readAPI
 			request := &api.CreateZoneRequest{Name: args[0], HostNetworkForbidden: forbid, HostPorts: ports,
-				OfflineLimitNs: int64(offline), WaitForLostVolumes: wait != nil && *wait, Quotas: quotas}
+				OfflineLimitNs: int64(offline), WaitForLostVolumes: wait != nil && *wait, Quotas: quotas, Owned: owned}
 			if proto.Size(&policy) > 0 {
 				request.TaskPolicy = &policy
 			}
 			if err := d.NeedsAll(ctx, []cli.Feature{
 				{harden, hardenedVersion, "--hardened"},
 				{quotas != nil, warden.QuotasVersion, "--quota"},
+				{owned != nil, warden.OwnedVersion, ownedFlagsText},
 				{forbid || len(ports) > 0, warden.NetworksVersion, "--host-network or --host-port"},
 				{policy.SecretEnvForbidden, warden.SecretEnvVersion, "--secret-env"},
 				{policy.ExecForbidden, warden.ExecVersion, "--exec"},
@@ -85,6 +88,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 		}),
 	}
 	newZoneFlags(cmd.Flags(), &forbid, &ports, &policy)
+	ownedFlags(cmd.Flags(), &owned, "", "keep other zones from taking")
 	audienceFlag(cmd.Flags(), &policy.Audiences, "audience")
 	opt.QuotaFlag(cmd.Flags(), &quotas, "quota", "limit what the zone can use")
 	offlineFlag(cmd.Flags(), &offline)
@@ -108,11 +112,13 @@ func updateCommand(c *cli.Run) *cobra.Command {
 		Long: `Change what may run in a zone, what its tasks can reach on their nodes, and how long they run without a manager.` +
 			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + `
 
-Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` +
+Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + protectHelp + ownedHelp +
 			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + quotaHelp + rulesHelp,
 		Example: `  wardenctl zone update --host-network forbid pci
   wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci
   wardenctl zone update --cap-add NET_ADMIN default
+  wardenctl zone update --protect shop-logs --bind-mount-add /var/log shop
+  wardenctl zone update --name-prefix-add shop --port-range-add 8000-8099 shop
   wardenctl zone update --offline-limit 12h shops
   wardenctl zone update --quota tasks=200,cpus=32,memory=64g shops
   wardenctl zone update --owner-add bob.pub --owner-rm spare.pub --owner-threshold 2 --deployer-add bob.pub --deployer-threshold 2 pci`,
@@ -139,6 +145,12 @@ Running tasks continue when the zone forbids what they have, but their services 
 		}
 		servers := len(request.ShareServersAdd) + len(request.ShareServersRemove)
 		if err := d.NeedsIf(ctx, servers > 0, warden.NetworkSharesVersion, "--share-server-add or --share-server-rm"); err != nil {
+			return err
+		}
+		if err := cmp.Or(confine(&request), d.NeedsAll(ctx, []cli.Feature{
+			{request.Protect != nil || len(request.Unprotect) > 0, warden.ProtectedVersion, "--protect or --unprotect"},
+			{request.OwnedAdd != nil || request.OwnedRemove != nil, warden.OwnedVersion, ownedFlagsText},
+		})); err != nil {
 			return err
 		}
 		if proto.Size(&request) == 0 && rules.given() == "" {
@@ -187,6 +199,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
 	hardenedFlag(cmd, &harden)
+	protectFlags(cmd, &request)
+	ownedFlags(cmd.Flags(), &request.OwnedAdd, "-add", "keep other zones from taking")
+	ownedFlags(cmd.Flags(), &request.OwnedRemove, "-rm", "give up")
 	rules.addFlags(cmd)
 	c.SignFlags(cmd)
 	opt.QuotaFlag(cmd.Flags(), &request.Quotas, "quota", "limit what the zone can use")

@@ -214,6 +214,9 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 	if version >= warden.QuotasVersion {
 		f.Add("quotas", quota.Entries(z.GetQuotas())...)
 	}
+	if version >= warden.OwnedVersion {
+		f.setAside(z)
+	}
 	f.Seconds("offline_limit_seconds", z.GetOfflineLimitNs())
 	f.Flag("wait_for_lost_volumes", version >= warden.LostVolumesVersion && z.GetWaitForLostVolumes())
 }

@@ -1,0 +1,66 @@
+package state
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// This file keeps each zone out of the names and ports that another zone owns. A record keeps what
+// it had before the other zone came to own it.
+
+// owners returns the zones that own names or ports, or protect a service.
+func (x *tx) owners() []*api.Zone {
+	if x.version() < warden.OwnedVersion {
+		return nil
+	}
+	return list[*api.Zone](x.txn, api.Kind_KIND_ZONE, byOwns, yes)
+}
+
+// errOwned names the zone only to a reader who sees it.
+func (x *tx) errOwned(z *api.Zone, what, hint string) error {
+	owner := "zone " + z.GetName()
+	if s := x.reader(); s != nil && !s.sees(x.base, z) {
+		owner = "another zone"
+	}
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "%s belongs to %s", what, owner), hint)
+}
+
+// ruleOwnedNames refuses a record that takes a name from another zone.
+func ruleOwnedNames(x *tx, old, next Record) error {
+	for _, z := range x.owners() {
+		names, s := api.TakenBy(next).From(z), as[*api.Service](next).GetSpec()
+		if old == nil && z.GetTaskPolicy().Protects(s.GetName()) && x.guard().limited() {
+			names = append(names, s.GetName())
+		}
+		for _, name := range names {
+			if !slices.Contains(api.TakenBy(old).From(z), name) {
+				return x.errOwned(z, "the name "+warden.Clip(name), "choose a name that begins differently")
+			}
+		}
+	}
+	return nil
+}
+
+// portOwned refuses a published port that the service takes from another zone.
+func portOwned(x *tx, old, next *api.Service, p *api.PortConfig) error {
+	for _, z := range x.owners() {
+		had := func(h *api.PortConfig) bool { return h.GetPublished() == p.GetPublished() && old.TakesFrom(z, h) }
+		if next.TakesFrom(z, p) && !slices.ContainsFunc(old.GetPorts(), had) && !slices.ContainsFunc(old.GetSpec().GetPorts(), had) {
+			return x.errOwned(z, "port "+portKey(p.GetProtocol(), p.GetPublished()), "choose another port, or publish only the target port")
+		}
+	}
+	return nil
+}
+
+// ruleOwned refuses prefixes and ranges that are malformed, or that overlap with another zone's.
+func ruleOwned(x *tx, next *api.Zone) error {
+	for _, z := range x.owners() {
+		if what := next.GetOwned().Overlap(z.GetOwned()); what != "" && z.GetId() != next.GetId() {
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "%s overlaps with what zone %s owns", warden.Clip(what), z.GetName()),
+				"see `wardenctl zone inspect "+z.GetName()+"`")
+		}
+	}
+	return next.GetOwned().Check()
+}
