@@ -127,7 +127,8 @@ var sightScenarios = rapid.Custom(func(t *rapid.T) (s sightScenario) {
 	draw := func(zone string) tenant {
 		yes := func() bool { return oneOf(t, true, false) }
 		quotas := oneOf(t, nil, nil, map[string]int64{"tasks": 3, "stored": 20 << 10}, map[string]int64{"addresses": 256, "ports": 0, "stored": 0})
-		return tenant{zone, "sesame-" + zone, oneOf(t, 0, 1, 2, 2), yes(), yes(), yes(), yes(), zone < "x" && yes(), yes(), yes(), quotas}
+		return tenant{zone, "sesame-" + zone, oneOf(t, 0, 1, 2, 2), yes(), yes(), yes(), yes(), zone < "x" && yes(), yes(), yes(),
+			oneOf(t, true, false, false), quotas}
 	}
 	own := []tenant{draw("a"), draw("b")}
 	for i := range s.tenants {

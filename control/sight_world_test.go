@@ -52,13 +52,14 @@ type tenant struct {
 	Moved  bool   // the service was in zone x before, and a task of that time remains
 	Extras bool   // the zone has a token, a tombstone, a login and an operator
 	Past   bool   // an ended task may be removed
+	Aside  bool   // the zone owns its prefix and some ports, and protects its service
 
 	Quotas map[string]int64
 }
 
 // fullTenant returns a tenant that has everything but a past task.
 func fullTenant(zone string) tenant {
-	return tenant{zone, "sesame-" + zone, 2, true, true, true, true, zone != "x", true, false, nil}
+	return tenant{zone, "sesame-" + zone, 2, true, true, true, true, zone != "x", true, false, false, nil}
 }
 
 func steadyFile(config bool, name, value string, zones ...string) (*api.SecretReference, []store.Record) {
@@ -152,6 +153,15 @@ func (z tenant) records() []store.Record {
 	return all
 }
 
+// setAside gives the tenant's zone what Aside says. Its ports are some that the cluster chooses.
+func (z tenant) setAside(zone *api.Zone) *api.Zone {
+	if first := warden.ChosenPortMin + 2*uint32(strings.Index("xyab", z.Zone)); z.Aside {
+		zone.Owned = &api.Owned{NamePrefixes: []string{z.Zone + "-"}, PortRanges: []*api.OwnedPorts{{First: first, Last: first + 1}}}
+		zone.TaskPolicy = &api.TaskPolicy{ProtectedServices: []*api.ProtectedService{{Name: z.Zone + "-web", HostNetwork: true}}}
+	}
+	return zone
+}
+
 // leftovers returns what the tenant has from a time in which its service and its first node were in
 // zone x. value is the value of that time.
 func (z tenant) leftovers(records []store.Record, value string) []store.Record {
@@ -226,7 +236,7 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 		if z.Moved {
 			records = z.leftovers(records, foreign)
 		}
-		all = append(append(all, zone(z.Zone)), records...)
+		all = append(append(all, z.setAside(zone(z.Zone))), records...)
 		if z.Nodes > 0 {
 			one := steadyID(api.Kind_KIND_NODE, z.Zone+"-one")
 			f.liveness[one], f.waits[one] = api.Liveness_LIVENESS_READY, "192.0.2.1"

@@ -285,10 +285,14 @@ func updateZone(c *controlled) proto.Message {
 		r.CapabilityAdd, r.CapabilityDrop = []string{[]string{"NET_ADMIN", "ALL", "cap_chown", "FLY"}[c.in.pick(4)]}, []string{[]string{"RESET", "CHOWN"}[c.in.pick(2)]}
 		r.ImagesAdd = []string{[]string{"*", "host", "nginx", "nginx:1", "shop/*"}[c.in.pick(5)]}
 	}
-	if n := c.in.pick(8); n < 4 {
+	if n := c.in.pick(9); n < 4 {
 		r.OfflineLimitNs = new([]int64{0, int64(warden.OfflineLimitMin), 1, -1}[n])
-	} else if n > 4 {
-		r.Quotas = &api.QuotaChange{Set: []map[string]int64{{"tasks": 4, "stored": 8 << 10}, {"tasks": -1, "stored": -1}, {"disk": -2}}[n-5]}
+	} else if n == 4 {
+		r.Protect = &api.ProtectedService{Name: c.name(), HostNetwork: true, Capabilities: r.CapabilityAdd}
+	} else if n == 5 {
+		r.OwnedAdd = &api.Owned{NamePrefixes: []string{c.name()}, PortRanges: []*api.OwnedPorts{{First: 80, Last: uint32(79 + c.in.pick(4))}}}
+	} else if n > 5 {
+		r.Quotas = &api.QuotaChange{Set: []map[string]int64{{"tasks": 4, "stored": 8 << 10}, {"tasks": -1, "stored": -1}, {"disk": -2}}[n-6]}
 	}
 	return r
 }
@@ -394,7 +398,8 @@ func checkCreateSecret(c *controlled, k *call, before, after *store.View) {
 func mayCreateSecret(v *store.View, req proto.Message) bool {
 	r := req.(*api.CreateSecretRequest)
 	return warden.CheckNameAnyCase("secret", r.Name) == nil && v.CheckCase(api.Kind_KIND_SECRET, r.Name) == nil && v.SecretByName(r.Name) == nil && len(r.Data) > 0 &&
-		!slices.ContainsFunc(r.Zones, func(z string) bool { return v.Zone(z) == nil })
+		!slices.ContainsFunc(r.Zones, func(z string) bool { return v.Zone(z) == nil }) &&
+		!slices.ContainsFunc(v.Zones(), func(z *api.Zone) bool { return z.Owned.HasName(r.Name) && !slices.Contains(r.Zones, z.Name) })
 }
 
 // A config is no secret, so that replies and logs may have its value.

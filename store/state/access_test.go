@@ -503,6 +503,11 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 		most := drawn(t, []int64{quota.None, quota.None, 0, 8})
 		e.ok(put(e.s.View().Cluster(), func(c *api.Cluster) { c.DefaultQuotas = map[string]int64{"services": most} }))
 		defer func() { storetest.CheckQuotaUse(t, e.s.View()) }()
+		var protected *api.Service // Nobody else changes the state if the zone protects a service.
+		if rapid.IntRange(0, 3).Draw(t, "protects") == 3 {
+			e.ok(e.protect("own"), e.own("pci", 30000, 30001, "c"))
+			protected = e.service("own")
+		}
 		for range 40 {
 			operations := e.drawCommand(t)
 			if operations == nil {
@@ -511,7 +516,8 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 			c := api.Clone(storetest.Command(operations...))
 			switch rapid.IntRange(0, 7).Draw(t, "how") {
 			case 5: // Somebody else changes the state.
-				if !slices.ContainsFunc(operations, func(op *api.Operation) bool { return op.GetPut().GetObject().GetOperator() != nil }) {
+				grants := func(op *api.Operation) bool { return op.GetPut().GetObject().GetOperator() != nil }
+				if protected == nil && !slices.ContainsFunc(operations, grants) {
 					e.command(c)
 				}
 				continue
@@ -531,6 +537,9 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 				if most != quota.None && is > max(was, most) && !rollsBack {
 					t.Fatalf("zone %s has gone from %d to %d services, and its quota is %d", zone, was, is, most)
 				}
+			}
+			if protected != nil && (e.service("own").GetSpec() != protected.Spec || e.secret("own") != before.SecretByName("own")) {
+				t.Fatal("the protected service or its secret has changed")
 			}
 			for _, key := range e.lastKeys {
 				changed[key.Kind]++

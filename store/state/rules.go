@@ -18,10 +18,8 @@ import (
 // rulePut checks the change of a record from old to next, and fills in the fields of next that the
 // rules maintain. old is nil for a new record.
 func rulePut(x *tx, kind api.Kind, old, next Record) error {
-	if kind != api.Kind_KIND_TASK { // Tasks come in thousands, and have no names of their own.
-		if err := ruleOwnedNames(x, old, next); err != nil {
-			return err
-		}
+	if err := ruleOwnedNames(x, old, next); err != nil {
+		return err
 	}
 	switch n := next.(type) {
 	case *api.Cluster:

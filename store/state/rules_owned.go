@@ -10,12 +10,14 @@ import (
 // This file keeps each zone out of the names and ports that another zone owns. A record keeps what
 // it had before the other zone came to own it.
 
-// owners returns the zones that own names or ports, or protect a service.
-func (x *tx) owners() []*api.Zone {
-	if x.version() < warden.OwnedVersion {
-		return nil
+// owners returns the zones that own names or ports, or protect a service. It reads all zones.
+func (x *tx) owners() (zones []*api.Zone) {
+	for z := range every[*api.Zone](x.txn, api.Kind_KIND_ZONE) {
+		if x.version() >= warden.OwnedVersion && (z.GetOwned() != nil || len(z.GetTaskPolicy().GetProtectedServices()) > 0) {
+			zones = append(zones, z)
+		}
 	}
-	return list[*api.Zone](x.txn, api.Kind_KIND_ZONE, byOwns, yes)
+	return zones
 }
 
 // errOwned names the zone only to a reader who sees it.
@@ -29,8 +31,12 @@ func (x *tx) errOwned(z *api.Zone, what, hint string) error {
 
 // ruleOwnedNames refuses a record that takes a name from another zone.
 func ruleOwnedNames(x *tx, old, next Record) error {
+	taken := api.TakenBy(next)
+	if len(taken.Names) == 0 {
+		return nil
+	}
 	for _, z := range x.owners() {
-		names, s := api.TakenBy(next).From(z), as[*api.Service](next).GetSpec()
+		names, s := taken.From(z), as[*api.Service](next).GetSpec()
 		if old == nil && z.GetTaskPolicy().Protects(s.GetName()) && x.guard().limited() {
 			names = append(names, s.GetName())
 		}

@@ -41,7 +41,6 @@ const (
 	byBars    = "bars"   // services with anti-affinities, all under the key yes
 	byVolume  = "volume" // tasks by the IDs of the volumes that they hold
 
-	byOwns      = "owns"     // zones that own names or ports or protect a service, under the key yes
 	byRounds    = "rounds"   // jobs with rounds, all under the key yes
 	byMade      = "made"     // makers by the names of their secrets
 	byRegistry  = "registry" // logins by the host of their registry
@@ -136,12 +135,6 @@ func newSchema() [][]*index {
 	add(api.Kind_KIND_TOMBSTONE, id(),
 		many(byKey, func(o any) []string { return hashStrings(o.(*api.Tombstone).GetKeyHashes()...) }))
 	add(api.Kind_KIND_ZONE, id(),
-		one(byOwns, func(o any) string {
-			if z := o.(*api.Zone); z.GetOwned() != nil || len(z.GetTaskPolicy().GetProtectedServices()) > 0 {
-				return yes
-			}
-			return ""
-		}),
 		unique(byName, func(o any) string { return o.(*api.Zone).GetName() }))
 	add(api.Kind_KIND_TOKEN, id())
 	add(api.Kind_KIND_SERVICE, id(),

@@ -29,10 +29,10 @@ type zoneState struct {
 }
 
 // allowance is an entry of one of a zone's lists. No task uses it, so nothing is ever dialled.
-type allowance struct{ logDestination, shareServer string }
+type allowance struct{ logDestination, shareServer, protected, prefix string }
 
 var allowances = []allowance{{logDestination: "journald"}, {logDestination: "tcp://logs.example:514"},
-	{shareServer: "a.example"}, {shareServer: "b.example"}}
+	{shareServer: "a.example"}, {shareServer: "b.example"}, {protected: "platform-agent"}, {prefix: ".own"}}
 
 // zoneModel: what names a zone comes by a bind, where the zone is declared, and goes by an unbind;
 // until then the zone stays. A change of one entry of a list leaves all other entries alone.
@@ -195,6 +195,17 @@ func (c *client) changeList(at *member, zone string, entry int, allows bool) {
 	if !allows {
 		verb, r = "forbid", &api.UpdateZoneRequest{Reference: zone, LogDestinationsRemove: logs, ShareServersRemove: shares}
 	}
+	// A prefix begins with the zone's name, so that those of two zones never overlap.
+	switch a, owned := allowances[entry], (&api.Owned{NamePrefixes: []string{zone + allowances[entry].prefix}}); {
+	case a.protected != "" && allows:
+		r.Protect = &api.ProtectedService{Name: a.protected}
+	case a.protected != "":
+		r.Unprotect = []string{a.protected}
+	case a.prefix != "" && allows:
+		r.OwnedAdd = owned
+	case a.prefix != "":
+		r.OwnedRemove = owned
+	}
 	c.record("zone/"+zone, call{Verb: verb, Number: uint64(entry)}, patience, func(ctx context.Context) (uint64, any, error) {
 		_, err := at.control.UpdateZone(ctx, r)
 		return 0, nil, err
@@ -312,6 +323,9 @@ func (c *client) readZones(at *member) bool {
 			s, p := zoneState{Declared: true}, o.GetZone().GetTaskPolicy()
 			for i, a := range allowances {
 				if slices.Contains(p.GetLogDestinations(), a.logDestination) || slices.Contains(p.GetShareServers(), a.shareServer) {
+					s.Allows |= 1 << i
+				}
+				if p.Protects(a.protected) || o.GetZone().GetOwned().HasName(o.GetZone().GetName()+a.prefix) {
 					s.Allows |= 1 << i
 				}
 			}

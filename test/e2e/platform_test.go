@@ -1,0 +1,61 @@
+package e2e
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"warden/test/guardtest"
+	"warden/test/testcluster"
+)
+
+// TestServicesOfThePlatform puts an admin's agent into a team's ordinary zone and into its guarded
+// zone. Each time the agent gets its allowance, and the team gets neither the agent nor the
+// allowance.
+func TestServicesOfThePlatform(t *testing.T) {
+	t.Parallel()
+	testcluster.Root(t)
+	bobKey := guardtest.KeyFile(t, "bob")
+	z := newSignersZone(t, "--deployer", bobKey+".pub", "--host-network", "forbid")
+	alice, m := z.alice, z.m
+	z.join(z.Host("w1"), m)
+	alice.does("zone create --host-network forbid --name-prefix Shop --port-range 8000-8099 shop")
+	z.Host("w2").Join(m.Token("--zone", "shop", "worker"), m)
+	bob := z.login(m, "bob", "--role deployer --zone shop --zone pci", "WARDEN_GUARD_DIR="+z.folder, "WARDEN_SIGN_KEY="+bobKey)
+
+	logs := t.TempDir()
+	for zone, denied := range map[string]string{"shop": "may not act on", "pci": "may not act on|1 more owner must sign"} {
+		agent := zone + "-agent"
+		settings := "--zone " + zone + " --network host --stop-grace-period 0s --mount type=bind,src=" + logs + ",dst=" + logs
+		create := "service create --detach --config " + agent + " --mount src=pos,dst=/mnt --name " + agent + " " + settings + " host sleep 3600"
+		alice.says(2, "only for a whole zone", "zone update --protect "+agent+" --offline-limit 1h "+zone)
+		alice.does("zone update --protect " + agent + " --host-network allow " + zone)
+		alice.does("config create --zone " + zone + " " + agent + " -")
+		bob.says(1, denied, create)
+		alice.says(1, "add --protect "+agent, create)
+		alice.does("zone update --protect "+agent+" --bind-mount-add", logs, zone)
+		alice.does(create)
+		testcluster.AwaitRunning(t, bob, agent, 1)
+		bob.says(0, `"Allowance": \[\s+"host-network",\s+"bind-mount `, "zone inspect "+zone)
+		bob.says(1, "forbids the host network", "service create --name mine "+settings+" host true")
+		bob.says(1, "could share volume pos", "service create --name mine --network none --mount src=pos,dst=/mnt --zone "+zone+" host true")
+		for _, command := range []string{"service rm AGENT", "service scale AGENT=0", "service update --force AGENT", "config rotate AGENT -"} {
+			bob.says(1, denied+"|role admin", strings.ReplaceAll(command, "AGENT", agent))
+		}
+		alice.says(1, "remove the service", "zone update --unprotect "+agent+" "+zone)
+	}
+	bob.says(125, "may not act on service shop-agent", "service exec shop-agent true")
+	bob.says(1, "may not act on volume pos", "volume backup --live --node w2 --recipient", bobKey+".pub", "pos", filepath.Join(z.dir, "pos"))
+
+	// Only an owner tidies the agent's older config, and a new chain keeps the protection.
+	alice.does("config rotate pci-agent -")
+	bob.says(0, "only owners tidy.*nothing to remove", "zone tidy --force pci")
+	alice.does("zone guard --replace --key", z.key, "--deployer", bobKey+".pub", "pci")
+	bob.says(1, "may not act on|1 more owner must sign", "config rotate pci-agent -")
+
+	alice.says(0, "keep the names and ports that they have: config pci-agent, service pci-agent", "zone update --name-prefix-add pci- shop")
+	alice.does("zone update --name-prefix-add card --port-range-add 9000 pci")
+	bob.says(1, "the name card-web belongs to zone pci", "service create --zone shop --name card-web --network none host true")
+	bob.says(1, "the name shop-key belongs to zone shop", "secret create --zone pci shop-key -")
+	testcluster.AwaitOutput(t, m, `shop-agent: host-network(?s:.*)"name_prefixes"`, "audit", "export")
+}
