@@ -57,14 +57,18 @@ func (p *TaskPolicy) For(service string) *TaskPolicy {
 	return p
 }
 
-// CheckFor is like CheckAt, for the tasks of one service. If the service is protected, the hint of
-// a refusal does not lead an admin to loosen the rules of the whole zone.
+// CheckFor is like CheckAt, for the tasks of one service.
 func (p *TaskPolicy) CheckFor(service string, applyVersion uint32, spec, had *TaskSpec) error {
-	if applyVersion < warden.ProtectedVersion || p.Protected(service) == nil {
+	if applyVersion < warden.ProtectedVersion {
 		return p.CheckAt(applyVersion, spec, had)
 	}
-	err := p.For(service).CheckAt(applyVersion, spec, had)
-	if warden.CodeOf(err) != warden.CodeWrongZone {
+	return p.HintFor(service, p.For(service).CheckAt(applyVersion, spec, had))
+}
+
+// HintFor extends the hint of a refusal by the policy if the service is protected, so that an admin
+// does not loosen the rules of the whole zone.
+func (p *TaskPolicy) HintFor(service string, err error) error {
+	if warden.CodeOf(err) != warden.CodeWrongZone || p.Protected(service) == nil {
 		return err
 	}
 	return warden.Hint(err, warden.HintOf(err)+"; add --protect "+service+" to allow it for this service alone")

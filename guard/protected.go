@@ -81,9 +81,16 @@ func (c *Charter) checkUses(o *Order) error {
 	return nil
 }
 
-// checkNoneShutOut refuses an entry whose protected orders take a volume that the newest order of
-// another service has. Nodes would stop the tasks of that service.
-func (r *Review) checkNoneShutOut() error {
+// checkVolumesFree refuses an entry whose protected orders take a volume that deployers still have
+// a hold on: through a backup, a restore or a move, or through the newest order of another service,
+// whose tasks nodes would then stop.
+func (r *Review) checkVolumesFree() error {
+	for _, v := range r.After.Volumes() {
+		use := api.UseOfVolume(v.Volume)
+		if user := r.After.ProtectedUser(use); user != "" && r.Before.ProtectedUser(use) == "" {
+			return r.After.tidyFirst(denied("the protected service %s uses %s, but the charter allows %s", user, use, VolumeText(v)))
+		}
+	}
 	for _, service := range r.After.Services() {
 		o := r.After.Orders(service)[0]
 		if err := r.After.checkUses(o); err != nil && r.Before.checkUses(o) == nil {

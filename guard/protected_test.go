@@ -83,4 +83,8 @@ func TestOwnersSignForAProtectedService(t *testing.T) {
 
 	_, err := z.Charter.Review(propose(t, z.Charter, order(withVolume(z.Spec("agent", "ship"), "site")), owner))
 	wantCode(t, "Review(a volume of another service)", err, warden.CodeDenied)
+	z.Signer = deployer
+	z.Sign(func(d *guard.Draft) { d.AddVolume(&api.VolumeLine{Volume: "cache", Recipients: []string{"key"}}) })
+	_, err = z.Charter.Review(propose(t, z.Charter, order(more), owner))
+	wantCode(t, "Review(a volume that deployers back up)", err, warden.CodeDenied)
 }

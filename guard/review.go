@@ -38,7 +38,7 @@ func (c *Charter) Review(p *api.Proposal) (*Review, error) {
 		}
 	}
 	if protected, _ := c.Concerns(r.Entry); protected {
-		if err := r.checkNoneShutOut(); err != nil {
+		if err := r.checkVolumesFree(); err != nil {
 			return nil, err
 		}
 	}
@@ -70,5 +70,5 @@ func (c *Charter) CheckRunnable(o *Order) error {
 	if err := taskspec.RefuseGuardedAudiences(o.Spec.Task.GetIdentity().GetAudiences()); err != nil {
 		return err
 	}
-	return c.rules.TaskPolicy.CheckFor(o.Service, warden.ApplyVersion, o.Spec.Task, nil)
+	return c.rules.TaskPolicy.HintFor(o.Service, c.rules.TaskPolicy.For(o.Service).Check(o.Spec.Task, nil))
 }

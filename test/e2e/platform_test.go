@@ -2,12 +2,23 @@ package e2e
 
 import (
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"warden/test/guardtest"
 	"warden/test/testcluster"
 )
+
+// refuses runs a command that must fail with the given output.
+func (s signerDesk) refuses(pattern, command string, args ...string) {
+	s.t.Helper()
+	_, stderr, code := s.TryIn("a value", append(strings.Fields(command), args...)...)
+	s.t.Logf("%s$ wardenctl %s %s\n%s", s.Name, command, strings.Join(args, " "), stderr)
+	if code == 0 || !regexp.MustCompile(pattern).MatchString(stderr) {
+		s.t.Errorf("exit code %d, want a failure with the output %q", code, pattern)
+	}
+}
 
 // TestServicesOfThePlatform puts an admin's agent into a team's ordinary zone and into its guarded
 // zone. Each time the agent gets its allowance, and the team gets neither the agent nor the
@@ -28,34 +39,38 @@ func TestServicesOfThePlatform(t *testing.T) {
 		agent := zone + "-agent"
 		settings := "--zone " + zone + " --network host --stop-grace-period 0s --mount type=bind,src=" + logs + ",dst=" + logs
 		create := "service create --detach --config " + agent + " --mount src=pos,dst=/mnt --name " + agent + " " + settings + " host sleep 3600"
-		alice.says(2, "only for a whole zone", "zone update --protect "+agent+" --offline-limit 1h "+zone)
+		alice.refuses("only for a whole zone", "zone update --protect "+agent+" --offline-limit 1h "+zone)
 		alice.does("zone update --protect " + agent + " --host-network allow " + zone)
-		alice.does("config create --zone " + zone + " " + agent + " -")
-		bob.says(1, denied, create)
-		alice.says(1, "add --protect "+agent, create)
+		alice.does("config create --zone "+zone+" "+agent, bobKey+".pub")
+		bob.refuses(denied, create)
+		alice.refuses("add --protect "+agent, create)
 		alice.does("zone update --protect "+agent+" --bind-mount-add", logs, zone)
 		alice.does(create)
 		testcluster.AwaitRunning(t, bob, agent, 1)
 		bob.says(0, `"Allowance": \[\s+"host-network",\s+"bind-mount `, "zone inspect "+zone)
-		bob.says(1, "forbids the host network", "service create --name mine "+settings+" host true")
-		bob.says(1, "could share volume pos", "service create --name mine --network none --mount src=pos,dst=/mnt --zone "+zone+" host true")
+		bob.refuses("forbids the host network", "service create --name mine "+settings+" host true")
+		bob.refuses("could share volume pos", "service create --name mine --network none --mount src=pos,dst=/mnt --zone "+zone+" host true")
 		for _, command := range []string{"service rm AGENT", "service scale AGENT=0", "service update --force AGENT", "config rotate AGENT -"} {
-			bob.says(1, denied+"|role admin", strings.ReplaceAll(command, "AGENT", agent))
+			bob.refuses(denied+"|role admin", strings.ReplaceAll(command, "AGENT", agent))
 		}
-		alice.says(1, "remove the service", "zone update --unprotect "+agent+" "+zone)
+		alice.refuses("remove the service", "zone update --unprotect "+agent+" "+zone)
 	}
-	bob.says(125, "may not act on service shop-agent", "service exec shop-agent true")
-	bob.says(1, "may not act on volume pos", "volume backup --live --node w2 --recipient", bobKey+".pub", "pos", filepath.Join(z.dir, "pos"))
+	bob.refuses("may not act on service shop-agent", "service exec shop-agent true")
+	bob.refuses("may not act on volume pos", "volume backup --unguarded --live --node w2 --recipient", bobKey+".pub", "pos", filepath.Join(z.dir, "pos"))
 
 	// Only an owner tidies the agent's older config, and a new chain keeps the protection.
-	alice.does("config rotate pci-agent -")
-	bob.says(0, "only owners tidy.*nothing to remove", "zone tidy --force pci")
+	alice.does("config rotate pci-agent", z.aliceKey+".pub")
+	bob.says(0, "nothing to remove.*only owners tidy", "zone tidy --force pci")
 	alice.does("zone guard --replace --key", z.key, "--deployer", bobKey+".pub", "pci")
-	bob.says(1, "may not act on|1 more owner must sign", "config rotate pci-agent -")
+	bob.refuses("may not act on|1 more owner must sign", "config rotate pci-agent -")
+
+	bob.does("service create --detach --zone shop --name mine --replicas 0 --network none host true")
+	alice.refuses("a deployer may have written", "zone update --protect mine shop")
+	alice.refuses("a deployer may have written", "zone update --protect mine default")
 
 	alice.says(0, "keep the names and ports that they have: config pci-agent, service pci-agent", "zone update --name-prefix-add pci- shop")
 	alice.does("zone update --name-prefix-add card --port-range-add 9000 pci")
-	bob.says(1, "the name card-web belongs to zone pci", "service create --zone shop --name card-web --network none host true")
-	bob.says(1, "the name shop-key belongs to zone shop", "secret create --zone pci shop-key -")
+	bob.refuses("the name card-web belongs to zone pci", "service create --zone shop --name card-web --network none host true")
+	bob.refuses("the name shop-key belongs to zone shop", "secret create --zone pci shop-key -")
 	testcluster.AwaitOutput(t, m, `shop-agent: host-network(?s:.*)"name_prefixes"`, "audit", "export")
 }

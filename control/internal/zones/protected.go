@@ -38,6 +38,11 @@ func protectionChange(v *store.View, op string, r *api.UpdateZoneRequest, now, n
 			return nil, warden.Hint(warden.Wrap(op, err), "use the service's spelling, or remove the service")
 		}
 	} else if zone := s.Spec.Task.Zone; zone != next.Name {
+		// The service may have left tasks of a deployer's spec behind in this zone.
+		if s.DeployerWrote || s.Author == "" {
+			return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "zone %s has a service %s, which a deployer may have written", zone, name),
+				"remove that service, or protect another name")
+		}
 		warnings = append(warnings, "service "+name+" is in zone "+zone+", where this protection does not apply")
 	}
 	if len(next.TaskPolicy.Protected(name).Allowance()) > 0 {
