@@ -17,9 +17,10 @@ import (
 var may = map[string]string{
 	".":                  "",
 	"taskspec":           ". internal/shellword",
-	"api":                ". internal/fieldrule taskspec internal/callrule internal/shellword",
+	"api":                ". internal/egress internal/namelist internal/fieldrule taskspec internal/callrule internal/shellword",
 	"internal/callrule":  "",
 	"internal/chans":     "",
+	"internal/egress":    ". internal/shellword",
 	"internal/fieldrule": ".",
 	"internal/sensitive": ".",
 	"internal/durable":   ".",
@@ -107,27 +108,27 @@ var may = map[string]string{
 	"zoneview":             ". internal/fieldrule api",
 	"zoneview/feed":        ". api store zoneview",
 	"readapi":              ". api dockerapi executor zoneview internal/durable internal/unixsocket",
-	"network/rules":        ". api network internal/netdump internal/thread",
+	"network/rules":        ". internal/egress api network internal/netdump internal/thread",
 	"network/tunnel":       ". api network internal/cgroups internal/systemd internal/unixsocket",
-	"network/names":        ". api network internal/fairshare internal/netns internal/servicehost",
+	"network/names":        ". internal/egress api network internal/fairshare internal/netns internal/servicehost",
 	"internal/fairshare":   "",
 	"internal/servicehost": "",
 	"internal/keystore":    ". executor internal/sensitive",
 	"identity/workloadapi": ". executor executor/confine internal/fairshare internal/jwtsvid internal/sensitive",
 	"network/ready":        ". api internal/netns",
-	"network/plane": ". api guard network network/vetted network/names network/ready network/rules network/tunnel " +
+	"network/plane": ". internal/shellword api guard network network/vetted network/names network/ready network/rules network/tunnel " +
 		"internal/durable internal/hosttasks internal/netns internal/systemd internal/unixsocket",
 	"tmpfsmount":       ". taskspec internal/sensitive internal/thread",
-	"executor":         ". taskspec internal/sensitive",
+	"executor":         ". internal/egress taskspec internal/sensitive",
 	"executor/confine": "",
 	"executor/health":  ". executor executor/confine taskspec internal/drain internal/unixsocket",
 	"executor/mounts":  ". executor/confine taskspec internal/durable internal/thread internal/shellword",
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
-	"executor/process": ". executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
+	"executor/process": ". internal/egress executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
 		"executor/internal/netshare executor/internal/meter " +
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
-	"executor/docker": ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
+	"executor/docker": ". internal/egress executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
 		"executor/internal/netshare executor/internal/meter internal/cgroups " +
 		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host internal/unixsocket",
@@ -138,7 +139,7 @@ var may = map[string]string{
 		" agent/internal/logforward agent/internal/transfer executor/mounts",
 	"agent/internal/transfer":   ". api taskspec guard backup/backupkey executor/mounts internal/durable internal/volumetar",
 	"internal/volumetar":        ".",
-	"agent/internal/logforward": ". api executor taskspec internal/durable",
+	"agent/internal/logforward": ". internal/egress api executor taskspec internal/durable",
 	"orchestrator":              ". internal/fieldrule api store scheduler taskspec internal/tally",
 
 	"control": ". api store" +
@@ -152,7 +153,7 @@ var may = map[string]string{
 		"internal/browse internal/oidcrule policy store" + belowControl("report needs lookup guarded"),
 	"control/internal/secrets":  handlers + " internal/quota internal/sensitive secrets secrets/recipe",
 	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth",
-	"control/internal/networks": handlers + " internal/shellword",
+	"control/internal/networks": handlers + " internal/egress internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
 	"control/internal/tasks":    handlers + " internal/logplace",
 	"control/internal/usage":    handlers,
@@ -208,7 +209,7 @@ var may = map[string]string{
 		"internal/sensitive dockertls discovery tokens internal/keyio backup internal/backupcmd " +
 		"internal/pasted internal/releases internal/namelist guard cmd/warden/internal/devnet",
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
-	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
+	"cmd/wardenctl": ". internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/idtoken internal/oidcrule" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
@@ -222,7 +223,7 @@ var may = map[string]string{
 	"executor/internal/etcfile": "executor taskspec",
 	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner internal/hosttasks",
 
-	"executor/internal/netshare": ". executor executor/mounts taskspec internal/sensitive internal/thread",
+	"executor/internal/netshare": ". internal/egress executor executor/mounts taskspec internal/sensitive internal/thread",
 }
 
 // handlers is what every package of control's handlers may import.

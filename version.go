@@ -197,4 +197,6 @@ const (
 	ProtectedVersion = 13
 	// OwnedVersion lets a zone own prefixes of names and ranges of published ports.
 	OwnedVersion = 13
+	// EgressVersion lets a zone list the addresses outside the cluster that its tasks may reach.
+	EgressVersion = 13
 )

@@ -164,7 +164,7 @@ func (a *Agent) obeyCharter() {
 	charter := a.cfg.Guard.Charter()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.hostForbidden, a.taskPolicy = charter.Rules().GetHostNetworkForbidden(), charter.Rules().GetTaskPolicy()
+	a.hostForbidden, a.taskPolicy = api.ForbidsHostNetwork(charter.Rules()), charter.Rules().GetTaskPolicy()
 	a.logs.Rule(charter.Zone(), a.taskPolicy)
 	for _, t := range a.tasks {
 		t.obey(charter)

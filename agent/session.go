@@ -361,7 +361,7 @@ func (a *Agent) rule(s *session, set *api.AssignmentSet) {
 	}
 	a.ruleExecs(s, set.GetTaskPolicy())
 	a.logs.Rule(set.GetZone(), set.GetTaskPolicy())
-	a.hostForbidden, a.taskPolicy = set.GetHostNetworkForbidden(), set.GetTaskPolicy()
+	a.hostForbidden, a.taskPolicy = api.ForbidsHostNetwork(set), set.GetTaskPolicy()
 	a.nodeAddress, a.viewRefusal = set.GetNodeAddress(), viewRefusalOf(a.taskPolicy)
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/api"
 	"warden/executor"
 )
 
@@ -15,7 +16,8 @@ const sharesPause = time.Second
 
 // shares is the state of a task's network shares. Agent.mu guards it.
 type shares struct {
-	silent []string // the servers that do not answer
+	silent    []string        // the servers that do not answer
+	allowedBy *api.TaskPolicy // the latest policy that the shares were checked against
 }
 
 // problem names the silent servers for the task's status.
@@ -48,5 +50,27 @@ func (s *shares) follow(ctx context.Context, t *task) {
 	})
 	for hasShares && warden.Sleep(ctx, sharesPause) {
 		look()
+		s.obeyEgress(t, user)
+	}
+}
+
+// obeyEgress stops the task if the zone's egress list forbids a share that the task has mounted.
+// Nothing else ends the connection of a mount.
+func (s *shares) obeyEgress(t *task, user executor.ShareUser) {
+	t.a.mu.Lock()
+	policy := t.a.taskPolicy
+	isDue := policy.GetEgressListed() && policy != s.allowedBy && !t.stopping
+	t.a.mu.Unlock()
+	if !isDue {
+		return
+	}
+	calls, list := user.ShareCalls(), policy.EgressList()
+	t.a.mu.Lock()
+	defer t.a.mu.Unlock()
+	for _, call := range calls {
+		if s.allowedBy = policy; !list.Allows(call) {
+			t.a.cfg.Logger.Info("stopping a task whose share the egress list forbids", "task_id", t.id, "share", call.String())
+			t.order(false)
+		}
 	}
 }

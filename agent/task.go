@@ -230,6 +230,9 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 		return nil, err
 	}
 	spec.Container = policy.Values().Grant(spec.Container)
+	if slices.ContainsFunc(spec.Mounts, taskspec.Mount.IsShare) {
+		spec.Egress = policy.EgressList()
+	}
 	for i := range spec.Mounts {
 		m := &spec.Mounts[i]
 		*m = m.Effective()

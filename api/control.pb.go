@@ -3075,8 +3075,13 @@ type UpdateZoneRequest struct {
 	// The names of the services whose protection and allowance end.
 	Unprotect []string `protobuf:"bytes,232,rep,name=unprotect,proto3" json:"unprotect,omitempty"`
 	// See Zone.owned. Removals are applied before owned_add.
-	OwnedRemove   *Owned `protobuf:"bytes,233,opt,name=owned_remove,json=ownedRemove,proto3" json:"owned_remove,omitempty"`
-	OwnedAdd      *Owned `protobuf:"bytes,234,opt,name=owned_add,json=ownedAdd,proto3" json:"owned_add,omitempty"`
+	OwnedRemove *Owned `protobuf:"bytes,233,opt,name=owned_remove,json=ownedRemove,proto3" json:"owned_remove,omitempty"`
+	OwnedAdd    *Owned `protobuf:"bytes,234,opt,name=owned_add,json=ownedAdd,proto3" json:"owned_add,omitempty"`
+	// If absent, the setting is unchanged. See TaskPolicy.egress_listed.
+	EgressListed *bool `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3,oneof" json:"egress_listed,omitempty"`
+	// See TaskPolicy.egress_allowed. Removals are applied before egress_add.
+	EgressRemove  []string `protobuf:"bytes,241,rep,name=egress_remove,json=egressRemove,proto3" json:"egress_remove,omitempty"`
+	EgressAdd     []string `protobuf:"bytes,242,rep,name=egress_add,json=egressAdd,proto3" json:"egress_add,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3335,6 +3340,27 @@ func (x *UpdateZoneRequest) GetOwnedAdd() *Owned {
 	return nil
 }
 
+func (x *UpdateZoneRequest) GetEgressListed() bool {
+	if x != nil && x.EgressListed != nil {
+		return *x.EgressListed
+	}
+	return false
+}
+
+func (x *UpdateZoneRequest) GetEgressRemove() []string {
+	if x != nil {
+		return x.EgressRemove
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetEgressAdd() []string {
+	if x != nil {
+		return x.EgressAdd
+	}
+	return nil
+}
+
 type CreateNetworkRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3435,7 +3461,10 @@ type DiagnoseNetworkRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to two references to services. With none, all nodes are checked. With one, the paths to that
 	// service are checked. With two, the paths from the first service to the second are checked.
-	Services      []string `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
+	Services []string `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
+	// An IP address with a port, such as "10.1.2.3:5432". If set, services must have one reference,
+	// and the path from that service to the address is checked. Requires apply version 13.
+	Destination   string `protobuf:"bytes,240,opt,name=destination,proto3" json:"destination,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3475,6 +3504,13 @@ func (x *DiagnoseNetworkRequest) GetServices() []string {
 		return x.Services
 	}
 	return nil
+}
+
+func (x *DiagnoseNetworkRequest) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
 }
 
 type DiagnoseNetworkReply struct {
@@ -7935,7 +7971,7 @@ const file_control_proto_rawDesc = "" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
 	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\x12'\n" +
-	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\"\x88\r\n" +
+	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\"\x8b\x0e\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
 	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x129\n" +
@@ -7971,7 +8007,11 @@ const file_control_proto_rawDesc = "" +
 	"\bwithdraw\x18\xe7\x01 \x01(\v2\x1b.warden.v1.ProtectedServiceR\bwithdraw\x12\x1d\n" +
 	"\tunprotect\x18\xe8\x01 \x03(\tR\tunprotect\x124\n" +
 	"\fowned_remove\x18\xe9\x01 \x01(\v2\x10.warden.v1.OwnedR\vownedRemove\x12.\n" +
-	"\towned_add\x18\xea\x01 \x01(\v2\x10.warden.v1.OwnedR\bownedAddB\x19\n" +
+	"\towned_add\x18\xea\x01 \x01(\v2\x10.warden.v1.OwnedR\bownedAdd\x12)\n" +
+	"\regress_listed\x18\xf0\x01 \x01(\bH\bR\fegressListed\x88\x01\x01\x12$\n" +
+	"\regress_remove\x18\xf1\x01 \x03(\tR\fegressRemove\x12\x1e\n" +
+	"\n" +
+	"egress_add\x18\xf2\x01 \x03(\tR\tegressAddB\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
@@ -7979,7 +8019,8 @@ const file_control_proto_rawDesc = "" +
 	"\t_read_apiB\x0e\n" +
 	"\f_log_forwardB\x18\n" +
 	"\x16_wait_for_lost_volumesB\x17\n" +
-	"\x15_secret_env_forbidden\"\x98\x03\n" +
+	"\x15_secret_env_forbiddenB\x10\n" +
+	"\x0e_egress_listed\"\x98\x03\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -7995,9 +8036,10 @@ const file_control_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"4\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"W\n" +
 	"\x16DiagnoseNetworkRequest\x12\x1a\n" +
-	"\bservices\x18\x01 \x03(\tR\bservices\"\x8e\x01\n" +
+	"\bservices\x18\x01 \x03(\tR\bservices\x12!\n" +
+	"\vdestination\x18\xf0\x01 \x01(\tR\vdestination\"\x8e\x01\n" +
 	"\x14DiagnoseNetworkReply\x122\n" +
 	"\bfindings\x18\x01 \x03(\v2\x16.warden.v1.NodeFindingR\bfindings\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\rR\x05nodes\x12,\n" +

@@ -1641,7 +1641,10 @@ type NetworkSettings struct {
 	// The ports of the node that its tasks may connect to.
 	HostPorts []*HostPort `protobuf:"bytes,7,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`
 	// The first of the two UDP ports for new tunnel keys, or 0 for the default.
-	DataPathPort  uint32 `protobuf:"varint,20,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	DataPathPort uint32 `protobuf:"varint,20,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	// See TaskPolicy.egress_listed and TaskPolicy.egress_allowed.
+	EgressListed  bool     `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3" json:"egress_listed,omitempty"`
+	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1730,6 +1733,20 @@ func (x *NetworkSettings) GetDataPathPort() uint32 {
 		return x.DataPathPort
 	}
 	return 0
+}
+
+func (x *NetworkSettings) GetEgressListed() bool {
+	if x != nil {
+		return x.EgressListed
+	}
+	return false
+}
+
+func (x *NetworkSettings) GetEgressAllowed() []string {
+	if x != nil {
+		return x.EgressAllowed
+	}
+	return nil
 }
 
 // NetworkScope carries part of one table that the node keeps a copy of. There are three kinds of
@@ -2729,7 +2746,7 @@ const file_node_proto_rawDesc = "" +
 	"NetworkSet\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x126\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1a.warden.v1.NetworkSettingsR\bsettings\x12/\n" +
-	"\x06scopes\x18\x03 \x03(\v2\x17.warden.v1.NetworkScopeR\x06scopes\"\xf5\x01\n" +
+	"\x06scopes\x18\x03 \x03(\v2\x17.warden.v1.NetworkScopeR\x06scopes\"\xc3\x02\n" +
 	"\x0fNetworkSettings\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x18\n" +
@@ -2739,7 +2756,9 @@ const file_node_proto_rawDesc = "" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x122\n" +
 	"\n" +
 	"host_ports\x18\a \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x12$\n" +
-	"\x0edata_path_port\x18\x14 \x01(\rR\fdataPathPort\"\xab\x03\n" +
+	"\x0edata_path_port\x18\x14 \x01(\rR\fdataPathPort\x12$\n" +
+	"\regress_listed\x18\xf0\x01 \x01(\bR\fegressListed\x12&\n" +
+	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\"\xab\x03\n" +
 	"\fNetworkScope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +

@@ -4447,8 +4447,16 @@ type TaskPolicy struct {
 	// The services of the platform, sorted by name. They need not exist.
 	// Requires apply version 13.
 	ProtectedServices []*ProtectedService `protobuf:"bytes,230,rep,name=protected_services,json=protectedServices,proto3" json:"protected_services,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// If true, tasks reach only those addresses outside the cluster that egress_allowed lists, and
+	// may use neither the host network nor an engine's bridge.
+	// Requires apply version 13.
+	EgressListed bool `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3" json:"egress_listed,omitempty"`
+	// The entries of the egress list, sorted, as package internal/egress spells them. They have no
+	// effect without egress_listed.
+	// Requires apply version 13.
+	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskPolicy) Reset() {
@@ -4582,6 +4590,20 @@ func (x *TaskPolicy) GetShareServers() []string {
 func (x *TaskPolicy) GetProtectedServices() []*ProtectedService {
 	if x != nil {
 		return x.ProtectedServices
+	}
+	return nil
+}
+
+func (x *TaskPolicy) GetEgressListed() bool {
+	if x != nil {
+		return x.EgressListed
+	}
+	return false
+}
+
+func (x *TaskPolicy) GetEgressAllowed() []string {
+	if x != nil {
+		return x.EgressAllowed
 	}
 	return nil
 }
@@ -9344,7 +9366,7 @@ const file_objects_proto_rawDesc = "" +
 	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1d\n" +
 	"\n" +
-	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xe9\x04\n" +
+	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xb7\x05\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -9364,7 +9386,9 @@ const file_objects_proto_rawDesc = "" +
 	" \x01(\bR\x12secretEnvForbidden\x12\x1c\n" +
 	"\taudiences\x18\v \x03(\tR\taudiences\x12#\n" +
 	"\rshare_servers\x18F \x03(\tR\fshareServers\x12K\n" +
-	"\x12protected_services\x18\xe6\x01 \x03(\v2\x1b.warden.v1.ProtectedServiceR\x11protectedServices\"O\n" +
+	"\x12protected_services\x18\xe6\x01 \x03(\v2\x1b.warden.v1.ProtectedServiceR\x11protectedServices\x12$\n" +
+	"\regress_listed\x18\xf0\x01 \x01(\bR\fegressListed\x12&\n" +
+	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\"\xcf\x03\n" +

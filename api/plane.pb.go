@@ -175,7 +175,10 @@ type PlaneCharter struct {
 	// The specs of all listed orders.
 	Orders []*ServiceSpec `protobuf:"bytes,5,rep,name=orders,proto3" json:"orders,omitempty"`
 	// WireGuard's preshared key. Empty if the node lacks the zone key that the charter names.
-	PresharedKey  []byte `protobuf:"bytes,6,opt,name=preshared_key,json=presharedKey,proto3" json:"preshared_key,omitempty"`
+	PresharedKey []byte `protobuf:"bytes,6,opt,name=preshared_key,json=presharedKey,proto3" json:"preshared_key,omitempty"`
+	// See TaskPolicy.egress_listed and TaskPolicy.egress_allowed.
+	EgressListed  bool     `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3" json:"egress_listed,omitempty"`
+	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +251,20 @@ func (x *PlaneCharter) GetOrders() []*ServiceSpec {
 func (x *PlaneCharter) GetPresharedKey() []byte {
 	if x != nil {
 		return x.PresharedKey
+	}
+	return nil
+}
+
+func (x *PlaneCharter) GetEgressListed() bool {
+	if x != nil {
+		return x.EgressListed
+	}
+	return false
+}
+
+func (x *PlaneCharter) GetEgressAllowed() []string {
+	if x != nil {
+		return x.EgressAllowed
 	}
 	return nil
 }
@@ -557,7 +574,7 @@ const file_plane_proto_rawDesc = "" +
 	"\x03lag\x18\a \x01(\tR\x03lag\x1a7\n" +
 	"\tHaveEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x84\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd2\x02\n" +
 	"\fPlaneCharter\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12#\n" +
 	"\raddress_pools\x18\x02 \x03(\tR\faddressPools\x122\n" +
@@ -565,7 +582,9 @@ const file_plane_proto_rawDesc = "" +
 	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x122\n" +
 	"\bnetworks\x18\x04 \x03(\v2\x16.warden.v1.NetworkLineR\bnetworks\x12.\n" +
 	"\x06orders\x18\x05 \x03(\v2\x16.warden.v1.ServiceSpecR\x06orders\x12#\n" +
-	"\rpreshared_key\x18\x06 \x01(\fR\fpresharedKey\"7\n" +
+	"\rpreshared_key\x18\x06 \x01(\fR\fpresharedKey\x12$\n" +
+	"\regress_listed\x18\xf0\x01 \x01(\bR\fegressListed\x12&\n" +
+	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\"7\n" +
 	"\n" +
 	"PlanePorts\x12)\n" +
 	"\x05ports\x18\x01 \x03(\v2\x13.warden.v1.HostPortR\x05ports\"\x81\x01\n" +

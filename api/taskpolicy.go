@@ -35,6 +35,10 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 		p = Clone(p)
 		p.ProtectedServices = nil
 	}
+	if applyVersion < warden.EgressVersion && p.HasEgress() {
+		p = Clone(p)
+		p.EgressListed, p.EgressAllowed = false, nil
+	}
 	added := p.GetCapabilityAdd()
 	if applyVersion >= warden.PrivilegesVersion || slices.Contains(added, "SYS_CHROOT") || slices.Contains(added, "ALL") {
 		return p
@@ -51,7 +55,7 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 // service's current task spec, or nil for a new service.
 func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
 	return cmp.Or(checkPolicy(p.Values(), spec, had, spec.GetIdentity().GetDnsNames()), p.checkAudiences(spec, had),
-		p.checkLogForward(spec, had))
+		p.checkLogForward(spec, had), p.checkBridge(spec, had))
 }
 
 // CheckAt is like Check, with the rules and the hints of an apply version.
@@ -65,7 +69,7 @@ func (p *TaskPolicy) CheckAt(applyVersion uint32, spec, had *TaskSpec) error {
 	if err := checkPolicy(values, spec, had, spec.GetIdentity().GetDnsNames()); err != nil || applyVersion < warden.AudiencesVersion {
 		return err
 	}
-	return cmp.Or(p.checkAudiences(spec, had), p.checkLogForward(spec, had))
+	return cmp.Or(p.checkAudiences(spec, had), p.checkLogForward(spec, had), p.checkBridge(spec, had))
 }
 
 func (p *TaskPolicy) checkAudiences(spec, had *TaskSpec) error {

@@ -14,6 +14,7 @@ import (
 func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
 	next, err := new(TaskPolicy).Changed(&UpdateZoneRequest{SecretEnvForbidden: new(p.GetSecretEnvForbidden()),
 		LogDestinationsAdd: p.GetLogDestinations(), LogForward: new(p.GetLogForward()),
+		EgressListed: new(p.GetEgressListed()), EgressAdd: p.GetEgressAllowed(),
 		Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
 		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns(),
 		AudiencesAdd: p.GetAudiences(), ShareServersAdd: p.GetShareServers()})
@@ -56,7 +57,7 @@ func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
 	next.BindMounts = append(next.BindMounts, r.GetBindMountsAdd()...)
 	slices.Sort(next.BindMounts)
 	next.BindMounts = slices.Compact(next.BindMounts)
-	if err := next.changeLogs(r); err != nil {
+	if err := cmp.Or(next.changeLogs(r), next.changeEgress(r)); err != nil {
 		return nil, err
 	}
 	next.ShareServers = taskspec.ChangeShareServers(next.ShareServers, r.GetShareServersRemove(), r.GetShareServersAdd())

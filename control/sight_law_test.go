@@ -276,6 +276,8 @@ func drawField(t *rapid.T, method string, kind api.Kind, f protoreflect.FieldDes
 		return api.Control_UpdateService_FullMethodName
 	case name == "code":
 		return string(warden.CodeInvalid)
+	case name == "destination" && method == "DiagnoseNetwork":
+		return sometimes(oneOf(t, "10.1.2.3:5432", "10.1.2.3:22", "10.0.0.1:30000", "10.0.1.1:30000", "10.0.3.1:80"))
 	case name == "signal":
 		return "HUP"
 	case name == "since_ns":

@@ -210,6 +210,9 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 		if i := slices.IndexFunc(tenants, func(z tenant) bool { return z.Zone == name }); i >= 0 {
 			z.Quotas = tenants[i].Quotas
 		}
+		if name == "b" || name == "y" {
+			z.TaskPolicy = &api.TaskPolicy{EgressListed: true, EgressAllowed: []string{"10.1.2.3:5432/tcp"}}
+		}
 		return z
 	}
 	all := []store.Record{c, m, alice, zone(warden.DefaultZone), steadyNetwork("shared", "a", "b", "x"),

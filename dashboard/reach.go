@@ -52,6 +52,10 @@ func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 		say("Whoever reaches one of these nodes can call every port on which the tasks listen.")
 	case row.Net == netBridge:
 		say("Its tasks are on the Docker Engine's default bridge. They can call the other containers on that bridge, their nodes, all published ports and hosts outside the cluster.")
+	case s.hasEgress(specs[0]) && slices.ContainsFunc(s.zones, func(z *api.Zone) bool {
+		return z.GetName() == row.Zone && z.GetTaskPolicy().GetEgressListed()
+	}):
+		say("Its tasks can call all published ports. Outside the cluster, they can call only the addresses on their zone's egress list.")
 	case s.hasEgress(specs[0]):
 		say("Its tasks can call all published ports, and hosts outside the cluster.")
 	default:

@@ -142,7 +142,7 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 	if d := policy.TaskMayRun(task.GetSpec().GetZone(), node.GetZone(), known); !d.Allow {
 		return nil, d.Reason
 	}
-	if setting := tooNew(node, task); setting != "" {
+	if setting := tooNew(node, v.Zone(node.GetZone()), task); setting != "" {
 		return nil, "the node's daemon is too old for " + setting
 	}
 	if task.GetDesiredState() != api.TaskState_TASK_RUNNING || task.GetStatus().GetState().Ended() {
@@ -178,7 +178,7 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 // tooNew names a setting of the task that would make the node refuse its whole assignment or start
 // the task without its identity, or returns "". A node has such a task, running or ended, after it
 // has gone back to an older release.
-func tooNew(node *api.Node, task *api.Task) string {
+func tooNew(node *api.Node, zone *api.Zone, task *api.Task) string {
 	version, spec := node.GetDescription().GetApplyVersion(), task.GetSpec()
 	switch {
 	case version < warden.CapitalsVersion && task.NeedsCapitals():
@@ -189,6 +189,11 @@ func tooNew(node *api.Node, task *api.Task) string {
 		return "--identity"
 	case version < warden.RoundsVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING && len(fieldrule.Newer(spec, warden.GuardVersion)) > 0:
 		return "--makes, --audience, --log-driver, volume-opt or env= of a secret"
+	// A task that the node has already taken keeps running, and the cluster's status names the
+	// node.
+	case version < warden.EgressVersion && zone.GetTaskPolicy().GetEgressListed() && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
+		task.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED:
+		return "the egress list of its zone"
 	}
 	return ""
 }

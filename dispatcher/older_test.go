@@ -12,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store"
+	"warden/store/storetest"
 )
 
 // A node that has gone back to an older release connects before its record shows that. It does not
@@ -35,6 +36,34 @@ func TestNodeOfAnOlderReleaseGetsNoShare(t *testing.T) {
 			})
 			if got != want {
 				t.Errorf("a node of apply version %d gets %d tasks, want %d", version, got, want)
+			}
+		})
+	}
+}
+
+// A task that already runs on an older node stays there.
+func TestNodeOfAnOlderReleaseGetsNoNewTaskUnderAnEgressList(t *testing.T) {
+	for state, want := range map[api.TaskState]int{api.TaskState_TASK_ASSIGNED: 0, api.TaskState_TASK_RUNNING: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			web := task('a', strings.Repeat("n", warden.IDLength))
+			web.Status = &api.TaskStatus{State: state}
+			m, got := newManager(t, store.Wrap(web)), -1
+			zone := api.Clone(m.store.View().Zone(web.Spec.Zone))
+			zone.TaskPolicy = &api.TaskPolicy{EgressListed: true}
+			storetest.Propose(t, m.store, store.Put(zone, zone.Meta.GetVersion()))
+			_, _ = m.serve(t.Context(), &node{
+				describe: func(context.Context) (*api.DescribeReply, error) {
+					return &api.DescribeReply{TimeNs: time.Now().UnixNano(),
+						Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.EgressVersion - 1}}, nil
+				},
+				assign: func(s grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
+					set, err := s.Recv()
+					got = len(set.GetPutTasks())
+					return err
+				},
+			})
+			if got != want {
+				t.Errorf("an older node gets %d tasks in the state %v, want %d", got, state, want)
 			}
 		})
 	}

@@ -34,6 +34,7 @@ func Zone(z *api.Zone) Object {
 	if len(policy.Audiences) > 0 {
 		view = append(view, Member{"Audiences", List(policy.Audiences)})
 	}
+	view = append(view, Member{"Egress", egressMode(z)}, Member{"EgressAllowed", List(z.GetTaskPolicy().GetEgressAllowed())})
 	view = append(view, ifAny("ShareServers", policy.ShareServers)...)
 	view = append(view, ifAny("LogDestinations", z.GetTaskPolicy().GetLogDestinations())...)
 	if destination := z.GetTaskPolicy().GetLogForward(); destination != "" {
@@ -71,9 +72,17 @@ func SecretEnv(z *api.Zone) string {
 	return "allow"
 }
 
+// egressMode says whether the zone's egress list is in force.
+func egressMode(z *api.Zone) string {
+	if z.GetTaskPolicy().GetEgressListed() {
+		return "listed"
+	}
+	return "open"
+}
+
 // HostNetwork says whether tasks of the zone may share their node's network.
 func HostNetwork(z *api.Zone) string {
-	if z.GetHostNetworkForbidden() {
+	if api.ForbidsHostNetwork(z) {
 		return "forbid"
 	}
 	return "allow"

@@ -20,6 +20,7 @@ import (
 	"context"
 	"time"
 
+	"warden/internal/egress"
 	"warden/internal/sensitive"
 	"warden/taskspec"
 )
@@ -60,6 +61,9 @@ type Spec struct {
 	// later, the namespace and its devices are removed. If Connect is nil, the task has only the
 	// loopback device.
 	Connect func(ctx context.Context, netns string) error
+
+	// Egress limits the addresses from which the task's shares are mounted. nil allows all.
+	Egress *egress.List
 
 	// Attach, unless it is nil, is called by Start when the image is ready and the program has not
 	// run yet. A client that attaches during the call misses none of the program's output. The
@@ -209,6 +213,9 @@ type ShareUser interface {
 	// SilentServers returns the servers of the running task's shares that have stopped answering,
 	// sorted. It never waits for a server.
 	SilentServers() []string
+	// ShareCalls returns what the running task's shares need of the zone's egress list. The result
+	// is empty for a moment after the start. It never waits for a server.
+	ShareCalls() []egress.Rule
 }
 
 // Health is the result of a task's health checks.

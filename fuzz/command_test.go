@@ -68,6 +68,7 @@ var commands = sync.OnceValue(func() [][]byte {
 	zoned.Meta, zoned.HostPorts, zoned.HostNetworkForbidden = &api.Meta{Version: 1}, []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_UDP, Port: 53}}, true
 	zoned.Owned = &api.Owned{NamePrefixes: []string{"s"}, PortRanges: []*api.OwnedPorts{{First: 8000, Last: 8001}}}
 	zoned.TaskPolicy = &api.TaskPolicy{ProtectedServices: []*api.ProtectedService{{Name: "shop", BindMounts: []string{"/var/log"}}}}
+	zoned.TaskPolicy.EgressListed, zoned.TaskPolicy.EgressAllowed = true, []string{"0.0.0.0/0:443/tcp", "10.1.2.3:1-9000/tcp"}
 	pooled := storetest.Cluster(commandID(0))
 	pooled.Meta, pooled.AddressPools, pooled.AddressMaskLength = &api.Meta{Version: 1}, []string{"10.192.0.0/12", "172.16.0.0/24"}, 28
 	direct := api.Clone(shop)

@@ -275,6 +275,10 @@ func (c *controlled) hostPorts() (ports []*api.HostPort) {
 	return ports
 }
 
+func (c *controlled) destination() string {
+	return []string{"", "10.1.2.3:5432", "10.1.2.3:53", "0.0.0.0/0:1-9000", "10.1.2.3", "[::1]:80/udp", "10.1.2.3/8", "db:80"}[c.in.pick(8)]
+}
+
 func updateZone(c *controlled) proto.Message {
 	r := &api.UpdateZoneRequest{Reference: c.ref(api.Kind_KIND_ZONE), HostPortsAdd: c.hostPorts(), HostPortsRemove: c.hostPorts()}
 	if n := c.in.pick(8); n < 4 { // forbidden now and then: services need it
@@ -293,6 +297,9 @@ func updateZone(c *controlled) proto.Message {
 		r.OwnedAdd = &api.Owned{NamePrefixes: []string{c.name()}, PortRanges: []*api.OwnedPorts{{First: 80, Last: uint32(79 + c.in.pick(4))}}}
 	} else if n > 5 {
 		r.Quotas = &api.QuotaChange{Set: []map[string]int64{{"tasks": 4, "stored": 8 << 10}, {"tasks": -1, "stored": -1}, {"disk": -2}}[n-6]}
+	}
+	if n := c.in.pick(8); n > 3 { // listed now and then: services need the host network
+		r.EgressListed, r.EgressAdd, r.EgressRemove = new(n == 7), []string{c.destination()}, []string{c.destination()}
 	}
 	return r
 }
@@ -367,6 +374,9 @@ func diagnoseNetwork(c *controlled) proto.Message {
 	r := &api.DiagnoseNetworkRequest{}
 	for range c.in.pick(4) {
 		r.Services = append(r.Services, c.ref(api.Kind_KIND_SERVICE))
+	}
+	if len(r.Services) == 1 {
+		r.Destination = c.destination()
 	}
 	return r
 }
@@ -625,7 +635,7 @@ func mayScaleService(v *store.View, req proto.Message) bool {
 	}
 	now := v.Service(id).GetSpec()
 	zone := v.Zone(now.GetTask().GetZone())
-	return wants <= now.GetReplicas() || !(zone.GetHostNetworkForbidden() && now.GetTask().SharesHostNetwork()) && zone.GetTaskPolicy().Check(now.GetTask(), nil) == nil
+	return wants <= now.GetReplicas() || !(api.ForbidsHostNetwork(zone) && now.GetTask().SharesHostNetwork()) && zone.GetTaskPolicy().Check(now.GetTask(), nil) == nil
 }
 
 func createToken(c *controlled) proto.Message {

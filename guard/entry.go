@@ -123,7 +123,7 @@ func checkRules(r *api.CharterRules) error {
 	if err := taskspec.RefuseGuardedAudiences(r.TaskPolicy.GetAudiences()); err != nil {
 		return err
 	}
-	if err := r.TaskPolicy.CheckLogDestinations(); err != nil {
+	if err := cmp.Or(r.TaskPolicy.CheckLogDestinations(), r.TaskPolicy.CheckEgress()); err != nil {
 		return err
 	}
 	if r.TaskPolicy.GetReadApi() {

@@ -109,6 +109,9 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	if d.GetApplyVersion() >= warden.ProtectedVersion {
 		can |= scheduler.HonourAllowance
 	}
+	if d.GetApplyVersion() >= warden.EgressVersion {
+		can |= scheduler.LimitEgress
+	}
 	if d.GetApplyVersion() >= warden.ReadAPIVersion {
 		can |= scheduler.ReadAPI
 	}

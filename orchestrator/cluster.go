@@ -172,7 +172,7 @@ func (c *cluster) host(id string) *host {
 	}
 	h.ShortDisk, h.DiskFull = c.shortDisk(d)
 	h.zone = c.zoneOf(h)
-	if !h.zone.GetHostNetworkForbidden() {
+	if !api.ForbidsHostNetworkAt(c.version, h.zone) {
 		h.Can |= scheduler.ShareHost
 	}
 	if c.hosts == nil {
@@ -240,6 +240,9 @@ func (c *cluster) group(t *api.Task) *group {
 	}
 	if zone.GetGuard() != nil {
 		g.Needs |= scheduler.FollowCharter
+	}
+	if zone.GetTaskPolicy().At(c.version).GetEgressListed() {
+		g.Needs |= scheduler.LimitEgress
 	}
 	if t.NeedsCapitals() {
 		g.Needs |= scheduler.Capitals
@@ -398,7 +401,8 @@ func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 		return lost
 	}
 	// The node has gone back to an older release, so managers will never send it the task.
-	if t.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && n.Can&scheduler.Renew == 0 && c.group(t).Needs&scheduler.Renew != 0 {
+	lacks := (scheduler.Renew | scheduler.LimitEgress) &^ n.Can
+	if t.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && lacks != 0 && c.group(t).Needs&lacks != 0 {
 		return "the daemon of its node is too old for it"
 	}
 	return c.misplaced(w, t, n)

@@ -68,6 +68,8 @@ const (
 	Renew Needs = 1 << (iota - 1)
 	// HonourAllowance is the ability to apply the allowance of a protected service.
 	HonourAllowance Needs = 1 << (iota - 1)
+	// LimitEgress is the ability to enforce the egress list of a zone.
+	LimitEgress Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -95,6 +97,7 @@ var needs = []struct {
 	{Identify, "give tasks an identity: its warden is older", ClassAbility},
 	{Renew, "honour --log-driver, --makes, --audience, volume-opt or env= of a secret: its warden is older", ClassAbility},
 	{HonourAllowance, "honour the allowance of a protected service: its warden is older", ClassAbility},
+	{LimitEgress, "enforce the zone's egress list: its warden is older", ClassAbility},
 	{DetachMounts, "give tasks an identity or /run/next: its kernel does not support detached mounts", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }

@@ -11,6 +11,7 @@ import (
 	"warden/executor"
 	"warden/executor/internal/netshare"
 	"warden/executor/mounts"
+	"warden/internal/egress"
 	"warden/taskspec"
 )
 
@@ -72,3 +73,6 @@ func (e *Executor) servicesWith(base uint32) (services []string) {
 
 // SilentServers implements executor.ShareUser.
 func (t *task) SilentServers() []string { return netshare.SilentServers(t.e.taskDir(t.ID())) }
+
+// ShareCalls implements executor.ShareUser.
+func (t *task) ShareCalls() []egress.Rule { return netshare.Calls(t.e.taskDir(t.ID())) }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"warden/executor/internal/netshare"
+	"warden/internal/egress"
 )
 
 // takeIDs returns the first id of the job's task on the host. A task that mounts a network share
@@ -35,3 +36,6 @@ func (e *Executor) servicesWith(base uint32) (services []string) {
 
 // SilentServers implements executor.ShareUser.
 func (t *task) SilentServers() []string { return netshare.SilentServers(t.dir) }
+
+// ShareCalls implements executor.ShareUser.
+func (t *task) ShareCalls() []egress.Rule { return netshare.Calls(t.dir) }

@@ -246,6 +246,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Signed}
 	case "warden.v1.NetworkSettings.data_path_port":
 		return Rule{words: Obeyed}
+	case "warden.v1.NetworkSettings.egress_listed":
+		return Rule{words: Signed}
+	case "warden.v1.NetworkSettings.egress_allowed":
+		return Rule{words: Signed}
 	case "warden.v1.NetworkScope.id":
 		return Rule{words: Checked}
 	case "warden.v1.NetworkScope.index":
@@ -637,6 +641,10 @@ func ruleOf(field string) Rule {
 	case "warden.v1.TaskPolicy.share_servers":
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.TaskPolicy.protected_services":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.TaskPolicy.egress_listed":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.TaskPolicy.egress_allowed":
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.HostPort.protocol":
 		return Rule{words: Signed}

@@ -31,7 +31,7 @@
 // task's service specifies. It queries the latter from the task's namespace. The task thus gets
 // answers only from servers that it could reach itself, and never from a program on the node.
 // Nothing is forwarded for a task whose networks are all internal, because DNS queries can leak
-// data.
+// data. For the same reason, queries go only to the resolvers that the zone's egress list allows.
 //
 // A task may run its own server on port 53, so this server's sockets use another, rarely used port.
 // Two rules in the task's namespace translate between the ports, without connection tracking.
@@ -102,6 +102,9 @@ func (s *Server) Update(state *network.State, d network.Delta) {
 	s.knowing.Lock()
 	defer s.knowing.Unlock()
 	s.index.update(state, d)
+	if d.Settings {
+		s.outside.egress.Store(state.Settings.EgressList())
+	}
 }
 
 // Serve starts to answer the queries of a task, and brings up the task's loopback device. It is a

@@ -12,11 +12,13 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
+	"warden/internal/egress"
 	"warden/internal/netns"
 )
 
@@ -27,6 +29,9 @@ type resolvers struct {
 	port  uint16
 	turn  time.Duration // how long to wait for one server before trying the next
 	netns string        // the network namespace to send from; empty for this process's own
+	// egress limits the resolvers that get queries. It is set only for the node's own resolvers,
+	// because the packet filter sees the queries that are sent from a task's namespace.
+	egress atomic.Pointer[egress.List]
 
 	mu   sync.Mutex // guards the fields below
 	read time.Time
@@ -88,11 +93,32 @@ func (r *resolvers) current() []netip.AddrPort {
 	return r.list
 }
 
+// allowed returns the current resolvers that the zone's egress list allows over "udp" or "tcp".
+func (r *resolvers) allowed(protocol string) []netip.AddrPort {
+	all, list, over := r.current(), r.egress.Load(), egress.UDP
+	if list == nil {
+		return all
+	}
+	if protocol == "tcp" {
+		over = egress.TCP
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(to netip.AddrPort) bool { return !list.Allows(egress.Call(to, over)) })
+}
+
+// BarredResolvers returns the node's resolvers if the zone's egress list allows none of them, and
+// otherwise nil.
+func (s *Server) BarredResolvers() []netip.AddrPort {
+	if len(s.outside.allowed("udp")) > 0 {
+		return nil
+	}
+	return slices.Clone(s.outside.current())
+}
+
 // ask forwards q to the resolvers and returns their answer, or SERVFAIL if none answers. It uses
 // the same protocol as the task did, so that the task sees a truncated answer and retries over TCP.
 func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte {
-	list := r.current()
-	if list == nil {
+	list := r.allowed(protocol)
+	if len(list) == 0 {
 		return refuse(q, dns.RcodeRefused).answer
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)

@@ -15,6 +15,7 @@ import (
 
 	"warden/api"
 	"warden/internal/netns"
+	"warden/internal/shellword"
 	"warden/network"
 )
 
@@ -82,11 +83,25 @@ func (k *keeper) notes() []*api.NetworkFinding {
 		return nil
 	}
 	notes := append(k.made.tunnel.Notes(), k.ports.notes()...)
+	notes = append(notes, k.resolverNotes()...)
 	if why := k.made.tunnel.Free(); why != nil {
 		notes = append(notes, &api.NetworkFinding{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood of packets can make it use up to 2 GiB: %v", why),
 			Hint: "give the daemon a writable cgroup (systemd: Delegate=yes)"})
 	}
 	return notes
+}
+
+// resolverNotes says so if the zone's egress list keeps all queries from the node's resolvers. The
+// caller holds k.mu, and k.made is not nil.
+func (k *keeper) resolverNotes() []*api.NetworkFinding {
+	barred := k.made.names.BarredResolvers()
+	if len(barred) == 0 {
+		return nil
+	}
+	zone := k.believed().Settings.GetZone()
+	return []*api.NetworkFinding{{Class: "egress",
+		Text: fmt.Sprintf("tasks cannot resolve outside names, because the egress list of zone %s lacks the node's resolver %s", zone, barred[0]),
+		Hint: fmt.Sprintf("if they need such names, run `wardenctl zone update --egress-add %s %s`", shellword.Quote(barred[0].String()), zone)}}
 }
 
 const firewalls = "check the firewalls of both nodes: they must accept packets from and to the devices wd*"

@@ -531,6 +531,12 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 		ns.Close()
 		return warden.Errorf(warden.CodeUnsupported, op, "%s", k.status.trouble())
 	}
+	// After a move, the state of the node's earlier zone would give the task that zone's egress
+	// list.
+	if zone, own := task.GetSpec().GetZone(), k.believed().Settings.GetZone(); zone != "" && own != "" && zone != own {
+		ns.Close()
+		return warden.Errorf(warden.CodeUnavailable, op, "the node does not have the network settings of zone %s yet", zone)
+	}
 	var signed []*api.PortConfig
 	if a.task, signed, err = k.guarded.vet(task); err != nil {
 		ns.Close()

@@ -126,3 +126,13 @@ func TestTunnelsDoNotWait(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A node that has just moved may still have the egress list of its earlier zone.
+func TestAttachWithTheSettingsOfAnotherZone(t *testing.T) {
+	k := known(t)
+	k.made = &made{}
+	err := k.attach(t.Context(), &api.Task{Id: "t1", Spec: &api.TaskSpec{Zone: "pci"}}, wire.Space(t))
+	if warden.CodeOf(err) != warden.CodeUnavailable || !strings.Contains(err.Error(), "settings of zone pci") {
+		t.Errorf("attach(a task of another zone) = %v, want code %s", err, warden.CodeUnavailable)
+	}
+}

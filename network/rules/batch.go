@@ -186,6 +186,10 @@ func (t *batch) set(s *set, id int) {
 		if s.isRanges {
 			flags |= unix.NFT_SET_INTERVAL
 		}
+		if s.hasEnds {
+			flags |= unix.NFT_SET_INTERVAL | nftables.NFT_SET_CONCAT
+			t.nest(unix.NFTA_SET_DESC|nested, func() { t.fieldLengths(s.key) })
+		}
 		if s.value != nil {
 			flags |= unix.NFT_SET_MAP
 			values := datatype(s.value)
@@ -201,7 +205,27 @@ func (t *batch) set(s *set, id int) {
 	})
 }
 
-// element is an element of a set or map. Only maps use its value.
+// fieldLengths appends the length in bytes of each part of a key.
+func (t *batch) fieldLengths(kinds []kind) {
+	t.nest(nftables.NFTA_SET_DESC_CONCAT|nested, func() {
+		for _, k := range kinds {
+			t.nest(unix.NFTA_LIST_ELEM|nested, func() { t.number(attributeFieldLength, types[k].Bytes) })
+		}
+	})
+}
+
+// attributeFieldLength is NFTA_SET_FIELD_LEN, which package unix lacks.
+const attributeFieldLength = 1
+
+// flush deletes all elements of a set.
+func (t *batch) flush(s *set) {
+	t.message(unix.NFT_MSG_DELSETELEM, 0, table, func() {
+		t.text(unix.NFTA_SET_ELEM_LIST_TABLE, table.Name)
+		t.text(unix.NFTA_SET_ELEM_LIST_SET, s.name)
+	})
+}
+
+// element is an element of a set or map. Only maps and sets with hasEnds use its value.
 type element struct {
 	key   key
 	value value
@@ -229,6 +253,11 @@ func (t *batch) element(kind uint16, s *set, e *element) {
 	t.nest(unix.NFTA_SET_ELEM_KEY|nested, func() {
 		t.nest(unix.NFTA_DATA_VALUE, func() { t.b = encode(t.b, s.key, e.key[:]) })
 	})
+	if s.hasEnds {
+		t.nest(nftables.NFTA_SET_ELEM_KEY_END|nested, func() {
+			t.nest(unix.NFTA_DATA_VALUE, func() { t.b = encode(t.b, s.key, []uint32{e.value[0], e.key[1], e.value[1]}) })
+		})
+	}
 	if s.value == nil || kind == unix.NFT_MSG_DELSETELEM {
 		return
 	}

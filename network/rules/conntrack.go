@@ -47,15 +47,15 @@ type sweep struct {
 	// overdue holds connection attempts, by connection.name, that are deleted if they are still
 	// unanswered. The client's retransmission then reaches another task.
 	overdue map[string]bool
-	// If udp is set, the pass checks the UDP flows against the rules. A datagram in flight can
+	// If recheck is set, the pass checks the flows against the rules. A packet in flight can
 	// recreate a stale flow, so a pass that finds a stale flow is repeated once, after partTime.
-	udp, isRepetition bool
-	isStale           func(connection) bool // set at the start of a pass that checks UDP flows
+	recheck, isRepetition bool
+	isStale               func(connection) bool // set at the start of a pass that checks flows
 }
 
 // cut schedules a pass in the background. It copies the maps of p, so the caller may reuse them.
 func (c *cutter) cut(p sweep) {
-	if len(p.gone)+len(p.parting)+len(p.overdue) == 0 && !p.udp {
+	if len(p.gone)+len(p.parting)+len(p.overdue) == 0 && !p.recheck {
 		return
 	}
 	c.mu.Lock()
@@ -64,8 +64,8 @@ func (c *cutter) cut(p sweep) {
 	maps.Copy(c.next.gone, p.gone)
 	maps.Copy(c.next.parting, p.parting)
 	maps.Copy(c.next.overdue, p.overdue)
-	if p.udp {
-		c.next.udp, c.next.isRepetition = true, c.next.isRepetition && p.isRepetition
+	if p.recheck {
+		c.next.recheck, c.next.isRepetition = true, c.next.isRepetition && p.isRepetition
 	}
 }
 
@@ -140,8 +140,8 @@ func (c *cutter) run() {
 		// Unanswered connections are not kept, because their clients give up by themselves.
 		fresh := maps.Clone(p.gone)
 		maps.Copy(p.gone, c.failed.gone)
-		if c.failed.udp {
-			p.udp, p.isRepetition = true, false
+		if c.failed.recheck {
+			p.recheck, p.isRepetition = true, false
 		}
 		c.mu.Unlock()
 		err := inside(c.netns, func() error { return c.pass(*p) })
@@ -150,7 +150,7 @@ func (c *cutter) run() {
 			c.failed, c.failures = sweep{}, 0
 		} else {
 			maps.Copy(fresh, c.failed.gone) // cutNow may have settled an address meanwhile.
-			c.failed, c.failures = sweep{gone: fresh, udp: p.udp}, c.failures+1
+			c.failed, c.failures = sweep{gone: fresh, recheck: p.recheck}, c.failures+1
 		}
 		c.mu.Unlock()
 	}
@@ -161,18 +161,18 @@ func (c *cutter) run() {
 func (c *cutter) pass(p sweep) error {
 	var unlisted error
 	later := sweep{isRepetition: true}
-	if p.udp {
+	if p.recheck {
 		var host map[uint32]bool
 		host, unlisted = hostAddresses()
 		p.isStale = func(f connection) bool {
 			is := unlisted == nil && c.isStale(f, host)
-			later.udp = later.udp || is && !p.isRepetition
+			later.recheck = later.recheck || is && !p.isRepetition
 			return is
 		}
 	}
 	cuts, waiting, err := p.read()
 	err = errors.Join(unlisted, err, send(cuts))
-	if later.overdue = waiting; len(waiting) > 0 || later.udp {
+	if later.overdue = waiting; len(waiting) > 0 || later.recheck {
 		c.passes.Go(func() { // ends after partTime
 			time.Sleep(partTime)
 			c.cut(later)
@@ -203,7 +203,7 @@ func (p sweep) read() (cuts []*batch, waiting map[string]bool, err error) {
 		case p.gone[c.to], !c.answered && len(p.overdue) > 0 && p.overdue[c.name()]:
 		case p.gone[c.from]:
 			tuple = nl.CTA_TUPLE_ORIG
-		case p.udp && c.protocol == unix.IPPROTO_UDP && p.isStale(c):
+		case p.recheck && p.isStale(c):
 		default:
 			if !c.answered && p.parting[c.to] {
 				waiting[c.name()] = true

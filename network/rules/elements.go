@@ -37,6 +37,8 @@ const (
 	setZoneNodes    // the addresses in setNodes of other nodes in this zone
 	setNodeGateways // another node's physical address -> its gateway
 	setTakenAt      // an address of the host . a published port that another program uses there
+	setOutsideHosts // the outside addresses that tasks may reach on all ports, as ranges
+	setOutsidePorts // outside address . protocol . port that tasks may reach, as ranges
 	setsCount
 )
 
@@ -66,6 +68,9 @@ type set struct {
 	key, value []kind // value is nil for a plain set, and non-nil for a map
 	chain      func(k int) string
 	isRanges   bool // an interval set; key[1] is 1 for the first address after a range
+	// hasEnds marks an interval set of address . protocol . port. The key of an element is the
+	// start of its ranges, and the value has the last address and the last port.
+	hasEnds bool
 }
 
 var sets = [setsCount]set{
@@ -92,6 +97,8 @@ var sets = [setsCount]set{
 	setZoneNodes:    {name: "zone_nodes", key: []kind{kindAddress}},
 	setNodeGateways: {name: "node_gateways", key: []kind{kindAddress}, value: []kind{kindAddress}},
 	setTakenAt:      {name: "taken_at", key: []kind{kindAddress, kindProtocol, kindPort}},
+	setOutsideHosts: {name: "outside_hosts", key: []kind{kindAddress}, isRanges: true},
+	setOutsidePorts: {name: "outside_ports", key: []kind{kindAddress, kindProtocol, kindPort}, hasEnds: true},
 }
 
 // A key or value uses as many parts as its set declares. The remaining parts are 0.

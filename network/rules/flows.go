@@ -16,7 +16,7 @@ import (
 // kernel's entry alive, even an entry that leads to no task. So whenever the rules for UDP change,
 // the cutter ends the flows that contradict the rules. The next datagram begins a new flow.
 
-// redirects reports whether the pending changes of the sets can make a UDP flow stale. It need not
+// redirects reports whether the pending changes of the sets can make a flow stale. It need not
 // notice a task that ends or stops being ready, because the cutter gets the address of such a task.
 func (e *elements) redirects() bool {
 	for r, before := range e.changed {
@@ -26,6 +26,8 @@ func (e *elements) redirects() bool {
 			if r.key[0] == unix.IPPROTO_UDP && (is != before.is || v != before.value) {
 				return true
 			}
+		case setOutsideHosts, setOutsidePorts:
+			return true
 		case setVirtual, setTakenAt, setHostPorts, setSources, setOwnIPs, setZoneNodes, setNodeGateways:
 			if is != before.is || r.set == setNodeGateways && v != before.value {
 				return true
@@ -50,11 +52,15 @@ func hostAddresses() (map[uint32]bool, error) {
 	return host, nil
 }
 
-// isStale reports whether a UDP flow contradicts the rules. host has the addresses of the host.
-// Flows that do not concern a virtual IP, a published port or another node are never stale.
+// isStale reports whether a flow contradicts the rules. host has the addresses of the host. A flow
+// of any protocol is stale if the egress list forbids it. Apart from that, only UDP flows that
+// concern a virtual IP, a published port or another node can be stale.
 func (h *Host) isStale(f connection, host map[uint32]bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if forbidden := h.isForbidden(f, host); forbidden || f.protocol != unix.IPPROTO_UDP {
+		return forbidden
+	}
 	c, has := h.cluster, h.elements.has
 	if service, ok := c.virtuals[f.called]; ok {
 		return c.known[f.to].service != service

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/nftables"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 	"warden/internal/netdump"
@@ -126,6 +127,12 @@ func (s *set) decode(el []byte) (k key, v value) {
 					decode(s.value, b, v[:])
 				}
 			}
+		case nftables.NFTA_SET_ELEM_KEY_END:
+			var end key
+			for _, b := range attributes(data) {
+				decode(s.key, b, end[:])
+			}
+			v = value{end[0], end[2]}
 		case unix.NFTA_SET_ELEM_FLAGS:
 			if s.isRanges && binary.BigEndian.Uint32(data)&unix.NFT_SET_ELEM_INTERVAL_END != 0 {
 				k[1] = 1

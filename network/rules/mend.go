@@ -100,7 +100,7 @@ func (h *Host) Remove() error {
 	err := errors.Join(h.unforward(closed), h.filter.remove(), h.filter.closeNeighbours())
 	// If another firewall keeps NAT active, existing UDP flows would still be sent to the tasks'
 	// addresses.
-	h.cutter.cut(sweep{udp: true})
+	h.cutter.cut(sweep{recheck: true})
 	all, listed := h.rt.LinkList()
 	err = errors.Join(err, listed)
 	for _, link := range all {

@@ -17,7 +17,8 @@
 //	h.Mend(ctx)                         // regularly, and when other programs change the network
 //
 // Invariants: open connections survive changes of the filter, except the connections of tasks that
-// are gone. The filter drops all task traffic that no rule allows.
+// are gone, and those that the zone's egress list forbids. The filter drops all task traffic that
+// no rule allows.
 package rules
 
 import (
@@ -33,6 +34,7 @@ import (
 	"golang.org/x/sys/unix"
 	"warden"
 	"warden/api"
+	"warden/internal/egress"
 	"warden/network"
 )
 
@@ -70,6 +72,7 @@ type Host struct {
 	cluster  *cluster
 	routes   *routes
 	isLoaded bool
+	egress   *egress.List // nil if the zone is open
 
 	peers  map[string]peer
 	nodes  map[key]int // reference counts of physical addresses, keyed by address and set
@@ -162,6 +165,7 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	h.cluster.ports = network.PortsScope(s.Settings.GetZone())
 	if d.Settings {
 		h.setPorts(setHostPorts, s.Settings.GetHostPorts())
+		h.limitEgress(s.Settings.EgressList())
 		h.blocks(prefixes(s.Settings.GetBlocks()))
 	}
 	if isFirst {
@@ -283,7 +287,7 @@ func (h *Host) commit() error {
 	// A repeated cut must not end the connections of the next task with the same address. This call
 	// protects the tasks of other nodes, and connect protects local tasks.
 	h.cutter.forget(func(address uint32) bool { return h.cluster.known[address].scopes > 0 && !h.inBlocks(address) })
-	h.cutter.cut(sweep{gone: h.cluster.gone, parting: h.cluster.parting, udp: redirects})
+	h.cutter.cut(sweep{gone: h.cluster.gone, parting: h.cluster.parting, recheck: redirects})
 	clear(h.cluster.gone)
 	clear(h.cluster.parting)
 	if err != nil && h.forgetVanished() {
@@ -317,8 +321,8 @@ func (h *Host) loadFilter() error {
 	err := h.filter.load(h.own.bytes(), h.elements)
 	if err == nil {
 		h.filter.openNeighbours()
-		// UDP flows may have begun while the rules were missing or different.
-		h.cutter.cut(sweep{udp: true})
+		// Flows may have begun while the rules were missing or different.
+		h.cutter.cut(sweep{recheck: true})
 	} else if h.cfg.Signed {
 		err = errors.Join(err, h.shut())
 	}

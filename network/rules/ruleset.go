@@ -218,6 +218,14 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			//
 			//	ip daddr @pools goto refuse
 			rule(to(setPools), goTo("refuse")),
+			// The zone's egress list decides the rest; see limitEgress. A negated lookup would let
+			// a packet pass that is too short to have a port.
+			//
+			// nft: ip daddr @outside_hosts return
+			rule(to(setOutsideHosts), back()),
+			// nft: ip daddr . meta l4proto . th dport @outside_ports return
+			rule(target(), in(setOutsidePorts), back()),
+			goTo("refuse"),
 		}},
 		// The chain receiver decides which sources may connect to a local task.
 		{&nftables.Chain{Name: "receiver"}, append(shared(false), drop())},

@@ -188,6 +188,12 @@ func (f *filter) update(e *elements) error {
 	}
 	t := newBatch()
 	for i := range sets {
+		// A new range may overlap an old one, so an interval set is written as a whole.
+		if s := &sets[i]; (s.isRanges || s.hasEnds) && len(gone[i])+len(come[i]) > 0 {
+			t.flush(s)
+			t.all(s, e.has[i])
+			continue
+		}
 		t.elements(unix.NFT_MSG_DELSETELEM, &sets[i], gone[i])
 		t.elements(unix.NFT_MSG_NEWSETELEM, &sets[i], come[i])
 	}

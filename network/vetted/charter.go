@@ -22,6 +22,8 @@ import (
 type Charter struct {
 	zone      string
 	hostPorts []*api.HostPort
+	listed    bool     // see api.TaskPolicy.EgressListed
+	egress    []string // the entries of the egress list
 	pools     []netip.Prefix
 	routed    []string                      // the pools, then the subnets outside the pools
 	networks  map[string]*signedNetwork     // by the result of networkID
@@ -57,7 +59,8 @@ func networkID(name string) string { return guard.Sum([]byte(name)).String()[:wa
 // NewCharter indexes a charter. The caller must not modify the message afterwards.
 func NewCharter(signed *api.PlaneCharter) *Charter {
 	c := &Charter{zone: signed.GetZone(), hostPorts: signed.GetHostPorts(), networks: map[string]*signedNetwork{},
-		orders: map[string][]*api.ServiceSpec{}, ports: map[port]bool{}, services: map[string]bool{}}
+		orders: map[string][]*api.ServiceSpec{}, ports: map[port]bool{}, services: map[string]bool{},
+		listed: signed.GetEgressListed(), egress: signed.GetEgressAllowed()}
 	for _, text := range signed.GetAddressPools() {
 		if pool, err := netip.ParsePrefix(text); err == nil {
 			c.pools, c.routed = append(c.pools, pool), append(c.routed, text)

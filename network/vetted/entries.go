@@ -14,7 +14,7 @@ import (
 
 func (c *Charter) settings(sent *api.NetworkSettings) *api.NetworkSettings {
 	s := &api.NetworkSettings{Zone: c.zone, Pools: c.routed, HostPorts: c.hostPorts, Blocks: only(sent.GetBlocks(), c.hasBlock),
-		Number: sent.GetNumber(), Epoch: sent.GetEpoch()}
+		Number: sent.GetNumber(), Epoch: sent.GetEpoch(), EgressListed: c.listed, EgressAllowed: c.egress}
 	if api.DataPathOf(sent.GetDataPathPort()).Check() == nil {
 		s.DataPathPort = sent.GetDataPathPort()
 	}

@@ -26,6 +26,7 @@ func order(service, hostname, in string, ports ...*api.PortConfig) *api.ServiceS
 
 func signed() *api.PlaneCharter {
 	return &api.PlaneCharter{Zone: "vault", AddressPools: []string{"10.192.0.0/12"}, HostPorts: []*api.HostPort{{Port: 9100}},
+		EgressListed: true, EgressAllowed: []string{"192.0.2.7:443/tcp"},
 		Networks: []*api.NetworkLine{{Name: "back", Internal: true, Subnet: "172.20.0.0/24"}, {Name: "front", Subnet: "10.200.0.0/24"}},
 		Orders: []*api.ServiceSpec{order("DB", "pg-{{.Task.Slot}}", "back"), order("web", "www.example.com.", "front", &api.PortConfig{Published: 8080, Target: 80}),
 			order("probe", "{{.Node.Hostname}}", "front")}}
@@ -43,7 +44,7 @@ type tables struct {
 func honest() *tables {
 	return &tables{
 		&api.NetworkSettings{Zone: "vault", Number: 1, Address: "10.192.0.1", Blocks: []string{"10.192.0.0/26"}, Pools: []string{"10.192.0.0/12", "172.20.0.0/24"},
-			Epoch: 2, HostPorts: signed().HostPorts, DataPathPort: 7000},
+			Epoch: 2, HostPorts: signed().HostPorts, DataPathPort: 7000, EgressListed: true, EgressAllowed: signed().EgressAllowed},
 		&api.NetworkPeer{NodeId: "n", Number: 2, Address: "10.192.1.1", Blocks: []string{"10.192.1.0/26"}, Ips: []string{"192.0.2.1"}, SaidIps: []string{"192.0.2.2"},
 			Keys: []*api.TunnelKey{{Epoch: 2}}, Zone: "vault"},
 		&api.Network{Id: networkID("back"), Name: "back", Internal: true},
@@ -75,6 +76,8 @@ var cases = []struct {
 	{"pools", func(x *tables) { x.settings.Pools = nil }, same},
 	{"zone", func(x *tables) { x.settings.Zone = "other" }, same},
 	{"host port", func(x *tables) { x.settings.HostPorts[0].Port = 22 }, same},
+	{"open egress", func(x *tables) { x.settings.EgressListed = false }, same},
+	{"egress entry", func(x *tables) { x.settings.EgressAllowed = []string{"0.0.0.0/0"} }, same},
 	{"own address", func(x *tables) { x.settings.Address = "192.0.2.9" }, func(x *tables) { x.settings.Address = "" }},
 	{"own block", func(x *tables) { x.settings.Blocks = append(x.settings.Blocks, "192.0.2.0/24") }, same},
 	{"peer's blocks", func(x *tables) {

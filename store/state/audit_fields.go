@@ -97,6 +97,9 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 			f.Issued(as[*api.Cluster](old).GetWorkloadCa(), c.GetWorkloadCa())
 		}
 		f.Logins(as[*api.Operator](old), as[*api.Operator](next))
+		if z := as[*api.Zone](next); z != nil {
+			f.EgressChanges(as[*api.Zone](old), z, x.version())
+		}
 		if old != nil {
 			f.Add("changed", describe.ChangedParts(old, next, x.version())...)
 		}

@@ -234,6 +234,9 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 	if err := next.GetTaskPolicy().CheckLogDestinations(); err != nil && x.version() >= warden.LogForwardVersion {
 		return err
 	}
+	if err := next.GetTaskPolicy().CheckEgress(); err != nil && x.version() >= warden.EgressVersion {
+		return err
+	}
 	if err := next.CheckAudiences(); err != nil && x.version() >= warden.AudiencesVersion {
 		return err
 	}

@@ -19,7 +19,7 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 	task, was := spec.GetTask(), old.GetSpec().GetTask()
 	zone := x.zoneNamed(task.GetZone())
 	shares := task.SharesHostNetwork() && !hostAllowed(x, zone, spec.GetName())
-	if shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
+	if shares && api.ForbidsHostNetworkAt(x.version(), zone) && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
 		return errHostForbidden(zone)
 	}
 	endpoint := spec.Endpoint()
@@ -38,7 +38,11 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 }
 
 func errHostForbidden(zone *api.Zone) error {
-	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network", zone.GetName()),
+	why := ""
+	if !zone.GetHostNetworkForbidden() {
+		why = ", which would bypass its egress list"
+	}
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network%s", zone.GetName(), why),
 		"add --network NAME or --publish; or --network bridge, if the service needs only the outside world")
 }
 

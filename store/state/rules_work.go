@@ -317,8 +317,11 @@ func taskPolicy(x *tx, zone string) *api.TaskPolicy {
 // namespace gets one of the node's addresses.
 func joinNetworks(x *tx, node *api.Node, next *api.Task) error {
 	zone := x.zoneNamed(node.GetZone())
-	if zone.GetHostNetworkForbidden() && next.GetSpec().SharesHostNetwork() && !hostAllowed(x, zone, next.GetServiceName()) {
+	if api.ForbidsHostNetworkAt(x.version(), zone) && next.GetSpec().SharesHostNetwork() && !hostAllowed(x, zone, next.GetServiceName()) {
 		return errHostForbidden(zone)
+	}
+	if zone.GetTaskPolicy().At(x.version()).GetEgressListed() && node.GetDescription().GetApplyVersion() < warden.EgressVersion {
+		return warden.Errorf(warden.CodeNoFit, "", "node %s is too old for the egress list of zone %s", node.GetHostname(), zone.GetName())
 	}
 	if !next.GetSpec().OwnNetwork() {
 		return nil

@@ -29,10 +29,11 @@ type zoneState struct {
 }
 
 // allowance is an entry of one of a zone's lists. No task uses it, so nothing is ever dialled.
-type allowance struct{ logDestination, shareServer, protected, prefix string }
+type allowance struct{ logDestination, shareServer, protected, prefix, egress string }
 
 var allowances = []allowance{{logDestination: "journald"}, {logDestination: "tcp://logs.example:514"},
-	{shareServer: "a.example"}, {shareServer: "b.example"}, {protected: "platform-agent"}, {prefix: ".own"}}
+	{shareServer: "a.example"}, {shareServer: "b.example"}, {protected: "platform-agent"}, {prefix: ".own"},
+	{egress: "192.0.2.0/24"}, {egress: "192.0.2.1:443/tcp"}}
 
 // zoneModel: what names a zone comes by a bind, where the zone is declared, and goes by an unbind;
 // until then the zone stays. A change of one entry of a list leaves all other entries alone.
@@ -191,9 +192,10 @@ func (c *client) changeLists(at *member, zone string) bool {
 
 func (c *client) changeList(at *member, zone string, entry int, allows bool) {
 	logs, shares := strings.Fields(allowances[entry].logDestination), strings.Fields(allowances[entry].shareServer)
-	verb, r := "allow", &api.UpdateZoneRequest{Reference: zone, LogDestinationsAdd: logs, ShareServersAdd: shares}
+	egress := strings.Fields(allowances[entry].egress)
+	verb, r := "allow", &api.UpdateZoneRequest{Reference: zone, LogDestinationsAdd: logs, ShareServersAdd: shares, EgressAdd: egress}
 	if !allows {
-		verb, r = "forbid", &api.UpdateZoneRequest{Reference: zone, LogDestinationsRemove: logs, ShareServersRemove: shares}
+		verb, r = "forbid", &api.UpdateZoneRequest{Reference: zone, LogDestinationsRemove: logs, ShareServersRemove: shares, EgressRemove: egress}
 	}
 	// A prefix begins with the zone's name, so that those of two zones never overlap.
 	switch a, owned := allowances[entry], (&api.Owned{NamePrefixes: []string{zone + allowances[entry].prefix}}); {
@@ -322,7 +324,8 @@ func (c *client) readZones(at *member) bool {
 		for _, o := range reply.Objects {
 			s, p := zoneState{Declared: true}, o.GetZone().GetTaskPolicy()
 			for i, a := range allowances {
-				if slices.Contains(p.GetLogDestinations(), a.logDestination) || slices.Contains(p.GetShareServers(), a.shareServer) {
+				if slices.Contains(p.GetLogDestinations(), a.logDestination) || slices.Contains(p.GetShareServers(), a.shareServer) ||
+					slices.Contains(p.GetEgressAllowed(), a.egress) {
 					s.Allows |= 1 << i
 				}
 				if p.Protects(a.protected) || o.GetZone().GetOwned().HasName(o.GetZone().GetName()+a.prefix) {

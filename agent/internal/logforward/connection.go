@@ -11,11 +11,13 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -44,7 +46,8 @@ type connection interface {
 	close()
 }
 
-func dial(ctx context.Context, destination string, cfg Config) (connection, error) {
+// dial connects to a destination. It tries only those addresses of a server that permit accepts.
+func dial(ctx context.Context, destination string, cfg Config, permit func(netip.AddrPort) error) (connection, error) {
 	if err := taskspec.CheckLogDestinations(destination); err != nil {
 		return nil, err
 	}
@@ -58,7 +61,11 @@ func dial(ctx context.Context, destination string, cfg Config) (connection, erro
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	scheme, address, _ := strings.Cut(destination, "://")
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	dialer := net.Dialer{Control: func(_, resolved string, _ syscall.RawConn) error {
+		to, err := netip.ParseAddrPort(resolved)
+		return cmp.Or(err, permit(to))
+	}}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,8 @@
 // destination.
 //
 // Invariants:
-//   - Lines go only to destinations that the zone's latest known policy allows.
+//   - Lines go only to destinations that the zone's latest known policy allows. A destination that
+//     a service names must also resolve to an address on the zone's egress list.
 //   - A line counts as delivered when the receiver's kernel has it. Other lines are sent again
 //     after a broken connection or a restart of the daemon, so a line can arrive twice.
 //   - If lines may be missing, the receiver gets a record of the stream "gap", and Troubles says
@@ -101,7 +102,8 @@ type Forwarder struct {
 	life   context.Context // nil unless the Forwarder is started
 	zone   string          // the zone of policy; empty before the first Rule
 	policy *api.TaskPolicy
-	tasks  map[string]*task // the tasks that have a log, by ID
+	limits map[string]*limit // by zone; only for zones with an egress list
+	tasks  map[string]*task  // the tasks that have a log, by ID
 	// those whose gaps are not delivered yet; their IDs may be in use again
 	removed []*task
 	links   map[string]*link // by destination
@@ -114,7 +116,7 @@ type Forwarder struct {
 
 // New returns a Forwarder that is not started.
 func New(cfg Config) *Forwarder {
-	return &Forwarder{cfg: cfg, file: stateFile{path: cfg.StateFile, logger: cfg.Logger}, tasks: map[string]*task{},
+	return &Forwarder{cfg: cfg, file: stateFile{path: cfg.StateFile, logger: cfg.Logger}, tasks: map[string]*task{}, limits: map[string]*limit{},
 		links: map[string]*link{}, gaps: map[string]gap{}, changed: make(chan struct{}), grown: make(chan struct{}, 1)}
 }
 
@@ -129,6 +131,7 @@ func (f *Forwarder) Start(logs map[string]Log) (stop func()) {
 	clear(f.tasks)
 	f.removed = nil
 	maps.Copy(f.gaps, stored.Gaps)
+	f.resumeLimits(stored.Limits)
 	for _, s := range stored.Tasks {
 		t := &task{source: s.Source, feeds: map[string]*feed{}}
 		if log := logs[t.Task]; log != nil && !s.Removed {
@@ -166,6 +169,7 @@ func (f *Forwarder) Rule(zone string, policy *api.TaskPolicy) {
 		since = time.Now().UnixNano()
 	}
 	f.zone, f.policy = zone, policy
+	f.setLimit()
 	for _, t := range f.all() {
 		f.align(t, since)
 	}
@@ -263,6 +267,7 @@ func (f *Forwarder) startFeed(t *task, destination string, at position) {
 		if len(f.hurries) > 0 && fd.cutShort && fd.delivered.Load().Done {
 			f.cut = append(f.cut, loss{destination: destination, service: t.Service, reported: true})
 		}
+		fd.link.zones[s.Zone]--
 		if fd.link.feeds--; fd.link.feeds == 0 && f.links[destination] == fd.link {
 			fd.link.cancel()
 			delete(f.links, destination)
@@ -280,7 +285,7 @@ func (f *Forwarder) joinLink(destination, zone string) *link {
 		l = newLink(cancel, f.cfg.Logger.With("destination", destination))
 		f.links[destination] = l
 		f.workers.Go(func() { // ends with its last feed
-			l.run(ctx, func() (connection, error) { return dial(ctx, destination, f.cfg) }, func(reset bool) {
+			l.run(ctx, func() (connection, error) { return f.connect(ctx, l, destination) }, func(reset bool) {
 				f.mu.Lock()
 				defer f.mu.Unlock()
 				if reset {
@@ -291,6 +296,8 @@ func (f *Forwarder) joinLink(destination, zone string) *link {
 		})
 	}
 	l.feeds++
+	l.zones[zone]++
+	f.cutIfForbidden(l, destination)
 	return l
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
 	"syscall"
@@ -40,7 +41,9 @@ type batch struct {
 // until the receiver's kernel has acknowledged it.
 type link struct {
 	cancel  func()
-	feeds   int // guarded by Forwarder.mu
+	feeds   int            // guarded by Forwarder.mu, like zones and server
+	zones   map[string]int // the number of feeds for each zone
+	server  *net.TCPConn   // the latest connection to a syslog server, or nil
 	logger  *slog.Logger
 	queued  chan struct{} // signals a new batch; capacity 1
 	written chan struct{} // signals a written batch; capacity 1
@@ -55,7 +58,8 @@ type link struct {
 }
 
 func newLink(cancel func(), logger *slog.Logger) *link {
-	return &link{cancel: cancel, logger: logger, queued: make(chan struct{}, 1), written: make(chan struct{}, 1), room: make(chan struct{})}
+	return &link{cancel: cancel, logger: logger, zones: map[string]int{},
+		queued: make(chan struct{}, 1), written: make(chan struct{}, 1), room: make(chan struct{})}
 }
 
 // put queues a copy of the records, which bring a feed to its position. It waits while the queue is

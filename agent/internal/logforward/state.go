@@ -26,8 +26,9 @@ const (
 
 // state is the content of Config.StateFile, as JSON. It holds no output of a task.
 type state struct {
-	Tasks []storedTask   `json:",omitempty"`
-	Gaps  map[string]gap `json:",omitempty"`
+	Tasks  []storedTask      `json:",omitempty"`
+	Gaps   map[string]gap    `json:",omitempty"`
+	Limits map[string]*limit `json:",omitempty"` // for the zones of Tasks
 }
 
 type storedTask struct {
@@ -51,7 +52,7 @@ func (f *Forwarder) keepSaving(ctx context.Context) {
 func (f *Forwarder) state() state {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s := state{Gaps: maps.Clone(f.gaps)}
+	s := state{Gaps: maps.Clone(f.gaps), Limits: map[string]*limit{}}
 	for _, t := range f.all() {
 		if len(t.feeds) > 0 {
 			positions := map[string]position{}
@@ -59,6 +60,9 @@ func (f *Forwarder) state() state {
 				positions[destination] = *fd.delivered.Load()
 			}
 			s.Tasks = append(s.Tasks, storedTask{t.source, positions, t.log == nil})
+			if l := f.limits[t.Zone]; l != nil {
+				s.Limits[t.Zone] = l
+			}
 		}
 	}
 	return s

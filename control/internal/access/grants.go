@@ -169,7 +169,7 @@ func grantWarnings(v *store.View, now, next []*api.Grant) (warnings []string) {
 		zone := v.Zone(name)
 		p := zone.GetTaskPolicy()
 		var allowed []string
-		if !zone.GetHostNetworkForbidden() {
+		if !api.ForbidsHostNetwork(zone) {
 			allowed = append(allowed, "use the node's network")
 		}
 		if len(p.GetBindMounts()) > 0 {

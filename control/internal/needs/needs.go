@@ -39,6 +39,7 @@ var (
 	Shares      = Feature{warden.NetworkSharesVersion, "network shares become available when all managers are upgraded"}
 	Protected   = Feature{warden.ProtectedVersion, "older managers would not protect a service"}
 	Owned       = Feature{warden.OwnedVersion, "older managers would let other zones take the names and ports"}
+	Egress      = Feature{warden.EgressVersion, "older managers would ignore the egress list"}
 	LostVolumes = Feature{warden.LostVolumesVersion, "older managers do not keep track of lost volumes"}
 )
 

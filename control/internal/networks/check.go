@@ -16,6 +16,7 @@ import (
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/browse"
+	"warden/internal/egress"
 	"warden/internal/shellword"
 	"warden/policy"
 	"warden/store"
@@ -34,20 +35,25 @@ const (
 )
 
 // DiagnoseNetwork finds problems of the network: of the whole cluster, for callers of one service,
-// or for one service that calls another. It looks at the state, and then asks some of the nodes.
+// or for one service that calls another service or an address. It looks at the state, and then asks
+// some of the nodes.
 func DiagnoseNetwork(ctx context.Context, s *core.Call, r *api.DiagnoseNetworkRequest) (*api.DiagnoseNetworkReply, error) {
 	const op = "checking the network"
 	if len(r.Services) > 2 {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "%d services; the limit is 2", len(r.Services))
 	}
+	calls, err := callsOf(r)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	if err := s.CatchUp(ctx); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	began := time.Now()
-	d, err := diagnosisOf(ctx, s, r.Services)
+	d, err := diagnosisOf(ctx, s, r.Services, calls)
 	for err == nil && d.starts && time.Since(began) < startFor && ctx.Err() == nil {
 		warden.Sleep(ctx, startPause)
-		d, err = diagnosisOf(ctx, s, r.Services)
+		d, err = diagnosisOf(ctx, s, r.Services, calls)
 	}
 	if err != nil {
 		return nil, warden.Wrap(op, err)
@@ -62,7 +68,7 @@ func DiagnoseNetwork(ctx context.Context, s *core.Call, r *api.DiagnoseNetworkRe
 }
 
 // diagnosisOf diagnoses the current state.
-func diagnosisOf(ctx context.Context, s *core.Call, references []string) (*diagnosis, error) {
+func diagnosisOf(ctx context.Context, s *core.Call, references []string, calls []egress.Rule) (*diagnosis, error) {
 	v := s.Seen()
 	if err := needs.Networks.Check("", v.ApplyVersion()); err != nil {
 		return nil, err
@@ -84,6 +90,9 @@ func diagnosisOf(ctx context.Context, s *core.Call, references []string) (*diagn
 	states, err := s.NodeStates(ctx, v)
 	if err != nil {
 		return nil, err
+	}
+	if calls != nil {
+		return diagnoseCalls(v, browse.StatesByID(states), services[0], calls), nil
 	}
 	return diagnose(v, browse.StatesByID(states), services), nil
 }

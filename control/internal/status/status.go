@@ -122,6 +122,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 		networks.WithheldPorts(v, v.Services()), networks.NodesInSubnets(v))
 	r.Notes = append(r.Notes, zones.QuotaNotes(v)...)
 	reportLogs(out, v, visible, r.Nodes)
+	r.Unwell = append(r.Unwell, zones.EgressEscapes(v)...)
 	secrets.ReportStolen(out, v)
 	renewal.Describe(ctx, s, v).Report(out)
 	volumes.Report(out, v)

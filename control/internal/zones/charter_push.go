@@ -73,6 +73,9 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 		if err := needs.Protected.CheckIf(len(zone.TaskPolicy.GetProtectedServices()) > 0, op, v.ApplyVersion()); err != nil {
 			return nil, err
 		}
+		if err := needs.Egress.CheckIf(zone.TaskPolicy.HasEgress(), op, v.ApplyVersion()); err != nil {
+			return nil, err
+		}
 		if p.first != nil && v.ApplyVersion() >= warden.CharterPastVersion {
 			zone.Guard.RemovedBeforeKey = core.Kept[keyEntries](s).removedBefore(p.v, stored, p.first)
 		}

@@ -67,6 +67,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 			needs.Audiences.CheckIf(len(policy.GetAudiences()) > 0, op, version),
 			needs.Shares.CheckIf(len(policy.GetShareServers()) > 0, op, version),
 			needs.Protected.CheckIf(len(policy.GetProtectedServices()) > 0, op, version),
+			needs.Egress.CheckIf(policy.HasEgress(), op, version),
 			needs.Containers.CheckIf(policy != nil, op, version),
 			needs.Networks.CheckIf(z.HostNetworkForbidden || len(z.HostPorts) > 0, op, version),
 		)
@@ -116,6 +117,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
 			needs.Audiences.CheckIf(len(r.AudiencesAdd) > 0, op, version),
 			needs.Shares.CheckIf(len(r.ShareServersAdd) > 0, op, version),
+			needs.Egress.CheckIf(z.TaskPolicy.HasEgress(), op, version),
 			warden.Wrap(op, z.CheckAudiences()),
 			needs.Offline.CheckIf(now.OfflineLimitNs != z.OfflineLimitNs, op, version),
 			warden.Wrap(op, api.CheckOfflineLimit(z.OfflineLimitNs)),
@@ -137,6 +139,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, inTheWay, protection,
 			identityDNSWarnings(v, now, z, r.IdentityDnsRemove), audienceWarnings(v, now, z, r.AudiencesRemove))
 		c.Warnings = append(c.Warnings, QuotaWarnings(v, v.Cluster(), z)...)
+		c.Warnings = append(c.Warnings, egressWarnings(v, now, z, r)...)
 		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
 			c.Warnings = append(c.Warnings,
 				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)
@@ -158,7 +161,7 @@ func shutOut(v *store.View, now, next *api.Zone) []string {
 // forbids reports whether the zone refuses new tasks of the service with this spec.
 func forbids(v *store.View, z *api.Zone, service string, t *api.TaskSpec) bool {
 	policy := z.TaskPolicy.At(v.ApplyVersion())
-	return z.HostNetworkForbidden && t.SharesHostNetwork() && !policy.AllowsHostNetwork(service) || policy.For(service).Check(t, nil) != nil
+	return api.ForbidsHostNetwork(z) && t.SharesHostNetwork() && !policy.AllowsHostNetwork(service) || policy.For(service).Check(t, nil) != nil
 }
 
 // RemoveZone removes a zone that no object refers to.

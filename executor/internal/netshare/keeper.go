@@ -41,6 +41,7 @@ func keep(link *os.File) error {
 		return err
 	}
 	var all []*mounted
+	var calls []string
 	var r request
 	for {
 		r = request{}
@@ -53,7 +54,7 @@ func keep(link *os.File) error {
 		if err != nil {
 			return errors.Join(err, sendJSON(link, reply{Error: err.Error()}))
 		}
-		all = append(all, m)
+		all, calls = append(all, m), append(calls, callOf(r.Share, r.Addr).String())
 		if err := sendJSON(link, reply{}); err != nil {
 			return err
 		}
@@ -72,7 +73,9 @@ func keep(link *os.File) error {
 	for _, m := range all {
 		w.add(m.server, m.ask)
 	}
-	for !exits(pidfd, time.Second) && !isEnding(string(text)) {
+	for noted := false; !exits(pidfd, time.Second) && !isEnding(string(text)); {
+		// On a full disk, the next turn tries again.
+		noted = noted || noteCalls(r.Dir, calls) == nil
 		w.note()
 	}
 	w.stop()

@@ -63,11 +63,10 @@ func mount(r request, password []byte) (*mounted, error) {
 		return nil, os.NewSyscallError("fsopen", err)
 	}
 	defer unix.Close(fs)
-	addr, err := reach(r.Share)
-	if err != nil {
+	if err := reach(r.Share, r.Addr); err != nil {
 		return nil, err
 	}
-	options, attrs := kernelOptions(r.Share, addr), unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV
+	options, attrs := kernelOptions(r.Share, r.Addr.String()), unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV
 	// The source comes first, because CIFS takes an address from it.
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(options)), func(name string) bool { return name == "source" })
 	for _, name := range slices.Insert(names, 0, "source") {

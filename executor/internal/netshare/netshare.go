@@ -10,6 +10,7 @@
 //   - A share has no path on the node. No cleanup can reach its files, and the kernel unmounts it
 //     when the task and its keeper have ended, whatever became of the daemon.
 //   - Each mount has its own cache, and with CIFS its own connection and session.
+//   - A share is mounted only from an address that the zone's egress list allows.
 //   - A password goes from the daemon through a socket to the keeper, and from there to the kernel.
 //
 // References: fsopen(2), nfs(5), mount.cifs(8), and MNT_FORCE in umount2(2).
@@ -21,6 +22,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -52,6 +54,7 @@ const messageMax = 64 << 10
 // request asks the keeper to mount a share.
 type request struct {
 	Share           *taskspec.Share
+	Addr            netip.Addr // the address of the share's server
 	Target, Subpath string
 	Dir             string // only in the last request
 }
@@ -116,12 +119,16 @@ func ask(ctx context.Context, link *os.File, spec executor.Spec, m taskspec.Moun
 	}
 	bounded, cancel := context.WithTimeout(ctx, mountTime)
 	defer cancel()
+	addr, err := choose(bounded, &share, spec.Egress, m.Zone)
+	if err != nil {
+		return cmp.Or(ctx.Err(), warden.Recode(warden.CodeUnavailable, op, err))
+	}
 	// A shutdown wakes the read below, even if the keeper is stuck in the kernel.
 	fd := int(link.Fd())
 	woken := make(chan struct{})
 	stop := context.AfterFunc(bounded, func() { _ = unix.Shutdown(fd, unix.SHUT_RDWR); close(woken) })
 	var r reply
-	if err = sendJSON(link, request{Share: &share, Target: m.Target, Subpath: m.Subpath}); err == nil && share.Secret != "" {
+	if err = sendJSON(link, request{Share: &share, Addr: addr, Target: m.Target, Subpath: m.Subpath}); err == nil && share.Secret != "" {
 		err = sendPassword(link, passwordOf(spec, share))
 	}
 	if err == nil {

@@ -1,8 +1,6 @@
 package netshare
 
 import (
-	"cmp"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -18,24 +15,14 @@ import (
 	"warden/taskspec"
 )
 
-// reach returns the address of the share's server, unless that server is silent. The kernel sets up
-// one NFS or CIFS connection at a time, so a mount from a silent server would hold up the mounts
-// from all others.
-func reach(s *taskspec.Share) (addr string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), silenceMax)
-	defer cancel()
-	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", s.Server)
-	if err != nil {
-		return "", err
-	}
-	// As in Docker, an address of IPv4 comes first.
-	wants4 := !strings.HasSuffix(s.Options["proto"], "6")
-	addr = all[max(0, slices.IndexFunc(all, func(a netip.Addr) bool { return a.Unmap().Is4() == wants4 }))].Unmap().String()
-	port, greeting := "2049", nfsNull()
+// reach returns an error if the share's server is silent. The kernel sets up one NFS or CIFS
+// connection at a time, so a mount from a silent server would hold up the mounts from all others.
+func reach(s *taskspec.Share, addr netip.Addr) error {
+	greeting := nfsNull()
 	if s.Type == taskspec.ShareCIFS {
-		port, greeting = "445", smbNegotiate()
+		greeting = smbNegotiate()
 	}
-	return addr, greet(net.JoinHostPort(addr, cmp.Or(strings.TrimLeft(s.Options["port"], "0"), port)), greeting, silenceMax)
+	return greet(netip.AddrPortFrom(addr, portOf(s)).String(), greeting, silenceMax)
 }
 
 // greet returns an error if the server does not react to the greeting. A refusal is a reaction:

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/netip"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,17 +20,18 @@ import (
 
 func checkCommand(c *cli.Run) *cobra.Command {
 	return &cobra.Command{
-		Use:   "check [SERVICE [SERVICE]]",
+		Use:   "check [SERVICE [SERVICE|ADDRESS:PORT]]",
 		Short: "Find out why services cannot reach each other",
 		Long: `Find out why services cannot reach each other. For each problem, the command names the node and says what to do.
 
 Without arguments, it checks the network of all nodes. With one service, it finds out why nobody can call this service. With two,
 it finds out why the first cannot call the second: for example, they share no network, no task is ready, or a firewall closes a
-UDP port between two nodes.
+UDP port between two nodes. With a service and an IP address, it names the rule that allows or refuses the call, such as the
+zone's egress list. It sends no packet to that address.
 
 Notes at the end name addresses that only a node itself reports, and the services on the host network, which reach every task of
 their nodes. The exit code is 1 if something is wrong.`,
-		Example: "  wardenctl network check\n  wardenctl network check web db",
+		Example: "  wardenctl network check\n  wardenctl network check web db\n  wardenctl network check web 10.1.2.3:5432",
 		Args:    opt.Takes(0, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(given) > 1 {
@@ -40,13 +43,26 @@ their nodes. The exit code is 1 if something is wrong.`,
 			if err := d.Needs(ctx, warden.NetworksVersion, "network check"); err != nil {
 				return err
 			}
-			reply, err := d.Control.DiagnoseNetwork(ctx, &api.DiagnoseNetworkRequest{Services: args})
+			request := &api.DiagnoseNetworkRequest{Services: args}
+			if len(args) == 2 && isAddress(args[1]) {
+				request.Services, request.Destination = args[:1], args[1]
+			}
+			if err := d.NeedsIf(ctx, request.Destination != "", warden.EgressVersion, "the check of an address"); err != nil {
+				return err
+			}
+			reply, err := d.Control.DiagnoseNetwork(ctx, request)
 			if err != nil {
 				return err
 			}
 			return writeFindings(c.Stdout, reply)
 		}),
 	}
+}
+
+// isAddress reports whether an argument is meant as an address, and not as a service.
+func isAddress(arg string) bool {
+	_, err := netip.ParseAddr(arg)
+	return err == nil || strings.ContainsAny(arg, ":/")
 }
 
 // writeFindings prints each finding with its node and its hint. It returns an error if there are

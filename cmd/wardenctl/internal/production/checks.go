@@ -64,7 +64,7 @@ var checks = []check{
 	{"manager-tasks", 1, managerTasks},
 	{"autolock", 2, autolock},
 	{"token", 3, joinTokens},
-	{"host-network", 4, zoneSetting((*api.Zone).GetHostNetworkForbidden, "--host-network forbid",
+	{"host-network", 4, zoneSetting(func(z *api.Zone) bool { return api.ForbidsHostNetwork(z) }, "--host-network forbid",
 		"allows the host's network, from which a task reaches every task of its node")},
 	{"lost-volume", 4, zoneSetting((*api.Zone).GetWaitForLostVolumes, "--lost-volume wait",
 		"starts a database empty if its volume is lost")},

@@ -44,6 +44,7 @@ func newZoneFlags(flags *pflag.FlagSet, forbid *bool, ports *[]*api.HostPort, po
 	flags.StringArrayVar(&policy.BindMounts, "bind-mount", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
 	newLogFlags(flags, policy)
+	newEgressFlags(flags, policy)
 	flags.StringSliceVar(&policy.ShareServers, "share-server", nil, shareServerHelp+" (repeatable; default none)")
 	flags.StringArrayVar(&policy.Images, "image", nil,
 		"allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")

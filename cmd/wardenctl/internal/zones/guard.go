@@ -116,6 +116,9 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	if err := d.NeedsIf(ctx, len(f.policy.ShareServers) > 0, warden.NetworkSharesVersion, "--share-server"); err != nil {
 		return err
 	}
+	if err := d.NeedsIf(ctx, f.policy.HasEgress(), warden.EgressVersion, egressFlagsText); err != nil {
+		return err
+	}
 	const hint = "ask for that role. An admin can also run the command and name your key with --owner, but then becomes an owner " +
 		"and a deployer too, until you run `wardenctl zone update --owner-rm KEY --deployer-rm KEY ZONE`"
 	if err := signing.NeedsAdmin(ctx, d, "start a charter", hint); err != nil {
@@ -177,6 +180,7 @@ func (f *founding) start(ctx context.Context, d *cli.Daemon, z *signer.Zone, dir
 	if err := signing.CheckHostPortCount(rules); err != nil {
 		return err
 	}
+	warnOfEgress(f.c, z.Name(), nil, rules.TaskPolicy, &api.UpdateZoneRequest{EgressAdd: f.policy.EgressAllowed})
 	if rules.AddressPools, err = f.addressPools(ctx, d); err != nil {
 		return err
 	}

@@ -107,6 +107,7 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 		return false, warden.Wrap("updating zone "+name, err)
 	}
 	warnOfRules(c, z.Charter(), rules)
+	warnOfEgress(c, name, z.Charter().Rules().TaskPolicy, rules.TaskPolicy, r)
 	if err := checkNodesKnow(ctx, d, name, z.Charter().Rules(), rules); err != nil {
 		return false, warden.Wrap("updating zone "+name, err)
 	}
@@ -183,7 +184,7 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 	}
 	for _, service := range charter.Services() {
 		t := charter.Orders(service)[0].Spec.GetTask()
-		hostForbidden := next.HostNetworkForbidden && !next.TaskPolicy.AllowsHostNetwork(service)
+		hostForbidden := api.ForbidsHostNetwork(next) && !next.TaskPolicy.AllowsHostNetwork(service)
 		if t != nil && (hostForbidden && t.SharesHostNetwork() || next.TaskPolicy.For(service).Check(t, nil) != nil) {
 			c.Warn("with these rules, service %s cannot start new tasks", service)
 		}
@@ -204,6 +205,8 @@ func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *
 		rule, since = "a destination of logs", warden.LogForwardVersion
 	case len(is.GetShareServers()) > 0 && len(was.GetShareServers()) == 0:
 		rule, since = "a server of shares", warden.NetworkSharesVersion
+	case is.HasEgress() && !was.HasEgress():
+		rule, since = "an egress list", warden.EgressVersion
 	default:
 		return nil
 	}

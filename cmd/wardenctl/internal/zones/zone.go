@@ -46,8 +46,8 @@ func createCommand(c *cli.Run) *cobra.Command {
 		Use:   "create [flags] NAME",
 		Short: "Create a zone",
 		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.` +
-			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + ownedHelp + logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp +
-quotaHelp,
+			hardenedHelp + "\n\n" + hostNetworkHelp + egressHelp + taskPolicyHelp + ownedHelp +
+			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + quotaHelp,
 		Example: `  wardenctl zone create pci
   wardenctl zone create --hardened prod
   wardenctl zone create --host-network forbid --host-port 53/udp pci
@@ -73,6 +73,7 @@ quotaHelp,
 				{len(policy.IdentityDns) > 0, warden.IdentityVersion, "--identity-dns"},
 				{len(policy.Audiences) > 0, warden.AudiencesVersion, "--audience"},
 				{len(policy.ShareServers) > 0, warden.NetworkSharesVersion, "--share-server"},
+				{policy.HasEgress(), warden.EgressVersion, egressFlagsText},
 				{request.TaskPolicy != nil, warden.ContainersVersion, "a zone's choice of what may run there"},
 				{policy.SetuidAllowed, warden.PrivilegesVersion, "--setuid"},
 				{offline != 0, warden.OfflineVersion, "--offline-limit"},
@@ -83,6 +84,7 @@ quotaHelp,
 			if err := c.Outcome(d.Control.CreateZone(ctx, request)); err != nil {
 				return err
 			}
+			warnOfEgress(c, args[0], nil, &policy, &api.UpdateZoneRequest{EgressAdd: policy.EgressAllowed})
 			c.Println(args[0])
 			return nil
 		}),
@@ -110,12 +112,13 @@ func updateCommand(c *cli.Run) *cobra.Command {
 		Use:   "update [flags] ZONE",
 		Short: "Change what may run in a zone, what tasks can reach on their nodes, and how long they run without a manager",
 		Long: `Change what may run in a zone, what its tasks can reach on their nodes, and how long they run without a manager.` +
-			hardenedHelp + "\n\n" + hostNetworkHelp + taskPolicyHelp + `
+			hardenedHelp + "\n\n" + hostNetworkHelp + egressHelp + taskPolicyHelp + `
 
 Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + protectHelp + ownedHelp +
 			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + quotaHelp + rulesHelp,
 		Example: `  wardenctl zone update --host-network forbid pci
   wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci
+  wardenctl zone update --egress listed --egress-add 10.1.2.3:5432 --egress-add 0.0.0.0/0:443 pci
   wardenctl zone update --cap-add NET_ADMIN default
   wardenctl zone update --protect shop-logs --bind-mount-add /var/log shop
   wardenctl zone update --name-prefix-add shop --port-range-add 8000-8099 shop
@@ -141,6 +144,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 			return err
 		}
 		if err := d.NeedsIf(ctx, changesLogs(&request), warden.LogForwardVersion, logFlagsText); err != nil {
+			return err
+		}
+		if err := d.NeedsIf(ctx, request.ChangesEgress(), warden.EgressVersion, egressFlagsText); err != nil {
 			return err
 		}
 		servers := len(request.ShareServersAdd) + len(request.ShareServersRemove)
@@ -189,6 +195,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 	switchFlag(cmd.Flags(), &request.SetuidAllowed, "setuid", "allow|forbid", "allow",
 		"whether set-uid programs such as sudo work in new tasks")
 	updateLogFlags(cmd.Flags(), &request)
+	updateEgressFlags(cmd.Flags(), &request)
 	switchFlag(cmd.Flags(), &request.SecretEnvForbidden, "secret-env", "allow|forbid", "forbid", secretEnvHelp)
 	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")

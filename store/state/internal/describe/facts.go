@@ -197,6 +197,8 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 	f.Add("images", p.GetImages()...)
 	f.Add("bind_mounts", p.GetBindMounts()...)
 	f.Add("share_servers", p.At(version).GetShareServers()...)
+	f.Flag("egress_listed", p.At(version).GetEgressListed())
+	f.Number("egress_entries", uint64(len(p.At(version).GetEgressAllowed())))
 	f.Flag("setuid_allowed", p.GetSetuidAllowed())
 	f.Flag("secret_env_forbidden", p.At(version).GetSecretEnvForbidden())
 	f.Flag("exec_forbidden", p.GetExecForbidden())

@@ -1,0 +1,57 @@
+package agent_test
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/internal/egress"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// ShareCalls says that every share of a fake task is on 192.0.2.1.
+func (t *fakeTask) ShareCalls() []egress.Rule {
+	return []egress.Rule{egress.Host(netip.MustParseAddr("192.0.2.1"))}
+}
+
+func TestTaskStopsWhenTheEgressListForbidsItsShare(t *testing.T) {
+	for entry, want := range map[string]api.TaskState{"192.0.2.0/24": api.TaskState_TASK_RUNNING, "192.0.2.2": api.TaskState_TASK_SHUTDOWN} {
+		synctest.Test(t, func(t *testing.T) {
+			var web *api.Task
+			c := newCluster(t, func(c *cluster) []*api.Object {
+				c.nodeVersion, c.taskPolicy, web = warden.ApplyVersion, &api.TaskPolicy{ShareServers: []string{"nas"}}, c.task("host")
+				c.node.Description = &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
+				web.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
+					DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}
+				return []*api.Object{store.Wrap(web)}
+			})
+			c.run()
+			c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
+			zone := api.Clone(c.store.View().Zone("default"))
+			zone.TaskPolicy.EgressListed, zone.TaskPolicy.EgressAllowed = true, []string{entry}
+			storetest.Propose(t, c.store, store.Put(zone, zone.Meta.GetVersion()))
+			time.Sleep(time.Minute)
+			if got := c.status(web.Id); got.State != want {
+				t.Errorf("with the entry %s, the task has the status %v, want %v", entry, got, want)
+			}
+		})
+	}
+}
+
+func TestManagersCannotLiftASignedEgressList(t *testing.T) {
+	g := newGuarded(t)
+	spec := g.Spec("web", "true")
+	g.Order(spec)
+	g.Rules(func(r *api.CharterRules) { r.TaskPolicy = &api.TaskPolicy{EgressListed: true} })
+	g.sendCharter()
+	task := taskOf(spec)
+	g.must(g.send(&api.AssignmentSet{PutTasks: []*api.Task{task}, TaskPolicy: &api.TaskPolicy{}}))
+	if s := g.await(task, began); !strings.Contains(s.Error, "host network") {
+		t.Errorf("the task has the status %v, want a refusal of the host network", s)
+	}
+}

@@ -1,0 +1,104 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+
+	"warden"
+	"warden/internal/egress"
+	"warden/internal/namelist"
+	"warden/internal/shellword"
+)
+
+// HasEgress reports whether the policy has a setting that needs warden.EgressVersion.
+func (p *TaskPolicy) HasEgress() bool { return p.GetEgressListed() || len(p.GetEgressAllowed()) > 0 }
+
+// EgressList parses the zone's egress list. It returns nil, which allows everything, for an open
+// zone.
+func (p *TaskPolicy) EgressList() *egress.List {
+	return egress.New(p.GetEgressListed(), p.GetEgressAllowed())
+}
+
+// EgressList is like TaskPolicy.EgressList.
+func (s *NetworkSettings) EgressList() *egress.List {
+	return egress.New(s.GetEgressListed(), s.GetEgressAllowed())
+}
+
+// CheckEgress refuses a malformed egress list. Errors: CodeInvalid, CodeTooLarge.
+func (p *TaskPolicy) CheckEgress() error { return egress.Check(p.GetEgressAllowed()) }
+
+// HostNetworkRules is a message with a zone's rules: a Zone, CharterRules or an AssignmentSet.
+type HostNetworkRules interface {
+	GetHostNetworkForbidden() bool
+	GetTaskPolicy() *TaskPolicy
+}
+
+// ForbidsHostNetwork reports whether a zone keeps new tasks off the host network. An egress list
+// does that too, because the packet filter does not see the connections of such tasks.
+func ForbidsHostNetwork(zone HostNetworkRules) bool {
+	return ForbidsHostNetworkAt(warden.ApplyVersion, zone)
+}
+
+// ForbidsHostNetworkAt is like ForbidsHostNetwork, with the rules of an apply version.
+func ForbidsHostNetworkAt(applyVersion uint32, zone HostNetworkRules) bool {
+	return zone.GetHostNetworkForbidden() || applyVersion >= warden.EgressVersion && zone.GetTaskPolicy().GetEgressListed()
+}
+
+// UsesEngineBridge reports whether a task is on the default bridge of a Docker Engine, as the
+// images of services from before warden.NetworksVersion are.
+func (s *TaskSpec) UsesEngineBridge() bool { return s.GetNetwork() == nil && !s.SharesHostNetwork() }
+
+// checkBridge refuses an engine's bridge in a zone with an egress list. A service may keep the
+// bridge of had, its current spec.
+func (p *TaskPolicy) checkBridge(spec, had *TaskSpec) error {
+	zone := spec.GetZone()
+	if !p.GetEgressListed() || !spec.UsesEngineBridge() || had != nil && had.GetZone() == zone && had.UsesEngineBridge() {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s has an egress list, which the Docker Engine's bridge would bypass", zone),
+		"give the service a network of its own: `wardenctl service update --network-add bridge SERVICE`")
+}
+
+// ChangesEgress reports whether the request has a field that needs warden.EgressVersion.
+func (r *UpdateZoneRequest) ChangesEgress() bool {
+	return r.EgressListed != nil || len(r.EgressAdd)+len(r.EgressRemove) > 0
+}
+
+// changeEgress applies the request's changes of the egress list to p, in place.
+func (p *TaskPolicy) changeEgress(r *UpdateZoneRequest) (err error) {
+	if r.EgressListed != nil {
+		p.EgressListed = *r.EgressListed
+	}
+	p.EgressAllowed, err = egress.Change(p.EgressAllowed, r.EgressRemove, r.EgressAdd)
+	return err
+}
+
+// EgressWarnings says where a request that has changed a zone's policy from was to p does less than
+// it seems to. Pure.
+func (p *TaskPolicy) EgressWarnings(zone string, was *TaskPolicy, r *UpdateZoneRequest) (warnings []string) {
+	if !p.GetEgressListed() && len(r.EgressAdd) > 0 {
+		warnings = append(warnings, "the zone is open, so its egress list has no effect until you run "+
+			"`wardenctl zone update --egress listed "+shellword.Quote(zone)+"`")
+	}
+	if p.GetEgressListed() && r.HostNetworkForbidden != nil && !*r.HostNetworkForbidden {
+		warnings = append(warnings, "the host network stays forbidden while the zone has --egress listed")
+	}
+	removed, _ := egress.ParseAll(r.EgressRemove) // Changed has refused malformed entries.
+	var absent, covered []string
+	list := egress.New(len(removed) > 0, p.GetEgressAllowed())
+	for _, rule := range removed {
+		if entry, found := list.Find(rule); found && entry != rule {
+			covered = append(covered, fmt.Sprintf("%s by %s", rule, entry))
+		} else if _, had := slices.BinarySearch(was.GetEgressAllowed(), rule.String()); !had {
+			absent = append(absent, rule.String())
+		}
+	}
+	const shown = 5
+	if len(absent) > 0 {
+		warnings = append(warnings, "--egress-rm removes whole entries, and the list does not have these: "+namelist.Some(absent, shown))
+	}
+	if len(covered) > 0 {
+		warnings = append(warnings, "other entries of the egress list still allow these: "+namelist.Some(covered, shown))
+	}
+	return warnings
+}

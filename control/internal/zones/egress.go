@@ -1,0 +1,56 @@
+package zones
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/report"
+	"warden/store"
+)
+
+// egressWarnings returns the warnings for a request that changes a zone from now to next.
+func egressWarnings(v *store.View, now, next *api.Zone, r *api.UpdateZoneRequest) []string {
+	warnings := next.TaskPolicy.EgressWarnings(next.Name, now.TaskPolicy, r)
+	if !r.ChangesEgress() || !next.TaskPolicy.GetEgressListed() {
+		return warnings
+	}
+	return slices.Concat(warnings, escapes(v, next), report.Line(
+		"these nodes ignore the egress list, and get no new tasks until they are upgraded: ", olderNodes(v, next, warden.EgressVersion), ""))
+}
+
+// EgressEscapes names the tasks that the egress lists of their zones do not bind. Pure.
+func EgressEscapes(v *store.View) (lines []string) {
+	for _, z := range v.Zones() {
+		if z.GetTaskPolicy().At(v.ApplyVersion()).GetEgressListed() {
+			lines = append(lines, escapes(v, z)...)
+		}
+	}
+	return report.AtMost(lines)
+}
+
+// escapes names the services whose tasks have started where the zone's list does not bind them. It
+// visits each task of the zone once.
+func escapes(v *store.View, z *api.Zone) []string {
+	var unfiltered, onOlder, older []string
+	for _, n := range v.Nodes() {
+		if n.Zone != z.Name {
+			continue
+		}
+		for _, t := range v.TasksByNode(n.Id) {
+			switch spec := t.GetSpec(); {
+			case !t.Holds() || t.GetStatus().GetState() <= api.TaskState_TASK_ASSIGNED:
+			case spec.SharesHostNetwork() || spec.UsesEngineBridge():
+				unfiltered = append(unfiltered, t.ServiceName)
+			case n.GetDescription().GetApplyVersion() < warden.EgressVersion:
+				onOlder, older = append(onOlder, t.ServiceName), append(older, n.Hostname)
+			}
+		}
+	}
+	distinct := func(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
+	before := "the egress list of zone " + z.Name + " does not bind the running tasks of service "
+	return slices.Concat(
+		report.Line(before, distinct(unfiltered), ", which use the host network or the Docker Engine's bridge. "+
+			"Run `wardenctl service update --network-add bridge SERVICE`"),
+		report.Line(before, distinct(onOlder), " on the older node "+report.Some(distinct(older))+". Upgrade or drain that node"))
+}
