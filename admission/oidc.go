@@ -58,8 +58,8 @@ func (o *OIDC) Answer(ctx context.Context, a join.Admission, r *api.OIDCRequest,
 		o.Refused(actor, err)
 		return nil, err
 	}
-	// A deployer could otherwise start a task that logs in. The subject gives a task's token away
-	// even if the cluster's issuer has just changed.
+	// A deployer could otherwise start a task that logs in. The subject identifies a task's token
+	// even if the cluster's issuer URL has just changed.
 	if oidcrule.SameIssuer(issuer.Url, identity.Issuer(c)) || strings.HasPrefix(token.Subject, "spiffe://"+identity.TrustDomain(c)+"/") {
 		return refuse(warden.Errorf(warden.CodeDenied, "", "the tokens of this cluster's tasks cannot log in"))
 	}
@@ -111,5 +111,5 @@ func keyGrant(v *store.View, operatorID string, a join.Admission, login *api.OID
 		return nil
 	}
 	return &api.JoinGrant{ClusterId: v.Cluster().Id, Chain: [][]byte{v.Cluster().RootCert}, Managers: peers.List(v),
-		Operator: &api.Operator{Id: o.Id, Name: o.Name, Grants: o.Grants, Keys: []*api.OperatorKey{key}}}
+		Operator: &api.Operator{Id: o.Id, Name: o.Name, Grants: o.At(time.Now().UnixNano()).Grants, Keys: []*api.OperatorKey{key}}}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"warden"
 )
 
 // Text returns the grant as users type it, such as "deployer:prod,test" or "admin". A grant that
@@ -50,6 +52,19 @@ func (o *Operator) At(ns int64) *Operator {
 	left := Shallow(o)
 	left.Grants = slices.DeleteFunc(slices.Clone(o.Grants), ended)
 	return left
+}
+
+// KnownTo returns the operator as the rules of an apply version see it. Older managers ignore the
+// end of a grant.
+func (o *Operator) KnownTo(applyVersion uint32) *Operator {
+	if applyVersion >= warden.GrantsVersion || len(o.LastingGrants()) == len(o.GetGrants()) {
+		return o
+	}
+	o = Clone(o)
+	for _, g := range o.Grants {
+		g.EndsNs = 0
+	}
+	return o
 }
 
 // LastingGrants returns those grants of the operator that do not end.

@@ -32,6 +32,8 @@ func TestAnEndedGrantShowsNothing(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		wantError(t, "List after the end", sees(), warden.CodeNotFound, "a-web")
+		_, err := w.ask(t.Context(), root, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "alice", Grants: typedGrants("admin"), ForNs: 1e10})
+		wantError(t, "replacing all grants for a while", err, warden.CodeInvalid, "--grant-add")
 		give("viewer:a", 0)
 		if got := api.GrantsText(w.store.View().OperatorByName("alice").Grants); got != "viewer:a,b" {
 			t.Errorf("the grants after one without an end = %s, want viewer:a,b", got)

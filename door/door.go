@@ -554,7 +554,7 @@ func (s *Server) trusted(c *Conn, t ca.Trust) error {
 // their access. Call it after each change of the record with this ID has become visible. An empty
 // id means everybody, which is needed after a restore or a change of the trusted issuers.
 func (s *Server) Rejudge(id string) {
-	for _, c := range s.operators.of(id) {
+	for _, c := range slices.Concat(s.operators.of(id), s.operators.of(id+sharedSuffix)) {
 		s.keep(c)
 	}
 	trust := s.cfg.Trust()

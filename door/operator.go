@@ -24,6 +24,8 @@ const (
 	connsPerOperator = 64
 	// connsPerShared is the limit for keys from ID tokens, of which one operator has hundreds.
 	connsPerShared = 512
+	// connsReserved connections are left to the other keys, so that an invited admin gets in.
+	connsReserved = 512
 	// A refused client has refusalTime to ask for the reason, and may send refusalBytes. The bytes
 	// cover the first flow-control window of HTTP/2, so that a large request gets its answer too.
 	refusalTime  = 5 * time.Second
@@ -40,6 +42,18 @@ type Operator struct {
 	Grants   string   // the grants as text, so that Operators.Keep can notice a change
 	Person   string   // who holds a key from an ID token; otherwise empty
 	Voucher  Voucher  // set instead of KeyHash for a client of a CA at Docker's port
+}
+
+// sharedSuffix follows an operator's ID in the name under which keys from ID tokens are counted.
+const sharedSuffix = "/oidc"
+
+// Share returns the name under which the connections and calls of the key are counted. Keys from ID
+// tokens count apart, so that CI jobs do not lock out the operator's other keys.
+func (o Operator) Share() string {
+	if o.Person != "" {
+		return o.ID + sharedSuffix
+	}
+	return o.ID
 }
 
 // Operators holds the decisions of the operators' door, warden.DoorControl. No CA signs for
@@ -94,7 +108,7 @@ type entrance struct {
 // serveOperator handles a connection at the operators' door from the end of its handshake until it
 // closes. first is the reader that has limited the handshake, and ctx is the context of Serve.
 func (s *Server) serveOperator(ctx context.Context, c *Conn, first *bounded, e entrance) {
-	leave := func() { s.operators.remove(c.Operator.ID, c) }
+	leave := func() { s.operators.remove(c.Operator.Share(), c) }
 	defer leave()
 	if c.Refusal = s.enterOperator(c, e.admit); c.Refusal != nil {
 		leave()
@@ -172,11 +186,11 @@ func (s *Server) Operators() int { return s.operators.count() }
 
 func (s *Server) addOperator(c *Conn) error {
 	const op, hint = "accepting the connection", "wait until other commands have ended"
-	ownMax := connsPerOperator
+	ownMax, allMax := connsPerOperator, operatorConnsMax
 	if c.Operator.Person != "" {
-		ownMax = connsPerShared
+		ownMax, allMax = connsPerShared, operatorConnsMax-connsReserved
 	}
-	own, all, added := s.operators.add(c.Operator.ID, c, ownMax, operatorConnsMax)
+	own, all, added := s.operators.add(c.Operator.Share(), c, ownMax, allMax)
 	switch {
 	case added:
 		return nil

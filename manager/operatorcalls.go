@@ -187,19 +187,19 @@ func (o *operatorCalls) begin(who door.Operator) error {
 	if who.Person != "" {
 		limit = callsPerShared
 	}
-	if o.open[who.ID] >= limit {
+	if o.open[who.Share()] >= limit {
 		return warden.Hint(warden.Errorf(warden.CodeLimited, "accepting the call", "operator %s has %d calls in progress at this manager, which is the limit", who.Name, limit),
 			"wait until other commands have ended")
 	}
-	o.open[who.ID]++
+	o.open[who.Share()]++
 	return nil
 }
 
 func (o *operatorCalls) end(who door.Operator) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.open[who.ID]--; o.open[who.ID] == 0 {
-		delete(o.open, who.ID)
+	if o.open[who.Share()]--; o.open[who.Share()] == 0 {
+		delete(o.open, who.Share())
 	}
 }
 

@@ -16,12 +16,14 @@ const outdatedMax = 1_000
 // settings lists, for the two kinds whose records mostly change by themselves, the fields that a
 // person sets.
 var settings = map[api.Kind][]string{
-	api.Kind_KIND_CLUSTER: {"cert_expiry_seconds", "autolock", "auto_unlock", "backup_recipients", "address_pools", "data_path_port", "placement_strategy", "audit_retention_seconds"},
-	api.Kind_KIND_NODE:    {"availability", "labels", "added_addresses"},
+	api.Kind_KIND_CLUSTER: {"cert_expiry_seconds", "autolock", "auto_unlock", "backup_recipients", "address_pools", "data_path_port", "placement_strategy",
+		"audit_retention_seconds", "oidc_issuers", "default_quotas"},
+	api.Kind_KIND_NODE: {"availability", "labels", "added_addresses"},
 }
 
 // noise lists the fields whose changes are no loss, or are reported in other words.
-var noise = []string{"keys", "next_keys", "update_state", "current_version", "generated", "recipe", "platforms", "charter_entries", "charter_pin"}
+var noise = []string{"keys", "next_keys", "update_state", "current_version", "generated", "recipe", "platforms", "charter_entries", "charter_pin",
+	"issued_key", "issued_for", "issued_until", "removed_keys"}
 
 // outdatedFiles returns the secrets and configs of the backup that got another value afterwards,
 // and those that an earlier restore has left outdated.

@@ -145,8 +145,8 @@ func (r *restorer) lockOperatorsOut() error {
 		next := api.Clone(o)
 		next.Keys, next.Subjects, next.OidcBindings = nil, nil, nil
 		if len(o.OidcBindings) > 0 {
-			r.Warnings = append(r.Warnings, "operator "+o.Name+" has lost its OIDC bindings. Add those that still hold with "+
-				"`wardenctl operator update "+o.Name+" --oidc-add`: "+strings.Join(o.OidcBindings, " "))
+			r.Warnings = append(r.Warnings, "operator "+o.Name+" has lost its OIDC bindings. Check the issuers in `wardenctl oidc ls`, "+
+				"and add the bindings that still hold with `wardenctl operator update "+o.Name+" --oidc-add`: "+strings.Join(o.OidcBindings, "; "))
 		}
 		ops = append(ops, store.Put(next, o.Meta.Version))
 	}

@@ -140,7 +140,7 @@ func (v *Verifier) keysFor(ctx context.Context, issuer *api.OIDCIssuer, token *j
 		return nil, warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager cannot fetch the keys of issuer %s", issuer.Name),
 			"`wardenctl status` tells an admin why. Invitations and the managers' sockets work without the provider")
 	}
-	return nil, warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the ID token is signed with a key that issuer %s did not have a moment ago",
+	return nil, warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the ID token has a key that this manager has not fetched from issuer %s",
 		issuer.Name), "if the provider has just rotated its keys, try again in a minute")
 }
 

@@ -131,15 +131,21 @@ func expired(at time.Time) error {
 func checkTarget(id *oidc.IDToken, c oidcrule.Claims, issuer *api.OIDCIssuer, t Target) (browser bool, err error) {
 	has := func(audience string) bool { return audience != "" && slices.Contains(id.Audience, audience) }
 	party, named := c["azp"]
+	isJob := has(Audience(t.ClusterID)) || has(t.boundAudience())
 	switch {
-	case has(Audience(t.ClusterID)) || has(t.boundAudience()):
+	case isJob && issuer.ClientId == "":
 		return false, nil
+	// GitLab gives a job the groups of the person who has started it, even in a stranger's project.
+	// A job must therefore not match the bindings for people.
+	case isJob:
+		return false, warden.Hint(warden.Errorf(warden.CodeDenied, "", "issuer %s has a client ID, so it logs in only people", issuer.Name),
+			"for CI jobs, an admin adds the provider under another name, without --client-id")
 	case !has(issuer.ClientId) || named && party != issuer.ClientId:
 		return false, warden.Hint(warden.Errorf(warden.CodeWrongCluster, "", "the ID token is for the audience %q",
 			warden.Clip(strings.Join(id.Audience, " "))), "a job must request its token with the audience "+Audience(t.ClusterID))
 	case id.Nonce != t.nonce():
 		return false, warden.Hint(warden.Errorf(warden.CodeWrongKey, "", "the ID token was requested for another login"),
-			"log in with the browser, or request a token with the audience "+Audience(t.ClusterID))
+			"log in with the browser")
 	}
 	return true, nil
 }

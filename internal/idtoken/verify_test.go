@@ -37,7 +37,7 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	p := oidctest.New("https://id.example")
-	return &rig{p, t, &Verifier{transport: p}, &api.OIDCIssuer{Name: "corp", Url: p.URL, ClientId: "cli"}}
+	return &rig{p, t, &Verifier{transport: p}, &api.OIDCIssuer{Name: "corp", Url: p.URL}}
 }
 
 func (r *rig) job() string { return r.Token(Audience("c1"), nil) }
@@ -86,8 +86,12 @@ func TestBadTokens(t *testing.T) {
 		{"without a nonce", person(nil), warden.CodeWrongKey, "another login"},
 		{"a person's for another key", person(map[string]any{"nonce": otherKey.nonce()}), warden.CodeWrongKey, "another login"},
 		{"a person's for another cluster", person(map[string]any{"nonce": elsewhere.nonce()}), warden.CodeWrongKey, "another login"},
+		{"a job's, at an issuer with a client", r.job(), warden.CodeDenied, "only people"},
 		{"of another client", person(map[string]any{"nonce": target.nonce(), "azp": "wiki"}), warden.CodeWrongCluster, "audience"},
 	} {
+		if r.issuer.ClientId = ""; strings.Contains(c.what, "person") || strings.Contains(c.what, "nonce") || strings.Contains(c.what, "client") {
+			r.issuer.ClientId = "cli"
+		}
 		if got := r.want(c.what, c.token, c.code, c.text); got != nil && got.Browser != (c.what == "a person's") {
 			t.Errorf("Verify(%s).Browser = %v", c.what, got.Browser)
 		}

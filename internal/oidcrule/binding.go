@@ -1,6 +1,6 @@
 // Package oidcrule holds the pure decisions about logins with the ID tokens of OpenID Connect:
-// which issuers and bindings are valid, whose claims match a binding, which keys a login adds and
-// ends, and what such a key must not do. Package idtoken talks to providers and verifies tokens.
+// which issuers and bindings are valid, whose claims match a binding, and which keys a login adds and
+// ends. Package outlast says what such a key must not do. Package idtoken talks to providers and verifies tokens.
 //
 // The apply calls this package, so its results for a released apply version must never change.
 package oidcrule
@@ -96,7 +96,8 @@ func (b Binding) String() string {
 // commonClaims have values that every user of a provider gets, or can choose.
 var commonClaims = []string{"iss", "aud", "azp", "nonce", "email_verified", "name", "given_name", "family_name", "nickname", "locale",
 	"ref", "ref_type", "ref_path", "ref_protected", "base_ref", "head_ref", "sha", "environment", "environment_protected",
-	"deployment_tier", "workflow", "event_name", "pipeline_source", "repository_visibility", "project_visibility", "runner_environment"}
+	"deployment_tier", "workflow", "event_name", "pipeline_source", "repository_visibility", "project_visibility", "runner_environment",
+	"user_access_level", "job_workflow_ref", "job_workflow_sha", "workflow_sha", "runner_id", "run_number", "run_attempt"}
 
 // AdmitsAnybody reports whether the binding has only claims that any user of the provider can get,
 // such as the name of a branch without a repository.

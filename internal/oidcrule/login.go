@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// KeysMax limits the keys from ID tokens that one operator has at a time.
-	KeysMax = 256
+	// KeysMax limits the keys from ID tokens that one operator has at a time. A job's key stays
+	// after the job has ended. The record with the longest keys must fit into a command.
+	KeysMax = 512
 	// TokenAgeMax is how long after its issue a token is accepted, whatever its expiry.
 	TokenAgeMax = 24 * time.Hour
 	// ClockLeeway is how far a provider's clock may be ahead.
@@ -29,16 +30,18 @@ const (
 
 // ErrSpent refuses a token that has logged in before.
 var ErrSpent = warden.Hint(warden.Errorf(warden.CodeUsedUp, "", "the ID token has already been used"),
-	"each login needs a new token. If you have not used this one, an admin finds its user with `wardenctl audit ls --action 'log in'`")
+	"each login needs a new token. If you did not use this token, it may be stolen: "+
+		"an admin can see who used it with `wardenctl audit ls --action 'log in'`")
 
 // Match returns the operator as whom the claims log in, and the binding that matches. If as is not
-// empty, only the operator with that name counts. No error tells whether that operator exists.
+// empty, only the operator with that name counts. Otherwise operators without grants do not count.
+// No error tells whether that operator exists.
 // Errors: CodeDenied, CodeAmbiguous.
 func Match(operators []*api.Operator, issuer string, c Claims, as string) (found *api.Operator, binding string, err error) {
 	var names []string
 	for _, o := range operators {
 		i := slices.IndexFunc(o.GetOidcBindings(), func(text string) bool {
-			if api.IssuerOf(text) != issuer || as != "" && o.GetName() != as {
+			if api.IssuerOf(text) != issuer || as != "" && o.GetName() != as || as == "" && len(o.GetGrants()) == 0 {
 				return false
 			}
 			b, err := ParseBinding(text)
@@ -53,7 +56,7 @@ func Match(operators []*api.Operator, issuer string, c Claims, as string) (found
 		return nil, "", warden.Hint(warden.Errorf(warden.CodeAmbiguous, "", "the ID token matches the operators %s", strings.Join(names, ", ")),
 			"choose one with --as")
 	case found == nil:
-		whose := "any operator"
+		whose := "any operator with a grant"
 		if as != "" {
 			whose = "operator " + as
 		}
@@ -112,7 +115,7 @@ func LogIn(c *api.Cluster, o *api.Operator, actor *api.Actor, a *api.AcceptIDTok
 		}
 	}
 	next.SpentIdTokens = unexpired(o.GetSpentIdTokens(), now)
-	const hint = "try again later, or ask an admin to spread the logins over several operators"
+	const hint = "try again later, or ask an admin to shorten the issuer's --ttl or to spread the logins over several operators"
 	switch {
 	case len(next.SpentIdTokens) >= spentMax:
 		return nil, warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "operator %s has had %d logins whose tokens have not expired, "+

@@ -62,6 +62,15 @@ func TestMatches(t *testing.T) {
 	}
 	operators := []*api.Operator{{Name: "shop", OidcBindings: []string{"corp:groups=shop"}}, {Name: "ops", OidcBindings: []string{"corp:groups=ops"}},
 		{Name: "ci", OidcBindings: []string{"github:sub=7"}}}
+	if b, _ := ParseBinding("forge:user_access_level=maintainer,ref_protected=true"); !b.AdmitsAnybody() {
+		t.Errorf("AdmitsAnybody(%s) = false", b)
+	}
+	grants := []*api.Grant{{Role: "auditor"}}
+	operators[0].Grants = grants
+	if o, _, err := Match(operators, "corp", claims, ""); o != operators[0] {
+		t.Errorf("Match beside an operator without grants = %v, %v; want shop", o, err)
+	}
+	operators[1].Grants = grants
 	for as, want := range map[string]warden.Code{"": warden.CodeAmbiguous, "ops": "", "ci": warden.CodeDenied, "nobody": warden.CodeDenied} {
 		if o, _, err := Match(operators, "corp", claims, as); warden.CodeOf(err) != want || err == nil && o.Name != as {
 			t.Errorf("Match(as %q) = %v, %v; want [%s]", as, o, err, want)
@@ -109,27 +118,5 @@ func TestLimitsOfLogins(t *testing.T) {
 	}
 	if err := logIn(true, 2*time.Hour); err != nil || len(o.SpentIdTokens) != 1 {
 		t.Errorf("a login after the tokens' expiry = %v, with %d spent tokens", err, len(o.SpentIdTokens))
-	}
-}
-
-func TestWhatOutlastsALogin(t *testing.T) {
-	for _, r := range []any{&api.RotateCARequest{RootCert: []byte{1}}, &api.RotateCARequest{Data: []byte{1}}, &api.ApproveKeyRequest{}, &api.IssueIdentityRequest{}} {
-		if LastingCall(r) == "" {
-			t.Errorf("LastingCall(%T) allows the call", r)
-		}
-	}
-	if got := LastingCall(&api.RotateCARequest{}); got != "" {
-		t.Errorf("LastingCall(a rotation to the cluster's own key) = %q", got)
-	}
-	locked := &api.Cluster{Autolock: true, UnlockRecipient: []byte{1}}
-	for want, next := range map[string]*api.Cluster{
-		"":                       locked,
-		"turn autolock off":      {},
-		"set the unlock key":     {Autolock: true, UnlockRecipient: []byte{2}},
-		"add a backup recipient": {BackupRecipients: []*api.BackupRecipient{{Id: "a"}}},
-	} {
-		if got := LastingWrite(nil, locked, next); got != want {
-			t.Errorf("LastingWrite(%v) = %q, want %q", next, got, want)
-		}
 	}
 }

@@ -43,5 +43,7 @@ func TestRolesForAnIncident(t *testing.T) {
 	}
 
 	alice.Ctl("node", "update", "--availability", "drain", "w1")
-	alice.Ctl("node", "rm", "--compromised", "w1")
+	if got := alice.Ctl("node", "rm", "--compromised", "w1"); !strings.Contains(got, "those of zone prod are revoked") {
+		t.Errorf("a drainer's report = %s, want it to say that the tokens are revoked", got)
+	}
 }

@@ -82,7 +82,9 @@ func TestOIDC(t *testing.T) {
 	}
 	admin.Ctl("--context", "ops", "operator", "invite", "ops")
 
-	crowdLogsIn(t, c.Dir, remote.OIDCLogin{Issuer: "forge", Addresses: []string{m.Address}}, rootHash, func() string { return p.Token(audience, nil) })
+	invited := m.Invite("ci")
+	crowdLogsIn(t, c.Dir, remote.OIDCLogin{Issuer: "forge", Addresses: []string{m.Address}}, rootHash,
+		func() string { return p.Token(audience, nil) }, func() { invited.Ctl("config", "ls") })
 
 	// A stream ends with its key.
 	m.Ctl("oidc", "add", "forge", "--issuer", p.URL, "--ttl", "3s")
@@ -102,7 +104,8 @@ func TestOIDC(t *testing.T) {
 	})
 	testcluster.AwaitSuccess(t, m, "operator", "ls")
 	wantRefusal(t, gitlab(nil), "cannot fetch the keys", login()...)
-	m.Invite("ci").Ctl("config", "ls")
+	invited.Ctl("config", "ls")
+	m.Invite("ops").Ctl("config", "ls")
 
 	job.Ctl("config", "ls")
 	admin.Ctl("oidc", "rm", "forge")
@@ -113,10 +116,12 @@ func TestOIDC(t *testing.T) {
 	admin.Ctl("--context", "ops", "audit", "verify")
 }
 
-// crowdLogsIn has 200 jobs log in from one address at once, and then be connected at once.
-func crowdLogsIn(t *testing.T, dir string, l remote.OIDCLogin, rootHash string, token func() string) {
+// crowdLogsIn has 200 jobs log in from one address at once, and then be connected at once
+// while meanwhile runs.
+func crowdLogsIn(t *testing.T, dir string, l remote.OIDCLogin, rootHash string, token func() string, meanwhile func()) {
 	hex.Decode(l.RootHash[:], []byte(rootHash))
 	var connected, ended sync.WaitGroup
+	leave := make(chan struct{})
 	connected.Add(200)
 	for i := range 200 {
 		ended.Go(func() {
@@ -135,8 +140,11 @@ func crowdLogsIn(t *testing.T, dir string, l remote.OIDCLogin, rootHash string, 
 				t.Errorf("job %d: %v", i, err)
 			}
 			connected.Done()
-			connected.Wait()
+			<-leave
 		})
 	}
-	ended.Wait()
+	defer ended.Wait()
+	defer close(leave)
+	connected.Wait()
+	meanwhile()
 }

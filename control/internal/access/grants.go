@@ -129,15 +129,19 @@ func (set grantSet) sorted() (grants []*api.Grant) {
 // changedGrants returns the grants that the operator has after the request. Removals come before
 // additions, so that one request can replace the zones of a role, or give a lasting grant an end.
 func changedGrants(v *store.View, o *api.Operator, r *api.UpdateOperatorRequest) ([]*api.Grant, error) {
-	set, period := grantSet{}, time.Duration(r.ForNs)
-	err := set.add(v, r.Grants, period)
-	if len(r.Grants) == 0 {
-		err = cmp.Or(err, set.add(v, o.Grants, 0))
+	if len(r.Grants) > 0 && r.ForNs != 0 {
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "--role replaces all grants, so the operator would have none after --for"),
+			"add the grant with --grant-add instead")
 	}
+	set, kept := grantSet{}, o.Grants
+	if len(r.Grants) > 0 {
+		kept = r.Grants
+	}
+	err := set.add(v, kept, 0)
 	for _, g := range r.Remove {
 		err = cmp.Or(err, set.remove(g))
 	}
-	err = cmp.Or(err, set.add(v, r.Add, period))
+	err = cmp.Or(err, set.add(v, r.Add, time.Duration(r.ForNs)))
 	return set.sorted(), err
 }
 

@@ -1,10 +1,12 @@
 package core
 
 import (
+	"cmp"
+
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
-	"warden/internal/oidcrule"
+	"warden/internal/outlast"
 	"warden/policy"
 )
 
@@ -33,15 +35,12 @@ func (s *Server) decide(a *api.Actor, method string, req any) (*Call, error) {
 // permit looks up the operator's grants, and checks them against the policy's table of calls.
 func (s *Call) permit(method string, req any) error {
 	v := s.Store.View()
-	o, err := v.Acting(s.Actor)
-	if err != nil {
+	if _, err := v.Acting(s.Actor); err != nil {
 		return err
 	}
-	s.Grants = s.Caller(v).GetGrants()
-	if err := policy.Permit(o.Name, s.Grants, method, lookup.ZoneOf(req)); err != nil || o.Key(s.Actor.KeyId).GetOidc() == nil {
-		return err
-	}
-	return oidcrule.Refuse(oidcrule.LastingCall(req))
+	o := s.Caller(v)
+	s.Grants = o.Grants
+	return cmp.Or(policy.Permit(o.Name, o.Grants, method, lookup.ZoneOf(req)), outlast.Of(o, s.Actor.KeyId).Call(req))
 }
 
 // Limited reports whether the caller is an operator who is not an admin.

@@ -23,14 +23,16 @@ func (c *credentials) add(name, state string) {
 }
 
 // hostCredentials lists the credentials of an evicted host, and says what has become of each. seen
-// are the secret versions that the host had. Pure.
-func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure) []*api.HostCredential {
+// are the secret versions that the host had. seesTokens says whether v has the zone's tokens. Pure.
+func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure, seesTokens bool) []*api.HostCredential {
 	var c credentials
 	c.add("node key and certificate", "refused by the cluster. Programs outside the cluster need a new list from `wardenctl swarm ca crl`")
 	c.add("tunnel key", "refused by each node that has heard of the removal")
 	switch {
 	case e.knew:
 		c.add("join tokens and invitations", "all revoked")
+	case !seesTokens:
+		c.add("join tokens", "those of zone "+e.node.Zone+" are revoked. Ask a maintainer to check `wardenctl swarm token ls` for others")
 	case len(e.revoked) > 0:
 		c.add("join tokens", "revoked: "+report.Some(TokenIDs(e.revoked)))
 	default:

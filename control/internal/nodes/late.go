@@ -141,6 +141,8 @@ func checkAdminsWork() []string {
 	return []string{
 		"check `wardenctl backup recipient ls`, and remove each key that is not yours: " +
 			"the removed manager may have added a recipient, who can read every later backup",
+		"check `wardenctl oidc ls`, and the bindings in `wardenctl operator inspect`: " +
+			"the removed manager may have added an issuer, keys for one, or a binding",
 		"check the root CA in `wardenctl swarm ca`, and the outside hosts in `wardenctl identity status`: " +
 			"the removed manager may have replaced the root or issued identities",
 	}

@@ -232,6 +232,7 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 		return nil, err
 	}
 	t := e.tombstone
+	seesTokens := s.Seen().SeesAllZones() || s.Holds(policy.Maintain, t.Zone)
 	reply := &api.RemoveNodeReply{Id: t.Id, Hostname: t.Hostname, Role: t.Role, Index: e.index}
 	if len(e.volumes) > 0 {
 		reply.Done = append(reply.Done, fmt.Sprintf("forgot the volumes of the node (%s): their data stays on that host",
@@ -278,6 +279,10 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 		}
 	default:
 		reply.Warnings = slices.Concat(tokensLeft(s.Seen(), e.node), e.kept)
+		if !seesTokens {
+			reply.Warnings = append(reply.Warnings, "the host can join again if it has a valid token, and your roles show no tokens. "+
+				"If you do not trust the host, ask a maintainer to check `wardenctl swarm token ls`")
+		}
 		return reply, nil
 	}
 	if i := slices.Index(reply.Todo, reply.SecretsTodo); i >= 0 && slices.ContainsFunc(s.Seen().ServicesWithRounds(), secrets.NeedsEviction(s.Seen())) {
@@ -293,7 +298,7 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 				"and then rotate every secret of the zone: the node had the zone key")
 		}
 	}
-	reply.Credentials = hostCredentials(s.Seen(), e, reply.Exposures)
+	reply.Credentials = hostCredentials(s.Seen(), e, reply.Exposures, seesTokens)
 	return reply, nil
 }
 

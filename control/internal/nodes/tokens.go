@@ -13,6 +13,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
+	"warden/internal/outlast"
 	"warden/policy"
 	"warden/store"
 	"warden/tokens"
@@ -58,8 +59,8 @@ func CreateToken(ctx context.Context, s *core.Call, r *api.CreateTokenRequest) (
 			Id: id, Role: r.Role, Zone: zone, Hostname: r.Hostname, Cidr: r.Cidr, ExpiresNs: now.Add(ttl).UnixNano(), UsesMax: r.UsesMax,
 			Key: key[:], RootHash: token.RootHash[:],
 		}
-		if own := v.Operator(s.Actor.Id).Key(s.Actor.KeyId); own.GetOidc() != nil && r.TtlNs == 0 {
-			t.ExpiresNs = min(t.ExpiresNs, own.ExpiresNs) // The apply refuses a token that outlasts such a key.
+		if end := outlast.Of(s.Caller(v), s.Actor.KeyId); end != nil && r.TtlNs == 0 {
+			t.ExpiresNs = min(t.ExpiresNs, end.Ns) // The apply refuses a token that expires later.
 		}
 		reply.ExpiresNs, reply.Revoked = t.ExpiresNs, 0
 		// An earlier call created the token, but its reply was lost. Give the token a new secret.

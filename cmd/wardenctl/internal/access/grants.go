@@ -19,7 +19,7 @@ import (
 )
 
 const rolesHelp = `Five roles apply to zones. A viewer lists and inspects. An observer also reads logs, but no values. A drainer
-views, and drains and removes workers. A deployer reads logs and values, runs commands in tasks, and changes services, secrets, configs,
+is a viewer who also drains and removes workers. A deployer reads logs and values, runs commands in tasks, and changes services, secrets, configs,
 networks and volumes. A deployer can therefore read every secret of the zone. A maintainer is a deployer and a drainer who also adds,
 labels and moves workers.
 

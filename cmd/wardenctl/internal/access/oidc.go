@@ -45,7 +45,8 @@ func oidcAddCommand(c *cli.Run) *cobra.Command {
 		Long: `Add an OpenID Connect provider, and print the command that logs in with it. That command holds no secret. Nobody can log
 in before an operator has a binding; see "wardenctl operator update --help".
 
-People need --client-id: register Warden at the provider as a public (native) client with PKCE. CI jobs need no client.
+People need --client-id: register Warden at the provider as a public (native) client with PKCE. An issuer without a client
+serves CI jobs. To use one provider for both, add it under two names.
 
 Managers fetch the provider's keys, through HTTPS_PROXY if the daemon has it. With --keys they contact nobody, and you repeat this
 command when the keys change. Repeating it with the same name and URL replaces all other settings, and keeps the bindings.`,
@@ -84,9 +85,10 @@ command when the keys change. Repeating it with the same name and URL replaces a
 			}
 			if issuer.ClientId != "" {
 				fmt.Fprintf(c.Stderr, "The provider must allow the redirect %s.\n", redirectText(issuer))
+			} else {
+				fmt.Fprintf(c.Stderr, "A CI job's token needs the audience %s.\n", ui.Clean(idtoken.Audience(cluster.GetId())))
 			}
-			fmt.Fprintf(c.Stderr, "A CI job's token needs the audience %s.\nBind claims with `wardenctl operator update NAME --oidc-add %s:CLAIM=VALUE`. "+
-				"Then this command logs in:\n", ui.Clean(idtoken.Audience(cluster.GetId())), issuer.Name)
+			fmt.Fprintf(c.Stderr, "Bind claims with `wardenctl operator update NAME --oidc-add %s:CLAIM=VALUE`. Then this command logs in:\n", issuer.Name)
 			return c.Println(ui.Clean(login(issuer.Name)))
 		}),
 	}
@@ -155,6 +157,7 @@ func oidcListCommand(c *cli.Run) *cobra.Command {
 				}
 				if i.GetClientId() != "" {
 					row["Redirect"], row["PersonTTL"] = cmp.Or(i.GetRedirectUrl(), oidcrule.DefaultRedirect), oidcrule.KeyTTL(i, true).String()
+					row["Audience"], row["JobTTL"] = "", ""
 				}
 				rows = append(rows, row)
 			}

@@ -189,8 +189,8 @@ connections that use the key.
 			if err != nil {
 				return err
 			}
-			if role.period != 0 && len(grants)+len(add) == 0 {
-				return opt.Usage(cmd, "--for needs --grant-add or --role")
+			if role.period != 0 && len(add) == 0 {
+				return opt.Usage(cmd, "--for needs --grant-add, which keeps the other grants")
 			}
 			if len(grants)+len(add)+len(remove)+len(keys)+len(bind)+len(unbind)+len(claim)+len(unclaim) == 0 {
 				return opt.Usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --oidc-add, --oidc-rm, --subject-add or --subject-rm")

@@ -202,7 +202,9 @@ func namedAdmin(f facts, add report) {
 	canAct := func(o *api.Operator) bool {
 		return policy.Holds(o.LastingGrants(), policy.Administer, "") && (len(o.GetSubjects()) > 0 || slices.ContainsFunc(o.GetKeys(), isValid))
 	}
-	isBound := func(o *api.Operator) bool { return isAdmin(o) && len(o.GetOidcBindings()) > 0 }
+	isBound := func(o *api.Operator) bool {
+		return policy.Holds(o.LastingGrants(), policy.Administer, "") && len(o.GetOidcBindings()) > 0
+	}
 	switch {
 	case slices.ContainsFunc(f.operators, canAct):
 	case slices.ContainsFunc(f.operators, isBound):
