@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -45,8 +46,10 @@ func (s *shares) follow(ctx context.Context, t *task) {
 	look() // An adopted task is reported before it has its record.
 	hasShares := false
 	t.a.await(ctx, func() bool {
-		hasShares = len(t.record.GetSpec().ShareServers()) > 0
-		return t.record != nil
+		// A guarded node must not wait for a manager, which could withhold the record.
+		record := cmp.Or(t.record, t.signed.Task)
+		hasShares = len(record.GetSpec().ShareServers()) > 0
+		return record != nil
 	})
 	for hasShares && warden.Sleep(ctx, sharesPause) {
 		look()

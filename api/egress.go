@@ -56,7 +56,7 @@ func (p *TaskPolicy) checkBridge(spec, had *TaskSpec) error {
 		return nil
 	}
 	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s has an egress list, which the Docker Engine's bridge would bypass", zone),
-		"give the service a network of its own: `wardenctl service update --network-add bridge SERVICE`")
+		"use Warden's own network bridge instead: give `--network bridge`, or `--network-add bridge` in an update")
 }
 
 // ChangesEgress reports whether the request has a field that needs warden.EgressVersion.
@@ -73,8 +73,8 @@ func (p *TaskPolicy) changeEgress(r *UpdateZoneRequest) (err error) {
 	return err
 }
 
-// EgressWarnings says where a request that has changed a zone's policy from was to p does less than
-// it seems to. Pure.
+// EgressWarnings returns a warning for each part of r that has no effect. was is the policy before
+// r, and p is the policy after it. Pure.
 func (p *TaskPolicy) EgressWarnings(zone string, was *TaskPolicy, r *UpdateZoneRequest) (warnings []string) {
 	if !p.GetEgressListed() && len(r.EgressAdd) > 0 {
 		warnings = append(warnings, "the zone is open, so its egress list has no effect until you run "+

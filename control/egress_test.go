@@ -27,11 +27,13 @@ func egressWorld(t *testing.T) *world {
 	upgraded, older := linked("new", 1), linked("old", 2)
 	upgraded.Description.ApplyVersion, older.Description.ApplyVersion = warden.EgressVersion, warden.EgressVersion-1
 	upgraded.Ip = "192.0.2.1"
+	stranger := linked("stranger", 3)
+	stranger.Zone, stranger.Ip = "pci", "192.0.2.3"
 	closed := &api.Network{Id: warden.NewID(), Name: "closed", Zones: []string{"default"}, Internal: true}
 	web := storetest.Service("web", "default")
 	web.Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Published: 80, Target: 80}}
 	const own = api.NetworkMode_NETWORK_MODE_OWN
-	return newWorld(t, slices.Concat([]store.Record{upgraded, older, closed}, serving(web, own, nil, upgraded),
+	return newWorld(t, slices.Concat([]store.Record{upgraded, older, stranger, closed}, serving(web, own, nil, upgraded),
 		serving(storetest.Service("vault", "default"), own, []*api.Network{closed}, upgraded),
 		serving(storetest.Service("late", "default"), own, nil, older),
 		serving(storetest.Service("agent", "default"), api.NetworkMode_NETWORK_MODE_HOST, nil, upgraded))...)
@@ -62,6 +64,12 @@ func TestEgressListSaysWhatEscapesIt(t *testing.T) {
 	if !slices.EqualFunc(unwell, escapes, strings.Contains) {
 		t.Errorf("EgressEscapes() = %q, want %q", unwell, escapes)
 	}
+	zone := api.Clone(w.store.View().Zone("default"))
+	zone.TaskPolicy.ProtectedServices = []*api.ProtectedService{{Name: "agent", HostNetwork: true}}
+	storetest.Propose(t, w.store, store.Delete(w.store.View().ServiceByName("agent")), store.Put(zone, zone.Meta.Version))
+	if unwell := zones.EgressEscapes(w.store.View()); !slices.EqualFunc(unwell, escapes[1:], strings.Contains) {
+		t.Errorf("EgressEscapes() with an allowance = %q, want %q", unwell, escapes[1:])
+	}
 }
 
 func TestNetworkCheckNamesTheRuleForAnAddress(t *testing.T) {
@@ -77,6 +85,9 @@ func TestNetworkCheckNamesTheRuleForAnAddress(t *testing.T) {
 		{"web", "192.0.2.1:443", "only the published ports of node new", ""},
 		{"web", "192.0.2.1:80", "", "a published port"},
 		{"web", "192.0.2.1:8125/udp", "", "a host port"},
+		{"web", "192.0.2.3:443", "", "the entry 0.0.0.0/0:443/tcp"},
+		{"web", "192.0.2.3:80", "no entry allows it", ""},
+		{"web", "127.0.0.53:53", "loopback", "does not allow 127.0.0.53:53/udp as a resolver"},
 		{"web", "169.254.7.7:443", "link-local", ""},
 		{"web", "10.64.9.9:443", "within a shared network", ""},
 		{"web", "[2001:db8::1]:443", "no IPv6", ""},

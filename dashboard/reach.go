@@ -55,7 +55,7 @@ func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 	case s.hasEgress(specs[0]) && slices.ContainsFunc(s.zones, func(z *api.Zone) bool {
 		return z.GetName() == row.Zone && z.GetTaskPolicy().GetEgressListed()
 	}):
-		say("Its tasks can call all published ports. Outside the cluster, they can call only the addresses on their zone's egress list.")
+		say("Its tasks can call their zone's published ports. Outside the cluster, they can call only the addresses on their zone's egress list.")
 	case s.hasEgress(specs[0]):
 		say("Its tasks can call all published ports, and hosts outside the cluster.")
 	default:

@@ -82,7 +82,7 @@ func Check(entries []string) error {
 	}
 	if _, ranges := New(true, entries).Disjoint(); len(ranges) > RangesMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the overlaps of the egress list cut it into more than %d ranges", RangesMax),
-			"list hosts with many ports without any port or protocol, as in 10.1.2.3")
+			"if a host needs many ports, list only its address, such as 10.1.2.3")
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func TestRefusals(t *testing.T) {
 		"10.1.2.3:":        "no port",
 		"10.1.2.3:0":       "no port",
 		"10.1.2.3:65536":   "no port",
-		"10.1.2.3:90-80":   "rising range",
+		"10.1.2.3:90-80":   "bad port",
 		"10.1.2.3:80/icmp": "ICMP",
 		"\xff\xfe1\x000":   "UTF-16",
 	} {

@@ -115,7 +115,7 @@ func Parse(entry string) ([]Rule, error) {
 	}
 	var ok bool
 	if r.First, r.Last, ok = parsePorts(ports); !ok {
-		return refuse("has no port or rising range of ports from 1 to 65535", forms)
+		return refuse("has a bad port: write a number from 1 to 65535, or a range such as 8000-8100", forms)
 	}
 	if r.Protocol != All {
 		return []Rule{r}, nil

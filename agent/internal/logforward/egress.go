@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 
 	"warden/internal/chans"
 	"warden/internal/egress"
@@ -13,9 +14,9 @@ import (
 // before a manager has sent the zone's policy. A limit never changes.
 type limit struct {
 	Entries []string
-	// Exempt is the destination that gets the output of the whole zone. An admin has chosen it, and
-	// no service can direct anything else to it.
-	Exempt string
+	// Exempt has the destinations that an admin has chosen and that no deployer can use: the one
+	// for the whole zone, and those that only protected services are allowed.
+	Exempt []string
 
 	list *egress.List
 }
@@ -25,7 +26,12 @@ type limit struct {
 func (f *Forwarder) setLimit() {
 	delete(f.limits, f.zone)
 	if list := f.policy.EgressList(); list != nil {
-		f.limits[f.zone] = &limit{f.policy.GetEgressAllowed(), f.policy.GetLogForward(), list}
+		var exempt []string
+		for _, s := range f.policy.GetProtectedServices() {
+			exempt = append(exempt, s.GetLogDestinations()...)
+		}
+		exempt = slices.DeleteFunc(exempt, func(d string) bool { return slices.Contains(f.policy.GetLogDestinations(), d) })
+		f.limits[f.zone] = &limit{f.policy.GetEgressAllowed(), append(exempt, f.policy.GetLogForward()), list}
 	}
 	chans.Notify(f.grown)
 	for destination, l := range f.links {
@@ -47,7 +53,7 @@ func (f *Forwarder) resumeLimits(stored map[string]*limit) {
 func (f *Forwarder) refusal(l *link, destination string, to netip.AddrPort) error {
 	call := egress.Call(to, egress.TCP)
 	for zone, limit := range f.limits {
-		if l.zones[zone] > 0 && destination != limit.Exempt && !limit.list.Allows(call) {
+		if l.zones[zone] > 0 && !slices.Contains(limit.Exempt, destination) && !limit.list.Allows(call) {
 			return egress.Refusal(zone, call)
 		}
 	}

@@ -74,6 +74,14 @@ func (d *diagnosis) call(s *api.Service, zone *api.Zone, call egress.Rule) {
 	})
 	node, list := d.nodeAt(to), zone.GetTaskPolicy().EgressList()
 	port := &api.HostPort{Protocol: protocols[call.Protocol], Port: uint32(call.First)}
+	if node != nil && !d.arePeers(zone.GetName(), node.Zone) {
+		node = nil // The packet filter takes such a node for an outside host.
+	}
+	if list != nil && (!to.Is4() || to.IsLoopback() || to.IsLinkLocalUnicast()) {
+		verdict := map[bool]string{true: "allows", false: "does not allow"}[list.Allows(call)]
+		d.note("egress", "the egress list of zone %s %s %s as a resolver, log server or share, which the node calls for the task",
+			zone.GetName(), verdict, call)
+	}
 	switch {
 	case !to.Is4():
 		refuse("ipv4", "call an IPv4 address", "tasks have no IPv6")
@@ -116,6 +124,17 @@ func (d *diagnosis) nodeAt(a netip.Addr) *api.Node {
 		}
 	}
 	return nil
+}
+
+// arePeers reports whether the nodes of two zones know each other: the zones are the same, or share
+// a network or a published port. It mirrors world.reaches in package network/feed.
+func (d *diagnosis) arePeers(a, b string) bool {
+	both := func(zones []string) bool { return slices.Contains(zones, a) && slices.Contains(zones, b) }
+	return a == b || slices.ContainsFunc(d.v.Networks(), func(n *api.Network) bool { return both(n.Zones) }) ||
+		slices.ContainsFunc(d.v.Services(), func(s *api.Service) bool {
+			own := s.GetSpec().GetTask().GetZone()
+			return (own == a || own == b) && slices.ContainsFunc(s.Ports, func(p *api.PortConfig) bool { return both(s.Answers(p)) })
+		})
 }
 
 // publishes reports whether a service has published the port in the node's zone.

@@ -2,21 +2,36 @@ package zones
 
 import (
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
+	"warden/control/internal/core"
 	"warden/control/internal/report"
 	"warden/store"
 )
 
 // egressWarnings returns the warnings for a request that changes a zone from now to next.
-func egressWarnings(v *store.View, now, next *api.Zone, r *api.UpdateZoneRequest) []string {
+func egressWarnings(s *core.Call, v *store.View, now, next *api.Zone, r *api.UpdateZoneRequest) []string {
 	warnings := next.TaskPolicy.EgressWarnings(next.Name, now.TaskPolicy, r)
 	if !r.ChangesEgress() || !next.TaskPolicy.GetEgressListed() {
 		return warnings
 	}
-	return slices.Concat(warnings, escapes(v, next), report.Line(
-		"these nodes ignore the egress list, and get no new tasks until they are upgraded: ", olderNodes(v, next, warden.EgressVersion), ""))
+	var away []string
+	for _, n := range v.Nodes() {
+		if n.Zone == next.Name && s.Cluster.NodeStates([]string{n.Id})[0].Liveness != api.Liveness_LIVENESS_READY {
+			away = append(away, n.Hostname)
+		}
+	}
+	narrows := !now.TaskPolicy.GetEgressListed() || len(r.EgressRemove) > 0
+	callers := servicesWhere(v, func(sv *api.Service) bool {
+		t := sv.GetSpec().GetTask()
+		return narrows && t.GetZone() == next.Name && (len(t.ShareServers()) > 0 || strings.Contains(t.GetLogForward().GetDestination(), "://"))
+	})
+	return slices.Concat(warnings, escapes(v, next),
+		report.Line("these services have shares or log servers, which need entries too. A task stops if its share lacks one: ", callers, ""),
+		report.Line("these nodes keep their earlier rules until they reach a manager: ", away, ""),
+		report.Line("these nodes ignore the egress list, and get no new tasks until they are upgraded: ", olderNodes(v, next, warden.EgressVersion), ""))
 }
 
 // EgressEscapes names the tasks that the egress lists of their zones do not bind. Pure.
@@ -29,10 +44,10 @@ func EgressEscapes(v *store.View) (lines []string) {
 	return report.AtMost(lines)
 }
 
-// escapes names the services whose tasks have started where the zone's list does not bind them. It
-// visits each task of the zone once.
+// escapes names the services whose tasks have started where the zone's list does not bind them. It leaves
+// out what an admin has allowed a protected service. It visits each task of the zone once.
 func escapes(v *store.View, z *api.Zone) []string {
-	var unfiltered, onOlder, older []string
+	var unfiltered, withEngine, onOlder, older []string
 	for _, n := range v.Nodes() {
 		if n.Zone != z.Name {
 			continue
@@ -40,6 +55,9 @@ func escapes(v *store.View, z *api.Zone) []string {
 		for _, t := range v.TasksByNode(n.Id) {
 			switch spec := t.GetSpec(); {
 			case !t.Holds() || t.GetStatus().GetState() <= api.TaskState_TASK_ASSIGNED:
+			case spec.SharesHostNetwork() && z.TaskPolicy.AllowsHostNetwork(t.ServiceName):
+			case z.TaskPolicy.GivesEngine(spec) && z.TaskPolicy.Protected(t.ServiceName) == nil:
+				withEngine = append(withEngine, t.ServiceName)
 			case spec.SharesHostNetwork() || spec.UsesEngineBridge():
 				unfiltered = append(unfiltered, t.ServiceName)
 			case n.GetDescription().GetApplyVersion() < warden.EgressVersion:
@@ -52,5 +70,7 @@ func escapes(v *store.View, z *api.Zone) []string {
 	return slices.Concat(
 		report.Line(before, distinct(unfiltered), ", which use the host network or the Docker Engine's bridge. "+
 			"Run `wardenctl service update --network-add bridge SERVICE`"),
+		report.Line(before, distinct(withEngine), ", which can start any container through the Docker Engine's socket. "+
+			"Take that mount out of the zone's rules and out of the service"),
 		report.Line(before, distinct(onOlder), " on the older node "+report.Some(distinct(older))+". Upgrade or drain that node"))
 }
