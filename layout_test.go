@@ -82,7 +82,9 @@ var may = map[string]string{
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
 	"store/state": ". api audit policy taskspec secrets/recipe internal/fieldrule internal/releases internal/shellword " +
 		"store/state/internal/describe store/state/internal/check store/state/internal/intern store/state/internal/veil " +
-		"internal/oidcrule internal/quota",
+		"store/state/internal/rewind store/state/internal/indexkey internal/oidcrule internal/outlast internal/quota",
+	"store/state/internal/rewind":   "api",
+	"store/state/internal/indexkey": "api",
 	"store/state/internal/intern":   ". api",
 	"store/state/internal/veil":     ". api internal/fieldrule",
 	"store/state/internal/check":    ". api audit",
@@ -96,6 +98,7 @@ var may = map[string]string{
 	"identity":             ". api ca secrets taskspec internal/jwtsvid internal/servicehost",
 	"internal/jwtsvid":     "",
 	"internal/oidcrule":    ". api",
+	"internal/outlast":     ". api policy",
 	"internal/idtoken":     ". api internal/oidcrule",
 	"internal/charterwarn": "api guard internal/namelist",
 	"guard/ledger":         ". api guard internal/durable",
@@ -150,7 +153,7 @@ var may = map[string]string{
 	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
 	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
-		"internal/browse internal/oidcrule policy store" + belowControl("report needs lookup guarded"),
+		"internal/browse internal/outlast policy store" + belowControl("report needs lookup guarded"),
 	"control/internal/secrets":  handlers + " internal/quota internal/sensitive secrets secrets/recipe",
 	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth",
 	"control/internal/networks": handlers + " internal/egress internal/shellword",
@@ -158,7 +161,7 @@ var may = map[string]string{
 	"control/internal/tasks":    handlers + " internal/logplace",
 	"control/internal/usage":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",
-	"control/internal/nodes":    handlers + " internal/namelist clusterhealth identity tokens" + belowControl("secrets networks volumes"),
+	"control/internal/nodes":    handlers + " internal/namelist internal/outlast clusterhealth identity tokens" + belowControl("secrets networks volumes"),
 	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/servicehost scheduler servicespec" +
 		belowControl("renewal secrets networks volumes"),
 	"control/internal/access": handlers + " ca/subject tokens internal/oidcrule" + belowControl("nodes"),

@@ -6902,6 +6902,9 @@ type Service struct {
 	// and empty for an older service.
 	// Requires apply version 13.
 	Author string `protobuf:"bytes,73,opt,name=author,proto3" json:"author,omitempty"`
+	// Absent once an update has replaced all tasks. Set by the store.
+	// Requires apply version 13.
+	QuotaPeak *QuotaPeak `protobuf:"bytes,220,opt,name=quota_peak,json=quotaPeak,proto3" json:"quota_peak,omitempty"`
 	// True once an operator who is not an admin has written the service. Set by the store.
 	// Requires apply version 13.
 	DeployerWrote bool `protobuf:"varint,230,opt,name=deployer_wrote,json=deployerWrote,proto3" json:"deployer_wrote,omitempty"`
@@ -7021,6 +7024,13 @@ func (x *Service) GetAuthor() string {
 		return x.Author
 	}
 	return ""
+}
+
+func (x *Service) GetQuotaPeak() *QuotaPeak {
+	if x != nil {
+		return x.QuotaPeak
+	}
+	return nil
 }
 
 func (x *Service) GetDeployerWrote() bool {
@@ -7882,6 +7892,10 @@ type Secret struct {
 	// If not 0, the leader generates a new version when the current one has this age.
 	// Requires apply version 13.
 	RotateEveryNs int64 `protobuf:"varint,24,opt,name=rotate_every_ns,json=rotateEveryNs,proto3" json:"rotate_every_ns,omitempty"`
+	// True once an operator who is not an admin, or an unprotected job, has set a value. Set by the
+	// store.
+	// Requires apply version 13.
+	DeployerWrote bool `protobuf:"varint,230,opt,name=deployer_wrote,json=deployerWrote,proto3" json:"deployer_wrote,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8005,6 +8019,13 @@ func (x *Secret) GetRotateEveryNs() int64 {
 		return x.RotateEveryNs
 	}
 	return 0
+}
+
+func (x *Secret) GetDeployerWrote() bool {
+	if x != nil {
+		return x.DeployerWrote
+	}
+	return false
 }
 
 // SecretRecipe says how the value of a secret is generated. In a request, a field that is 0 or
@@ -9052,7 +9073,7 @@ var File_objects_proto protoreflect.FileDescriptor
 const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\n" +
-	"oidc.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x10zone_owned.proto\x1a\x14volume_records.proto\"t\n" +
+	"oidc.proto\x1a\rmetrics.proto\x1a\vquota.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x10zone_owned.proto\x1a\x14volume_records.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -9635,7 +9656,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xf4\x04\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xaa\x05\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -9647,7 +9668,9 @@ const file_objects_proto_rawDesc = "" +
 	"virtualIps\x12+\n" +
 	"\x05ports\x18\b \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12\x14\n" +
 	"\x05nodes\x18\t \x01(\x04R\x05nodes\x12\x16\n" +
-	"\x06author\x18I \x01(\tR\x06author\x12&\n" +
+	"\x06author\x18I \x01(\tR\x06author\x124\n" +
+	"\n" +
+	"quota_peak\x18\xdc\x01 \x01(\v2\x14.warden.v1.QuotaPeakR\tquotaPeak\x12&\n" +
 	"\x0edeployer_wrote\x18\xe6\x01 \x01(\bR\rdeployerWrote\x128\n" +
 	"\flost_volumes\x18\x14 \x03(\v2\x15.warden.v1.LostVolumeR\vlostVolumes\x12!\n" +
 	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\x12)\n" +
@@ -9726,7 +9749,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04arch\x18\x03 \x01(\tR\x04arch\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
-	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xfe\x03\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xa6\x04\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9740,7 +9763,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x0ftemplate_driver\x18\x15 \x01(\tR\x0etemplateDriver\x12/\n" +
 	"\x06recipe\x18\x16 \x01(\v2\x17.warden.v1.SecretRecipeR\x06recipe\x12\x18\n" +
 	"\aguarded\x18\x17 \x01(\bR\aguarded\x12&\n" +
-	"\x0frotate_every_ns\x18\x18 \x01(\x03R\rrotateEveryNs\x1a9\n" +
+	"\x0frotate_every_ns\x18\x18 \x01(\x03R\rrotateEveryNs\x12&\n" +
+	"\x0edeployer_wrote\x18\xe6\x01 \x01(\bR\rdeployerWrote\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
@@ -10117,10 +10141,11 @@ var file_objects_proto_goTypes = []any{
 	(*TaskIdentity)(nil),      // 114: warden.v1.TaskIdentity
 	(*Making)(nil),            // 115: warden.v1.Making
 	(*Schedule)(nil),          // 116: warden.v1.Schedule
-	(*Rounds)(nil),            // 117: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 118: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 119: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 120: warden.v1.VolumeSlot
+	(*QuotaPeak)(nil),         // 117: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 118: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 119: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 120: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 121: warden.v1.VolumeSlot
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -10235,56 +10260,57 @@ var file_objects_proto_depIdxs = []int32{
 	73,  // 109: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
 	71,  // 110: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
 	65,  // 111: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	83,  // 112: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	117, // 113: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	118, // 114: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	20,  // 115: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 116: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 117: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 118: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 119: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 120: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 121: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 122: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 123: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 124: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 125: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 126: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 127: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 128: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 129: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	102, // 130: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 131: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 132: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 133: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 134: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 135: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 136: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	103, // 137: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	119, // 138: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	120, // 139: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	25,  // 140: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 141: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 142: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 143: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 144: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 145: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 146: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 147: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 148: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 149: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 150: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 151: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 152: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 153: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 154: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 155: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 156: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	157, // [157:157] is the sub-list for method output_type
-	157, // [157:157] is the sub-list for method input_type
-	157, // [157:157] is the sub-list for extension type_name
-	157, // [157:157] is the sub-list for extension extendee
-	0,   // [0:157] is the sub-list for field type_name
+	117, // 112: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	83,  // 113: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	118, // 114: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	119, // 115: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	20,  // 116: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 117: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 118: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 119: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 120: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 121: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 122: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 123: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 124: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 125: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 126: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 127: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 128: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 129: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 130: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	102, // 131: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 132: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 133: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 134: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 135: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 136: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 137: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	103, // 138: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	120, // 139: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	121, // 140: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	25,  // 141: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 142: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 143: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 144: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 145: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 146: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 147: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 148: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 149: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 150: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 151: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 152: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 153: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 154: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 155: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 156: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 157: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	158, // [158:158] is the sub-list for method output_type
+	158, // [158:158] is the sub-list for method input_type
+	158, // [158:158] is the sub-list for extension type_name
+	158, // [158:158] is the sub-list for extension extendee
+	0,   // [0:158] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -10296,6 +10322,7 @@ func file_objects_proto_init() {
 	file_identity_proto_init()
 	file_oidc_proto_init()
 	file_metrics_proto_init()
+	file_quota_proto_init()
 	file_restore_proto_init()
 	file_rounds_proto_init()
 	file_log_forward_proto_init()

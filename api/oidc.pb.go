@@ -30,7 +30,7 @@ type OIDCIssuer struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The claim "iss" of the tokens. It never changes.
 	Url string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
-	// The public client with which people log in. Empty if the issuer serves only CI jobs.
+	// The public client with which people log in. If it is empty, the issuer serves CI jobs instead.
 	ClientId string `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// The "secret" that some providers demand even of a public client.
 	PublicSecret string `protobuf:"bytes,4,opt,name=public_secret,json=publicSecret,proto3" json:"public_secret,omitempty"`

@@ -278,7 +278,7 @@ type UpdateOperatorRequest struct {
 	// The subjects to bind and to unbind. Both require apply version 8.
 	AddSubjects    []string `protobuf:"bytes,6,rep,name=add_subjects,json=addSubjects,proto3" json:"add_subjects,omitempty"`
 	RemoveSubjects []string `protobuf:"bytes,7,rep,name=remove_subjects,json=removeSubjects,proto3" json:"remove_subjects,omitempty"`
-	// If not 0, the grants that the request gives end after this time, by the leader's clock. Requires
+	// If not 0, the grants in add end after this time, by the leader's clock. Requires
 	// apply version 13: an older manager gives the grants for good.
 	ForNs int64 `protobuf:"varint,8,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
 	// The bindings of claims to add and to remove. Both require apply version 13.

@@ -149,6 +149,60 @@ func (x *QuotaUse) GetLimit() int64 {
 	return 0
 }
 
+// QuotaPeak has the most that the earlier specs of a service have asked for, while tasks of these
+// specs may still run. For a global service, the amounts are those of one node.
+type QuotaPeak struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NanoCpus      int64                  `protobuf:"varint,1,opt,name=nano_cpus,json=nanoCpus,proto3" json:"nano_cpus,omitempty"`
+	MemoryBytes   int64                  `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaPeak) Reset() {
+	*x = QuotaPeak{}
+	mi := &file_quota_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaPeak) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaPeak) ProtoMessage() {}
+
+func (x *QuotaPeak) ProtoReflect() protoreflect.Message {
+	mi := &file_quota_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaPeak.ProtoReflect.Descriptor instead.
+func (*QuotaPeak) Descriptor() ([]byte, []int) {
+	return file_quota_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *QuotaPeak) GetNanoCpus() int64 {
+	if x != nil {
+		return x.NanoCpus
+	}
+	return 0
+}
+
+func (x *QuotaPeak) GetMemoryBytes() int64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
 var File_quota_proto protoreflect.FileDescriptor
 
 const file_quota_proto_rawDesc = "" +
@@ -165,7 +219,10 @@ const file_quota_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04used\x18\x03 \x01(\x03R\x04used\x12\x19\n" +
 	"\x05limit\x18\x04 \x01(\x03H\x00R\x05limit\x88\x01\x01B\b\n" +
-	"\x06_limitB\fZ\n" +
+	"\x06_limit\"K\n" +
+	"\tQuotaPeak\x12\x1b\n" +
+	"\tnano_cpus\x18\x01 \x01(\x03R\bnanoCpus\x12!\n" +
+	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytesB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -180,14 +237,15 @@ func file_quota_proto_rawDescGZIP() []byte {
 	return file_quota_proto_rawDescData
 }
 
-var file_quota_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_quota_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_quota_proto_goTypes = []any{
 	(*QuotaChange)(nil), // 0: warden.v1.QuotaChange
 	(*QuotaUse)(nil),    // 1: warden.v1.QuotaUse
-	nil,                 // 2: warden.v1.QuotaChange.SetEntry
+	(*QuotaPeak)(nil),   // 2: warden.v1.QuotaPeak
+	nil,                 // 3: warden.v1.QuotaChange.SetEntry
 }
 var file_quota_proto_depIdxs = []int32{
-	2, // 0: warden.v1.QuotaChange.set:type_name -> warden.v1.QuotaChange.SetEntry
+	3, // 0: warden.v1.QuotaChange.set:type_name -> warden.v1.QuotaChange.SetEntry
 	1, // [1:1] is the sub-list for method output_type
 	1, // [1:1] is the sub-list for method input_type
 	1, // [1:1] is the sub-list for extension type_name
@@ -207,7 +265,7 @@ func file_quota_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quota_proto_rawDesc), len(file_quota_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -81,10 +81,17 @@ func (c *Charter) checkUses(o *Order) error {
 	return nil
 }
 
-// checkVolumesFree refuses an entry whose protected orders take a volume that deployers still have
+// checkUsesFree refuses an entry whose protected orders take a volume that deployers still have
 // a hold on: through a backup, a restore or a move, or through the newest order of another service,
-// whose tasks nodes would then stop.
-func (r *Review) checkVolumesFree() error {
+// whose tasks nodes would then stop. It also refuses a secret or config with older versions, which
+// deployers may have signed and a manager could choose.
+func (r *Review) checkUsesFree() error {
+	for _, v := range r.After.Values() {
+		use := api.UseOfFile(v.Config, v.Name)
+		if user := r.After.ProtectedUser(use); user != "" && r.Before.ProtectedUser(use) == "" && len(r.After.Versions(v.Config, v.Name)) > 1 {
+			return r.After.tidyFirst(denied("the protected service %s would accept older versions of %s", user, use))
+		}
+	}
 	for _, v := range r.After.Volumes() {
 		use := api.UseOfVolume(v.Volume)
 		if user := r.After.ProtectedUser(use); user != "" && r.Before.ProtectedUser(use) == "" {

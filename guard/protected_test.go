@@ -87,4 +87,10 @@ func TestOwnersSignForAProtectedService(t *testing.T) {
 	z.Sign(func(d *guard.Draft) { d.AddVolume(&api.VolumeLine{Volume: "cache", Recipients: []string{"key"}}) })
 	_, err = z.Charter.Review(propose(t, z.Charter, order(more), owner))
 	wantCode(t, "Review(a volume that deployers back up)", err, warden.CodeDenied)
+	z.Value(&api.ValueLine{Config: true, Name: "script"}, "one")
+	z.Value(&api.ValueLine{Config: true, Name: "script"}, "two")
+	scripted := z.Spec("agent", "ship")
+	scripted.Task.Configs = []*api.SecretReference{{SecretName: "script", Target: "/script", Mode: 0o444}}
+	_, err = z.Charter.Review(propose(t, z.Charter, order(scripted), owner))
+	wantCode(t, "Review(a config with an older version)", err, warden.CodeDenied)
 }

@@ -37,8 +37,9 @@ func (c *Charter) Review(p *api.Proposal) (*Review, error) {
 			return nil, warden.Wrap("service "+line.Service, err)
 		}
 	}
-	if protected, _ := c.Concerns(r.Entry); protected {
-		if err := r.checkVolumesFree(); err != nil {
+	// The first entry of a new chain takes over what the owners had signed before.
+	if protected, _ := c.Concerns(r.Entry); protected && c.Length() > 0 {
+		if err := r.checkUsesFree(); err != nil {
 			return nil, err
 		}
 	}

@@ -38,7 +38,9 @@ func (z *Zone) Show(r *guard.Review) string {
 			p.item(changes(earlier[0].Spec, o.Spec), "update service %s: order %s, compared with order %s", o.Service, o.Hash.Short(), earlier[0].Hash.Short())
 		}
 		for _, use := range line.Uses {
-			p.item(nil, "leave %s to the owners, for the protected service %s", quote(use), o.Service)
+			if r.After.Protects(o.Service) { // In another order, the line has no effect.
+				p.item(nil, "leave %s to the owners, for the protected service %s", quote(use), o.Service)
+			}
 		}
 	}
 	for _, v := range r.Entry.Add.GetVolumes() {

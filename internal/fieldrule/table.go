@@ -960,6 +960,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public | Uninspected}
 	case "warden.v1.Service.author":
 		return Rule{words: Private | Uninspected, Since: 13}
+	case "warden.v1.Service.quota_peak":
+		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.Service.deployer_wrote":
 		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.Service.lost_volumes":
@@ -1100,6 +1102,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Audited, Since: 12}
 	case "warden.v1.Secret.rotate_every_ns":
 		return Rule{words: Audited, Since: 13}
+	case "warden.v1.Secret.deployer_wrote":
+		return Rule{words: Unaudited | Uninspected, Since: 13}
 	case "warden.v1.SecretVersion.id":
 		return Rule{words: Private | Unaudited}
 	case "warden.v1.SecretVersion.meta":

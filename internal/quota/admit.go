@@ -5,7 +5,6 @@ import (
 	"iter"
 	"math"
 	"slices"
-	"strings"
 
 	"warden"
 	"warden/api"
@@ -18,12 +17,13 @@ import (
 //
 //   - They may use a reserve that is as large as the limit. An update or rotation gets only the
 //     reserve of stored bytes.
-//   - Beyond the reserve, an object may change if it stays small, or if its value does not grow and
-//     it keeps few versions.
+//   - Beyond the reserve, an object may change if it stays small, and so may a secret whose value
+//     does not grow and that keeps few versions.
 
 const (
 	smallObject = 2 * smallSpec // stored bytes, with all versions or with the previous spec
-	// the new, the current, a maker's previous one, and one still in use
+	// fewVersions allows the new version, the current one, a maker's previous one, and one that a
+	// task still uses.
 	fewVersions = 4
 )
 
@@ -111,7 +111,10 @@ type Change struct{ Old, Next any }
 func (cmd Command) Admit(r Rise, c *api.Cluster, z *api.Zone) error {
 	allowed, limit := anyRoom, r.limit(c, z)
 	for _, change := range cmd.Changes {
-		allowed = min(allowed, cmd.roomOf(change, r))
+		// A team that has filled its quota must not hold up the services of the platform.
+		if !cmd.Admin || !z.GetTaskPolicy().Protects(as[*api.Service](change.Next).GetSpec().GetName()) {
+			allowed = min(allowed, cmd.roomOf(change, r))
+		}
 	}
 	if allowed == anyRoom || allowed == upToReserve && r.after <= 2*limit {
 		return nil
@@ -140,11 +143,13 @@ func (cmd Command) roomOf(change Change, r Rise) room {
 	case *api.SecretVersion:
 		return cmd.roomOfVersion(next)
 	case *api.CharterItem:
-		// An entry can revoke a signer or a stolen value. A charter has limits of its own.
-		if strings.HasPrefix(next.Id, next.Zone+"/entry/") || is.amount <= smallSpec {
+		// An entry can revoke a signer or a stolen value, and may come with specs. A charter has
+		// limits of its own.
+		return anyRoom
+	case *api.Volume:
+		if next.Confirmed { // data that a node already has
 			return anyRoom
 		}
-		return upToReserve
 	case *api.Secret:
 		if !enters { // new labels
 			return upToReserve
@@ -164,7 +169,7 @@ func (cmd Command) roomOfVersion(v *api.SecretVersion) room {
 			last = VersionBytes(other)
 		}
 	}
-	if cmd.Admin && !v.Config || sum <= smallObject || len(versions) <= fewVersions && VersionBytes(v) <= last {
+	if sum <= smallObject || !v.Config && (cmd.Admin || len(versions) <= fewVersions && VersionBytes(v) <= last) {
 		return anyRoom
 	}
 	return upToReserve
@@ -193,6 +198,13 @@ func (cmd Command) roomOfService(old, next *api.Service, r Rise) room {
 		return upToReserve
 	}
 	return upToLimit
+}
+
+// KeepsLabels reports whether a volume that a task creates in the zone gets its labels. No quota
+// holds up a task, so a volume beyond the reserve loses labels that would cost more than its record.
+func (l Ledger) KeepsLabels(c *api.Cluster, z *api.Zone, labels map[string]string) bool {
+	limit, a := Limit(c, z, Stored), l.account(z.GetName())
+	return limit == None || stored(labelBytes(labels)) == stored(0) || a.on(a.nodes, Stored) <= 2*limit
 }
 
 // partOf returns how much of the rise's resource a service uses in the rise's zone.

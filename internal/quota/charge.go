@@ -16,6 +16,9 @@ import (
 // each task. The quota for tasks bounds the copies up to this size, and the rest counts as stored.
 const smallSpec = 16 << 10
 
+// most caps what one service counts, so that sums cannot overflow.
+const most = LimitMax + 1
+
 // amounts has an amount for each resource.
 type amounts [resources]int64
 
@@ -41,12 +44,12 @@ func (c *charge) on(nodes int64, r Resource) int64 {
 	return c.fixed[r] + times(c.perNode[r], uint64(max(1, nodes)), 1<<61)
 }
 
-// times returns n times count, within 0 and most.
-func times(n int64, count uint64, most int64) int64 {
-	if high, low := bits.Mul64(uint64(max(0, n)), count); high == 0 && low < uint64(most) {
+// times returns n times count, within 0 and limit.
+func times(n int64, count uint64, limit int64) int64 {
+	if high, low := bits.Mul64(uint64(max(0, n)), count); high == 0 && low < uint64(limit) {
 		return int64(low)
 	}
-	return most
+	return limit
 }
 
 // stored returns what a record with so many bytes of content counts: the next whole KiB. The
@@ -71,27 +74,19 @@ func asked(spec *api.ServiceSpec, replicas uint64) (c charge) {
 		c.fixed[Addresses] = virtualIPs(spec)
 		return c
 	}
-	task, each := spec.GetTask(), &c.fixed
+	task, each := spec.GetTask(), c.perTask(spec)
 	if spec.GetMode().Global() {
-		replicas, each = 1, &c.perNode
+		replicas = 1
 	}
-	atOnce := replicas
-	if spec.GetMode().Job() && spec.GetMaxConcurrent() > 0 {
-		atOnce = min(replicas, spec.GetMaxConcurrent())
-	}
-	const most = LimitMax + 1
-	// `docker run` has no flag that reserves CPU, so a limit stands in for a missing reservation.
-	res := task.GetResources()
-	cpus, memory := cmp.Or(res.GetReserveNanoCpus(), res.GetLimitNanoCpus()), cmp.Or(res.GetReserveMemoryBytes(), res.GetLimitMemoryBytes())
-	each[Tasks], each[CPUs], each[Memory] = times(1, replicas, most), times(cpus, atOnce, most), times(memory, atOnce, most)
-	if cpus == 0 {
+	each[Tasks] = times(1, replicas, most)
+	if each[CPUs], each[Memory] = reserved(spec, replicas); each[CPUs] == 0 {
 		each[tasksWithoutCPUs] = each[Tasks]
 	}
-	if memory == 0 {
+	if each[Memory] == 0 {
 		each[tasksWithoutMemory] = each[Tasks]
 	}
 	if task.OwnNetwork() {
-		each[Addresses] = times(1, atOnce, most)
+		each[Addresses] = times(1, atOnce(spec, replicas), most)
 	}
 	if size := sizeOf(task); size > smallSpec {
 		each[Stored] = times(stored(size-smallSpec), replicas, most)
@@ -109,10 +104,58 @@ func virtualIPs(spec *api.ServiceSpec) int64 {
 }
 
 // mayReturn reports whether tasks with the previous spec may still start: the update is paused, or
-// can roll back by itself.
+// can roll back by itself. If no task has proven the new spec, the next update can roll back to the
+// previous one too, and a rotation starts that update without a check.
 func mayReturn(s *api.Service) bool {
 	status := s.GetUpdateStatus()
-	return s.GetPrevious() != nil && !status.GetRebalances() && (status.GetState().Ongoing() || status.GetState().Paused())
+	return s.GetPrevious() != nil && !status.GetRebalances() && (status.GetState().Ongoing() || status.GetState().Paused() || !status.GetSteady())
+}
+
+// perTask returns the amounts in which the tasks of the spec count.
+func (c *charge) perTask(spec *api.ServiceSpec) *amounts {
+	if spec.GetMode().Global() {
+		return &c.perNode
+	}
+	return &c.fixed
+}
+
+// Peak returns the Service.quota_peak of next, which replaces old. Running tasks keep their
+// reservations if the task spec changes, and if fewer tasks of a job may run at once.
+func Peak(old, next *api.Service) *api.QuotaPeak {
+	was, is, peak := old.GetSpec(), next.GetSpec(), old.GetQuotaPeak()
+	switch {
+	case zoneOf(was) != zoneOf(is), is.GetRun().GetStopped(), next.GetRounds() != nil && next.GetRounds().GetOpen() == 0:
+		return nil
+	case old.GetSpecVersion() == next.GetSpecVersion() && was.GetMaxConcurrent() == is.GetMaxConcurrent():
+		return peak
+	}
+	cpus, memory := reserved(was, min(was.GetReplicas(), is.GetReplicas()))
+	cpus, memory = max(cpus, peak.GetNanoCpus()), max(memory, peak.GetMemoryBytes())
+	if newCPUs, newMemory := reserved(is, is.GetReplicas()); peak == nil && cpus <= newCPUs && memory <= newMemory {
+		return nil
+	}
+	return &api.QuotaPeak{NanoCpus: cpus, MemoryBytes: memory}
+}
+
+// reserved returns the CPU and memory that a spec with so many replicas asks for.
+func reserved(spec *api.ServiceSpec, replicas uint64) (cpus, memory int64) {
+	// `docker run` has no flag that reserves CPU, so a limit stands in for a missing reservation.
+	res, n := spec.GetTask().GetResources(), atOnce(spec, replicas)
+	return times(cmp.Or(res.GetReserveNanoCpus(), res.GetLimitNanoCpus()), n, most),
+		times(cmp.Or(res.GetReserveMemoryBytes(), res.GetLimitMemoryBytes()), n, most)
+}
+
+// atOnce returns how many tasks run at the same time, or for a global service on one node.
+func atOnce(spec *api.ServiceSpec, replicas uint64) uint64 {
+	switch {
+	case spec.GetRun().GetStopped():
+		return 0
+	case spec.GetMode().Global():
+		return 1
+	case spec.GetMode().Job() && spec.GetMaxConcurrent() > 0:
+		return min(replicas, spec.GetMaxConcurrent())
+	}
+	return replicas
 }
 
 func zoneOf(spec *api.ServiceSpec) string { return spec.GetTask().GetZone() }
@@ -150,6 +193,8 @@ func (b *serviceBill) fill(s *api.Service) {
 			}
 		}
 	}
+	each := b.own.perTask(s.Spec)
+	each[CPUs], each[Memory] = max(each[CPUs], s.QuotaPeak.GetNanoCpus()), max(each[Memory], s.QuotaPeak.GetMemoryBytes())
 	b.own.fixed[Services] = 1
 	b.own.fixed[Stored] += specBytes(s)
 }

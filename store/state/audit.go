@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/audit"
+	"warden/store/state/internal/check"
 	"warden/store/state/internal/describe"
 )
 
@@ -27,7 +28,7 @@ func readAuditLog(h *api.SnapshotHeader) (auditLog, error) {
 	if err != nil {
 		return auditLog{}, err
 	}
-	return auditLog{audit.Share(tree), h.GetAuditAge()}, checkAge(h.GetAuditAge(), tree.Size())
+	return auditLog{audit.Share(tree), h.GetAuditAge()}, check.Age(h.GetAuditAge(), tree.Size())
 }
 
 // AuditTree returns the tree over all records of the audit log, including the pruned ones.

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"encoding/hex"
 	"slices"
 
 	"warden"
@@ -9,7 +8,7 @@ import (
 	"warden/store/state/internal/describe"
 )
 
-// This file and facts.go in package describe are the closed list of what an audit record says about
+// This file and package describe are the closed list of what an audit record says about
 // an object. Nothing else is copied from an object, because objects also hold keys, the values of
 // variables and the data of configs.
 
@@ -111,118 +110,16 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 // facts returns the fields that describe one version of an object.
 func (x *tx) facts(r Record) describe.Facts {
 	f := x.s.scratch.Facts()
+	c := describe.Context{Version: x.version(), Held: isHeld(as[*api.Cluster](r)), Restored: x.restored(as[*api.Node](r)),
+		Container: x.isContainer(as[*api.Service](r))}
 	switch r := r.(type) {
-	case *api.Cluster:
-		f.Cluster(r, isHeld(r))
-	case *api.Node:
-		f.Add("role", r.GetRole().Word())
-		f.Add("desired_role", r.GetDesiredRole().Word())
-		f.Add("availability", r.GetAvailability().Word())
-		f.Add("zone", r.GetZone())
-		f.Add("next_zone", r.GetNextZone())
-		f.Add("key_hash", hex.EncodeToString(r.GetKeyHash()))
-		f.Add("next_key_hash", hex.EncodeToString(r.GetNextKeyHash()))
-		f.Add("added_addresses", r.GetAddedIps()...)
-		f.Flag("approved", r.GetApprovedNs() != 0)
-		f.Flag("restored", x.restored(r))
-	case *api.Tombstone:
-		f.Add("role", r.GetRole().Word())
-		f.Flag("compromised", r.GetCompromised())
-	case *api.Zone:
-		f.Zone(r, x.version())
-		if x.version() >= warden.GuardVersion {
-			f.Number("charter_entries", r.GetGuard().GetLength())
-			f.Add("charter_pin", hex.EncodeToString(r.GetGuard().GetPin()))
-		}
-	case *api.Token:
-		if r.GetOperatorId() == "" {
-			f.Add("role", r.GetRole().Word())
-		}
-		f.Add("operator", r.GetOperatorId())
-		f.Seconds("static_seconds", r.GetStaticNs())
-		f.Add("hostname", r.GetHostname())
-		f.Add("cidr", r.GetCidr())
-		f.Add("expires", describe.TimeText(r.GetExpiresNs()))
-		f.Number("uses", r.GetUses())
-		f.Number("uses_max", r.GetUsesMax())
-		f.Flag("revoked", r.GetRevokedNs() != 0)
-	case *api.Service:
-		f.Service(r, x.version())
-		if id := r.GetSpec().GetTask().GetIdentity(); x.version() >= warden.IdentityVersion {
-			f.Flag("identity", id != nil)
-			f.Add("identity_dns", id.GetDnsNames()...)
-		}
-		if x.version() >= warden.AudiencesVersion {
-			f.Add("audiences", r.GetSpec().GetTask().GetIdentity().GetAudiences()...)
-		}
-		if x.version() >= warden.LostVolumesVersion {
-			f.Number("lost_volumes", uint64(len(r.GetLostVolumes())))
-			f.Flag("volumes_held", r.GetVolumesHeld())
-		}
-		if r.GetRounds() != nil {
-			f.Rounds(r)
-		}
-		if x.stopped(r) {
-			f.Add("container", "stopped")
-		} else if x.isContainer(r) {
-			f.Add("container", "started")
-		}
-	case *api.Secret:
-		f.Number("current_version", r.GetCurrentVersion())
-		f.Add("allowed_zones", r.GetZones()...)
-		f.Add("registry", r.GetLogin().GetRegistry())
-		f.Flag("generated", x.version() >= warden.GenerateVersion && r.GetRecipe() != nil)
-		if x.version() >= warden.RoundsVersion {
-			f.Seconds("rotate_every_seconds", r.GetRotateEveryNs())
-		}
 	case *api.SecretVersion:
-		f.Add("secret", r.GetSecretId())
-		f.Number("secret_version", r.GetVersion())
-		of := as[*api.Secret](x.find(api.Kind_KIND_SECRET, r.GetSecretId()))
-		f.Flag("generated", x.version() >= warden.GenerateVersion && of.GetRecipe() != nil && of.GetCurrentVersion() == r.GetVersion())
+		c.Secret = as[*api.Secret](x.find(api.Kind_KIND_SECRET, r.GetSecretId()))
 	case *api.Exposure:
-		hostname, _ := x.nodeNamed(r.GetNodeId())
-		f.Add("node", r.GetNodeId())
-		f.Add("hostname", hostname)
-		f.Add("secret", r.GetSecretId())
-		f.Number("secret_version", r.GetVersion())
-		f.Add("since", describe.TimeText(r.GetFirstNs()))
-	case *api.Network:
-		f.Add("subnet", r.GetSubnet())
-		f.Flag("internal", r.GetInternal())
-		f.Flag("attachable", r.GetAttachable())
+		c.Hostname, _ = x.nodeNamed(r.GetNodeId())
 	case *api.Volume:
-		hostname, _ := x.nodeNamed(r.GetNodeId())
-		f.Add("node", r.GetNodeId())
-		f.Add("hostname", hostname)
-		f.Add("service", r.GetServiceName())
-		f.Flag("removing", r.GetRemoving())
-		if x.version() >= warden.LostVolumesVersion && r.GetConfirmed() {
-			f.Flag("confirmed", true)
-			f.Number("slot", r.GetSlot())
-		}
-		if x.version() >= warden.VolumeTransferVersion && r.GetMovedTo() != "" {
-			f.Add("moved_to", r.GetMovedTo())
-		}
-	case *api.Operator:
-		f.Add("grants", describe.Texts(r.GetGrants(), (*api.Grant).Text)...)
-		var keys, next []string
-		for _, k := range r.GetKeys() {
-			if k.GetOidc() == nil {
-				keys = append(keys, k.GetId()+":"+hex.EncodeToString(k.GetHash()))
-			}
-			if len(k.GetNextHash()) > 0 {
-				next = append(next, k.GetId()+":"+hex.EncodeToString(k.GetNextHash()))
-			}
-		}
-		f.Add("keys", keys...)
-		f.Add("next_keys", next...)
-		if x.version() >= warden.DockerTLSVersion {
-			f.Add("subjects", r.GetSubjects()...)
-		}
-		if x.version() >= warden.OIDCVersion {
-			f.Add("oidc_bindings", r.GetOidcBindings()...)
-		}
+		c.Hostname, _ = x.nodeNamed(r.GetNodeId())
 	}
+	f.Record(r, c)
 	return f
 }

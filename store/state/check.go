@@ -1,8 +1,6 @@
 package state
 
 import (
-	"cmp"
-
 	"warden"
 	"warden/api"
 	"warden/store/state/internal/check"
@@ -11,11 +9,9 @@ import (
 
 // Limits that only the checks of records use.
 const (
-	actorNameMax    = 255     // bytes
-	wrappedKeyMax   = 4 << 10 // bytes of a sealed data key
-	sealOverheadMax = 4 << 10 // bytes that sealing adds to a value
-	statusTextMax   = 1 << 10 // bytes; longer text is cut
-	usersShown      = 5       // users that an in-use error lists by name
+	actorNameMax  = 255     // bytes
+	statusTextMax = 1 << 10 // bytes; longer text is cut
+	usersShown    = 5       // users that an in-use error lists by name
 )
 
 // CheckCommand checks the parts that every command needs: a request ID, an actor, and no more than
@@ -47,21 +43,7 @@ func checkSecretVersion(v *api.SecretVersion) error {
 	if v.GetVersion() == 0 || v.GetId() != SecretVersionID(v.GetSecretId(), v.GetVersion()) {
 		return invalid("its ID does not match its secret and version")
 	}
-	if v.GetConfig() {
-		if v.GetSizeBytes() != uint64(len(v.GetData())) || len(v.GetCiphertext())+len(v.GetWrappedKey()) > 0 || v.GetKeysetGeneration() != 0 {
-			return invalid("a config must have an unsealed value and a size that matches the value")
-		}
-		return check.Bytes("the value", v.GetData(), warden.ConfigBytesMax)
-	}
-	if v.GetSizeBytes() > warden.SecretBytesMax {
-		return warden.Errorf(warden.CodeTooLarge, "", "the value has %d bytes; the limit is %d", v.GetSizeBytes(), warden.SecretBytesMax)
-	}
-	if v.GetKeysetGeneration() == 0 {
-		return invalid("generations start at 1")
-	}
-	return cmp.Or(
-		check.Bytes("the sealed value", v.GetCiphertext(), warden.SecretBytesMax+sealOverheadMax),
-		check.Bytes("the sealed data key", v.GetWrappedKey(), wrappedKeyMax))
+	return check.Value(v)
 }
 
 // checkTaskSpec checks the task spec of a service or task. It does not check that the referenced

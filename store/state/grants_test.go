@@ -51,7 +51,7 @@ func TestAGrantCountsUntilItsEnd(t *testing.T) {
 	wantOutcome(t, "an update at the end", e.alice.commit(e.ways()["an update"].ops...), warden.CodeDenied, "deployer:default")
 }
 
-func TestAnAdminWhoseGrantEndsGivesNoAccess(t *testing.T) {
+func TestAnAdminWhoseGrantEndsGivesNoAccessBeyondIt(t *testing.T) {
 	e := newEstate(t)
 	end := e.now + int64(time.Hour)
 	e.ok(e.alice.give(ending(grantOf("admin"), end)))
@@ -64,11 +64,13 @@ func TestAnAdminWhoseGrantEndsGivesNoAccess(t *testing.T) {
 		"a grant for bob":    bob.give(grantOf("observer", "pci")),
 		"a new operator":     store.Put(&api.Operator{Id: warden.NewID(), Name: "eve", Grants: []*api.Grant{grantOf("auditor")}}, 0),
 		"a subject":          put(bob.record(), func(o *api.Operator) { o.Subjects = []string{"CN=alice"} }),
+		"a promotion":        put(e.node("w1"), func(n *api.Node) { n.DesiredRole = api.Role_ROLE_MANAGER }),
 		"an invitation":      store.Put(invitation, 0),
 	} {
-		wantOutcome(t, name, e.alice.commit(op), warden.CodeDenied, "would outlast it")
+		wantOutcome(t, name, e.alice.commit(op), warden.CodeDenied, "would outlast the grant")
 	}
 	wantOutcome(t, "taking a zone away", e.alice.commit(bob.give(grantOf("viewer", "pci"))), "", "")
+	wantOutcome(t, "a grant that ends in time", e.alice.commit(bob.give(ending(grantOf("observer", "pci"), end))), "", "")
 	wantOutcome(t, "removing bob", e.alice.commit(remove(bob.record())), "", "")
 }
 
@@ -78,4 +80,11 @@ func TestAnAdminGrantThatEndsDoesNotCoverADeployerBesideAManager(t *testing.T) {
 	w.ok(put(w.s.View().Node(w.manager), func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_ACTIVE }))
 	alice := newInvitee(w, "alice", ending(grantOf("admin"), w.now+int64(time.Hour)))
 	wantOutcome(t, "a lasting deployer", w.apply(alice.give(alice.record().Grants[0], grantOf("deployer", "default"))), warden.CodeInUse, "can run on the manager")
+}
+
+func TestOlderRulesIgnoreTheEndOfAGrant(t *testing.T) {
+	e := estate{world: newWorldOf(t, warden.GrantsVersion-1)}
+	alice := e.login("alice", ending(grantOf("admin"), 1))
+	wantOutcome(t, "an admin's change", alice.commit(store.Put(storetest.Zone("new"), 0)), "", "")
+	wantOutcome(t, "a new role", e.apply(alice.give(grantOf("observer", "pci"))), warden.CodeInvalid, "no role")
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"warden/api"
+	"warden/store/state/internal/indexkey"
 )
 
 // Operator returns the operator with the ID.
@@ -44,5 +45,5 @@ func operatorKeys(o *api.Operator) []string {
 	for _, k := range o.GetKeys() {
 		hashes = append(hashes, k.Hashes()...)
 	}
-	return hashStrings(hashes...)
+	return indexkey.Hashes(hashes...)
 }

@@ -33,10 +33,12 @@ func TestAZoneOwnsNamesAndPorts(t *testing.T) {
 	aliased.Spec.Task.Network.Networks[0].Aliases = []string{"PAY"}
 	stacked := storetest.Network("new", "default")
 	stacked.Labels = map[string]string{"com.docker.stack.namespace": "pay"}
+	container := withPorts("new", "default", 8098)
+	container.Spec.Replicas, container.Spec.Run = 1, &api.Run{Stopped: true}
 	for what, r := range map[string]state.Record{
 		"the name Pay-web": storetest.Service("Pay-web", "default"), "the name pay.key": storetest.Secret("pay.key", "default"),
 		"the name pay": storetest.Network("pay", "default"), "the name PAY": aliased, "the name pay_*": stacked,
-		"port 8099/tcp": withPorts("new", "default", 8099),
+		"port 8099/tcp": withPorts("new", "default", 8099), "port 8098/tcp": container,
 	} {
 		wantOutcome(t, "taking "+what, bob.commit(store.Put(r, 0)), warden.CodeWrongZone, what+" belongs to another zone")
 		wantOutcome(t, "taking "+what+" as an admin", base.apply(store.Put(r, 0)), warden.CodeWrongZone, what+" belongs to zone pci")

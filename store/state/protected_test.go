@@ -117,6 +117,17 @@ func TestOnlyAnAdminsServiceCanBeProtected(t *testing.T) {
 	wantOutcome(t, "the agent beside that service", e.apply(agent), warden.CodeInUse, "could share volume pos")
 	e.ok(store.Put(storetest.Task(e.service("early"), 1), 0), put(e.service("early"), func(s *api.Service) { s.Spec.Task.Mounts = nil }))
 	wantOutcome(t, "the agent beside that service's old task", e.apply(agent), warden.CodeInUse, "could share volume pos")
+	e.ok(put(e.service("early"), func(s *api.Service) { s.Spec.Task.Zone = "pci" }))
+	wantOutcome(t, "the agent beside a task that was left behind", e.apply(agent), warden.CodeInUse, "could share volume pos")
+
+	wantOutcome(t, "a rotation", e.alice.commit(nextVersion(e.secret("spare"))...), "", "")
+	wantOutcome(t, "the agent with that secret", e.apply(store.Put(storetest.Service("agent", "default", follows(e.secret("spare"))), 0)),
+		warden.CodeInUse, "cannot use secret spare")
+	aliased := storetest.Attach(storetest.Service("mine", "default"), e.s.View().NetworkByName("own"))
+	aliased.Spec.Task.Network.Networks[0].Aliases = []string{"Agent"}
+	wantOutcome(t, "its name as an alias", e.alice.commit(store.Put(aliased, 0)), warden.CodeWrongZone, "the name Agent")
+	e.ok(store.Put(storetest.Attach(storetest.Service("agent", "default"), e.s.View().NetworkByName("own")), 0))
+	wantOutcome(t, "removing its network", e.alice.commit(remove(e.s.View().NetworkByName("own"))), warden.CodeDenied, "protected service agent")
 }
 
 func TestOlderRulesIgnoreProtectedServicesAndOwners(t *testing.T) {

@@ -278,3 +278,59 @@ func TestQuotasWaitForTheirVersion(t *testing.T) {
 	}
 	w.limit(limits{"memory": quota.LimitMax})
 }
+
+func TestTasksOfEarlierSpecsCountWhileTheyCanRun(t *testing.T) {
+	w := newTeam(t, nil)
+	w.fits(w.create("a", sized(4, 1e9)))
+	w.settle("a")
+	w.fits(w.update("a", sized(4, 1e6)))
+	steady := storetest.Advance(w.service("a"), api.UpdateState_UPDATE_UPDATING)
+	steady.GetAdvanceUpdate().Steady = true
+	w.ok(steady)
+	w.fits(w.update("a", sized(4, 2e6))) // The first spec is not even the previous one.
+	w.uses(quota.CPUs, 4e9)
+	w.settle("a")
+	w.uses(quota.CPUs, 8e6)
+
+	// No task has proven this spec, so a later update can still return to the large one.
+	w.fits(w.update("a", sized(4, 1e9)))
+	w.settle("a")
+	w.fits(w.update("a", sized(4, 1e6)))
+	unproven := storetest.Advance(w.service("a"), completed)
+	unproven.GetAdvanceUpdate().Steady = false
+	w.ok(unproven)
+	w.uses(quota.CPUs, 4e9)
+	w.fits(remove(w.service("a")))
+
+	w.fits(w.create("job", func(s *api.ServiceSpec) {
+		sized(10, 1e9)(s)
+		s.Mode, s.Task.Restart = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, api.RestartCondition_RESTART_NONE
+	}))
+	w.fits(w.update("job", func(s *api.ServiceSpec) { s.MaxConcurrent = 1 }))
+	w.uses(quota.CPUs, 10e9)
+}
+
+func TestAFullZoneHoldsUpNoProtectedService(t *testing.T) {
+	w := newTeam(t, limits{"tasks": 0, "cpus": 0})
+	w.ok(w.changeZone("team", &api.UpdateZoneRequest{Protect: &api.ProtectedService{Name: "agent"}}))
+	wantOutcome(t, "an admin's agent", w.admin(w.create("agent", sized(1, 0))), "", "")
+	w.uses(quota.Tasks, 1)
+}
+
+func TestVolumesOfAFullZoneLoseLargeLabels(t *testing.T) {
+	for limit, want := range map[int64]int{1 << 20: 2, 0: 0} {
+		w := newTeam(t, nil)
+		s := storetest.Mount(storetest.Service("db", "team"), "data")
+		s.Spec.Task.Mounts[0].Labels = map[string]string{"a": strings.Repeat("x", 600), "b": strings.Repeat("x", 600)}
+		w.fits(store.Put(s, 0))
+		w.limit(limits{"stored": limit})
+		node := w.node("t1")
+		w.ok(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: node.Id, Description: w.node("w1").Description}}})
+		task := storetest.Task(w.service("db"), 1)
+		w.ok(store.Put(task, 0))
+		w.ok(store.Put(storetest.Placed(task, node.Id), 1))
+		if got := w.s.View().Volume(node.Id, "data"); got == nil || len(got.Labels) != want {
+			t.Errorf("with stored=%d, the volume = %v, want %d labels", limit, got, want)
+		}
+	}
+}

@@ -157,7 +157,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	if err := ruleShares(x, old, next); err != nil {
 		return err
 	}
-	if err := cmp.Or(check.AutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), check.AuditKey(old, next),
+	if err := cmp.Or(check.AutoUnlock(old, next), ruleDataPath(x, old, next), check.Retention(old, next), check.AuditKey(old, next),
 		check.APICA(next), check.BackupRecipients(next), check.WorkloadCA(next), ruleTrustDomain(x, old, next),
 		ruleIssuers(x, old, next)); err != nil {
 		return err

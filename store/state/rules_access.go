@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/outlast"
 	"warden/policy"
 )
 
@@ -76,15 +77,15 @@ func (v *View) AuthorisePull(a *api.Actor, image, zone string) error {
 type guard struct {
 	operator *api.Operator // as it was before the command, without the grants that have ended
 	gone     error         // why the operator cannot act at all
-	key      *api.OperatorKey
+	end      *outlast.End  // nil if the access lasts
 	txn      *db
 	checking []string // the made secrets that have passed, or are being checked; see made
 	find     func(kind api.Kind, id string) Record
 }
 
 func newGuard(a *api.Actor, now int64, txn *db, find func(api.Kind, string) Record) *guard {
-	o := as[*api.Operator](find(api.Kind_KIND_OPERATOR, a.GetId())).At(now)
-	return &guard{operator: o, gone: checkActing(a, o, now), key: o.Key(a.GetKeyId()), txn: txn, find: find}
+	o := as[*api.Operator](find(api.Kind_KIND_OPERATOR, a.GetId())).KnownTo(txn.cluster().GetApplyVersion()).At(now)
+	return &guard{operator: o, gone: checkActing(a, o, now), end: outlast.Of(o, a.GetKeyId()), txn: txn, find: find}
 }
 
 func (x *tx) guard() *guard {
@@ -194,6 +195,19 @@ func (g *guard) operation(op *api.Operation) error {
 		}
 		return g.require(policy.Administer, "")
 	})
+}
+
+// lasting refuses an operation whose effect would outlast the actor's access.
+func (g *guard) lasting(op *api.Operation) error {
+	kind, next := Unwrap(op.GetPut().GetObject())
+	if g == nil || g.gone != nil || g.end == nil || next == nil {
+		return nil
+	}
+	old := g.find(kind, next.GetId())
+	if metaOf(old).GetVersion() != op.GetPut().GetExpect() {
+		return nil // The put fails with a conflict, and is planned again.
+	}
+	return g.end.Write(old, next)
 }
 
 // dropRollbacks runs after the operations of a limited operator's command. If a service that the

@@ -9,8 +9,8 @@ import (
 
 // setAuthor records who has created a service, secret or config. For a login, it records who has
 // last set the password or added a zone. For a tombstone, it records which maintainer has removed
-// the node as compromised. For a service, it also records whether a deployer has ever written it.
-// It ignores the proposed values.
+// the node as compromised. For a service, secret or config, it also records whether a deployer has
+// ever written it. It ignores the proposed values.
 func setAuthor(x *tx, old, next Record) {
 	if x.version() < warden.AuthorsVersion {
 		return
@@ -28,6 +28,8 @@ func setAuthor(x *tx, old, next Record) {
 		if r.Author = was.GetAuthor(); old == nil || r.Login != nil && x.maker == nil && (r.CurrentVersion != was.GetCurrentVersion() || widened) {
 			r.Author = author
 		}
+		byJob := x.maker != nil && !protection(x.txn, x.version(), x.maker.GetSpec().GetZone()).Protects(x.maker.GetServiceName())
+		r.DeployerWrote = was.GetDeployerWrote() || r.CurrentVersion != was.GetCurrentVersion() && (byJob || x.guard().limited())
 	case *api.Tombstone:
 		if r.Maintainer = as[*api.Tombstone](old).GetMaintainer(); old == nil && r.Compromised && x.guard().limited() {
 			r.Maintainer = author

@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/indexkey"
 	"warden/taskspec"
 )
 
@@ -97,6 +98,12 @@ func assignVirtualIPs(x *tx, old, next *api.Service) error {
 func assignPorts(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	if next.Ports = nil; x.stopped(next) {
+		// At its start, the container would count as having had these ports.
+		for _, p := range spec.GetPorts() {
+			if err := portOwned(x, old, next, p); err != nil {
+				return err
+			}
+		}
 		return nil
 	}
 	own := map[string]bool{}
@@ -106,7 +113,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 		if p.GetPublished() == 0 {
 			continue
 		}
-		own[portKey(p.GetProtocol(), p.GetPublished())] = true
+		own[indexkey.Port(p.GetProtocol(), p.GetPublished())] = true
 		if err := portFree(x, old, next, c); err != nil {
 			return err
 		}
@@ -117,7 +124,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			continue
 		}
 		for _, had := range old.GetPorts() {
-			if had.GetProtocol() == p.GetProtocol() && had.GetTarget() == p.GetTarget() && had.GetMode() == p.GetMode() && !own[portKey(p.GetProtocol(), had.GetPublished())] {
+			if had.GetProtocol() == p.GetProtocol() && had.GetTarget() == p.GetTarget() && had.GetMode() == p.GetMode() && !own[indexkey.Port(p.GetProtocol(), had.GetPublished())] {
 				if p.Published = had.GetPublished(); portFree(x, old, next, p) == nil {
 					break
 				}
@@ -125,7 +132,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			}
 		}
 		take := func(port uint32) {
-			if p.Published = port; own[portKey(p.GetProtocol(), port)] || portFree(x, old, next, p) != nil || sharesPort(x, next, p) {
+			if p.Published = port; own[indexkey.Port(p.GetProtocol(), port)] || portFree(x, old, next, p) != nil || sharesPort(x, next, p) {
 				p.Published = 0
 			}
 		}
@@ -150,7 +157,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 		if p.GetPublished() == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "none of the ports %d to %d is free", warden.ChosenPortMin, warden.ChosenPortMax), "choose a port with published=")
 		}
-		own[portKey(p.GetProtocol(), p.GetPublished())] = true
+		own[indexkey.Port(p.GetProtocol(), p.GetPublished())] = true
 	}
 	return nil
 }
@@ -163,7 +170,7 @@ func portFree(x *tx, old, next *api.Service, p *api.PortConfig) error {
 		return err
 	}
 	zones := next.Answers(p)
-	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) {
+	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, indexkey.Port(p.GetProtocol(), p.GetPublished())) {
 		if s.GetId() == next.GetId() {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store/state/internal/check"
+	"warden/store/state/internal/indexkey"
 )
 
 // This file has the rules for networks. They apply from warden.NetworksVersion on.
@@ -85,7 +86,7 @@ func zonesExist(x *tx, zones []string) error {
 // freeSubnet parses the subnet that an operator chose for the virtual IPs of a network, and checks
 // that its addresses are free.
 func freeSubnet(x *tx, text string) (netip.Prefix, error) {
-	p, err := parsePrefix(text)
+	p, err := check.PrivatePrefix(text)
 	if err != nil {
 		return p, err
 	}
@@ -148,7 +149,7 @@ func checkHostPorts(ports []*api.HostPort) error {
 	}
 	seen := map[string]bool{}
 	for _, p := range ports {
-		key := portKey(p.GetProtocol(), p.GetPort())
+		key := indexkey.Port(p.GetProtocol(), p.GetPort())
 		switch {
 		case p.GetProtocol().Word() == "" || p.GetPort() == 0 || p.GetPort() > portMax:
 			return invalid("a host port is out of range, or its protocol is neither tcp nor udp")

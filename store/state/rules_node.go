@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store/state/internal/check"
+	"warden/store/state/internal/indexkey"
 	"warden/taskspec"
 )
 
@@ -110,7 +111,7 @@ func mayHaveManagerData(x *tx, n *api.Node) bool {
 // checkKeysUnused refuses a node if one of its keys belongs to another node or belonged to a
 // removed node.
 func checkKeysUnused(x *tx, n *api.Node) error {
-	for _, k := range nodeKeys(n) {
+	for _, k := range indexkey.NodeKeys(n) {
 		if first[*api.Tombstone](x.txn, api.Kind_KIND_TOMBSTONE, byKey, k) != nil {
 			return warden.Errorf(warden.CodeEvicted, "", "its key belongs to a node that was removed")
 		}
@@ -210,9 +211,9 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 	if node == nil {
 		return warden.Errorf(warden.CodeNotFound, "", "there is no such node")
 	}
-	hashes := hashStrings(append(next.GetKeyHashes(), node.GetKeyHash(), node.GetNextKeyHash(), node.GetJoinKeyHash())...)
+	hashes := indexkey.Hashes(append(next.GetKeyHashes(), node.GetKeyHash(), node.GetNextKeyHash(), node.GetJoinKeyHash())...)
 	if x.version() >= warden.NetworksVersion {
-		hashes = append(hashes, tunnelKeys(node.GetNetwork().GetKeys())...)
+		hashes = append(hashes, indexkey.TunnelKeys(node.GetNetwork().GetKeys())...)
 	}
 	next.KeyHashes = nil
 	for _, text := range hashes {
@@ -307,7 +308,7 @@ func cutGeneric(x *tx, next *api.Node) {
 // not take over the name of another node, because it would then get the tasks that are constrained
 // to that name.
 func hostnameTaken(txn source, id, name string) bool {
-	for n := range each[*api.Node](txn, api.Kind_KIND_NODE, byFolded, folded(name)) {
+	for n := range each[*api.Node](txn, api.Kind_KIND_NODE, byFolded, indexkey.Folded(name)) {
 		if n.GetId() != id {
 			return true
 		}

@@ -98,16 +98,3 @@ func acceptIDToken(x *tx, a *api.AcceptIDToken) error {
 	revokeAfterwards(x, old.GetId())
 	return nil
 }
-
-// lasting refuses an operation by a key from an ID token if its effect would outlast the key.
-func (g *guard) lasting(op *api.Operation) error {
-	kind, next := Unwrap(op.GetPut().GetObject())
-	if g == nil || g.gone != nil || g.key.GetOidc() == nil || next == nil {
-		return nil
-	}
-	old := g.find(kind, next.GetId())
-	if metaOf(old).GetVersion() != op.GetPut().GetExpect() {
-		return nil // The put fails with a conflict, and is planned again.
-	}
-	return oidcrule.Refuse(oidcrule.LastingWrite(g.key, old, next))
-}

@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/indexkey"
 )
 
 // This file keeps each zone out of the names and ports that another zone owns. A record keeps what
@@ -29,19 +30,20 @@ func (x *tx) errOwned(z *api.Zone, what, hint string) error {
 	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "%s belongs to %s", what, owner), hint)
 }
 
-// ruleOwnedNames refuses a record that takes a name from another zone.
+// ruleOwnedNames refuses a record that takes a name from another zone, and a limited operator's
+// service or alias with a protected name.
 func ruleOwnedNames(x *tx, old, next Record) error {
 	taken := api.TakenBy(next)
 	if len(taken.Names) == 0 {
 		return nil
 	}
+	had := api.TakenBy(old)
+	_, isService := next.(*api.Service)
 	for _, z := range x.owners() {
-		names, s := taken.From(z), as[*api.Service](next).GetSpec()
-		if old == nil && z.GetTaskPolicy().Protects(s.GetName()) && x.guard().limited() {
-			names = append(names, s.GetName())
-		}
-		for _, name := range names {
-			if !slices.Contains(api.TakenBy(old).From(z), name) {
+		owned := taken.From(z)
+		for _, name := range taken.Names {
+			protected := isService && z.GetTaskPolicy().Protects(name) && !slices.Contains(had.Names, name) && x.guard().limited()
+			if protected || slices.Contains(owned, name) && !slices.Contains(had.From(z), name) {
 				return x.errOwned(z, "the name "+warden.Clip(name), "choose a name that begins differently")
 			}
 		}
@@ -54,7 +56,7 @@ func portOwned(x *tx, old, next *api.Service, p *api.PortConfig) error {
 	for _, z := range x.owners() {
 		had := func(h *api.PortConfig) bool { return h.GetPublished() == p.GetPublished() && old.TakesFrom(z, h) }
 		if next.TakesFrom(z, p) && !slices.ContainsFunc(old.GetPorts(), had) && !slices.ContainsFunc(old.GetSpec().GetPorts(), had) {
-			return x.errOwned(z, "port "+portKey(p.GetProtocol(), p.GetPublished()), "choose another port, or publish only the target port")
+			return x.errOwned(z, "port "+indexkey.Port(p.GetProtocol(), p.GetPublished()), "choose another port, or publish only the target port")
 		}
 	}
 	return nil

@@ -2,7 +2,9 @@ package state
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"sync"
 
 	"warden"
 	"warden/api"
@@ -64,10 +66,11 @@ func ruleProtected(x *tx, z *api.Zone, changed *api.Service) {
 		return
 	}
 	x.after = append(x.after, func(x *tx) error {
+		all := sync.OnceValue(func() map[string][]*api.TaskSpec { return specsIn(x, zone) })
 		for _, s := range protectedIn(x.txn, x.version(), zone) {
-			others := []*api.Service{changed}
+			others := map[string][]*api.TaskSpec{changed.GetSpec().GetName(): {changed.GetSpec().GetTask()}}
 			if changed == nil || changed.GetId() == s.GetId() {
-				others = list[*api.Service](x.txn, api.Kind_KIND_SERVICE, byZone, zone)
+				others = all()
 			}
 			if err := cmp.Or(checkAdminsWrote(x, s), checkVolumesApart(x, s, others)); err != nil {
 				return err
@@ -77,12 +80,19 @@ func ruleProtected(x *tx, z *api.Zone, changed *api.Service) {
 	})
 }
 
-// checkAdminsWrote refuses a protected service whose spec, or whose made secrets, others control.
+// checkAdminsWrote refuses a protected service whose spec, secrets or configs others have set or
+// can set.
 func checkAdminsWrote(x *tx, s *api.Service) error {
 	name := s.GetSpec().GetName()
 	if s.GetDeployerWrote() || s.GetAuthor() == "" {
 		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "service %s cannot be protected, because a deployer may have written it", name),
 			"remove the service, protect its name, and then create the service again")
+	}
+	for _, r := range s.GetSpec().GetTask().Files() {
+		if file := (*owners)(x.txn).File(r.GetSecretId()); file.GetDeployerWrote() || file.GetAuthor() == "" && len(file.GetZones()) > 0 {
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the protected service %s cannot use %s, because a deployer may have written it",
+				name, api.UseOfFile(file.GetConfig(), file.GetName())), "create a new one as an admin; without --zone, the team cannot even use it")
+		}
 	}
 	for _, r := range s.GetSpec().GetTask().GetSecrets() {
 		job := makerOf(x.txn, r.GetSecretName()).GetSpec()
@@ -94,17 +104,29 @@ func checkAdminsWrote(x *tx, s *api.Service) error {
 	return nil
 }
 
+// specsIn returns the specs of the zone's services and of its tasks that have not ended, by the
+// name of the service. A task can outlive its service, and a paused update keeps it for ever.
+func specsIn(x *tx, zone string) map[string][]*api.TaskSpec {
+	specs := map[string][]*api.TaskSpec{}
+	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byZone, zone) {
+		specs[s.GetSpec().GetName()] = []*api.TaskSpec{s.GetSpec().GetTask()}
+	}
+	for t := range every[*api.Task](x.txn, api.Kind_KIND_TASK) {
+		if name := t.GetServiceName(); t.GetSpec().GetZone() == zone && len(t.GetSpec().GetMounts()) > 0 && !t.GetStatus().GetState().Ended() {
+			specs[name] = append(specs[name], t.GetSpec())
+		}
+	}
+	return specs
+}
+
 // checkVolumesApart refuses an unprotected service that can have a volume of the protected service
-// s. Its tasks count too, because a paused update keeps them for ever.
-func checkVolumesApart(x *tx, s *api.Service, others []*api.Service) error {
+// s.
+func checkVolumesApart(x *tx, s *api.Service, others map[string][]*api.TaskSpec) error {
 	uses, policy := s.Uses(), protection(x.txn, x.version(), s.GetSpec().GetTask().GetZone())
-	for _, other := range others {
-		name := other.GetSpec().GetName()
-		volumes := other.GetSpec().GetTask().VolumeUses(name)
-		for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byPresent, other.GetId()) {
-			if !t.GetStatus().GetState().Ended() {
-				volumes = append(volumes, t.GetSpec().VolumeUses(name)...)
-			}
+	for _, name := range slices.Sorted(maps.Keys(others)) {
+		var volumes []api.Use
+		for _, spec := range others[name] {
+			volumes = append(volumes, spec.VolumeUses(name)...)
 		}
 		if i := slices.IndexFunc(volumes, func(v api.Use) bool { return v.In(uses) }); i >= 0 && policy.Protected(name) == nil {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "service %s and the protected service %s could share %s",

@@ -29,6 +29,13 @@ func ruleQuotas(version uint32, old, next map[string]int64) error {
 	return quota.Check(next)
 }
 
+// keepPeak ignores the proposed Service.quota_peak.
+func keepPeak(x *tx, old, next *api.Service) {
+	if x.version() >= warden.QuotasVersion {
+		next.QuotaPeak = quota.Peak(old, next)
+	}
+}
+
 // checkQuotas refuses a command that takes a zone beyond a quota. It runs after the operations.
 func checkQuotas(x *tx) error {
 	// The renewal stores the values that a team's jobs make. What the cluster does otherwise

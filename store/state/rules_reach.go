@@ -30,7 +30,7 @@ func takesTasks(x *tx, n *api.Node) bool {
 func checkManagersOutOfReach(x *tx, o *api.Operator) error {
 	for _, n := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byManager, yes) {
 		for _, zone := range zonesOf(n) {
-			if deploysOnlyIn(o, zone) && takesTasks(x, n) {
+			if deploysOnlyIn(o.KnownTo(x.version()), zone) && takesTasks(x, n) {
 				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "tasks of zone %s can run on the manager %s, so the right to deploy there would endanger the whole cluster", zone, n.GetHostname()),
 					fmt.Sprintf("choose a zone without managers, or run `wardenctl node update --availability drain %s` "+
 						"and wait until the manager's tasks have ended", shellword.Quote(n.GetHostname())))
@@ -51,7 +51,7 @@ func ruleReach(x *tx, old, next *api.Node) error {
 			continue
 		}
 		for o := range each[*api.Operator](x.txn, api.Kind_KIND_OPERATOR, byZone, zone) {
-			if deploysOnlyIn(o, zone) {
+			if deploysOnlyIn(o.KnownTo(x.version()), zone) {
 				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "operators who are not admins can deploy in zone %s, so a manager there must be drained and have no tasks", zone),
 					"give the node `--availability drain` first, or choose another zone; `wardenctl operator ls` shows the grants")
 			}

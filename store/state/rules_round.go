@@ -94,7 +94,9 @@ func ruleRenewal(x *tx, old, next *api.Secret) error {
 func setRounds(x *tx, s *api.Service, r *api.Rounds) {
 	if r != s.GetRounds() {
 		s = api.Shallow(s)
-		s.Rounds = r
+		if s.Rounds = r; r.GetOpen() == 0 {
+			s.QuotaPeak = nil
+		}
 		x.amend(api.Kind_KIND_SERVICE, s)
 	}
 }

@@ -3,6 +3,7 @@ package state
 import (
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/indexkey"
 	"warden/taskspec"
 )
 
@@ -82,5 +83,5 @@ func checkStart(x *tx, t *api.Task) error {
 // does not choose such a port even in host mode, because the container may already run on the node
 // of that service's task, and would then have to leave.
 func sharesPort(x *tx, s *api.Service, p *api.PortConfig) bool {
-	return x.isContainer(s) && first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) != nil
+	return x.isContainer(s) && first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, indexkey.Port(p.GetProtocol(), p.GetPublished())) != nil
 }

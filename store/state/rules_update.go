@@ -193,6 +193,8 @@ func advanceUpdate(x *tx, a *api.AdvanceUpdate) {
 	case state.Ends(status.GetState()):
 		if state.Paused() {
 			next.UpdateStatus.Message = warden.Cut(a.GetMessage(), statusTextMax)
+		} else if x.version() >= warden.QuotasVersion && !status.GetRebalances() {
+			next.QuotaPeak = nil
 		}
 		next.UpdateStatus.State, next.UpdateStatus.EndedNs = state, x.now
 	default:

@@ -112,6 +112,9 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 			if err := x.room(api.Kind_KIND_VOLUME, warden.VolumesMax); err != nil {
 				return warden.Hint(err, "remove unused volumes: `wardenctl volume rm`")
 			}
+			if x.version() >= warden.QuotasVersion && !x.txn.use.KeepsLabels(x.cluster(), x.zoneNamed(node.GetZone()), labels) {
+				labels = nil
+			}
 			x.store(api.Kind_KIND_VOLUME, nil, &api.Volume{Id: id, Name: name, NodeId: node.GetId(), Zone: node.GetZone(), Labels: labels,
 				ServiceName: t.GetServiceName(), Slot: t.GetSlot(), Fresh: tracked})
 		case old.GetZone() != node.GetZone():

@@ -63,6 +63,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)
+		keepPeak(x, nil, next)
 		return cmp.Or(x.unique(api.Kind_KIND_SERVICE, spec.GetName()), x.room(api.Kind_KIND_SERVICE, warden.ServicesMax))
 	}
 	if old.GetSpec().GetName() != spec.GetName() {
@@ -79,6 +80,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 		next.SpecVersion++
 	}
 	ruleUpdate(x, old, next)
+	keepPeak(x, old, next)
 	return nil
 }
 
@@ -116,7 +118,7 @@ func (x *tx) changes(want *api.TaskSpec) func(has *api.TaskSpec) bool {
 }
 
 func ruleTask(x *tx, old, next *api.Task) error {
-	if err := checkTaskStates(next); err != nil {
+	if err := check.TaskStates(next); err != nil {
 		return err
 	}
 	if next.GetStatus() != nil {
@@ -216,23 +218,6 @@ func refreshTask(x *tx, old, next *api.Task) error {
 	next.Refreshes++
 	for _, r := range next.GetSpec().GetSecrets() {
 		expose(x, next, r)
-	}
-	return nil
-}
-
-// checkTaskStates checks that the task's state and desired state are valid, and that the state
-// agrees with whether the task has a node.
-func checkTaskStates(t *api.Task) error {
-	state := t.GetStatus().GetState()
-	switch {
-	case state == api.TaskState_TASK_UNSPECIFIED || api.TaskState_name[int32(state)] == "":
-		return invalid("its state is unknown")
-	case t.GetDesiredState() != api.TaskState_TASK_RUNNING && t.GetDesiredState() != api.TaskState_TASK_SHUTDOWN:
-		return invalid("its desired state is not running or shutdown")
-	case t.GetNodeId() == "" && state > api.TaskState_TASK_PENDING && !state.Ended():
-		return invalid("it is %s, but has no node", state.Word())
-	case t.GetNodeId() != "" && state < api.TaskState_TASK_ASSIGNED:
-		return invalid("it is %s, but has a node", state.Word())
 	}
 	return nil
 }

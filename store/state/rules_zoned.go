@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/policy"
+	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
@@ -191,7 +192,7 @@ func (g *guard) network(n *api.Network) error {
 	if len(n.GetZones()) == 0 {
 		return g.require(policy.Deploy, "")
 	}
-	return g.shared("network "+warden.Clip(n.GetName()), n.GetZones())
+	return cmp.Or(g.shared("network "+warden.Clip(n.GetName()), n.GetZones()), g.unused(api.UseOfNetwork(n.GetName()), n.GetZones()...))
 }
 
 // subnet refuses a network that would change the routes of a manager. All nodes of a network's
@@ -199,7 +200,7 @@ func (g *guard) network(n *api.Network) error {
 // could therefore cut a manager off from operators, registries or its KMS. ruleManagerEnters
 // applies the same rule when a manager enters a zone.
 func (g *guard) subnet(old, next *api.Network) error {
-	p, err := parsePrefix(next.GetSubnet())
+	p, err := check.PrivatePrefix(next.GetSubnet())
 	// ruleNetwork refuses a malformed subnet.
 	if old != nil && g.txn.cluster().GetApplyVersion() < warden.ManagerPortsVersion || err != nil {
 		return nil

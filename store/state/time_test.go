@@ -133,7 +133,7 @@ func eachTime(m protoreflect.Message, f func(protoreflect.Message, protoreflect.
 	}
 }
 
-// TestResetTimeKnowsEveryTime fails for a new field until pastTimes, takenBack or notMoments names
+// TestResetTimeKnowsEveryTime fails for a new field until package rewind or notMoments names
 // it.
 func TestResetTimeKnowsEveryTime(t *testing.T) {
 	now := time.Now().UnixNano()

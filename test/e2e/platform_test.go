@@ -30,7 +30,7 @@ func TestServicesOfThePlatform(t *testing.T) {
 	z := newSignersZone(t, "--deployer", bobKey+".pub", "--host-network", "forbid")
 	alice, m := z.alice, z.m
 	z.join(z.Host("w1"), m)
-	alice.does("zone create --host-network forbid --name-prefix Shop --port-range 8000-8099 shop")
+	alice.does("zone create --egress listed --name-prefix Shop --port-range 8000-8099 shop")
 	z.Host("w2").Join(m.Token("--zone", "shop", "worker"), m)
 	bob := z.login(m, "bob", "--role deployer --zone shop --zone pci", "WARDEN_GUARD_DIR="+z.folder, "WARDEN_SIGN_KEY="+bobKey)
 
@@ -39,7 +39,7 @@ func TestServicesOfThePlatform(t *testing.T) {
 		agent := zone + "-agent"
 		settings := "--zone " + zone + " --network host --stop-grace-period 0s --mount type=bind,src=" + logs + ",dst=" + logs
 		create := "service create --detach --config " + agent + " --mount src=pos,dst=/mnt --name " + agent + " " + settings + " host sleep 3600"
-		alice.refuses("only for a whole zone", "zone update --protect "+agent+" --offline-limit 1h "+zone)
+		alice.refuses("applies to the whole zone", "zone update --protect "+agent+" --offline-limit 1h "+zone)
 		alice.does("zone update --protect " + agent + " --host-network allow " + zone)
 		alice.does("config create --zone "+zone+" "+agent, bobKey+".pub")
 		bob.refuses(denied, create)
@@ -48,7 +48,7 @@ func TestServicesOfThePlatform(t *testing.T) {
 		alice.does(create)
 		testcluster.AwaitRunning(t, bob, agent, 1)
 		bob.says(0, `"Allowance": \[\s+"host-network",\s+"bind-mount `, "zone inspect "+zone)
-		bob.refuses("forbids the host network", "service create --name mine "+settings+" host true")
+		bob.refuses("host network", "service create --name mine "+settings+" host true")
 		bob.refuses("could share volume pos", "service create --name mine --network none --mount src=pos,dst=/mnt --zone "+zone+" host true")
 		for _, command := range []string{"service rm AGENT", "service scale AGENT=0", "service update --force AGENT", "config rotate AGENT -"} {
 			bob.refuses(denied+"|role admin", strings.ReplaceAll(command, "AGENT", agent))

@@ -83,6 +83,9 @@ func List(ctx context.Context, s *core.Call, r *api.ListRequest) (*api.ListReply
 		for _, o := range objects {
 			reply.Quotas = append(reply.Quotas, v.Quotas(o.GetZone().GetName())...)
 		}
+		if len(r.References) == 0 { // The secrets and configs without zones use only stored bytes.
+			reply.Quotas = append(reply.Quotas, slices.DeleteFunc(v.Quotas(""), func(u *api.QuotaUse) bool { return u.Used == 0 })...)
+		}
 	case api.Kind_KIND_NETWORK:
 		reply.Networks = networks.NetworkUses(v, unwrap(objects, (*api.Object).GetNetwork))
 	}

@@ -67,6 +67,10 @@ func (p *rehearsal) search(ctx context.Context, step *api.PlanStep, o outcome, r
 				parts = slices.Delete(parts, i, i+1)
 			}
 		}
+		// The amount in the refusal of a quota changes with each part that is left out.
+		if hint := warden.HintOf(o.err); warden.CodeOf(o.err) == warden.CodeTooLarge && hint != "" {
+			text = hint
+		}
 		if !reported[text] {
 			reported[text] = true
 			report(o.err, at)

@@ -23,10 +23,11 @@ func protectionChange(v *store.View, op string, r *api.UpdateZoneRequest, now, n
 		}
 	}
 	for _, was := range now.TaskPolicy.GetProtectedServices() {
-		if next.TaskPolicy.Protected(was.Name) == nil && exceedsZone(v, was.Name, now, next) {
+		// No record says with which allowance a task has started.
+		if next.TaskPolicy.Protected(was.Name) == nil && hasTasks(v, was.Name, next.Name) {
 			return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op,
-				"service %s has more than the zone allows others, so deployers would get that too", was.Name),
-				"remove the service, or take those settings out of it, and wait until its tasks have ended")
+				"service %s has tasks, and deployers would get whatever these were allowed", was.Name),
+				"remove the service or scale it to 0, and wait until its tasks have ended")
 		}
 	}
 	if r.Protect == nil {
@@ -52,22 +53,10 @@ func protectionChange(v *store.View, op string, r *api.UpdateZoneRequest, now, n
 	return warnings, nil
 }
 
-// exceedsZone reports whether the service or one of its tasks has something that the zone gives no
-// other service. The tasks may have outlived the service.
-func exceedsZone(v *store.View, service string, now, next *api.Zone) bool {
-	var specs []*api.TaskSpec
-	if s := v.ServiceByName(service); s != nil {
-		specs = append(specs, s.Spec.Task)
-	}
-	for _, t := range v.Tasks() {
-		if t.ServiceName == service && !t.GetStatus().GetState().Ended() {
-			specs = append(specs, t.Spec)
-		}
-	}
-	// The spec does not show these two: the policy decides them when a task starts.
-	had, has := now.TaskPolicy.For(service), next.TaskPolicy
-	return slices.ContainsFunc(specs, func(t *api.TaskSpec) bool {
-		return t.GetZone() == next.Name &&
-			(had.GetSetuidAllowed() && !has.GetSetuidAllowed() || had.GivesEngine(t) && !has.GivesEngine(t) || forbids(v, next, service, t))
+// hasTasks reports whether the zone has a task of the service that has not ended. The task may have
+// outlived the service.
+func hasTasks(v *store.View, service, zone string) bool {
+	return slices.ContainsFunc(v.Tasks(), func(t *api.Task) bool {
+		return t.ServiceName == service && t.Spec.GetZone() == zone && !t.GetStatus().GetState().Ended()
 	})
 }

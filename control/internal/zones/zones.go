@@ -139,7 +139,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, inTheWay, protection,
 			identityDNSWarnings(v, now, z, r.IdentityDnsRemove), audienceWarnings(v, now, z, r.AudiencesRemove))
 		c.Warnings = append(c.Warnings, QuotaWarnings(v, v.Cluster(), z)...)
-		c.Warnings = append(c.Warnings, egressWarnings(v, now, z, r)...)
+		c.Warnings = append(c.Warnings, egressWarnings(s, v, now, z, r)...)
 		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
 			c.Warnings = append(c.Warnings,
 				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)

@@ -87,7 +87,7 @@ this URL as its issuer. An empty URL restores the default, which is https:// and
 from 1s to 1h.
 
 --default-quota sets the limits of each zone that has none of its own; see "wardenctl zone update --quota". The secrets and configs
-without zones together have these limits too. A new cluster has tasks=250000,stored=1g, and an upgraded cluster has none.
+without zones count as one further zone. A new cluster has tasks=250000,stored=1g, and an upgraded cluster has none.
 
 --placement-strategy says which node gets a task where several fit, for services that choose no strategy themselves: "spread" takes
 the one with the fewest tasks of the service, "binpack" the one with the most tasks, so that others stay empty, and "random" any.

@@ -17,7 +17,7 @@ const egressHelp = `
 With --egress listed, tasks reach only the listed destinations outside the cluster, and cannot use the host network. A destination
 is ADDRESS[/BITS][:PORT[-PORT]][/tcp|/udp|/icmp]. A port without a protocol means TCP, but port 53 also means UDP. An address alone
 allows all protocols and ports. Tasks resolve outside names only if the list has their resolver. The log destinations and shares
-that services name must be on the list too. A change cuts the connections that it forbids. Published ports stay reachable.`
+that services name must be on the list too. A change cuts the connections that it forbids. The zone's published ports stay open.`
 
 const (
 	egressFlagsText = "an egress list"

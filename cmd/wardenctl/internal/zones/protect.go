@@ -59,7 +59,7 @@ func confine(r *api.UpdateZoneRequest) error {
 	}
 	r.Withdraw = remove
 	if !proto.Equal(r, &api.UpdateZoneRequest{Protect: add, Withdraw: remove, Unprotect: r.Unprotect}) {
-		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "with --protect, the flags apply to one service, but some exist only for a whole zone"),
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--protect cannot be combined with a flag that applies to the whole zone"),
 			"give those in a command of their own; an allowance has --"+strings.Join(allowanceFlags, ", --"))
 	}
 	return nil

@@ -62,8 +62,9 @@ func (u *rulesChange) given() (flag string) {
 // update signs the change if the zone is guarded. Unless done is true, the caller sends what is
 // left of the request.
 func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, name string, r *api.UpdateZoneRequest) (done bool, err error) {
-	if u.given() == "" && !signing.Proposes(c) && proto.Equal(r, &api.UpdateZoneRequest{Quotas: r.Quotas}) {
-		return false, nil // An admin who is no signer can set quotas.
+	unsigned := &api.UpdateZoneRequest{Quotas: r.Quotas, OwnedRemove: r.OwnedRemove, OwnedAdd: r.OwnedAdd}
+	if u.given() == "" && !signing.Proposes(c) && proto.Equal(r, unsigned) {
+		return false, nil // An admin who is no signer can set these.
 	}
 	folder, err := c.Guarded()
 	if err != nil {
@@ -88,16 +89,9 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--lost-volume needs no signature, so it cannot be part of a proposal"),
 			"set --lost-volume in a separate command; --hardened includes it, so propose --host-network forbid --secret-env forbid instead")
 	}
-	quotas := r.Quotas
-	if quotas != nil && signing.Proposes(c) {
-		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--quota needs no signature, so it cannot be part of a proposal"),
-			"set --quota in a separate command")
-	}
-	ownedRemove, ownedAdd := r.OwnedRemove, r.OwnedAdd
-	owns := ownedRemove != nil || ownedAdd != nil
-	if owns && signing.Proposes(c) {
-		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "a proposal cannot hold %s, which needs no signature", ownedFlagsText),
-			"change these with a command of their own")
+	if proto.Size(unsigned) > 0 && signing.Proposes(c) {
+		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "quotas, prefixes of names and ranges of ports need no signature, "+
+			"so they cannot be part of a proposal"), "set them in a separate command")
 	}
 	if err := signing.Pull(ctx, c, d, z); err != nil {
 		return false, err
@@ -117,8 +111,8 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 		return true, err
 	}
 	proto.Reset(r)
-	r.OfflineLimitNs, r.WaitForLostVolumes, r.Quotas = offline, wait, quotas
-	r.OwnedRemove, r.OwnedAdd = ownedRemove, ownedAdd
+	proto.Merge(r, unsigned)
+	r.OfflineLimitNs, r.WaitForLostVolumes = offline, wait
 	if done = proto.Size(r) == 0; done {
 		c.Println(name)
 	}
@@ -187,6 +181,9 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 		hostForbidden := api.ForbidsHostNetwork(next) && !next.TaskPolicy.AllowsHostNetwork(service)
 		if t != nil && (hostForbidden && t.SharesHostNetwork() || next.TaskPolicy.For(service).Check(t, nil) != nil) {
 			c.Warn("with these rules, service %s cannot start new tasks", service)
+		}
+		if t != nil && next.TaskPolicy.GetEgressListed() && (hostForbidden && t.SharesHostNetwork() || t.UsesEngineBridge()) {
+			c.Warn("the egress list does not limit the running tasks of service %s: give it a network of its own, and tidy its old orders", service)
 		}
 	}
 }

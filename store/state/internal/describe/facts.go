@@ -12,7 +12,7 @@ import (
 	"warden/internal/quota"
 )
 
-// This file and audit_fields.go in package state are the closed list of what an audit record says
+// This package and audit_fields.go in package state are the closed list of what an audit record says
 // about an object.
 
 // Facts is a list of fields under construction. All methods but put leave out empty values.

@@ -1,0 +1,118 @@
+// Package rewind knows the times in the records of the state, and moves them when the cluster's
+// time is set back. It is pure.
+package rewind
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"warden/api"
+)
+
+// Record is a record of the state.
+type Record interface {
+	proto.Message
+	GetMeta() *api.Meta
+}
+
+// Admits reports whether the record is a token that is not revoked, or a node with an approval.
+func Admits(r Record) bool {
+	t, isToken := r.(*api.Token)
+	n, _ := r.(*api.Node)
+	return isToken && t.GetRevokedNs() == 0 || n.GetApprovedNs() != 0
+}
+
+// Back returns a copy of the record in which each field of PastTimes is mapped through the
+// function back. A deadline keeps its distance from the moment when it was set. A token is revoked
+// as of now, and a node loses its approval.
+func Back[R Record](old R, now int64, back func(int64) int64) R {
+	next := api.Clone(old)
+	follow := func(deadline *int64, set int64) {
+		if moved := set - back(set); *deadline != 0 && moved != 0 {
+			*deadline = max(*deadline, set) - moved
+		}
+	}
+	switch r := any(next).(type) {
+	case *api.Cluster:
+		if rotation := r.GetRootRotation(); rotation != nil {
+			follow(&rotation.DeadlineNs, rotation.GetStartedNs())
+		}
+	case *api.Task:
+		follow(&r.StartAfterNs, r.GetMeta().GetCreatedNs())
+	case *api.Token:
+		follow(&r.ExpiresNs, r.GetMeta().GetCreatedNs())
+		if r.GetRevokedNs() == 0 {
+			r.RevokedNs = now
+		}
+	case *api.Node:
+		r.ApprovedNs = 0
+	case *api.Operator:
+		for _, k := range r.GetKeys() {
+			follow(&k.ExpiresNs, k.GetIssuedNs())
+		}
+		for _, g := range r.GetGrants() {
+			follow(&g.EndsNs, r.GetMeta().GetUpdatedNs())
+		}
+	}
+	for _, at := range PastTimes(next) {
+		*at = back(*at)
+	}
+	return next
+}
+
+// PastTimes returns the fields of the record that say when something happened. The validity of a
+// certificate is not among them: it is signed, and only a new certificate changes it.
+func PastTimes(r Record) []*int64 {
+	times := []*int64{&r.GetMeta().CreatedNs, &r.GetMeta().UpdatedNs}
+	revoked := func(certificates []*api.IssuedCertificate) {
+		for _, c := range certificates {
+			times = append(times, &c.RevokedNs)
+		}
+	}
+	switch r := r.(type) {
+	case *api.Cluster:
+		times = append(times, &r.LeafTtlChangedNs, &r.DekChangedNs, &r.BrakeReleasedNs)
+		revoked(r.GetOldIssuers())
+		times = append(times, &r.SharesDroppedNs)
+		if restore := r.GetRestore(); restore != nil {
+			times = append(times, &restore.KnownNs)
+		}
+		if rotation := r.GetWorkloadCa().GetRotation(); rotation != nil {
+			times = append(times, &rotation.StepNs)
+		}
+		for _, root := range r.GetOldRoots() {
+			times = append(times, &root.LeftNs)
+		}
+		if rotation := r.GetRootRotation(); rotation != nil {
+			times = append(times, &rotation.StartedNs, &rotation.EndedNs)
+		}
+	case *api.Node:
+		revoked(r.GetIssued())
+	case *api.Tombstone:
+		times = append(times, &r.RemovedNs)
+		revoked(r.GetIssued())
+	case *api.Token:
+		times = append(times, &r.RevokedNs)
+	case *api.Service:
+		if update := r.GetUpdateStatus(); update != nil {
+			times = append(times, &update.StartedNs, &update.EndedNs)
+		}
+		if rounds := r.GetRounds(); rounds != nil {
+			times = append(times, &rounds.ScheduledNs, &rounds.BegunNs, &rounds.EndedNs, &rounds.SucceededNs, &rounds.AskedNs, &rounds.EvictedNs)
+		}
+	case *api.Task:
+		times = append(times, &r.RunningNs, &r.AttemptsSinceNs, &r.MovingSinceNs, &r.AbsentSinceNs)
+		if status := r.GetStatus(); status != nil {
+			times = append(times, &status.TimeNs)
+		}
+		for _, state := range r.GetStates() {
+			times = append(times, &state.TimeNs)
+		}
+	case *api.Exposure:
+		times = append(times, &r.FirstNs, &r.LastNs)
+	case *api.Operator:
+		for _, k := range r.GetKeys() {
+			times = append(times, &k.IssuedNs)
+		}
+	}
+	return times
+}
