@@ -140,10 +140,10 @@ func TestRotationAndStrangers(t *testing.T) {
 		stranger, old := oidctest.New(r.URL), r.job()
 		for range 50 {
 			stranger.Rotate()
-			r.want("a stranger's", stranger.Token(Audience("c1"), nil), warden.CodeUnavailable, "did not have")
+			r.want("a stranger's", stranger.Token(Audience("c1"), nil), warden.CodeUnavailable, "has not fetched")
 		}
 		r.Rotate()
-		r.want("a new key, within the pause", r.job(), warden.CodeUnavailable, "did not have")
+		r.want("a new key, within the pause", r.job(), warden.CodeUnavailable, "has not fetched")
 		if n := r.Fetches.Load(); n != 1 {
 			t.Errorf("the provider had %d fetches in a minute, want 1", n)
 		}
