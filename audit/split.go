@@ -15,7 +15,8 @@ const (
 	nameMax  = 300  // bytes of a text that is not the value of a field
 	valueMax = 1024 // bytes of a value of a field
 	// objectsMax is the room for the objects of one line. The rest is for the 9 texts and the
-	// numbers before them. A person is a tenth text, and fits because a command's request ID is short.
+	// numbers before them. A person is a tenth text, and fits because a command's request ID is
+	// short.
 	objectsMax = LineMax - 17<<10
 	// listsMax is the room for the zones and fields of one object. The rest is for its 3 texts.
 	listsMax = objectsMax - 6<<10

@@ -26,7 +26,8 @@ func FolderOwners(c *api.Cluster, operators []*api.Operator, now time.Time) stri
 		var exported, static int
 		for _, k := range o.GetKeys() {
 			switch {
-			case k.GetExpiresNs() <= now.UnixNano(), k.GetOidc() != nil: // A key from an ID token ends within hours.
+			case k.GetExpiresNs() <= now.UnixNano():
+			case k.GetOidc() != nil: // Such a key ends within hours anyway.
 			case k.GetParentId() != "":
 				exported++
 			case k.GetStatic():

@@ -262,6 +262,12 @@ func applyBoth(t *testing.T, a, b *store.State, cmd []byte) {
 			t.Fatalf("%v changed at %d, and says %v", k, index, r.GetMeta())
 		}
 	}
+	// No watcher needs the spent tokens that the cluster inherits from an operator.
+	if old := api.Clone(before.Cluster()); old != nil {
+		if old.SpentIdTokens = v.Cluster().GetSpentIdTokens(); proto.Equal(old, v.Cluster()) {
+			delete(differ, store.Key{Kind: api.Kind_KIND_CLUSTER, ID: old.Id})
+		}
+	}
 	if len(differ) > 0 {
 		t.Fatalf("%v changed unsaid", differ)
 	}

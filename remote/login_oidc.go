@@ -34,7 +34,8 @@ type OIDCLogin struct {
 	// there are none, both come from the context of an earlier login with this issuer.
 	RootHash  [32]byte
 	Addresses []string
-	// Token is the ID token. If it is empty, Request is called to get one for the key with the hash.
+	// Token is the ID token. If it is empty, Request is called to get one for the key with the
+	// hash.
 	Token   string
 	Request func(ctx context.Context, issuer *api.OIDCIssuer, clusterID string, keyHash [32]byte) (string, error)
 }

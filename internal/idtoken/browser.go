@@ -127,7 +127,8 @@ func awaitBrowser(ctx context.Context, l net.Listener, state string) (url.Values
 		w.Header().Set("Content-Length", strconv.Itoa(len(page)))
 		w.Header().Set("Cache-Control", "no-store")
 		io.WriteString(w, page)
-		http.NewResponseController(w).Flush() // The server is closed as soon as the answer is taken.
+		// The server is closed as soon as the answer is taken.
+		http.NewResponseController(w).Flush()
 		select {
 		case answers <- query:
 		default:

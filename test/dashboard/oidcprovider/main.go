@@ -1,6 +1,7 @@
 // Oidcprovider runs ZITADEL's example of an OpenID provider on a free loopback port, and prints its
-// URL. Tests log in at this provider because it shares no code with Warden. It is a module of its own, so
-// that Warden does not depend on it. It has the public client "warden", and the example's users.
+// URL. Tests log in at this provider because it shares no code with Warden. It is a module of its
+// own, so that Warden does not depend on it. It has the public client "warden", and the example's
+// users.
 package main
 
 import (
