@@ -267,6 +267,9 @@ func TestAuditRecordsHoldNoSecret(t *testing.T) {
 		if c := o.GetCluster(); c != nil {
 			c.ApplyVersion = warden.ApplyVersion
 		}
+		for _, k := range o.GetOperator().GetKeys() {
+			k.Oidc = nil // Only the login lists a key from an ID token.
+		}
 		for _, m := range o.GetService().GetSpec().GetTask().GetMounts() {
 			m.Type = api.MountType_MOUNT_TYPE_BIND
 		}
