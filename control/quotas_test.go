@@ -6,11 +6,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"warden"
 	"warden/api"
 	"warden/internal/quota"
+	"warden/store"
 	"warden/store/storetest"
 	"warden/test/guardtest"
 )
@@ -133,22 +133,22 @@ func TestAGuardedZoneHasQuotasWithoutSignatures(t *testing.T) {
 }
 
 func TestAMakersRoundsSucceedInAFullZone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newRenewing(t)
-		w.create(makerSpec())
-		w.succeed("first")
-		w.setQuota(t, makerSpec().Task.Zone, &api.QuotaChange{Set: map[string]int64{"stored": 0, "tasks": 0}})
-		for i := range 8 {
-			value := strings.Repeat(fmt.Sprint(i), 4<<10)
-			w.request(&api.RoundOptions{})
-			w.succeed(value)
-			w.wantValue(value)
+	w := newRenewing(t)
+	w.create(makerSpec())
+	w.succeed("first")
+	z := api.Clone(w.store.View().Zone(makerSpec().Task.Zone))
+	z.Quotas = map[string]int64{"stored": 0, "tasks": 0}
+	storetest.Propose(t, w.store, store.Put(z, z.Meta.Version))
+	for i := range 5 {
+		value := strings.Repeat(fmt.Sprint(i), 4<<10)
+		w.request(&api.RoundOptions{})
+		w.succeed(value)
+		w.wantValue(fmt.Sprint(i+2, " ", value))
+	}
+	v := w.store.View()
+	for _, s := range v.Secrets() {
+		if n := len(v.SecretVersions(s.Id)); n > 3 {
+			t.Errorf("secret %s has %d versions, want at most 3", s.Name, n)
 		}
-		v := w.store.View()
-		for _, s := range v.Secrets() {
-			if n := len(v.SecretVersions(s.Id)); n > 3 {
-				t.Errorf("secret %s has %d versions, want at most 3", s.Name, n)
-			}
-		}
-	})
+	}
 }

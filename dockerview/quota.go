@@ -1,6 +1,24 @@
 package dockerview
 
-import "warden/api"
+import (
+	"maps"
+	"slices"
+
+	"warden/api"
+)
+
+// ownQuotas returns the member with the zone's own limits, if it has any. The
+// limit -1 lifts the cluster's default.
+func ownQuotas(z *api.Zone) []Member {
+	var own Object
+	for _, name := range slices.Sorted(maps.Keys(z.GetQuotas())) {
+		own = append(own, Member{name, z.GetQuotas()[name]})
+	}
+	if own == nil {
+		return nil
+	}
+	return []Member{{"OwnQuotas", own}}
+}
 
 // Quotas returns the member that shows the use and the limit of each quota of a zone. Processors
 // count in billionths, and a missing limit is null.

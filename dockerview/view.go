@@ -41,6 +41,7 @@ func Zone(z *api.Zone) Object {
 		view = append(view, Member{"LogForward", destination})
 	}
 	view = append(view, setAside(z)...)
+	view = append(view, ownQuotas(z)...)
 	// The pin is left out, so that nobody gives a new node a pin that a manager has chosen.
 	if g := z.GetGuard(); g != nil {
 		view = append(view, Member{"Guard", Object{{"Entries", g.GetLength()}}})
