@@ -21,8 +21,12 @@ func ownQuotas(z *api.Zone) []Member {
 }
 
 // Quotas returns the member that shows the use and the limit of each quota of a zone. Processors
-// count in billionths, and a missing limit is null.
-func Quotas(uses []*api.QuotaUse) Member {
+// count in billionths, and a missing limit is null. Older managers report no quotas, and there is
+// no member then.
+func Quotas(uses []*api.QuotaUse) []Member {
+	if len(uses) == 0 {
+		return nil
+	}
 	view := Object{}
 	for _, u := range uses {
 		var limit any
@@ -31,5 +35,5 @@ func Quotas(uses []*api.QuotaUse) Member {
 		}
 		view = append(view, Member{u.GetName(), Object{{"Used", u.GetUsed()}, {"Limit", limit}}})
 	}
-	return Member{"Quotas", view}
+	return []Member{{"Quotas", view}}
 }

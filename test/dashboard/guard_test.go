@@ -20,6 +20,9 @@ func TestGuardedZonesAreMarked(t *testing.T) {
 
 	p := open(t, atSocket(t, m.Sock))
 	p.see(".figures", "Nodes ready 2 of 2")
+	m.Ctl("zone", "update", "--quota", "services=5,stored=1k", "pci")
+	p.see(".quotas", "tasks 0 of 250000 .* services 0 of 5 .* stored .*KiB of 1KiB")
+	p.shot("quotas")
 	p.visit("nodes")
 	p.see(".zone > header", "default 1 node .* pci guarded 1 node")
 	p.shot("guarded")

@@ -292,7 +292,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 		if len(zones) != 1 {
 			return nil, cli.NoObject("zone", ref)
 		}
-		return append(dockerview.Zone(zones[0]), dockerview.Quotas(reply.GetQuotas())), nil
+		return append(dockerview.Zone(zones[0]), dockerview.Quotas(reply.GetQuotas())...), nil
 	})
 }
 
