@@ -180,7 +180,7 @@ func (cmd Command) roomOfService(old, next *api.Service, r Rise) room {
 	switch {
 	case is <= was || old.GetSpec() == next.Spec: // A rotation updates the followers of a secret.
 		return anyRoom
-	case cmd.Rollback && (cmd.Admin || r.quota() != r.resource):
+	case cmd.Rollback && (cmd.Admin || r.quota() != r.resource || r.resource == Stored && is <= smallObject):
 		return anyRoom
 	case cmd.Rollback:
 		return upToReserve

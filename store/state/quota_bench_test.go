@@ -61,7 +61,8 @@ func BenchmarkQuotas(b *testing.B) {
 				states := [2]*state.State{copyOf(b, manager.View()), copyOf(b, manager.View())}
 				states[0].StopCounting()
 				var writes, applies []time.Duration
-				var extra [2][]time.Duration // by which state went first, because the second finds warm caches
+				// by which state went first, because the second finds warm caches
+				var extra [2][]time.Duration
 				for n := 0; b.Loop(); n++ {
 					cmd := store.NamedCommand("change", &api.Actor{Kind: "uid", Name: "0"}, c.ops(manager.View(), n)...)
 					start := time.Now()

@@ -160,6 +160,8 @@ func TestAZoneOverItsQuotaKeepsWorking(t *testing.T) {
 	w.settle("a")
 	w.fits(w.update("a", func(s *api.ServiceSpec) { padded(8)(s); s.Task.Force++ }))
 	w.ok(store.Put(storetest.Task(w.service("a"), 1), 0))
+	w.settle("a")
+	w.fits(w.update("a", func(s *api.ServiceSpec) { padded(0)(s); s.Task.Force++ }))
 	w.fits(rollBackOf(w.service("a")))
 	w.fits(w.update("a", sized(3, 0)))
 	w.exceeds("tasks=0", w.update("a", sized(4, 0)))
