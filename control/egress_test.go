@@ -95,7 +95,8 @@ func TestNetworkCheckNamesTheRuleForAnAddress(t *testing.T) {
 		{"late", "10.1.2.3:5432", "ignores the egress list", ""},
 		{"agent", "10.1.2.3:22", "", "no rule of Warden limits"},
 	} {
-		r := do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{Services: []string{c.service}, Destination: c.to})
+		request := &api.DiagnoseNetworkRequest{Services: []string{c.service}, Destination: c.to}
+		r := do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", request)
 		problems, notes := fmt.Sprint(r.Findings), fmt.Sprint(r.Notes)
 		if !strings.Contains(problems, c.problem) || c.problem == "" && len(r.Findings) > 0 || !strings.Contains(notes, c.note) {
 			t.Errorf("DiagnoseNetwork(%s, %s) = %v, want the problem %q and the note %q", c.service, c.to, r, c.problem, c.note)

@@ -47,7 +47,8 @@ func TestNodeOfAnOlderReleaseGetsNoNewTaskUnderAnEgressList(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			web := task('a', strings.Repeat("n", warden.IDLength))
 			web.Status = &api.TaskStatus{State: state}
-			m, got := newManager(t, store.Wrap(web)), -1
+			cluster := &api.Cluster{Id: warden.NewID(), LeafTtlNs: int64(warden.LeafTTLDefault), ApplyVersion: warden.EgressVersion}
+			m, got := newManager(t, store.Wrap(web), store.Wrap(cluster)), -1
 			zone := api.Clone(m.store.View().Zone(web.Spec.Zone))
 			zone.TaskPolicy = &api.TaskPolicy{EgressListed: true}
 			storetest.Propose(t, m.store, store.Put(zone, zone.Meta.GetVersion()))

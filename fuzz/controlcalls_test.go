@@ -635,7 +635,8 @@ func mayScaleService(v *store.View, req proto.Message) bool {
 	}
 	now := v.Service(id).GetSpec()
 	zone := v.Zone(now.GetTask().GetZone())
-	return wants <= now.GetReplicas() || !(api.ForbidsHostNetwork(zone) && now.GetTask().SharesHostNetwork()) && zone.GetTaskPolicy().Check(now.GetTask(), nil) == nil
+	return wants <= now.GetReplicas() ||
+		!(api.ForbidsHostNetwork(zone) && now.GetTask().SharesHostNetwork()) && zone.GetTaskPolicy().Check(now.GetTask(), nil) == nil
 }
 
 func createToken(c *controlled) proto.Message {

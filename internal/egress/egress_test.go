@@ -90,7 +90,8 @@ func TestLimits(t *testing.T) {
 
 // Whatever parses has a spelling that parses to the same rule.
 func TestOneSpelling(t *testing.T) {
-	pieces := []string{"10.1.2.0", "0.0.0.0", "2001:db8::", "::", "[", "]", ":", "/", "/24", "/0", ":53", ":80", "-", "-90", "/udp", "/ICMP", "%", " "}
+	pieces := []string{"10.1.2.0", "0.0.0.0", "2001:db8::", "::", "[", "]", ":", "/", "/24", "/0", ":53", ":80",
+		"-", "-90", "/udp", "/ICMP", "%", " "}
 	rapid.Check(t, func(t *rapid.T) {
 		typed := rapid.SampledFrom(pieces[:5]).Draw(t, "start") + strings.Join(rapid.SliceOfN(rapid.SampledFrom(pieces), 0, 4).Draw(t, "rest"), "")
 		rules, _ := egress.Parse(typed)

@@ -210,7 +210,6 @@ var publicFields = strings.Fields(`AddressBlock.id AuditKey.verifier BackupRecip
 	TaskIdentity.dns_names TaskPolicy.identity_dns TaskPolicy.log_destinations TaskPolicy.log_forward TaskPolicy.share_servers
 	Owned.name_prefixes ProtectedService.name ProtectedService.bind_mounts ProtectedService.capabilities ProtectedService.images
 	ProtectedService.log_destinations ProtectedService.share_servers
-	TaskPolicy.egress_allowed
 	TaskPolicy.capability_drop TaskPolicy.images TaskSpec.image TaskSpec.zone Token.cidr Token.hostname Token.id Token.operator_id Token.zone
 	Tombstone.hostname Tombstone.id Tombstone.zone Volume.id Volume.moved_to Volume.name Volume.node_id Volume.service_name Volume.zone
 	TaskIdentity.audiences TaskPolicy.audiences Cluster.identity_issuer Schedule.cron Schedule.time_zone Making.secrets Making.seed

@@ -116,8 +116,9 @@ type Forwarder struct {
 
 // New returns a Forwarder that is not started.
 func New(cfg Config) *Forwarder {
-	return &Forwarder{cfg: cfg, file: stateFile{path: cfg.StateFile, logger: cfg.Logger}, tasks: map[string]*task{}, limits: map[string]*limit{},
-		links: map[string]*link{}, gaps: map[string]gap{}, changed: make(chan struct{}), grown: make(chan struct{}, 1)}
+	return &Forwarder{cfg: cfg, file: stateFile{path: cfg.StateFile, logger: cfg.Logger}, tasks: map[string]*task{},
+		links: map[string]*link{}, gaps: map[string]gap{}, limits: map[string]*limit{},
+		changed: make(chan struct{}), grown: make(chan struct{}, 1)}
 }
 
 // Start resumes the feeds of an earlier daemon. logs holds the node's tasks by ID. stop ends all
