@@ -15,8 +15,10 @@ func TestAnAllowanceWidensOnePolicy(t *testing.T) {
 		allowance *api.ProtectedService
 		spec      *api.TaskSpec
 	}{
-		{&api.ProtectedService{OrdinaryConfinement: true}, &api.TaskSpec{Container: &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}}},
-		{&api.ProtectedService{Capabilities: []string{"cap_sys_time"}}, &api.TaskSpec{Container: &api.Container{CapabilityAdd: []string{"SYS_TIME"}}}},
+		{&api.ProtectedService{OrdinaryConfinement: true},
+			&api.TaskSpec{Container: &api.Container{Confinement: api.Confinement_CONFINEMENT_ORDINARY}}},
+		{&api.ProtectedService{Capabilities: []string{"cap_sys_time"}},
+			&api.TaskSpec{Container: &api.Container{CapabilityAdd: []string{"SYS_TIME"}}}},
 		{&api.ProtectedService{Images: []string{"logs.test/agent"}}, &api.TaskSpec{Image: "logs.test/agent:1"}},
 		{&api.ProtectedService{Images: []string{"*"}}, &api.TaskSpec{Image: "logs.test/any:1"}},
 		{&api.ProtectedService{SecretEnv: true}, &api.TaskSpec{Secrets: []*api.SecretReference{{Env: "KEY"}}}},

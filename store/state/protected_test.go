@@ -111,6 +111,12 @@ func TestOnlyAnAdminsServiceCanBeProtected(t *testing.T) {
 	wantOutcome(t, "protecting it after a deployer's update", e.apply(e.protect("own")), warden.CodeInUse, "a deployer may have written it")
 
 	e.ok(e.protect("agent"))
+	maker := storetest.Service("maker", "default")
+	maker.Spec.Mode, maker.Spec.Task.Restart = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, api.RestartCondition_RESTART_ON_FAILURE
+	maker.Spec.Task.Makes = &api.Making{Secrets: []string{"spare"}}
+	e.ok(store.Put(maker, 0))
+	wantOutcome(t, "the agent with a made secret", e.apply(store.Put(storetest.Service("agent", "default", follows(e.secret("spare"))), 0)),
+		warden.CodeInUse, "an unprotected job makes")
 	early := storetest.Mount(storetest.Service("early", "default"), "pos")
 	wantOutcome(t, "mounting an unused name", e.alice.commit(store.Put(early, 0)), "", "")
 	agent := store.Put(storetest.Mount(storetest.Service("agent", "default"), "pos"), 0)

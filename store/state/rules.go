@@ -248,7 +248,7 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 	if err := ruleGuard(x, old, next); err != nil {
 		return err
 	}
-	if err := cmp.Or(next.GetTaskPolicy().CheckProtected(), ruleOwned(x, next)); err != nil && x.version() >= warden.OwnedVersion {
+	if err := cmp.Or(next.GetTaskPolicy().CheckProtected(), check.Owned(next, x.owners())); err != nil && x.version() >= warden.OwnedVersion {
 		return err
 	}
 	ruleProtected(x, next, nil)

@@ -61,14 +61,3 @@ func portOwned(x *tx, old, next *api.Service, p *api.PortConfig) error {
 	}
 	return nil
 }
-
-// ruleOwned refuses prefixes and ranges that are malformed, or that overlap with another zone's.
-func ruleOwned(x *tx, next *api.Zone) error {
-	for _, z := range x.owners() {
-		if what := next.GetOwned().Overlap(z.GetOwned()); what != "" && z.GetId() != next.GetId() {
-			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "%s overlaps with what zone %s owns", warden.Clip(what), z.GetName()),
-				"see `wardenctl zone inspect "+z.GetName()+"`")
-		}
-	}
-	return next.GetOwned().Check()
-}

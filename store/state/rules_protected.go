@@ -2,24 +2,19 @@ package state
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 	"sync"
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/check"
 )
 
 // This file keeps the operators of a zone away from its protected services. An allowance goes by
 // name, so no spec that such an operator has written may ever run under a protected name.
 
-// protection returns the zone's policy if it protects a service under the rules in force, or nil.
+// protection returns the zone's policy, which protects no service under older rules.
 func protection(txn source, version uint32, zone string) *api.TaskPolicy {
-	p := first[*api.Zone](txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy()
-	if version < warden.ProtectedVersion || len(p.GetProtectedServices()) == 0 {
-		return nil
-	}
-	return p
+	return first[*api.Zone](txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy().At(version)
 }
 
 // protectedIn returns the protected services of the zone that exist.
@@ -65,43 +60,18 @@ func ruleProtected(x *tx, z *api.Zone, changed *api.Service) {
 	if len(z.GetTaskPolicy().GetProtectedServices()) == 0 || z.GetGuard() != nil {
 		return
 	}
-	x.after = append(x.after, func(x *tx) error {
+	x.after = append(x.after, func(x *tx) (err error) {
+		policy, v := taskPolicy(x, zone), &View{db: x.txn}
 		all := sync.OnceValue(func() map[string][]*api.TaskSpec { return specsIn(x, zone) })
 		for _, s := range protectedIn(x.txn, x.version(), zone) {
 			others := map[string][]*api.TaskSpec{changed.GetSpec().GetName(): {changed.GetSpec().GetTask()}}
 			if changed == nil || changed.GetId() == s.GetId() {
 				others = all()
 			}
-			if err := cmp.Or(checkAdminsWrote(x, s), checkVolumesApart(x, s, others)); err != nil {
-				return err
-			}
+			err = cmp.Or(err, check.AdminsWrote(s, policy, v.File, v.Maker), check.VolumesApart(s, policy, others))
 		}
-		return nil
+		return err
 	})
-}
-
-// checkAdminsWrote refuses a protected service whose spec, secrets or configs others have set or
-// can set.
-func checkAdminsWrote(x *tx, s *api.Service) error {
-	name := s.GetSpec().GetName()
-	if s.GetDeployerWrote() || s.GetAuthor() == "" {
-		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "service %s cannot be protected, because a deployer may have written it", name),
-			"remove the service, protect its name, and then create the service again")
-	}
-	for _, r := range s.GetSpec().GetTask().Files() {
-		if file := (*owners)(x.txn).File(r.GetSecretId()); file.GetDeployerWrote() || file.GetAuthor() == "" && len(file.GetZones()) > 0 {
-			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the protected service %s cannot use %s, because a deployer may have written it",
-				name, api.UseOfFile(file.GetConfig(), file.GetName())), "create a new one as an admin; without --zone, the team cannot even use it")
-		}
-	}
-	for _, r := range s.GetSpec().GetTask().GetSecrets() {
-		job := makerOf(x.txn, r.GetSecretName()).GetSpec()
-		if job != nil && !protection(x.txn, x.version(), job.GetTask().GetZone()).Protects(job.GetName()) {
-			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the protected service %s uses secret %s, which an unprotected job makes",
-				name, r.GetSecretName()), "protect that job too")
-		}
-	}
-	return nil
 }
 
 // specsIn returns the specs of the zone's services and of its tasks that have not ended, by the
@@ -117,21 +87,4 @@ func specsIn(x *tx, zone string) map[string][]*api.TaskSpec {
 		}
 	}
 	return specs
-}
-
-// checkVolumesApart refuses an unprotected service that can have a volume of the protected service
-// s.
-func checkVolumesApart(x *tx, s *api.Service, others map[string][]*api.TaskSpec) error {
-	uses, policy := s.Uses(), protection(x.txn, x.version(), s.GetSpec().GetTask().GetZone())
-	for _, name := range slices.Sorted(maps.Keys(others)) {
-		var volumes []api.Use
-		for _, spec := range others[name] {
-			volumes = append(volumes, spec.VolumeUses(name)...)
-		}
-		if i := slices.IndexFunc(volumes, func(v api.Use) bool { return v.In(uses) }); i >= 0 && policy.Protected(name) == nil {
-			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "service %s and the protected service %s could share %s",
-				name, s.GetSpec().GetName(), volumes[i]), "give the volumes of the two services names that begin differently")
-		}
-	}
-	return nil
 }

@@ -56,7 +56,8 @@ func TestServicesOfThePlatform(t *testing.T) {
 		alice.refuses("remove the service", "zone update --unprotect "+agent+" "+zone)
 	}
 	bob.refuses("may not act on service shop-agent", "service exec shop-agent true")
-	bob.refuses("may not act on volume pos", "volume backup --unguarded --live --node w2 --recipient", bobKey+".pub", "pos", filepath.Join(z.dir, "pos"))
+	bob.refuses("may not act on volume pos", "volume backup --unguarded --live --node w2 --recipient",
+		bobKey+".pub", "pos", filepath.Join(z.dir, "pos"))
 
 	// Only an owner tidies the agent's older config, and a new chain keeps the protection.
 	alice.does("config rotate pci-agent", z.aliceKey+".pub")
