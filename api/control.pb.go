@@ -3070,7 +3070,8 @@ type UpdateZoneRequest struct {
 	ShareServersAdd    []string `protobuf:"bytes,71,rep,name=share_servers_add,json=shareServersAdd,proto3" json:"share_servers_add,omitempty"`
 	// Protects the named service, and adds to its allowance. See TaskPolicy.protected_services.
 	Protect *ProtectedService `protobuf:"bytes,230,opt,name=protect,proto3" json:"protect,omitempty"`
-	// Settings to remove from that service's allowance, before protect is applied. The name is ignored.
+	// Settings to remove from that service's allowance, before protect is applied. The name is
+	// ignored.
 	Withdraw *ProtectedService `protobuf:"bytes,231,opt,name=withdraw,proto3" json:"withdraw,omitempty"`
 	// The names of the services whose protection and allowance end.
 	Unprotect []string `protobuf:"bytes,232,rep,name=unprotect,proto3" json:"unprotect,omitempty"`

@@ -320,7 +320,7 @@ func TestAnEvictionsRoundWaitsForTheTaskOfTheRoundThatItReplaces(t *testing.T) {
 	replaced := w.placed("job")
 	w.request(&api.RoundOptions{Eviction: true})
 	w.until("the task is told to stop", func(v *store.View) bool { return v.Task(replaced.Id).DesiredState >= api.TaskState_TASK_SHUTDOWN })
-	w.wantStatus("its round waits for tasks of job")
+	w.wantStatus("until no task of an earlier round can still be running")
 	storetest.Propose(t, w.store, storetest.Report(replaced, api.TaskState_TASK_SHUTDOWN))
 	if task := w.placed("job"); !slices.Contains(task.Spec.Env, "WARDEN_ROUND=eviction") {
 		t.Errorf("the next task's environment is %q, want the eviction as the cause", task.Spec.Env)

@@ -15,7 +15,8 @@ import (
 const endGrantsRetry = 5 * time.Second
 
 // endGrants removes each grant at its end, until ctx ends. The grant stops counting without this
-// command, but the command writes the audit record and revokes the tokens that the grant has minted.
+// command, but the command writes the audit record and revokes the tokens that the grant has
+// minted.
 func endGrants(ctx context.Context, s *store.Store, actor *api.Actor, logger *slog.Logger) {
 	w := s.Watch(api.Kind_KIND_OPERATOR)
 	defer w.Close()

@@ -1,6 +1,7 @@
 // Package oidcrule holds the pure decisions about logins with the ID tokens of OpenID Connect:
-// which issuers and bindings are valid, whose claims match a binding, and which keys a login adds and
-// ends. Package outlast says what such a key must not do. Package idtoken talks to providers and verifies tokens.
+// which issuers and bindings are valid, whose claims match a binding, and which keys a login adds
+// and ends. Package outlast says what such a key must not do. Package idtoken talks to providers
+// and verifies tokens.
 //
 // The apply calls this package, so its results for a released apply version must never change.
 package oidcrule

@@ -201,7 +201,8 @@ func (cmd Command) roomOfService(old, next *api.Service, r Rise) room {
 }
 
 // KeepsLabels reports whether a volume that a task creates in the zone gets its labels. No quota
-// holds up a task, so a volume beyond the reserve loses labels that would cost more than its record.
+// holds up a task, so a volume beyond the reserve loses labels that would cost more than its
+// record.
 func (l Ledger) KeepsLabels(c *api.Cluster, z *api.Zone, labels map[string]string) bool {
 	limit, a := Limit(c, z, Stored), l.account(z.GetName())
 	return limit == None || stored(labelBytes(labels)) == stored(0) || a.on(a.nodes, Stored) <= 2*limit

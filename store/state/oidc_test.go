@@ -107,7 +107,7 @@ func TestNothingOutlastsALogin(t *testing.T) {
 		"create or invite":      store.Put(&api.Operator{Id: warden.NewID(), Name: "new"}, 0),
 		"bind claims":           change(func(o *api.Operator) { o.OidcBindings = []string{"corp:sub=7"} }),
 		"bind subjects":         change(func(o *api.Operator) { o.Subjects = []string{"CN=me"} }),
-		"add grants":            change(func(o *api.Operator) { o.Grants = []*api.Grant{grantOf("admin")} }),
+		"add a grant":           change(func(o *api.Operator) { o.Grants = []*api.Grant{grantOf("admin")} }),
 		"change an issuer":      w.setIssuers(&api.OIDCIssuer{Name: "corp", Url: corpURL, Keys: []byte("mine")}),
 		"retention":             put(w.s.View().Cluster(), func(c *api.Cluster) { c.AuditRetentionNs = int64(c.AuditRetention()) / 2 }),
 		"never replaced":        {Of: &api.Operation_RenewKey{RenewKey: &api.RenewKey{NextHash: storetest.Hash()}}},
@@ -117,7 +117,7 @@ func TestNothingOutlastsALogin(t *testing.T) {
 	}
 	wantOutcome(t, "taking a zone away", ops.send(ops.hash, change(func(o *api.Operator) { o.Grants[0].Zones = []string{"pci"} })), "", "")
 	wantOutcome(t, "giving it back", ops.send(ops.hash, change(func(o *api.Operator) { o.Grants[0].Zones = []string{"default", "pci"} })),
-		warden.CodeDenied, "add grants")
+		warden.CodeDenied, "add a grant")
 	w.now += int64(oidcrule.JobTTL)
 	wantOutcome(t, "a change after the key's end", ops.send(ops.hash, remove(other.record())), warden.CodeDenied, "has expired")
 }

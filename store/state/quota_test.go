@@ -323,7 +323,7 @@ func TestVolumesOfAFullZoneLoseLargeLabels(t *testing.T) {
 	for limit, want := range map[int64]int{1 << 20: 2, 0: 0} {
 		w := newTeam(t, nil)
 		s := storetest.Mount(storetest.Service("db", "team"), "data")
-		s.Spec.Task.Mounts[0].Labels = map[string]string{"a": strings.Repeat("x", 600), "b": strings.Repeat("x", 600)}
+		s.Spec.Task.Mounts[0].Labels = map[string]string{"a": strings.Repeat("x", 512), "b": strings.Repeat("x", 512)}
 		w.fits(store.Put(s, 0))
 		w.limit(limits{"stored": limit})
 		node := w.node("t1")

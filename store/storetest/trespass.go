@@ -59,8 +59,9 @@ type judge struct {
 	deploys, drains, maintains []string // zones
 }
 
-// revokesTokenOfEvicted reports whether the change only revokes a join token that the host of a node
-// can have, which was removed as compromised. That token is of another zone if the node has moved.
+// revokesTokenOfEvicted reports whether the change only revokes a join token that the host of a
+// node can have, which was removed as compromised. That token is of another zone if the node has
+// moved.
 func (j judge) revokesTokenOfEvicted(old, next store.Record) bool {
 	was, _ := old.(*api.Token)
 	is, _ := next.(*api.Token)

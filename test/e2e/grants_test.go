@@ -31,7 +31,8 @@ func TestRolesForAnIncident(t *testing.T) {
 	wantRefusal(t, alice, "maintainer:prod", "node", "update", "--label-add", "a=b", "w1")
 	wantRefusal(t, alice, "maintainer:prod", "swarm", "join-token", "worker")
 
-	// A second --for moves the end. The follower connects after that change, so only the end cuts it.
+	// A second --for moves the end. The follower connects after that change, so only the end cuts
+	// it.
 	m.Ctl("operator", "update", "alice", "--grant-add", "observer:prod", "--for", "4s")
 	logs := alice.Start("service", "logs", "-f", "web")
 	if code := logs.Wait(); code == 0 || !strings.Contains(logs.Output(), "grant") {

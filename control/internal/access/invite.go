@@ -83,7 +83,8 @@ func invited(s *core.Call, v *store.View, r *api.InviteOperatorRequest) (*api.Op
 			"add --role, for example `--role deployer --zone prod`")
 	case o == nil:
 		return &api.Operator{Id: id, Name: r.Name, Grants: set.sorted()}, nil
-	case o.Id == id && r.ForNs != 0: // An earlier run of this call has given the grants an earlier end.
+	case o.Id == id && r.ForNs != 0:
+		// An earlier run of this call has given the grants an earlier end.
 		return o, nil
 	case len(set) > 0 && !api.SameGrants(o.Grants, set.sorted()):
 		return nil, warden.Hint(warden.Errorf(warden.CodeExists, "",

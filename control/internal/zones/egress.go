@@ -44,8 +44,8 @@ func EgressEscapes(v *store.View) (lines []string) {
 	return report.AtMost(lines)
 }
 
-// escapes names the services whose tasks have started where the zone's list does not bind them. It leaves
-// out what an admin has allowed a protected service. It visits each task of the zone once.
+// escapes names the services whose tasks have started where the zone's list does not bind them. It
+// leaves out what an admin has allowed a protected service. It visits each task of the zone once.
 func escapes(v *store.View, z *api.Zone) []string {
 	var unfiltered, withEngine, onOlder, older []string
 	for _, n := range v.Nodes() {

@@ -12,8 +12,8 @@ import (
 	"warden/internal/quota"
 )
 
-// This package and audit_fields.go in package state are the closed list of what an audit record says
-// about an object.
+// This package and audit_fields.go in package state are the closed list of what an audit record
+// says about an object.
 
 // Facts is a list of fields under construction. All methods but put leave out empty values.
 type Facts struct {
