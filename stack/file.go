@@ -204,7 +204,8 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 		f.Fields = append([]Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.nextVersion())}}, f.Fields...)
 	}
 	if f.prunesMore != 0 {
-		f.Fields = append(f.Fields, Field{fmt.Sprintf("version %d and %d more", f.prunes, f.prunesMore), "are unused, and are removed to make room"})
+		versions := fmt.Sprintf("version %d and %d more", f.prunes, f.prunesMore)
+		f.Fields = append(f.Fields, Field{versions, "are unused, and are removed to make room"})
 	} else if f.prunes != 0 {
 		f.Fields = append(f.Fields, Field{fmt.Sprintf("version %d", f.prunes), "is unused, and is removed to make room"})
 	}

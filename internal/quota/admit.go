@@ -226,8 +226,8 @@ func (r Rise) refusal(limit int64, allowed room) error {
 	if q != r.resource {
 		flags := map[Resource]string{CPUs: "--reserve-cpu or --limit-cpu (`docker run --cpus`)",
 			Memory: "--reserve-memory or --limit-memory (`docker run --memory`)"}
-		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "zone %s has a quota for %s, so new tasks must say how much they need", r.Zone, q),
-			"add "+flags[q]+", or deploy.resources in a stack file")
+		err := warden.Errorf(warden.CodeTooLarge, "", "zone %s has a quota for %s, so new tasks must say how much they need", r.Zone, q)
+		return warden.Hint(err, "add "+flags[q]+", or deploy.resources in a stack file")
 	}
 	whose, free := "zone "+r.Zone, "`wardenctl zone ls` shows the use; free some"
 	if r.Zone == "" {
