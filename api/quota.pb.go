@@ -149,12 +149,14 @@ func (x *QuotaUse) GetLimit() int64 {
 	return 0
 }
 
-// QuotaPeak has the most that the earlier specs of a service have asked for, while tasks of these
-// specs may still run. For a global service, the amounts are those of one node.
+// QuotaPeak bounds what the running tasks of a service's earlier specs have reserved.
 type QuotaPeak struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NanoCpus      int64                  `protobuf:"varint,1,opt,name=nano_cpus,json=nanoCpus,proto3" json:"nano_cpus,omitempty"`
-	MemoryBytes   int64                  `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The most that one such task reserves.
+	NanoCpus    int64 `protobuf:"varint,1,opt,name=nano_cpus,json=nanoCpus,proto3" json:"nano_cpus,omitempty"`
+	MemoryBytes int64 `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// How many of them can run, or for a global service 1.
+	Tasks         uint64 `protobuf:"varint,3,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -203,6 +205,13 @@ func (x *QuotaPeak) GetMemoryBytes() int64 {
 	return 0
 }
 
+func (x *QuotaPeak) GetTasks() uint64 {
+	if x != nil {
+		return x.Tasks
+	}
+	return 0
+}
+
 var File_quota_proto protoreflect.FileDescriptor
 
 const file_quota_proto_rawDesc = "" +
@@ -219,10 +228,11 @@ const file_quota_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04used\x18\x03 \x01(\x03R\x04used\x12\x19\n" +
 	"\x05limit\x18\x04 \x01(\x03H\x00R\x05limit\x88\x01\x01B\b\n" +
-	"\x06_limit\"K\n" +
+	"\x06_limit\"a\n" +
 	"\tQuotaPeak\x12\x1b\n" +
 	"\tnano_cpus\x18\x01 \x01(\x03R\bnanoCpus\x12!\n" +
-	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytesB\fZ\n" +
+	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\x12\x14\n" +
+	"\x05tasks\x18\x03 \x01(\x04R\x05tasksB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (

@@ -112,7 +112,7 @@ func (s *meteredStream) RecvMsg(m any) error {
 func (s *meteredStream) await(share *fairshare.Share, n int64) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(s.Context(), memoryPatience)
 	defer cancel()
-	if release, err = share.Wait(ctx, s.who.ID, n); err != nil {
+	if release, err = share.Wait(ctx, s.who.Share(), n); err != nil {
 		err = warden.Errorf(warden.CodeLimited, "accepting the call",
 			"other calls of operator %s use up the operator's share of this manager's memory", s.who.Name)
 		return nil, api.Error(warden.Hint(err, "wait until other commands have ended"))
@@ -125,7 +125,7 @@ func (s *meteredStream) await(share *fairshare.Share, n int64) (release func(), 
 func (s *meteredStream) SendMsg(m any) error {
 	message, sent := m.(proto.Message), func() {}
 	if size := proto.Size(message); size > smallBytes {
-		release, err := s.memory.replies.Wait(s.Context(), s.who.ID, min(int64(size), replyBytesMax))
+		release, err := s.memory.replies.Wait(s.Context(), s.who.Share(), min(int64(size), replyBytesMax))
 		if err != nil {
 			return api.Error(warden.Recode(warden.CodeTimeout, "sending the reply", err))
 		}

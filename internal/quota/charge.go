@@ -78,15 +78,17 @@ func asked(spec *api.ServiceSpec, replicas uint64) (c charge) {
 	if spec.GetMode().Global() {
 		replicas = 1
 	}
-	each[Tasks] = times(1, replicas, most)
-	if each[CPUs], each[Memory] = reserved(spec, replicas); each[CPUs] == 0 {
+	cpus, memory := reserved(spec)
+	running := atOnce(spec, replicas)
+	each[Tasks], each[CPUs], each[Memory] = times(1, replicas, most), times(cpus, running, most), times(memory, running, most)
+	if cpus == 0 {
 		each[tasksWithoutCPUs] = each[Tasks]
 	}
-	if each[Memory] == 0 {
+	if memory == 0 {
 		each[tasksWithoutMemory] = each[Tasks]
 	}
 	if task.OwnNetwork() {
-		each[Addresses] = times(1, atOnce(spec, replicas), most)
+		each[Addresses] = times(1, running, most)
 	}
 	if size := sizeOf(task); size > smallSpec {
 		each[Stored] = times(stored(size-smallSpec), replicas, most)
@@ -104,11 +106,10 @@ func virtualIPs(spec *api.ServiceSpec) int64 {
 }
 
 // mayReturn reports whether tasks with the previous spec may still start: the update is paused, or
-// can roll back by itself. If no task has proven the new spec, the next update can roll back to the
-// previous one too, and a rotation starts that update without a check.
+// can roll back by itself.
 func mayReturn(s *api.Service) bool {
 	status := s.GetUpdateStatus()
-	return s.GetPrevious() != nil && !status.GetRebalances() && (status.GetState().Ongoing() || status.GetState().Paused() || !status.GetSteady())
+	return s.GetPrevious() != nil && !status.GetRebalances() && (status.GetState().Ongoing() || status.GetState().Paused())
 }
 
 // perTask returns the amounts in which the tasks of the spec count.
@@ -119,30 +120,11 @@ func (c *charge) perTask(spec *api.ServiceSpec) *amounts {
 	return &c.fixed
 }
 
-// Peak returns the Service.quota_peak of next, which replaces old. Running tasks keep their
-// reservations if the task spec changes, and if fewer tasks of a job may run at once.
-func Peak(old, next *api.Service) *api.QuotaPeak {
-	was, is, peak := old.GetSpec(), next.GetSpec(), old.GetQuotaPeak()
-	switch {
-	case zoneOf(was) != zoneOf(is), is.GetRun().GetStopped(), next.GetRounds() != nil && next.GetRounds().GetOpen() == 0:
-		return nil
-	case old.GetSpecVersion() == next.GetSpecVersion() && was.GetMaxConcurrent() == is.GetMaxConcurrent():
-		return peak
-	}
-	cpus, memory := reserved(was, min(was.GetReplicas(), is.GetReplicas()))
-	cpus, memory = max(cpus, peak.GetNanoCpus()), max(memory, peak.GetMemoryBytes())
-	if newCPUs, newMemory := reserved(is, is.GetReplicas()); peak == nil && cpus <= newCPUs && memory <= newMemory {
-		return nil
-	}
-	return &api.QuotaPeak{NanoCpus: cpus, MemoryBytes: memory}
-}
-
-// reserved returns the CPU and memory that a spec with so many replicas asks for.
-func reserved(spec *api.ServiceSpec, replicas uint64) (cpus, memory int64) {
-	// `docker run` has no flag that reserves CPU, so a limit stands in for a missing reservation.
-	res, n := spec.GetTask().GetResources(), atOnce(spec, replicas)
-	return times(cmp.Or(res.GetReserveNanoCpus(), res.GetLimitNanoCpus()), n, most),
-		times(cmp.Or(res.GetReserveMemoryBytes(), res.GetLimitMemoryBytes()), n, most)
+// reserved returns the CPU and memory that one task of the spec asks for. `docker run` has no flag
+// that reserves CPU, so a limit stands in for a missing reservation.
+func reserved(spec *api.ServiceSpec) (cpus, memory int64) {
+	res := spec.GetTask().GetResources()
+	return cmp.Or(res.GetReserveNanoCpus(), res.GetLimitNanoCpus()), cmp.Or(res.GetReserveMemoryBytes(), res.GetLimitMemoryBytes())
 }
 
 // atOnce returns how many tasks run at the same time, or for a global service on one node.
@@ -193,8 +175,9 @@ func (b *serviceBill) fill(s *api.Service) {
 			}
 		}
 	}
-	each := b.own.perTask(s.Spec)
-	each[CPUs], each[Memory] = max(each[CPUs], s.QuotaPeak.GetNanoCpus()), max(each[Memory], s.QuotaPeak.GetMemoryBytes())
+	if each, p := b.own.perTask(s.Spec), s.QuotaPeak; p != nil {
+		each[CPUs], each[Memory] = max(each[CPUs], times(p.NanoCpus, p.Tasks, most)), max(each[Memory], times(p.MemoryBytes, p.Tasks, most))
+	}
 	b.own.fixed[Services] = 1
 	b.own.fixed[Stored] += specBytes(s)
 }

@@ -112,7 +112,7 @@ func (l *Ledger) putService(old, next *api.Service) {
 	switch {
 	case old.GetSpec() != next.GetSpec():
 		proto.Size(next.GetSpec()) // for sizeOf
-	case old != nil && next != nil && old.Previous == next.Previous && mayReturn(old) == mayReturn(next):
+	case old != nil && next != nil && old.Previous == next.Previous && old.QuotaPeak == next.QuotaPeak && mayReturn(old) == mayReturn(next):
 		return
 	}
 	var was, is serviceBill

@@ -100,18 +100,18 @@ func TestNothingOutlastsALogin(t *testing.T) {
 	}
 	change := func(f func(*api.Operator)) *api.Operation { return put(other.record(), f) }
 	for text, op := range map[string]*api.Operation{
-		"expires after its key": token(api.Role_ROLE_WORKER, 1, ""),
-		"token for a manager":   token(api.Role_ROLE_MANAGER, 0, ""),
-		"not invite operators":  token(0, 0, ops.id),
-		"promote":               put(w.s.View().Node(w.worker.Id), func(n *api.Node) { n.DesiredRole = api.Role_ROLE_MANAGER }),
-		"create or invite":      store.Put(&api.Operator{Id: warden.NewID(), Name: "new"}, 0),
-		"bind claims":           change(func(o *api.Operator) { o.OidcBindings = []string{"corp:sub=7"} }),
-		"bind subjects":         change(func(o *api.Operator) { o.Subjects = []string{"CN=me"} }),
-		"add a grant":           change(func(o *api.Operator) { o.Grants = []*api.Grant{grantOf("admin")} }),
-		"change an issuer":      w.setIssuers(&api.OIDCIssuer{Name: "corp", Url: corpURL, Keys: []byte("mine")}),
-		"retention":             put(w.s.View().Cluster(), func(c *api.Cluster) { c.AuditRetentionNs = int64(c.AuditRetention()) / 2 }),
-		"never replaced":        {Of: &api.Operation_RenewKey{RenewKey: &api.RenewKey{NextHash: storetest.Hash()}}},
-		"cannot make other":     {Of: &api.Operation_ExportKey{ExportKey: &api.ExportKey{Id: warden.NewID(), Hash: storetest.Hash()}}},
+		"expires so late":      token(api.Role_ROLE_WORKER, 1, ""),
+		"token for a manager":  token(api.Role_ROLE_MANAGER, 0, ""),
+		"not invite operators": token(0, 0, ops.id),
+		"promote":              put(w.s.View().Node(w.worker.Id), func(n *api.Node) { n.DesiredRole = api.Role_ROLE_MANAGER }),
+		"create or invite":     store.Put(&api.Operator{Id: warden.NewID(), Name: "new"}, 0),
+		"bind claims":          change(func(o *api.Operator) { o.OidcBindings = []string{"corp:sub=7"} }),
+		"bind subjects":        change(func(o *api.Operator) { o.Subjects = []string{"CN=me"} }),
+		"add a grant":          change(func(o *api.Operator) { o.Grants = []*api.Grant{grantOf("admin")} }),
+		"change an issuer":     w.setIssuers(&api.OIDCIssuer{Name: "corp", Url: corpURL, Keys: []byte("mine")}),
+		"retention":            put(w.s.View().Cluster(), func(c *api.Cluster) { c.AuditRetentionNs = int64(c.AuditRetention()) / 2 }),
+		"never replaced":       {Of: &api.Operation_RenewKey{RenewKey: &api.RenewKey{NextHash: storetest.Hash()}}},
+		"cannot make other":    {Of: &api.Operation_ExportKey{ExportKey: &api.ExportKey{Id: warden.NewID(), Hash: storetest.Hash()}}},
 	} {
 		wantOutcome(t, text, ops.send(ops.hash, op), warden.CodeDenied, text)
 	}

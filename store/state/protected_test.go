@@ -132,6 +132,9 @@ func TestOnlyAnAdminsServiceCanBeProtected(t *testing.T) {
 	aliased := storetest.Attach(storetest.Service("mine", "default"), e.s.View().NetworkByName("own"))
 	aliased.Spec.Task.Network.Networks[0].Aliases = []string{"Agent"}
 	wantOutcome(t, "its name as an alias", e.alice.commit(store.Put(aliased, 0)), warden.CodeWrongZone, "the name Agent")
+	apart := storetest.Attach(storetest.Service("theirs", "pci"), e.s.View().NetworkByName("pci"))
+	apart.Spec.Task.Network.Networks[0].Aliases = []string{"agent"}
+	wantOutcome(t, "the alias in another zone's network", e.login("bob", grantOf("deployer", "pci")).commit(store.Put(apart, 0)), "", "")
 	e.ok(store.Put(storetest.Attach(storetest.Service("agent", "default"), e.s.View().NetworkByName("own")), 0))
 	wantOutcome(t, "removing its network", e.alice.commit(remove(e.s.View().NetworkByName("own"))), warden.CodeDenied, "protected service agent")
 }

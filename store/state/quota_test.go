@@ -77,7 +77,11 @@ func (w team) update(name string, change func(*api.ServiceSpec)) *api.Operation 
 	return put(w.service(name), func(s *api.Service) { change(s.Spec) })
 }
 
-func (w team) settle(name string) { w.ok(storetest.Advance(w.service(name), completed)) }
+func (w team) settle(name string) {
+	w.t.Helper()
+	w.ok(storetest.Advance(w.service(name), completed))
+	storetest.CheckQuotaUse(w.t, w.s.View())
+}
 
 func sized(replicas uint64, cpus int64) func(*api.ServiceSpec) {
 	return func(s *api.ServiceSpec) { s.Replicas, s.Task.Resources.ReserveNanoCpus = replicas, cpus }
@@ -294,14 +298,14 @@ func TestTasksOfEarlierSpecsCountWhileTheyCanRun(t *testing.T) {
 	w.settle("a")
 	w.uses(quota.CPUs, 8e6)
 
-	// No task has proven this spec, so a later update can still return to the large one.
+	// The rollback drops the previous spec, so only the peak changes at its end.
 	w.fits(w.update("a", sized(4, 1e9)))
-	w.settle("a")
-	w.fits(w.update("a", sized(4, 1e6)))
-	unproven := storetest.Advance(w.service("a"), completed)
-	unproven.GetAdvanceUpdate().Steady = false
-	w.ok(unproven)
+	w.fits(rollBackOf(w.service("a")))
 	w.uses(quota.CPUs, 4e9)
+	w.fits(w.update("a", sized(1, 2e6)))
+	w.uses(quota.CPUs, 1e9)
+	w.ok(storetest.Advance(w.service("a"), api.UpdateState_UPDATE_ROLLED_BACK))
+	w.uses(quota.CPUs, 2e6)
 	w.fits(remove(w.service("a")))
 
 	w.fits(w.create("job", func(s *api.ServiceSpec) {
@@ -310,6 +314,24 @@ func TestTasksOfEarlierSpecsCountWhileTheyCanRun(t *testing.T) {
 	}))
 	w.fits(w.update("job", func(s *api.ServiceSpec) { s.MaxConcurrent = 1 }))
 	w.uses(quota.CPUs, 10e9)
+}
+
+// No task proves the small spec, so the large one stays the target of a rollback.
+func TestARotationDoesNotReviveALargerSpec(t *testing.T) {
+	w := newTeam(t, limits{"cpus": 4e9})
+	w.fits(w.withValue("pw", 1)...)
+	w.fits(w.create("a", func(s *api.ServiceSpec) {
+		sized(1, 4e9)(s)
+		s.Task.Secrets = []*api.SecretReference{follows(w.secret("pw"))}
+	}))
+	w.settle("a")
+	w.fits(w.update("a", sized(1, 1e6)))
+	unproven := storetest.Advance(w.service("a"), completed)
+	unproven.GetAdvanceUpdate().Steady = false
+	w.ok(unproven)
+	w.fits(w.update("a", sized(1000, 1e6)))
+	w.fits(w.withValue("pw", 1)...)
+	w.uses(quota.CPUs, 1e9)
 }
 
 func TestAFullZoneHoldsUpNoProtectedService(t *testing.T) {

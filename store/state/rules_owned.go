@@ -37,18 +37,31 @@ func ruleOwnedNames(x *tx, old, next Record) error {
 	if len(taken.Names) == 0 {
 		return nil
 	}
-	had := api.TakenBy(old)
-	_, isService := next.(*api.Service)
+	had, s := api.TakenBy(old), as[*api.Service](next).GetSpec()
 	for _, z := range x.owners() {
-		owned := taken.From(z)
-		for _, name := range taken.Names {
-			protected := isService && z.GetTaskPolicy().Protects(name) && !slices.Contains(had.Names, name) && x.guard().limited()
-			if protected || slices.Contains(owned, name) && !slices.Contains(had.From(z), name) {
-				return x.errOwned(z, "the name "+warden.Clip(name), "choose a name that begins differently")
-			}
+		names := slices.DeleteFunc(taken.From(z), func(name string) bool { return slices.Contains(had.From(z), name) })
+		if len(z.GetTaskPolicy().GetProtectedServices()) > 0 && s != nil && x.guard().limited() {
+			names = append(names, slices.DeleteFunc(namesIn(x, z, s), func(name string) bool {
+				return !z.GetTaskPolicy().Protects(name) || slices.Contains(had.Names, name)
+			})...)
+		}
+		if len(names) > 0 {
+			return x.errOwned(z, "the name "+warden.Clip(names[0]), "choose a name that begins differently")
 		}
 	}
 	return nil
+}
+
+// namesIn returns the names that a service would keep a service of the zone from having: its own,
+// and its aliases in the zone's networks.
+func namesIn(x *tx, z *api.Zone, s *api.ServiceSpec) []string {
+	names := []string{s.GetName()}
+	for _, a := range s.GetTask().GetNetwork().GetNetworks() {
+		if slices.Contains(x.network(a.GetNetworkId()).GetZones(), z.GetName()) {
+			names = append(names, a.GetAliases()...)
+		}
+	}
+	return names
 }
 
 // portOwned refuses a published port that the service takes from another zone.

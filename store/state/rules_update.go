@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/quota"
 )
 
 // ruleUpdate maintains the update status and the previous spec of a service. An update begins when
@@ -55,6 +56,10 @@ func updateFollowers(x *tx, secretID string) {
 		}
 		next := api.Shallow(s)
 		beginUpdate(x, s, next)
+		// No quota refuses a rotation, so a failure of this update must not lead to a larger spec.
+		if x.version() >= warden.QuotasVersion && quota.RevivesPrevious(x.cluster(), x.zoneNamed(s.GetSpec().GetTask().GetZone()), s, next) {
+			next.Previous = nil
+		}
 		x.amend(api.Kind_KIND_SERVICE, next)
 	}
 }

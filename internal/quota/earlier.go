@@ -1,0 +1,43 @@
+package quota
+
+import "warden/api"
+
+// This file keeps the earlier specs of a service from being a way around a quota.
+
+// Peak returns the Service.quota_peak of next, which replaces old. Running tasks keep their
+// reservations if the task spec changes, and if fewer tasks of a job may run at once.
+func Peak(old, next *api.Service) *api.QuotaPeak {
+	was, is, before := old.GetSpec(), next.GetSpec(), old.GetQuotaPeak()
+	changes := old.GetSpecVersion() != next.GetSpecVersion() || was.GetMaxConcurrent() != is.GetMaxConcurrent()
+	if before == nil && !changes || zoneOf(was) != zoneOf(is) || is.GetRun().GetStopped() || next.GetRounds() != nil && next.Rounds.Open == 0 {
+		return nil
+	}
+	p := &api.QuotaPeak{NanoCpus: before.GetNanoCpus(), MemoryBytes: before.GetMemoryBytes(), Tasks: before.GetTasks()}
+	if cpus, memory := reserved(was); changes {
+		p.NanoCpus, p.MemoryBytes, p.Tasks = max(p.NanoCpus, cpus), max(p.MemoryBytes, memory), max(p.Tasks, atOnce(was, was.GetReplicas()))
+	}
+	if !is.GetMode().Global() {
+		p.Tasks = min(p.Tasks, is.GetReplicas())
+	}
+	// The next change adds the new spec, so a peak within that spec is not needed.
+	if cpus, memory := reserved(is); p.Tasks == 0 || p.NanoCpus == 0 && p.MemoryBytes == 0 ||
+		p.NanoCpus <= cpus && p.MemoryBytes <= memory && p.Tasks <= atOnce(is, is.GetReplicas()) {
+		return nil
+	}
+	return p
+}
+
+// RevivesPrevious reports whether the update from old to next lets tasks return to a previous spec
+// that the zone z has stopped paying for, and that asks for more of a limited resource.
+func RevivesPrevious(c *api.Cluster, z *api.Zone, old, next *api.Service) bool {
+	if next.GetPrevious() == nil || next.Previous != old.GetPrevious() || mayReturn(old) {
+		return false
+	}
+	was, is := asked(next.Previous.Spec, next.Spec.GetReplicas()), asked(next.Spec, next.Spec.GetReplicas())
+	for r := range Resource(len(Names)) {
+		if was.on(1, r) > is.on(1, r) && Limit(c, z, r) != None {
+			return true
+		}
+	}
+	return false
+}
