@@ -22,3 +22,17 @@ func TestSignedSettingWaitsForTheUpgrade(t *testing.T) {
 	k.lie.Store(nil)
 	k.signs(create, "")
 }
+
+// An older manager would give the grant for good.
+func TestGrantsThatEndWaitForTheUpgrade(t *testing.T) {
+	k := newDesk(t)
+	k.falsify(func(o *api.Object) {
+		if c := o.GetCluster(); c != nil {
+			c.ApplyVersion = warden.GrantsVersion - 1
+		}
+	})
+	k.refuses("operator update alice --grant-add admin --for 1h", "--for becomes available")
+	k.refuses("operator invite alice --role admin --for 1h", "--for becomes available")
+	k.refuses("operator create alice --role admin --for 1h", "--for becomes available")
+	k.refuses("operator update alice --grant-add observer:pci", "the role observer becomes available")
+}

@@ -48,18 +48,18 @@ func (f *roleFlags) add(flags *pflag.FlagSet, help string) {
 		return s, nil
 	})
 	flags.StringSliceVar(&f.zones, "zone", nil, "`ZONE` in which the role applies (repeatable)")
-	opt.Var(flags, &f.period, "for", "duration", "end the new grants after this time, such as 4h", func(s string) (time.Duration, error) {
-		period, err := opt.ParseDuration(s)
-		if err == nil && period <= 0 {
-			err = errors.New("want a time above 0; leave out --for to give a grant for good")
-		}
-		return period, err
-	})
+	opt.Var(flags, &f.period, "for", "duration", "end the new grants after this time, such as 4h", opt.ParseDuration)
 }
 
-// needs refuses --for in a cluster whose managers would give the grants for good.
-func (f *roleFlags) needs(ctx context.Context, d *cli.Daemon) error {
-	return cmp.Or(needsOperators(ctx, d), d.NeedsIf(ctx, f.period != 0, warden.GrantsVersion, "--for"))
+// needs refuses --for in a cluster whose managers would give the grants for good, and a role that
+// they do not know. added has the grants from other flags.
+func (f *roleFlags) needs(ctx context.Context, d *cli.Daemon, added ...*api.Grant) error {
+	err := cmp.Or(needsOperators(ctx, d), d.NeedsIf(ctx, f.period != 0, warden.GrantsVersion, "--for"))
+	for _, g := range append(added, &api.Grant{Role: f.role}) {
+		role, _ := policy.RoleNamed(g.GetRole())
+		err = cmp.Or(err, d.NeedsIf(ctx, role.Since >= warden.GrantsVersion, role.Since, "the role "+role.Name))
+	}
+	return err
 }
 
 // grants returns the grant that the flags describe, or nil if there is no --role.

@@ -127,7 +127,8 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 					return err
 				}
 				if err := c.Outcome(d.Control.CreateOperator(ctx,
-					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects, OidcBindings: bindings, ForNs: int64(role.period)})); err != nil {
+					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects,
+						OidcBindings: bindings, ForNs: int64(role.period)})); err != nil {
 					return err
 				}
 				return c.Println(args[0])
@@ -196,7 +197,7 @@ connections that use the key.
 				return opt.Usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --oidc-add, --oidc-rm, --subject-add or --subject-rm")
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := role.needs(ctx, d); err != nil {
+				if err := role.needs(ctx, d, parseGrants(add)...); err != nil {
 					return err
 				}
 				if err := d.NeedsIf(ctx, len(bind)+len(unbind) > 0, warden.DockerTLSVersion, "a subject"); err != nil {
