@@ -55,3 +55,22 @@ func TestManagersCannotLiftASignedEgressList(t *testing.T) {
 		t.Errorf("the task has the status %v, want a refusal of the host network", s)
 	}
 }
+
+func TestASignedListStopsATaskThatNoManagerHasMentioned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGuarded(t)
+		g.Rules(func(r *api.CharterRules) { r.TaskPolicy = &api.TaskPolicy{ShareServers: []string{"nas"}} })
+		spec := g.Spec("web", "true")
+		spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
+			DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}
+		g.Order(spec)
+		g.sendCharter()
+		task := taskOf(spec)
+		g.want(task, "")
+		g.restart()
+		g.Rules(func(r *api.CharterRules) { r.TaskPolicy.EgressListed = true })
+		g.sendCharter()
+		g.must(g.reports.Send(&api.WatchRequest{TimeNs: 1}))
+		g.await(task, ended)
+	})
+}

@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/storetest"
 )
 
 // planCalls are the calls that a plan can have, in the order of the fields of a step.
@@ -136,5 +137,17 @@ func TestAPlanGetsAllItsRefusals(t *testing.T) {
 	}
 	if v := w.store.View(); v.Index() != index || len(v.Services()) > 0 {
 		t.Errorf("CheckPlan has moved the state from index %d to %d", index, v.Index())
+	}
+}
+
+// The amount that is missing changes with each port that the search leaves out.
+func TestAPlanReportsAQuotaOnce(t *testing.T) {
+	w := newWorld(t)
+	w.setQuota(t, "default", quotaOf("ports", 0))
+	spec := connected(nil).Spec
+	spec.Ports = []*api.PortConfig{storetest.Port(80, 80), storetest.Port(81, 81), storetest.Port(82, 82)}
+	r := &api.CheckPlanRequest{Steps: []*api.PlanStep{planStep("CreateService", &api.CreateServiceRequest{Spec: spec})}}
+	if got := verdictText(do[*api.CheckPlanReply](t, w.Server, "CheckPlan", r).Verdicts[0]); strings.Count(got, "too-large") != 1 {
+		t.Errorf("the verdict = %s, want one refusal", got)
 	}
 }

@@ -195,7 +195,8 @@ func TestValuesNeedTheRightToRead(t *testing.T) {
 					t.Errorf("%s: %s(%v) shows a value of zone x:\n%s", grants, r.method, r.request, text)
 				}
 				if err != nil {
-					wantError(t, grants+": "+r.method, err, warden.CodeDenied, map[bool]string{true: "--grant-add observer:", false: "--grant-add deployer:"}[r.method == "Logs"])
+					wantError(t, grants+": "+r.method, err, warden.CodeDenied,
+						map[bool]string{true: "--grant-add observer:", false: "--grant-add deployer:"}[r.method == "Logs"])
 				}
 			}
 		})

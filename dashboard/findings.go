@@ -142,7 +142,8 @@ func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
 		if led {
 			row.Text += ": " + clusterhealth.AboutManagers(s.status)
 			if clusterhealth.FolderOwners(s.cluster, s.operators, s.now) != "" {
-				row.Steps = append(row.Steps, s.onNode(n, policy.Drain, "Its removal stops exported Docker folders. See which operators have them", "node rm --dry-run %s"))
+				row.Steps = append(row.Steps, s.onNode(n, policy.Drain,
+					"Its removal stops exported Docker folders. See which operators have them", "node rm --dry-run %s"))
 			}
 			row.Steps = append(row.Steps, s.onNode(n, policy.Drain, "If it is lost for good, remove it", "node rm --force %s"))
 		} else {
@@ -238,7 +239,8 @@ func (s *scene) findServices(f findings, ids []string, services map[string]servi
 				row.Steps = append(row.Steps, step{Text: "No node of the zone is active, so " + convergence.Remedy(s.services[id].GetSpec(), nodes)})
 			}
 		} else {
-			row.Steps = []step{s.onService(id, policy.View, "See its tasks and their errors", "service ps"), s.onService(id, policy.Logs, "Read what the tasks have printed", "service logs --tail 50")}
+			row.Steps = []step{s.onService(id, policy.View, "See its tasks and their errors", "service ps"),
+				s.onService(id, policy.Logs, "Read what the tasks have printed", "service logs --tail 50")}
 		}
 		f.add("service "+id, row)
 	}

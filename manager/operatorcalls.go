@@ -188,7 +188,8 @@ func (o *operatorCalls) begin(who door.Operator) error {
 		limit = callsPerShared
 	}
 	if o.open[who.Share()] >= limit {
-		return warden.Hint(warden.Errorf(warden.CodeLimited, "accepting the call", "operator %s has %d calls in progress at this manager, which is the limit", who.Name, limit),
+		return warden.Hint(warden.Errorf(warden.CodeLimited, "accepting the call",
+			"operator %s has %d calls in progress at this manager, which is the limit", who.Name, limit),
 			"wait until other commands have ended")
 	}
 	o.open[who.Share()]++

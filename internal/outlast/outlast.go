@@ -77,7 +77,7 @@ func (e *End) inRecord(old, next proto.Message) string {
 		case next.GetRole() != api.Role_ROLE_WORKER:
 			return "mint a token for a manager"
 		case next.GetExpiresNs() > e.Ns:
-			return "mint a token that expires so late"
+			return "mint a token that expires later"
 		}
 	case *api.Node:
 		// Root on a manager's host is an admin.
@@ -106,7 +106,7 @@ func (e *End) inOperator(old, next *api.Operator) string {
 		return (g.GetEndsNs() == 0 || g.GetEndsNs() > e.Ns) && isNew(old.GetGrants(), g)
 	}):
 		// The caller may have a lasting key of that operator.
-		return "add a grant without a shorter --for"
+		return "add a grant that ends later or never"
 	}
 	return ""
 }

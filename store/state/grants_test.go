@@ -79,7 +79,8 @@ func TestAnAdminGrantThatEndsDoesNotCoverADeployerBesideAManager(t *testing.T) {
 	w := newWorld(t)
 	w.ok(put(w.s.View().Node(w.manager), func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_ACTIVE }))
 	alice := newInvitee(w, "alice", ending(grantOf("admin"), w.now+int64(time.Hour)))
-	wantOutcome(t, "a lasting deployer", w.apply(alice.give(alice.record().Grants[0], grantOf("deployer", "default"))), warden.CodeInUse, "can run on the manager")
+	wantOutcome(t, "a lasting deployer", w.apply(alice.give(alice.record().Grants[0], grantOf("deployer", "default"))),
+		warden.CodeInUse, "can run on the manager")
 }
 
 func TestOlderRulesIgnoreTheEndOfAGrant(t *testing.T) {

@@ -100,7 +100,7 @@ func TestNothingOutlastsALogin(t *testing.T) {
 	}
 	change := func(f func(*api.Operator)) *api.Operation { return put(other.record(), f) }
 	for text, op := range map[string]*api.Operation{
-		"expires so late":      token(api.Role_ROLE_WORKER, 1, ""),
+		"expires later":        token(api.Role_ROLE_WORKER, 1, ""),
 		"token for a manager":  token(api.Role_ROLE_MANAGER, 0, ""),
 		"not invite operators": token(0, 0, ops.id),
 		"promote":              put(w.s.View().Node(w.worker.Id), func(n *api.Node) { n.DesiredRole = api.Role_ROLE_MANAGER }),

@@ -20,7 +20,8 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 	task, was := spec.GetTask(), old.GetSpec().GetTask()
 	zone := x.zoneNamed(task.GetZone())
 	shares := task.SharesHostNetwork() && !hostAllowed(x, zone, spec.GetName())
-	if shares && api.ForbidsHostNetworkAt(x.version(), zone) && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
+	if shares && api.ForbidsHostNetworkAt(x.version(), zone) &&
+		(old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
 		return errHostForbidden(zone)
 	}
 	endpoint := spec.Endpoint()

@@ -65,6 +65,12 @@ func TestServicesOfThePlatform(t *testing.T) {
 	alice.does("zone guard --replace --key", z.key, "--deployer", bobKey+".pub", "pci")
 	bob.refuses("may not act on|1 more owner must sign", "config rotate pci-agent -")
 
+	// The tasks may have started with an allowance that is gone now.
+	alice.does("zone update --protect shop-plain shop")
+	alice.does("service create --detach --zone shop --name shop-plain --network none --stop-grace-period 0s host sleep 3600")
+	testcluster.AwaitRunning(t, bob, "shop-plain", 1)
+	alice.refuses("has tasks", "zone update --unprotect shop-plain shop")
+
 	bob.does("service create --detach --zone shop --name mine --replicas 0 --network none host true")
 	alice.refuses("a deployer may have written", "zone update --protect mine shop")
 	alice.refuses("a deployer may have written", "zone update --protect mine default")

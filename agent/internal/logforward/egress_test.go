@@ -53,3 +53,15 @@ func TestEgressListSeesTheResolvedAddress(t *testing.T) {
 		return strings.Contains(t.Failure, "does not allow 127.0.0.1:5514/tcp") || strings.Contains(t.Failure, "does not allow [::1]:5514/tcp")
 	})
 }
+
+func TestDestinationOfAnAllowanceNeedsNoEntry(t *testing.T) {
+	t.Parallel()
+	own, log, task := newReceiver(t).start(), newLog(), record("t1", "")
+	task.Spec.LogForward = &api.LogForward{Destination: own.destination()}
+	f, _ := start(t, "", nil)
+	f.Rule("pci", &api.TaskPolicy{EgressListed: true,
+		ProtectedServices: []*api.ProtectedService{{Name: task.ServiceName, LogDestinations: []string{own.destination()}}}})
+	f.Add(task, log)
+	log.print(0, "a")
+	own.await("a")
+}
