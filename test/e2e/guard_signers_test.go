@@ -92,7 +92,7 @@ func TestTwoSignersAndCI(t *testing.T) {
 	if info, err := os.Stat(z.key); err != nil || info.Mode() != 0o600 {
 		t.Errorf("the key file = %v, %v, want mode 0600", info, err)
 	}
-	alice.says(0, `GUARDED\n.*pci [^\n]*forbid +off +yes`, "zone ls")
+	alice.says(0, `GUARDED +QUOTAS\n.*pci [^\n]*forbid +off +yes`, "zone ls")
 	alice.says(1, "no node has answered", "zone verify pci")
 	alice.says(1, "never overwrites", "zone guard other --key-out", z.key)
 	alice.says(2, "no read-only API", "zone guard other --docker-api read-only --key-out", change)

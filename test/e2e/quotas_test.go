@@ -29,5 +29,5 @@ func TestQuotas(t *testing.T) {
 	m.Ctl("service", "update", "--detach=false", "--force", "--update-order", "start-first", "--update-parallelism", "0",
 		"--update-monitor", "1s", "web")
 	m.Ctl("swarm", "update", "--default-quota", "stored=none")
-	shows("tasks 2/2")
+	shows("tasks 2/2, stored 2KiB")
 }
