@@ -85,7 +85,7 @@ func moveDatabase(s *story, r *rand.Rand) (end func()) {
 		}
 		// The command is repeated even after a success, because another move may have followed.
 		if out, err := s.as(deployer, args...); err != nil {
-			if to.hasOldData && strings.Contains(out, "confirm that volume, and remove it") {
+			if to.hasOldData && strings.Contains(out, "run `wardenctl volume confirm` and then `wardenctl volume rm`") {
 				s.removeOldData(to)
 			}
 			return err
