@@ -80,7 +80,9 @@ func TestEgressList(t *testing.T) {
 		{[]string{"10.99.0.100/31", "10.99.0.101", "0.0.0.0/0:7000"}, "++++++"},
 		{[]string{"10.99.0.0/16/udp", "malformed"}, "-+--+-"},
 	} {
+		h.mu.Lock()
 		sum := h.filter.sum
+		h.mu.Unlock()
 		l.list("b", c.entries...)
 		h.cutter.wait() // Each ping belongs to the same flow as the one before.
 		for i, call := range calls {
@@ -95,9 +97,11 @@ func TestEgressList(t *testing.T) {
 				t.Errorf("with the list %q, %s %s = %q, want %q", c.entries, call.protocol, call.to, got, want)
 			}
 		}
+		h.mu.Lock()
 		if same, err := h.filter.isIntact(h.elements, true); !same || err != nil || sum != h.filter.sum {
 			t.Errorf("with the list %q, isIntact = %t, %v; want the elements in the table as it was loaded", c.entries, same, err)
 		}
+		h.mu.Unlock()
 	}
 
 	// The list opens nothing that other rules refuse.
@@ -229,6 +233,8 @@ func TestLongestEgressList(t *testing.T) {
 	l.try("b1", "tcp", "10.99.0.100:7001", outsider)
 	l.try("b1", "tcp", "10.99.0.100:7000", refused)
 	h := l.hosts["b"]
+	h.mu.Lock() // The host checks its filter in the background too.
+	defer h.mu.Unlock()
 	if same, err := h.filter.isIntact(h.elements, true); !same || err != nil {
 		t.Errorf("isIntact = %t, %v; want true", same, err)
 	}
