@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"warden"
 	"warden/api"
 	"warden/internal/egress"
 	"warden/store"
@@ -22,14 +21,7 @@ func (t *fakeTask) ShareCalls() []egress.Rule {
 func TestTaskStopsWhenTheEgressListForbidsItsShare(t *testing.T) {
 	for entry, want := range map[string]api.TaskState{"192.0.2.0/24": api.TaskState_TASK_RUNNING, "192.0.2.2": api.TaskState_TASK_SHUTDOWN} {
 		synctest.Test(t, func(t *testing.T) {
-			var web *api.Task
-			c := newCluster(t, func(c *cluster) []*api.Object {
-				c.nodeVersion, c.taskPolicy, web = warden.ApplyVersion, &api.TaskPolicy{ShareServers: []string{"nas"}}, c.task("host")
-				c.node.Description = &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
-				web.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
-					DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}
-				return []*api.Object{store.Wrap(web)}
-			})
+			c, web := newClusterWithShare(t)
 			c.run()
 			c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
 			zone := api.Clone(c.store.View().Zone("default"))

@@ -22,14 +22,7 @@ func (t *fakeTask) SilentServers() []string {
 // the daemon. Managers store no server that the task does not use.
 func TestSilentServersAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var web *api.Task
-		c := newCluster(t, func(c *cluster) []*api.Object {
-			c.nodeVersion, c.taskPolicy, web = warden.ApplyVersion, &api.TaskPolicy{ShareServers: []string{"nas"}}, c.task("host")
-			c.node.Description = &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
-			web.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
-				DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}
-			return []*api.Object{store.Wrap(web)}
-		})
+		c, web := newClusterWithShare(t)
 		stop := c.run()
 		c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
 		report := func(silent []string, want ...string) {
@@ -56,4 +49,17 @@ func TestSilentServersAreReported(t *testing.T) {
 		}
 		report(nil)
 	})
+}
+
+// newClusterWithShare returns a cluster and its one task, which mounts a share of the server nas.
+func newClusterWithShare(t *testing.T) (*cluster, *api.Task) {
+	var web *api.Task
+	c := newCluster(t, func(c *cluster) []*api.Object {
+		c.nodeVersion, c.taskPolicy, web = warden.ApplyVersion, &api.TaskPolicy{ShareServers: []string{"nas"}}, c.task("host")
+		c.node.Description = &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
+		web.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
+			DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}
+		return []*api.Object{store.Wrap(web)}
+	})
+	return c, web
 }
