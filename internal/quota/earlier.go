@@ -27,8 +27,9 @@ func Peak(old, next *api.Service) *api.QuotaPeak {
 	return p
 }
 
-// RevivesPrevious reports whether the update from old to next lets tasks return to a previous spec
-// that the zone z has stopped paying for, and that asks for more of a limited resource.
+// RevivesPrevious reports whether a failure of the update from old to next could exceed a quota of
+// the zone z. That is so if the service would roll back to a spec that no longer counts, and that
+// spec asks for more of a limited resource than the current one.
 func RevivesPrevious(c *api.Cluster, z *api.Zone, old, next *api.Service) bool {
 	if next.GetPrevious() == nil || next.Previous != old.GetPrevious() || mayReturn(old) {
 		return false
