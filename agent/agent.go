@@ -133,7 +133,7 @@ type Agent struct {
 
 	transfers map[string]*api.TransferStart // the running transfers, by the name of their volume
 
-	hostForbidden bool               // refuse tasks that would share the node's network
+	hostForbidden bool               // the zone's own ban on the host network; set with taskPolicy
 	nodeAddress   string             // where tasks with their own network reach this node
 	taskPolicy    *api.TaskPolicy    // refuse tasks that this policy does not allow
 	viewRefusal   error              // why this node must not hold the view of its zone, or nil

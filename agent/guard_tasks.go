@@ -98,7 +98,7 @@ func (t *task) checkSigned(record *api.Task) error {
 	}
 	// An allowance must come from the same charter as the order, and obeyCharter may lag behind.
 	charter := l.Charter()
-	t.a.taskPolicy = charter.Rules().GetTaskPolicy()
+	t.a.takeRules(charter.Rules())
 	orders, err := t.binding(record).Covered(charter)
 	if err = cmp.Or(l.Trouble(), err); err == nil {
 		_, err = t.checkRoom(orders[0].Spec)
@@ -164,7 +164,7 @@ func (a *Agent) obeyCharter() {
 	charter := a.cfg.Guard.Charter()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.hostForbidden, a.taskPolicy = api.ForbidsHostNetwork(charter.Rules()), charter.Rules().GetTaskPolicy()
+	a.takeRules(charter.Rules())
 	a.logs.Rule(charter.Zone(), a.taskPolicy)
 	for _, t := range a.tasks {
 		t.obey(charter)

@@ -268,12 +268,9 @@ func OneLine(s string) string {
 
 // checkNetwork refuses a task that cannot have the network it asks for. Errors: CodeInvalid;
 // CodeUnsupported if this node has no networks.
-func (t *task) checkNetwork(record *api.Task, policy *api.TaskPolicy) error {
-	t.a.mu.Lock()
-	forbidden := t.a.hostForbidden && !policy.AllowsHostNetwork(record.GetServiceName())
-	t.a.mu.Unlock()
+func (t *task) checkNetwork(record *api.Task, zone api.HostNetworkRules) error {
 	switch {
-	case forbidden && record.GetSpec().SharesHostNetwork():
+	case api.RefusesHostNetwork(warden.ApplyVersion, zone, record.GetServiceName(), record.GetSpec()):
 		return invalid("it asks for the host network, which zone %s forbids", record.GetSpec().GetZone())
 	case !record.GetSpec().OwnNetwork():
 		return nil

@@ -361,8 +361,13 @@ func (a *Agent) rule(s *session, set *api.AssignmentSet) {
 	}
 	a.ruleExecs(s, set.GetTaskPolicy())
 	a.logs.Rule(set.GetZone(), set.GetTaskPolicy())
-	a.hostForbidden, a.taskPolicy = api.ForbidsHostNetwork(set), set.GetTaskPolicy()
+	a.takeRules(set)
 	a.nodeAddress, a.viewRefusal = set.GetNodeAddress(), viewRefusalOf(a.taskPolicy)
+}
+
+// takeRules stores the rules by which tasks are refused. The caller holds mu.
+func (a *Agent) takeRules(zone api.HostNetworkRules) {
+	a.hostForbidden, a.taskPolicy = zone.GetHostNetworkForbidden(), zone.GetTaskPolicy()
 }
 
 // put adds or updates a task. A known task is never started again, but it may be ordered to stop.

@@ -217,13 +217,14 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 		err = t.checkSigned(record)
 	}
 	policy := t.a.taskPolicy.For(record.GetServiceName())
+	zone := &api.Zone{HostNetworkForbidden: t.a.hostForbidden, TaskPolicy: t.a.taskPolicy}
 	t.refreshes = record.GetRefreshes()
 	t.a.mu.Unlock()
 	defer wipe(spec)
 	if err := policy.Check(record.GetSpec(), nil); err != nil {
 		return nil, warden.Recode(warden.CodeInvalid, "", err)
 	}
-	if err := t.checkNetwork(record, policy); err != nil {
+	if err := t.checkNetwork(record, zone); err != nil {
 		return nil, err
 	}
 	if err != nil {

@@ -44,6 +44,13 @@ func ForbidsHostNetworkAt(applyVersion uint32, zone HostNetworkRules) bool {
 	return zone.GetHostNetworkForbidden() || applyVersion >= warden.EgressVersion && zone.GetTaskPolicy().GetEgressListed()
 }
 
+// RefusesHostNetwork reports whether the spec asks for the host network, the zone forbids that at
+// the apply version, and the service has no allowance for it.
+func RefusesHostNetwork(applyVersion uint32, zone HostNetworkRules, service string, spec *TaskSpec) bool {
+	allowed := applyVersion >= warden.ProtectedVersion && zone.GetTaskPolicy().Protected(service).GetHostNetwork()
+	return spec.SharesHostNetwork() && ForbidsHostNetworkAt(applyVersion, zone) && !allowed
+}
+
 // UsesEngineBridge reports whether a task is on the default bridge of a Docker Engine, as the
 // images of services from before warden.NetworksVersion are.
 func (s *TaskSpec) UsesEngineBridge() bool { return s.GetNetwork() == nil && !s.SharesHostNetwork() }

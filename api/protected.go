@@ -28,12 +28,6 @@ func (p *TaskPolicy) Protects(service string) bool {
 	return slices.ContainsFunc(p.GetProtectedServices(), func(s *ProtectedService) bool { return strings.EqualFold(s.GetName(), service) })
 }
 
-// AllowsHostNetwork reports whether the service may use the host network although its zone forbids
-// that.
-func (p *TaskPolicy) AllowsHostNetwork(service string) bool {
-	return p.Protected(service).GetHostNetwork()
-}
-
 // For returns the policy for the tasks of one service: p, widened by the service's allowance.
 func (p *TaskPolicy) For(service string) *TaskPolicy {
 	s := p.Protected(service)

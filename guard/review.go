@@ -65,7 +65,7 @@ func (c *Charter) CheckRunnable(o *Order) error {
 	if err := cmp.Or(c.CheckReferences(o.Spec.Task), c.checkUses(o)); err != nil {
 		return err
 	}
-	if api.ForbidsHostNetwork(c.rules) && o.Spec.Task.SharesHostNetwork() && !c.rules.TaskPolicy.AllowsHostNetwork(o.Service) {
+	if api.RefusesHostNetwork(warden.ApplyVersion, c.rules, o.Service, o.Spec.Task) {
 		return warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network", c.zone)
 	}
 	if err := taskspec.RefuseGuardedAudiences(o.Spec.Task.GetIdentity().GetAudiences()); err != nil {

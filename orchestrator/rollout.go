@@ -397,7 +397,7 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 // forbidden returns why the spec's zone accepts no new tasks of the service, or "" if it does.
 func (c *cluster) forbidden(service string, spec *api.TaskSpec) string {
 	zone := c.zone(spec.GetZone())
-	if api.ForbidsHostNetworkAt(c.version, zone) && spec.SharesHostNetwork() && !zone.GetTaskPolicy().AllowsHostNetwork(service) {
+	if api.RefusesHostNetwork(c.version, zone, service, spec) {
 		return "zone " + zone.GetName() + " forbids the host network"
 	}
 	return c.offPolicy(zone, service, spec)

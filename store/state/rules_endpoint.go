@@ -19,8 +19,7 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	task, was := spec.GetTask(), old.GetSpec().GetTask()
 	zone := x.zoneNamed(task.GetZone())
-	shares := task.SharesHostNetwork() && !hostAllowed(x, zone, spec.GetName())
-	if shares && api.ForbidsHostNetworkAt(x.version(), zone) &&
+	if api.RefusesHostNetwork(x.version(), zone, spec.GetName(), task) &&
 		(old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
 		return errHostForbidden(zone)
 	}
@@ -125,7 +124,8 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			continue
 		}
 		for _, had := range old.GetPorts() {
-			if had.GetProtocol() == p.GetProtocol() && had.GetTarget() == p.GetTarget() && had.GetMode() == p.GetMode() && !own[indexkey.Port(p.GetProtocol(), had.GetPublished())] {
+			if had.GetProtocol() == p.GetProtocol() && had.GetTarget() == p.GetTarget() && had.GetMode() == p.GetMode() &&
+				!own[indexkey.Port(p.GetProtocol(), had.GetPublished())] {
 				if p.Published = had.GetPublished(); portFree(x, old, next, p) == nil {
 					break
 				}

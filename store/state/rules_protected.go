@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"sync"
 
-	"warden"
 	"warden/api"
 	"warden/store/state/internal/check"
 )
@@ -25,11 +24,6 @@ func protectedIn(txn source, version uint32, zone string) (all []*api.Service) {
 		}
 	}
 	return all
-}
-
-// hostAllowed reports whether the service's allowance lifts the zone's ban on the host network.
-func hostAllowed(x *tx, zone *api.Zone, service string) bool {
-	return x.version() >= warden.ProtectedVersion && zone.GetTaskPolicy().AllowsHostNetwork(service)
 }
 
 // unprotected refuses a service that the zone protects, whether or not the service exists.

@@ -302,7 +302,7 @@ func taskPolicy(x *tx, zone string) *api.TaskPolicy {
 // namespace gets one of the node's addresses.
 func joinNetworks(x *tx, node *api.Node, next *api.Task) error {
 	zone := x.zoneNamed(node.GetZone())
-	if api.ForbidsHostNetworkAt(x.version(), zone) && next.GetSpec().SharesHostNetwork() && !hostAllowed(x, zone, next.GetServiceName()) {
+	if api.RefusesHostNetwork(x.version(), zone, next.GetServiceName(), next.GetSpec()) {
 		return errHostForbidden(zone)
 	}
 	if zone.GetTaskPolicy().At(x.version()).GetEgressListed() && node.GetDescription().GetApplyVersion() < warden.EgressVersion {

@@ -23,6 +23,7 @@ func egressWarnings(s *core.Call, v *store.View, now, next *api.Zone, r *api.Upd
 			away = append(away, n.Hostname)
 		}
 	}
+	slices.Sort(away)
 	narrows := !now.TaskPolicy.GetEgressListed() || len(r.EgressRemove) > 0
 	callers := servicesWhere(v, func(sv *api.Service) bool {
 		t := sv.GetSpec().GetTask()
@@ -55,7 +56,7 @@ func escapes(v *store.View, z *api.Zone) []string {
 		for _, t := range v.TasksByNode(n.Id) {
 			switch spec := t.GetSpec(); {
 			case !t.Holds() || t.GetStatus().GetState() <= api.TaskState_TASK_ASSIGNED:
-			case spec.SharesHostNetwork() && z.TaskPolicy.AllowsHostNetwork(t.ServiceName):
+			case spec.SharesHostNetwork() && !api.RefusesHostNetwork(v.ApplyVersion(), z, t.ServiceName, spec):
 			case z.TaskPolicy.GivesEngine(spec) && z.TaskPolicy.Protected(t.ServiceName) == nil:
 				withEngine = append(withEngine, t.ServiceName)
 			case spec.SharesHostNetwork() || spec.UsesEngineBridge():

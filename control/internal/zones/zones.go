@@ -160,8 +160,8 @@ func shutOut(v *store.View, now, next *api.Zone) []string {
 
 // forbids reports whether the zone refuses new tasks of the service with this spec.
 func forbids(v *store.View, z *api.Zone, service string, t *api.TaskSpec) bool {
-	policy := z.TaskPolicy.At(v.ApplyVersion())
-	return api.ForbidsHostNetwork(z) && t.SharesHostNetwork() && !policy.AllowsHostNetwork(service) || policy.For(service).Check(t, nil) != nil
+	version := v.ApplyVersion()
+	return api.RefusesHostNetwork(version, z, service, t) || z.TaskPolicy.At(version).For(service).Check(t, nil) != nil
 }
 
 // RemoveZone removes a zone that no object refers to.

@@ -178,11 +178,14 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 	}
 	for _, service := range charter.Services() {
 		t := charter.Orders(service)[0].Spec.GetTask()
-		hostForbidden := api.ForbidsHostNetwork(next) && !next.TaskPolicy.AllowsHostNetwork(service)
-		if t != nil && (hostForbidden && t.SharesHostNetwork() || next.TaskPolicy.For(service).Check(t, nil) != nil) {
+		if t == nil {
+			continue
+		}
+		onHost := api.RefusesHostNetwork(warden.ApplyVersion, next, service, t)
+		if onHost || next.TaskPolicy.For(service).Check(t, nil) != nil {
 			c.Warn("with these rules, service %s cannot start new tasks", service)
 		}
-		if t != nil && next.TaskPolicy.GetEgressListed() && (hostForbidden && t.SharesHostNetwork() || t.UsesEngineBridge()) {
+		if next.TaskPolicy.GetEgressListed() && (onHost || t.UsesEngineBridge()) {
 			c.Warn("the egress list does not limit the running tasks of service %s: give it a network of its own, and tidy its old orders", service)
 		}
 	}
