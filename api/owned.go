@@ -157,6 +157,9 @@ func (o *Owned) Choices(after uint32) iter.Seq[uint32] {
 	}
 }
 
+// StackLabel is the label that names the stack of a service, secret, config or network.
+const StackLabel = "com.docker.stack.namespace"
+
 // Taken is what one record takes of the names that all zones share.
 type Taken struct {
 	// Names has the record's name, its aliases, and "STACK_*" if it belongs to a stack.
@@ -182,7 +185,7 @@ func TakenBy(record proto.Message) (t Taken) {
 			t, labels = Taken{[]string{r.GetName()}, r.GetZones()}, r.GetLabels()
 		}
 	}
-	if stack := labels["com.docker.stack.namespace"]; stack != "" {
+	if stack := labels[StackLabel]; stack != "" {
 		t.Names = append(t.Names, stack+"_*")
 	}
 	return t

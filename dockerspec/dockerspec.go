@@ -10,13 +10,14 @@ import (
 	"strings"
 
 	"warden"
+	"warden/api"
 )
 
 // Labels with a meaning for Warden or for Docker's clients.
 const (
 	ZoneLabel  = "warden.zone"  // the zone of a service
 	ZonesLabel = "warden.zones" // the zones of a network, secret or config, with commas
-	StackLabel = "com.docker.stack.namespace"
+	StackLabel = api.StackLabel
 )
 
 // Finding is a warning or a refusal about one field of a Docker spec.
