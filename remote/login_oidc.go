@@ -6,6 +6,7 @@ import (
 	"crypto"
 	"crypto/sha256"
 	"encoding/hex"
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -34,6 +35,8 @@ type OIDCLogin struct {
 	// there are none, both come from the context of an earlier login with this issuer.
 	RootHash  [32]byte
 	Addresses []string
+	// Chosen is the context that the user works in. Of several earlier logins, it is renewed first.
+	Chosen string
 	// Token is the ID token. If it is empty, Request is called to get one for the key with the
 	// hash.
 	Token   string
@@ -52,7 +55,9 @@ func (f Folder) LoginOIDC(ctx context.Context, name string, l OIDCLogin) (string
 		if err != nil {
 			return "", err
 		}
-		earlier, name, l.Operator, l.RootHash = c, found, c.Operator, sha256.Sum256(c.Root)
+		if earlier, l.RootHash = c, sha256.Sum256(c.Root); found != "" {
+			name, l.Operator = found, c.Operator
+		}
 		l.Addresses = slices.Concat(c.Discovery, c.Endpoints())
 		l.Addresses = l.Addresses[:min(len(l.Addresses), AddressesMax)]
 	}
@@ -102,28 +107,51 @@ func (f Folder) LoginOIDC(ctx context.Context, name string, l OIDCLogin) (string
 	return name, cmp.Or(forget(), f.Use(name))
 }
 
-// earlierLogin returns the context that a login without addresses renews: the named one, the
-// current one, or the only one that fits.
+// earlierLogin returns the context that a login without addresses renews: the named one, the chosen
+// one, the current one, or the only one that fits. For a new name or operator, it returns no name,
+// and a context that knows the way to the issuer's cluster.
 func (f Folder) earlierLogin(name string, l OIDCLogin) (string, *Context, error) {
 	names, _ := f.Names()
-	fitting := map[string]*Context{}
+	fitting, clusters := map[string]*Context{}, map[string]*Context{}
 	for _, n := range names {
-		if c, err := f.Read(n); err == nil && c.Issuer == l.Issuer && cmp.Or(name, n) == n && cmp.Or(l.Operator, c.Operator) == c.Operator {
+		c, err := f.Read(n)
+		if err != nil || c.Issuer != l.Issuer {
+			continue
+		}
+		if cmp.Or(name, n) == n && cmp.Or(l.Operator, c.Operator) == c.Operator {
 			fitting[n] = c
+		}
+		if known := clusters[c.ClusterID]; known == nil || c.Renewed.After(known.Renewed) {
+			clusters[c.ClusterID] = c
 		}
 	}
 	current, _ := f.Current()
-	for n, c := range fitting {
-		if n == current || len(fitting) == 1 {
+	for _, n := range slices.Concat([]string{l.Chosen, current}, names) {
+		if c := fitting[n]; c != nil && (n == l.Chosen || n == current || len(fitting) == 1) {
 			return n, c, nil
 		}
 	}
-	if len(fitting) > 1 {
+	why := "the first login"
+	switch {
+	case len(fitting) > 1:
 		return "", nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "several contexts were made with issuer %s", l.Issuer),
 			"choose one with --name; `wardenctl context ls` lists them")
+	case len(clusters) == 1:
+		return "", slices.Collect(maps.Values(clusters))[0], nil
+	case len(clusters) > 1:
+		why = "several clusters have an issuer " + l.Issuer + ", so a new context"
 	}
-	return "", nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the first login needs --root-hash and the address of a manager"),
+	return "", nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s needs --root-hash and the address of a manager", why),
 		"an admin gets the whole command from `wardenctl oidc ls --format '{{.Login}}'`")
+}
+
+// howToLogInAgain returns the hint that renews the context with this name.
+func (c *Context) howToLogInAgain(name string) string {
+	command := "wardenctl login --oidc " + c.Issuer
+	if CheckName(name) == nil { // not the path of a file
+		command += " --name " + name
+	}
+	return "log in again with `" + command + "`"
 }
 
 // keyForToken returns the key of an earlier attempt with the same token, or stores a new one.

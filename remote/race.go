@@ -234,11 +234,11 @@ func (c *Context) unreachable(name string, failures []error) error {
 	for _, err := range failures {
 		if verdict, ok := errors.AsType[refusal](err); ok {
 			// A manager forgets such a key soon after its expiry, and then suggests an invitation.
-			if c.Issuer != "" && warden.CodeOf(verdict.error) == warden.CodeDenied {
+			if why := warden.CodeOf(verdict.error); c.Issuer != "" && (why == warden.CodeDenied || why == warden.CodeExpired) {
 				if time.Now().After(c.Expires) {
 					verdict.error = warden.Errorf(warden.CodeExpired, "", "the key of operator %s expired at %s", c.Operator, warden.FormatTime(c.Expires))
 				}
-				verdict.error = warden.Hint(verdict.error, "log in again with `wardenctl login --oidc "+c.Issuer+"`")
+				verdict.error = warden.Hint(verdict.error, c.howToLogInAgain(name))
 			}
 			return warden.Wrap("using context "+name, verdict.error)
 		}

@@ -134,7 +134,7 @@ func (c *Context) warning(name string, cause error, now time.Time) error {
 	case left > expiresSoon:
 	case c.Issuer != "":
 		if left < c.Expires.Sub(c.Renewed)/24 {
-			return warden.Errorf(warden.CodeExpired, "", "%s; log in again with `wardenctl login --oidc %s`", what, c.Issuer)
+			return warden.Errorf(warden.CodeExpired, "", "%s; %s", what, c.howToLogInAgain(name))
 		}
 	case c.Static && left < c.Expires.Sub(c.Renewed)/4:
 		return warden.Errorf(warden.CodeExpired, "", "%s; ask an admin for `wardenctl operator invite %s --static`", what, c.Operator)

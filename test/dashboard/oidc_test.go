@@ -36,7 +36,7 @@ func TestLoginWithABrowser(t *testing.T) {
 	testcluster.Root(t)
 	needChromium(t)
 	c, issuer := testcluster.New(t), startProvider(t)
-	m, laptop := c.Host("m1"), c.Machine("laptop", "GITHUB_ACTIONS=", "GITLAB_CI=", "ACTIONS_ID_TOKEN_REQUEST_URL=")
+	m, laptop := c.Host("m1"), c.Machine("laptop")
 	m.Ctl("swarm", "init")
 	login := strings.Fields(m.Ctl("oidc", "add", "corp", "--issuer", issuer, "--client-id", "warden"))[1:]
 	m.Ctl("operator", "create", "ops", "--role", "admin", "--oidc", "corp:sub=id1")

@@ -7,6 +7,25 @@ import (
 	"warden/test/testcluster"
 )
 
+// cutStream returns the output of a stream that has shown the text, and was then denied. start
+// gives access for the period, and starts the stream. If the access ends before the stream shows
+// the text, as it may on a busy machine, cutStream tries a longer period.
+func cutStream(t *testing.T, text string, start func(period string) *testcluster.Running) (output string) {
+	t.Helper()
+	for _, period := range []string{"3s", "10s", "30s"} {
+		stream := start(period)
+		code := stream.Wait()
+		if output = stream.Output(); code != 3 {
+			t.Fatalf("the stream after the end of its access = exit %d, %s; want exit 3", code, output)
+		}
+		if strings.Contains(output, text) {
+			return output
+		}
+	}
+	t.Fatalf("the stream has never shown %q: %s", text, output)
+	return ""
+}
+
 // TestRolesForAnIncident gives a viewer the two narrow roles for a while.
 func TestRolesForAnIncident(t *testing.T) {
 	t.Parallel()
@@ -33,10 +52,12 @@ func TestRolesForAnIncident(t *testing.T) {
 
 	// A second --for moves the end. The follower connects after that change, so only the end cuts
 	// it.
-	m.Ctl("operator", "update", "alice", "--grant-add", "observer:prod", "--for", "4s")
-	logs := alice.Start("service", "logs", "-f", "web")
-	if code := logs.Wait(); code == 0 || !strings.Contains(logs.Output(), "grant") {
-		t.Errorf("the follower after the end = exit %d, %s", code, logs.Output())
+	said := cutStream(t, "hello", func(period string) *testcluster.Running {
+		m.Ctl("operator", "update", "alice", "--grant-add", "observer:prod", "--for", period)
+		return alice.Start("service", "logs", "-f", "web")
+	})
+	if !strings.Contains(said, "grant") {
+		t.Errorf("the follower after the end says %s, want it to name the grant", said)
 	}
 	testcluster.AwaitOutput(t, m, "end grant", "audit", "ls", "--object", "alice")
 	if got := alice.Line("whoami", "--format", "{{.Grants}}"); !strings.HasPrefix(got, "drainer:prod (until ") || !strings.HasSuffix(got, ") viewer:prod") {

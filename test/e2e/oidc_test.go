@@ -53,6 +53,10 @@ func TestOIDC(t *testing.T) {
 	github := c.Machine("github", "ACTIONS_ID_TOKEN_REQUEST_URL="+p.URL+"/job?api-version=2", "ACTIONS_ID_TOKEN_REQUEST_TOKEN="+oidctest.Bearer)
 	github.Ctl(login()...)
 	github.Ctl("login", "--oidc", "forge")
+	github.Ctl("login", "--oidc", "forge", "--name", "second")
+	if got := github.Ctl("--context", "ci", "login", "--oidc", "forge"); !strings.Contains(got, `Current context is now "ci"`) {
+		t.Errorf("a login with --context ci says %q, want it to renew that context", got)
+	}
 	wantRefusal(t, c.Machine("bare", "GITLAB_CI=true"), audience, login()...)
 	wantRefusal(t, gitlab(map[string]any{"ref": "refs/heads/fork", "actor": "eve"}), "matches no binding", login()...)
 	wantRefusal(t, gitlab(map[string]any{"exp": 1}), "[expired]", login()...)
@@ -87,12 +91,17 @@ func TestOIDC(t *testing.T) {
 		func() string { return p.Token(audience, nil) }, func() { invited.Ctl("config", "ls") })
 
 	// A stream ends with its key.
-	m.Ctl("oidc", "add", "forge", "--issuer", p.URL, "--ttl", "3s")
-	brief := gitlab(nil)
-	brief.Ctl(login()...)
-	if events := brief.Start("events"); events.Wait() != 3 || !strings.Contains(events.Output(), "wardenctl login --oidc forge") {
-		t.Errorf("events with a key that expires = %s", events.Output())
+	var brief *testcluster.Operator
+	said := cutStream(t, "config create", func(period string) *testcluster.Running {
+		m.Ctl("oidc", "add", "forge", "--issuer", p.URL, "--ttl", period)
+		brief = gitlab(nil)
+		brief.Ctl(login("--as", "ci")...)
+		return brief.Start("events", "--since", "1h")
+	})
+	if !strings.Contains(said, "wardenctl login --oidc forge") {
+		t.Errorf("events with a key that expires = %s, want the command for the next login", said)
 	}
+	wantRefusal(t, brief, "`wardenctl login --oidc forge --name ci`", "config", "ls")
 
 	// The provider is down when a manager starts.
 	p.Fail(http.NotFound)

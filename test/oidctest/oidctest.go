@@ -103,7 +103,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case fault != nil:
 		fault(w, r)
 	case discovers:
-		json.NewEncoder(w).Encode(map[string]string{"issuer": p.URL, "jwks_uri": p.URL + "/keys"})
+		json.NewEncoder(w).Encode(map[string]string{"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/login"})
 	case r.URL.Path == "/keys":
 		w.Write(p.Keys())
 	case r.URL.Path == "/job" && r.Header.Get("Authorization") == "Bearer "+Bearer:

@@ -28,7 +28,9 @@ func (c *Cluster) Machine(name string, env ...string) *Operator {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	env = append([]string{"WARDEN_CONFIG=" + dir, "WARDEN_HOST=", "WARDEN_CONTEXT="}, env...)
+	// If the tests run in a CI job, a login must not find the job's own ID token.
+	env = append([]string{"WARDEN_CONFIG=" + dir, "WARDEN_HOST=", "WARDEN_CONTEXT=",
+		"WARDEN_ID_TOKEN=", "GITHUB_ACTIONS=", "ACTIONS_ID_TOKEN_REQUEST_URL=", "GITLAB_CI="}, env...)
 	return &Operator{c: c, tool: NewTool(c.t, env...), Name: name, Config: dir}
 }
 

@@ -65,12 +65,13 @@ func (f *oidcFlags) login(c *cli.Run, cmd *cobra.Command, name string, addresses
 			return err
 		}
 	}
+	l.Chosen, _ = c.ChosenContext() // A login needs no context, so an error does not matter.
 	if l.Token, err = f.givenToken(ctx, c, cmd); err != nil {
 		return err
 	}
 	if c.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
+		ctx, cancel = c.WithPauses(ctx)
 		defer cancel()
 	}
 	folder := remote.UserFolder()
@@ -147,6 +148,8 @@ func (f *oidcFlags) request(c *cli.Run) func(context.Context, *api.OIDCIssuer, s
 			return noToken(fmt.Sprintf("issuer %s has no --client-id, so it serves only jobs: put a token with the audience %s into %s "+
 				"or --id-token-file", issuer.GetName(), audience, tokenVariable))
 		}
+		// A password and a second factor may take longer than --timeout.
+		defer c.Signing.Deadline.Pause()()
 		remove := func() {}
 		defer func() { remove() }()
 		return checkedToken(idtoken.FromBrowser(ctx, issuer, target, func(address string, port int) {

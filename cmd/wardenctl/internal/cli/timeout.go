@@ -13,14 +13,20 @@ func (c *Run) WithTimeout(cmd *cobra.Command) (context.Context, context.CancelFu
 	if cmd.Flags().Lookup("yes") == nil {
 		return context.WithTimeout(cmd.Context(), c.Timeout)
 	}
-	ends, cancel := context.WithCancelCause(cmd.Context())
-	p := &pausable{Context: cmd.Context(), ends: ends, timer: time.AfterFunc(c.Timeout, func() { cancel(context.DeadlineExceeded) })}
+	return c.WithPauses(cmd.Context())
+}
+
+// WithPauses returns a context that ends after --timeout, not counting the time for which
+// c.Signing.Deadline is paused.
+func (c *Run) WithPauses(ctx context.Context) (context.Context, context.CancelFunc) {
+	ends, cancel := context.WithCancelCause(ctx)
+	p := &pausable{Context: ctx, ends: ends, timer: time.AfterFunc(c.Timeout, func() { cancel(context.DeadlineExceeded) })}
 	p.at.Store(new(time.Now().Add(c.Timeout)))
 	c.Signing.Deadline = p
 	return p, func() { p.timer.Stop(); cancel(nil) }
 }
 
-// pausable is a context whose deadline moves by the time that a signer takes to read and to sign.
+// pausable is a context whose deadline moves by the time that a person takes to answer.
 type pausable struct {
 	// Context is the parent. If pausable embedded the field ends instead, package context would
 	// find that context through Value. Derived contexts would then report Canceled in place of
