@@ -41,6 +41,7 @@ func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 		}
 		row.Egress = row.Egress || s.hasEgress(spec)
 	}
+	row.Listed = row.Egress && !slices.ContainsFunc(specs, func(spec *api.TaskSpec) bool { return s.hasEgress(spec) && !s.obeysList(spec) })
 	row.Networks = sorted(networks)
 	say := func(sentence string) { row.Reach = append(row.Reach, sentence) }
 	switch {
@@ -52,9 +53,7 @@ func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 		say("Whoever reaches one of these nodes can call every port on which the tasks listen.")
 	case row.Net == netBridge:
 		say("Its tasks are on the Docker Engine's default bridge. They can call the other containers on that bridge, their nodes, all published ports and hosts outside the cluster.")
-	case s.hasEgress(specs[0]) && slices.ContainsFunc(s.zones, func(z *api.Zone) bool {
-		return z.GetName() == row.Zone && z.GetTaskPolicy().GetEgressListed()
-	}):
+	case s.hasEgress(specs[0]) && s.obeysList(specs[0]):
 		say("Its tasks can call their zone's published ports. Outside the cluster, they can call only the addresses on their zone's egress list.")
 	case s.hasEgress(specs[0]):
 		say("Its tasks can call all published ports, and hosts outside the cluster.")
@@ -82,4 +81,11 @@ func (s *scene) hasEgress(spec *api.TaskSpec) bool {
 	}
 	ids := spec.NetworkIDs()
 	return len(ids) == 0 || slices.ContainsFunc(ids, func(id string) bool { return !s.networks[id].GetInternal() })
+}
+
+// obeysList reports whether an egress list limits the tasks of the spec.
+func (s *scene) obeysList(spec *api.TaskSpec) bool {
+	return spec.OwnNetwork() && slices.ContainsFunc(s.zones, func(z *api.Zone) bool {
+		return z.GetName() == spec.GetZone() && z.GetTaskPolicy().GetEgressListed()
+	})
 }

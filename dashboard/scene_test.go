@@ -362,7 +362,8 @@ func TestFindings(t *testing.T) {
 		if got := show(b); got != want {
 			t.Errorf("the findings are\n%s\nwant\n%s", got, want)
 		}
-		if got := text(w.open(asViewer).rows[tableFindings]); !strings.Contains(got, "remove it (needs the role drainer)") || !strings.Contains(got, "remove it (needs the role admin)") {
+		if got := text(w.open(asViewer).rows[tableFindings]); !strings.Contains(got, "remove it (needs the role drainer)") ||
+			!strings.Contains(got, "remove it (needs the role admin)") {
 			t.Errorf("the findings of a viewer do not name the roles: %s", got)
 		}
 		must(w.admin().UpdateCluster(t.Context(), &api.UpdateClusterRequest{Autolock: new(true), UnlockRecipient: storetest.Hash()}))

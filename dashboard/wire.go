@@ -139,10 +139,12 @@ type serviceRow struct {
 
 	// Two services can call each other if their Networks have a key in common. Anybody who reaches
 	// a node can call the service's Ports, or any of its ports if Net is "host". Egress says
-	// whether the service can call hosts outside the cluster. Reach says the rest in sentences.
+	// whether the service can call hosts outside the cluster, and Listed whether an egress list
+	// limits those hosts. Reach says the rest in sentences.
 	Net      string   `json:"net"`                // "own", "host", "none" or "bridge"
 	Networks []string `json:"networks,omitempty"` // keys of tableNetworks
 	Egress   bool     `json:"egress,omitempty"`
+	Listed   bool     `json:"listed,omitempty"`
 	Reach    []string `json:"reach,omitempty"`
 }
 

@@ -111,6 +111,10 @@ func (s *story) views(t *testing.T) {
 	p.see("#view tbody", "^[^.]*Join token .* mule .*Node certificate .*Root CA")
 	p.visit("reach?q=backend")
 	p.see(".matrix tbody", "^db Itself Shared network No shop Shared network Itself May call out Outside No Open ports only Itself$")
+	s.manager.Ctl("zone", "update", "--egress", "listed", "pci")
+	p.see(".matrix tbody", "shop Shared network Itself Listed addresses only Outside")
+	p.see("#view", "shop pci .* Listed addresses only")
+	s.manager.Ctl("zone", "update", "--egress", "open", "pci")
 	p.visit("reach?q=zone:default") // web is on the host network, and zed in an internal network.
 	p.see(".matrix tbody tr:nth-child(2)", "^web .* If on the same node May call out$")
 	p.visit("audit?q=create+secret")

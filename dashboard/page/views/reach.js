@@ -56,9 +56,9 @@ export function inbound(service) {
   return service.ports ? ports(service, 3) : muted('Closed');
 }
 
-// For a service with its own namespace, the first sentence only repeats "Allowed" or "Blocked".
-export const outbound = ({ egress, net, reach = [] }) => [
-  egress ? 'Allowed' : muted('Blocked'),
+// For a service with its own namespace, the first sentence only repeats the verdict.
+export const outbound = ({ egress, listed, net, reach = [] }) => [
+  listed ? LISTED.text : egress ? 'Allowed' : muted('Blocked'),
   reach.slice(net === 'own' ? 1 : 0).map((text) => note(text)),
 ];
 
@@ -67,6 +67,7 @@ const NETWORK = { kind: 'shared', symbol: 'check', text: 'Shared network' };
 const NODE = { kind: 'shared', symbol: 'nodes', text: 'If on the same node' };
 const PORT = { kind: 'port', symbol: 'port', text: 'Open ports only' };
 const EGRESS = { kind: 'port', symbol: 'arrow', text: 'May call out' };
+const LISTED = { kind: 'port', symbol: 'lock', text: 'Listed addresses only' };
 
 // way follows the rules in docs/run/networks.md.
 function way(from, to) {
@@ -85,7 +86,8 @@ function matrix(rows) {
   const cell = (found) =>
     h('td', { title: found ? found.text : null }, found ? [sign(found), unseen(found.text)] : unseen('No'));
   const self = h('td.self', unseen('Itself'));
-  const legend = h('ul.several.muted', [NETWORK, NODE, PORT, EGRESS].map((one) => h('li.legend', sign(one), one.text)));
+  const ways = [NETWORK, NODE, PORT, EGRESS, ...(rows.some((row) => row.listed) ? [LISTED] : [])];
+  const legend = h('ul.several.muted', ways.map((one) => h('li.legend', sign(one), one.text)));
   return h('div.roomy', panel('Who can call whom',
     h('table.matrix', { 'aria-label': 'Callers in rows, and the services that they can call in columns' },
       h('thead', h('tr',
@@ -96,7 +98,7 @@ function matrix(rows) {
         rows.map((from) => h('tr', { key: from.key },
           h('th', { scope: 'row' }, serviceLink(from)),
           rows.map((to) => (to === from ? self : cell(way(from, to)))),
-          cell(from.egress && EGRESS))),
+          cell(from.listed ? LISTED : from.egress && EGRESS))),
         h('tr', h('th.muted', { scope: 'row' }, 'Outside'), rows.map((to) => cell(isOpen(to) && PORT)), self))),
     legend));
 }
