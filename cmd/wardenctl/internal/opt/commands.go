@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"warden"
 )
@@ -169,5 +171,9 @@ func FlagError(cmd *cobra.Command, err error) error {
 	if r, ok := errors.AsType[refusal](err); ok {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s", r.Error()), r.hint)
 	}
-	return Usage(cmd, "%w", plainNumber(err))
+	text := plainNumber(err).Error()
+	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok { // The value may be a whole file.
+		text = strings.Replace(text, strconv.Quote(bad.GetValue()), strconv.Quote(warden.Clip(bad.GetValue())), 1)
+	}
+	return Usage(cmd, "%s", text)
 }

@@ -3,7 +3,6 @@ package opt
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -46,18 +45,17 @@ func addQuotas(change *api.QuotaChange, text string) error {
 	return quota.Check(change.Set)
 }
 
-var zeroLimit = regexp.MustCompile(`^0+(\.0+)?([kmgt]i?)?b?$`)
-
 func parseLimit(r quota.Resource, text string) (int64, error) {
-	switch {
-	case text == "none":
+	if text == "none" {
 		return quota.None, nil
-	case zeroLimit.MatchString(text):
-		return 0, nil
-	case r == quota.CPUs:
-		return Scaled(text, 1e9, false, errors.New(`want a number of processors such as "0.5" or "2"`))
-	case r == quota.Memory || r == quota.Stored:
-		return ParseSize(text)
 	}
-	return Scaled(text, 1, false, errors.New("want a whole number"))
+	return ZeroOr(func(text string) (int64, error) {
+		switch r {
+		case quota.CPUs:
+			return Scaled(text, 1e9, false, errors.New(`want a number of processors such as "0.5" or "2"`))
+		case quota.Memory, quota.Stored:
+			return ParseSize(text)
+		}
+		return Scaled(text, 1, false, errors.New("want a whole number"))
+	})(text)
 }
