@@ -110,7 +110,8 @@ const (
 // A reference is an ID, an unambiguous prefix of an ID, or a name.
 type ControlClient interface {
 	// List returns records of one kind, with all secret fields removed. Without references, List
-	// returns all records of the kind, provided that they fit into one message.
+	// returns all records of the kind, provided that they fit into one message. It then leaves out
+	// the previous specs of services, the data of configs and the entries of egress lists.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListReply, error)
 	// Browse streams a filtered and sorted list of nodes, services, tasks, secrets, configs or
 	// volumes. The list can have any length, and arrives in one or more replies.
@@ -1200,7 +1201,8 @@ type Control_VerifyZoneClient = grpc.ServerStreamingClient[VerifyZoneReply]
 // A reference is an ID, an unambiguous prefix of an ID, or a name.
 type ControlServer interface {
 	// List returns records of one kind, with all secret fields removed. Without references, List
-	// returns all records of the kind, provided that they fit into one message.
+	// returns all records of the kind, provided that they fit into one message. It then leaves out
+	// the previous specs of services, the data of configs and the entries of egress lists.
 	List(context.Context, *ListRequest) (*ListReply, error)
 	// Browse streams a filtered and sorted list of nodes, services, tasks, secrets, configs or
 	// volumes. The list can have any length, and arrives in one or more replies.

@@ -63,6 +63,13 @@ func List(ctx context.Context, s *core.Call, r *api.ListRequest) (*api.ListReply
 			cv.Data = nil
 			o = store.Wrap(cv)
 		}
+		// The same holds for the entries of egress lists.
+		if z := o.GetZone(); len(z.GetTaskPolicy().GetEgressAllowed()) > 0 && len(r.References) == 0 {
+			z = api.Shallow(z)
+			z.TaskPolicy = api.Shallow(z.TaskPolicy)
+			z.TaskPolicy.EgressAllowed = nil
+			o = store.Wrap(z)
+		}
 		reply.Objects = append(reply.Objects, lookup.Redact(v.Shown(o)))
 		if n := o.GetNode(); n != nil {
 			ids = append(ids, n.Id)

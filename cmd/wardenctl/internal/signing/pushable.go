@@ -74,7 +74,8 @@ func NeedsAdmin(ctx context.Context, d *cli.Daemon, action, hint string) error {
 func ZoneNamed(ctx context.Context, d *cli.Daemon, name string) (*api.Zone, error) {
 	zones, err := cli.Listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone)
 	if i := slices.IndexFunc(zones, func(z *api.Zone) bool { return z.GetName() == name }); i >= 0 {
-		return zones[i], nil
+		// The list of all zones lacks the entries of egress lists.
+		return cli.One(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, zones[i].Id)
 	}
 	return nil, err
 }
