@@ -9,6 +9,8 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/zones"
+	"warden/internal/egress"
+	"warden/policy"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -72,6 +74,38 @@ func TestEgressListSaysWhatEscapesIt(t *testing.T) {
 	}
 }
 
+func TestEgressListWarnsOfSharesLogServersEnginesAndAbsentNodes(t *testing.T) {
+	here, away := linked("here", 1), linked("away", 2)
+	here.Description.ApplyVersion, away.Description.ApplyVersion = warden.EgressVersion, warden.EgressVersion
+	files, logs, proxy := storetest.Service("files", "default"), storetest.Service("logs", "default"), storetest.Service("proxy", "default")
+	files.Spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
+		DriverOptions: map[string]string{"type": "nfs", "device": "nas:/data"}}}
+	logs.Spec.Task.LogForward = &api.LogForward{Destination: "tcp://192.0.2.9:514"}
+	proxy.Spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_BIND, Source: "/var/run/docker.sock", Target: "/var/run/docker.sock"}}
+	const own = api.NetworkMode_NETWORK_MODE_OWN
+	w := newWorld(t, slices.Concat([]store.Record{here, away},
+		serving(files, own, nil, here), serving(logs, own, nil, here), serving(proxy, own, nil, here))...)
+	w.cluster.liveness = map[string]api.Liveness{here.Id: api.Liveness_LIVENESS_READY}
+	update := func(r *api.UpdateZoneRequest) string {
+		r.Reference = "default"
+		return strings.Join(do[*api.ChangeReply](t, w.Server, "UpdateZone", r).Warnings, "\n") + "\n"
+	}
+	update(&api.UpdateZoneRequest{BindMountsAdd: []string{"/var/run/docker.sock"}})
+	const callers = "if its share lacks one: files, logs\n"
+	warnings := update(&api.UpdateZoneRequest{EgressListed: new(true)})
+	for _, want := range []string{callers, "until they reach a manager: away, m-", "service proxy, which can start any container"} {
+		if !strings.Contains(warnings, want) {
+			t.Errorf("closing the zone warns %q, want %q", warnings, want)
+		}
+	}
+	if warnings := update(&api.UpdateZoneRequest{EgressAdd: []string{"192.0.2.9:514"}}); strings.Contains(warnings, callers) {
+		t.Errorf("a new entry warns %q, want nothing about shares", warnings)
+	}
+	if warnings := update(&api.UpdateZoneRequest{EgressRemove: []string{"192.0.2.9:514"}}); !strings.Contains(warnings, callers) {
+		t.Errorf("removing an entry warns %q, want %q", warnings, callers)
+	}
+}
+
 func TestNetworkCheckNamesTheRuleForAnAddress(t *testing.T) {
 	w := egressWorld(t)
 	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", EgressListed: new(true),
@@ -87,7 +121,7 @@ func TestNetworkCheckNamesTheRuleForAnAddress(t *testing.T) {
 		{"web", "192.0.2.1:8125/udp", "", "a host port"},
 		{"web", "192.0.2.3:443", "", "the entry 0.0.0.0/0:443/tcp"},
 		{"web", "192.0.2.3:80", "no entry allows it", ""},
-		{"web", "127.0.0.53:53", "loopback", "does not allow 127.0.0.53:53/udp as a resolver"},
+		{"web", "127.0.0.53:53", "service update --host-add NAME:host-gateway web", "does not allow 127.0.0.53:53/udp as a resolver"},
 		{"web", "169.254.7.7:443", "link-local", ""},
 		{"web", "10.64.9.9:443", "within a shared network", ""},
 		{"web", "[2001:db8::1]:443", "no IPv6", ""},
@@ -105,5 +139,43 @@ func TestNetworkCheckNamesTheRuleForAnAddress(t *testing.T) {
 	for _, to := range []string{"db.example:5432", "10.1.2.3", "10.1.0.0/16:80", "10.1.2.3:80-90"} {
 		_, err := call(t.Context(), w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{Services: []string{"web"}, Destination: to})
 		wantError(t, "DiagnoseNetwork", err, warden.CodeInvalid, to)
+	}
+}
+
+func TestNetworkCheckOfADeployerKnowsPortsOfHiddenServices(t *testing.T) {
+	node := linked("own", 1)
+	node.Ip = "192.0.2.1"
+	proxy := storetest.Service("proxy", "pci")
+	proxy.Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Published: 3128, Target: 3128, Zones: []string{"default"}}}
+	dan := &api.Operator{Id: warden.NewID(), Name: "dan", Grants: typedGrants("deployer:default"),
+		Keys: []*api.OperatorKey{{Id: warden.NewID(), Hash: storetest.Hash(), ExpiresNs: 1 << 62}}}
+	w := newWorld(t, append(serving(storetest.Service("web", "default"), api.NetworkMode_NETWORK_MODE_OWN, nil, node), node, proxy, dan)...)
+	asDan := w.As(&api.Actor{Kind: policy.KindOperator, Id: dan.Id, Name: dan.Name, KeyId: dan.Keys[0].Id})
+	for to, note := range map[string]string{"192.0.2.1:3128": "a published port", "192.0.2.3:443": "unless a zone that you cannot see"} {
+		r, err := asDan.DiagnoseNetwork(t.Context(), &api.DiagnoseNetworkRequest{Services: []string{"web"}, Destination: to})
+		if len(r.GetFindings()) > 0 || !strings.Contains(fmt.Sprint(r.GetNotes()), note) {
+			t.Errorf("DiagnoseNetwork(web, %s) = %v, %v; want no problem and the note %q", to, r, err, note)
+		}
+	}
+}
+
+func TestAllZonesCanBeListedWithFullEgressLists(t *testing.T) {
+	var entries []string
+	for i := range egress.EntriesMax {
+		entries = append(entries, fmt.Sprintf("198.118.%d.%d:8443/tcp", 100+i/100, 100+i%100))
+	}
+	var all []store.Record
+	for i := range warden.ZonesMax - 2 {
+		z := storetest.Zone(fmt.Sprint("z", i))
+		z.TaskPolicy = &api.TaskPolicy{EgressListed: true, EgressAllowed: entries}
+		all = append(all, z)
+	}
+	w := newWorld(t, all...)
+	if got := do[*api.ListReply](t, w.Server, "List", &api.ListRequest{Kind: api.Kind_KIND_ZONE}).Objects; len(got) != warden.ZonesMax {
+		t.Errorf("List(all zones) has %d zones, want %d", len(got), warden.ZonesMax)
+	}
+	named := do[*api.ListReply](t, w.Server, "List", &api.ListRequest{Kind: api.Kind_KIND_ZONE, References: []string{"z7"}})
+	if got := named.Objects[0].GetZone().GetTaskPolicy().GetEgressAllowed(); !slices.Equal(got, entries) {
+		t.Errorf("List(z7) has %d entries, want all %d", len(got), len(entries))
 	}
 }

@@ -40,6 +40,7 @@ var wholeViews = map[string]string{
 	"hiddenManagers":  "names the managers",
 	"visibleStates":   "says whether a manager is reachable",
 	"askRegistry":     "uses the login that the zone's nodes get, and returns only a digest",
+	"publishes":       "says that a service publishes a port in a visible zone",
 	"loginZones":      "says that the registry's one login is taken",
 	"newLoginName":    "says that the name is taken",
 	"Charter":         "reads the charter of a zone in which the caller may deploy",

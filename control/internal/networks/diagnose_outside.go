@@ -82,11 +82,16 @@ func (d *diagnosis) call(s *api.Service, zone *api.Zone, call egress.Rule) {
 		d.note("egress", "the egress list of zone %s %s %s as a resolver, log server or share, which the node calls for the task",
 			zone.GetName(), verdict, call)
 	}
+	unless := ""
+	if !d.v.SeesAllZones() {
+		unless = ", unless a zone that you cannot see has that address"
+	}
 	switch {
 	case !to.Is4():
 		refuse("ipv4", "call an IPv4 address", "tasks have no IPv6")
 	case to.IsLoopback():
-		refuse("loopback", "to call the task's node, use --host NAME:host-gateway", "a loopback address leads to the task itself")
+		refuse("loopback", "to call the task's node, run `wardenctl service update --host-add NAME:host-gateway "+name+"`, "+
+			"and open the port with `wardenctl zone update --host-port-add`", "a loopback address leads to the task itself")
 	case node != nil && !isInternal && d.publishes(node, port):
 		d.note("published", "%s is a published port, which no egress list closes", call)
 	case node != nil && node.Zone == zone.GetName() && port.In(zone.GetHostPorts()):
@@ -103,10 +108,10 @@ func (d *diagnosis) call(s *api.Service, zone *api.Zone, call egress.Rule) {
 		refuse("internal", "`wardenctl service update --network-add NAME "+name+"`, with a network that is not internal",
 			"all of its networks are internal")
 	case list == nil:
-		d.note("egress", "zone %s has --egress open, which allows %s", zone.GetName(), call)
+		d.note("egress", "zone %s has --egress open, which allows %s%s", zone.GetName(), call, unless)
 	default:
 		if entry, found := list.Find(call); found {
-			d.note("egress", "the entry %s in the egress list of zone %s allows %s", entry, zone.GetName(), call)
+			d.note("egress", "the entry %s in the egress list of zone %s allows %s%s", entry, zone.GetName(), call, unless)
 		} else {
 			refuse("egress", egress.Remedy(zone.GetName(), call), "zone "+zone.GetName()+" has --egress listed, and no entry allows it")
 		}
@@ -137,9 +142,9 @@ func (d *diagnosis) arePeers(a, b string) bool {
 		})
 }
 
-// publishes reports whether a service has published the port in the node's zone.
+// publishes reports whether a service of any zone has published the port in the node's zone.
 func (d *diagnosis) publishes(n *api.Node, port *api.HostPort) bool {
-	return slices.ContainsFunc(d.v.Services(), func(s *api.Service) bool {
+	return slices.ContainsFunc(d.v.Whole().Services(), func(s *api.Service) bool {
 		return slices.ContainsFunc(s.Ports, func(p *api.PortConfig) bool {
 			return p.Protocol == port.Protocol && p.Published == port.Port &&
 				(s.GetSpec().GetTask().GetZone() == n.Zone || slices.Contains(p.Zones, n.Zone))
