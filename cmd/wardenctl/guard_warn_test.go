@@ -339,3 +339,33 @@ func TestSignedWithAFIDOToken(t *testing.T) {
 		t.Errorf("a change without a token prints %q, want nothing about tokens", out)
 	}
 }
+
+func TestSignedEgressListWarnsOfTheHostNetwork(t *testing.T) {
+	k := newDesk(t)
+	k.output("zone update --protect agent --host-network allow pci")
+	for _, service := range []string{"--name onhost", "--name agent", "--name own --network bridge"} {
+		k.output("service create --zone pci " + service + " host true")
+	}
+	out := k.output("zone update --egress listed pci")
+	if !strings.Contains(out, "service onhost cannot start new tasks") || strings.Count(out, "does not limit the running tasks") != 1 ||
+		!strings.Contains(out, "does not limit the running tasks of service onhost") {
+		t.Errorf("zone update --egress listed prints %q, want warnings about service onhost alone", out)
+	}
+}
+
+func TestSignedTidySaysThatTheKeyIsMissing(t *testing.T) {
+	k := newDesk(t)
+	k.output("zone update --protect agent pci")
+	k.output("service create --zone pci --name agent host true")
+	k.output("service update --env-add A=b agent")
+	k.refuses("zone tidy --force --sign-key typo pci", "typo")
+	k.signs("zone tidy --force pci", "")
+}
+
+// The managers' list of all zones lacks the entries, which must not look like a changed policy.
+func TestSignedByADeployerInAZoneWithAnEgressList(t *testing.T) {
+	k := newDesk(t)
+	admin := k.asDeployer()
+	k.signs("zone update --egress-add 10.1.2.3 pci"+admin, "")
+	k.signs("network create --zone pci back", "")
+}

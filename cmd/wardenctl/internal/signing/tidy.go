@@ -39,10 +39,12 @@ version.`,
 			if err == nil && !force {
 				used, err = z.ReadUsage(ctx, d.Control)
 			}
+			if err == nil {
+				used.KeepProtected, err = keepsProtected(ctx, c, z)
+			}
 			if err != nil {
 				return err
 			}
-			used.KeepProtected = len(z.Charter().Rules().GetTaskPolicy().GetProtectedServices()) > 0 && !ownsZone(ctx, c, z)
 			draft, stays := signer.Tidy(z.Charter(), used)
 			if err := printStays(c, stays); err != nil {
 				return err
@@ -67,10 +69,17 @@ version.`,
 	return cmd
 }
 
-// ownsZone reports whether the user has the key of an owner.
-func ownsZone(ctx context.Context, c *cli.Run, z *signer.Zone) bool {
+// keepsProtected reports whether the zone protects services, and the user has no key of an owner.
+// Errors: those of NamedKey.
+func keepsProtected(ctx context.Context, c *cli.Run, z *signer.Zone) (bool, error) {
+	if len(z.Charter().Rules().GetTaskPolicy().GetProtectedServices()) == 0 {
+		return false, nil
+	}
+	if _, err := NamedKey(ctx, c); err != nil {
+		return false, err
+	}
 	_, err := keyFor(ctx, c, &guard.Review{Before: z.Charter(), Entry: &api.CharterEntry{}, Tally: guard.Tally{Owners: 1}})
-	return err == nil
+	return err != nil, nil
 }
 
 func printStays(c *cli.Run, stays []signer.Stay) error {
