@@ -63,7 +63,10 @@ groups:
           >= 0.9 * max without (instance) (warden_zone_quota_limit)
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: 'Zone {{ $labels.zone }} uses nine tenths or more of its quota {{ $labels.quota }}. Run `wardenctl zone ls`.'}
+        annotations:
+          summary: >-
+            {{ with $labels.zone }}Zone {{ . }} uses{{ else }}The secrets and configs without zones use{{ end }}
+            nine tenths or more of the quota {{ $labels.quota }}. Run `wardenctl status`.
       - alert: WardenUsageMissing
         expr: max without (instance) (warden_usage_missing) == 1
         for: 10m
