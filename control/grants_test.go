@@ -40,3 +40,14 @@ func TestAnEndedGrantShowsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestADrainerLearnsThatARemovedHostMayHaveAToken(t *testing.T) {
+	for grant, want := range map[string]bool{"drainer:a": true, "maintainer:a": false} {
+		amongTenants(t, grant, func(t *testing.T, w tenancy) {
+			reply := w.must(t, w.alice, "RemoveNode", &api.RemoveNodeRequest{Reference: "twin", Force: true})[0].(*api.RemoveNodeReply)
+			if strings.Contains(strings.Join(reply.Warnings, "\n"), "your roles show no tokens") != want {
+				t.Errorf("RemoveNode() as %s warns %q, want a warning about hidden tokens: %t", grant, reply.Warnings, want)
+			}
+		})
+	}
+}

@@ -125,9 +125,11 @@ func TestAGuardedZoneHasQuotasWithoutSignatures(t *testing.T) {
 	w.refuses(t, "CreateService", &api.CreateServiceRequest{Spec: z.Spec("web", "true")}, "stored=0B of zone vault")
 
 	// The signers can still change the charter, and their push leaves the quota alone.
-	z.Order(z.Spec("web", "false"))
+	large := z.Spec("web", "false")
+	large.Task.Env = []string{"A=" + strings.Repeat("x", 20<<10), "B=" + strings.Repeat("x", 20<<10)}
+	z.Order(large)
 	do[*api.CharterProgress](t, w.Server, "PushCharter", pushOf(z))
-	if stored := w.store.View().Quotas("vault")[quota.Stored]; stored.Limit == nil || stored.Used < 5<<10 {
+	if stored := w.store.View().Quotas("vault")[quota.Stored]; stored.Limit == nil || stored.Used < 45<<10 {
 		t.Errorf("after the push, the quota is %v, want its limit, and three entries and two specs counted", stored)
 	}
 }

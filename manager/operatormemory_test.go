@@ -2,13 +2,17 @@ package manager
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
+	"warden/door"
+	"warden/internal/fairshare"
 )
 
 func TestAnOperatorHasAShareOfMemory(t *testing.T) {
@@ -62,6 +66,32 @@ func TestADroppedReplyFreesTheShare(t *testing.T) {
 	must[int](t)(0, s.SendMsg(&api.LogChunk{Data: make([]byte, 2*smallBytes)}))
 	if _, free := s.memory.replies.Try(s.who.ID, replyBytesMax); !free {
 		t.Error("the reply of a cancelled call still counts against the share")
+	}
+}
+
+// heldStream is a call whose client sends one request and reads no reply.
+type heldStream struct {
+	grpc.ServerStream
+	ctx     context.Context
+	request []byte
+}
+
+func (s heldStream) Context() context.Context { return s.ctx }
+func (s heldStream) SendMsg(any) error        { return nil }
+func (s heldStream) RecvMsg(m any) error      { *m.(*[]byte) = s.request; return nil }
+
+func TestKeysFromIDTokensLeaveTheOperatorsMemoryFree(t *testing.T) {
+	large := &api.LogChunk{Data: make([]byte, 2*smallBytes)}
+	job := door.Operator{ID: "ci", Person: "repo:shop"}
+	s := &meteredStream{ServerStream: heldStream{ctx: t.Context(), request: must[[]byte](t)(proto.Marshal(large))},
+		memory: newCallMemory(), who: job, conn: t.Context(), running: t.Context()}
+	must[int](t)(0, errors.Join(s.RecvMsg(&api.LogChunk{}), s.SendMsg(large)))
+	for name, share := range map[string]*fairshare.Share{"requests": &s.memory.requests, "replies": &s.memory.replies} {
+		_, otherJob := share.Try(job.Share(), share.Each)
+		_, invited := share.Try(door.Operator{ID: "ci"}.Share(), share.Each)
+		if otherJob || !invited {
+			t.Errorf("the share of %s is free for another job: %t, and for an invited key: %t; want false, true", name, otherJob, invited)
+		}
 	}
 }
 

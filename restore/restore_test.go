@@ -266,6 +266,16 @@ func TestTheExportRepeatsRemovalsAndListsTheRest(t *testing.T) {
 	})
 }
 
+func TestTheReportNamesLostIssuersAndDefaultQuotas(t *testing.T) {
+	c := newCluster(t)
+	file := c.backUp()
+	edit(c, c.View().Cluster(), func(c *api.Cluster) {
+		c.OidcIssuers, c.DefaultQuotas = []*api.OIDCIssuer{{Name: "corp", Url: "https://id.example"}}, map[string]int64{"tasks": 7}
+	})
+	_, report := prepare(t, input(file, c.export(1)))
+	wantLines(t, report.Lost, "cluster "+c.ID+" was changed: default_quotas=tasks=7, oidc_issuers=corp=https://id.example")
+}
+
 func TestWhichExportsContinueABackup(t *testing.T) {
 	c := newCluster(t)
 	older := c.export(1)

@@ -88,7 +88,9 @@ func TestCheckIssuer(t *testing.T) {
 			t.Errorf("CheckIssuer(%q) = %v", url, err)
 		}
 	}
-	for _, i := range []*api.OIDCIssuer{{KeyTtlNs: int64(PersonTTL) + 1}, {KeyTtlNs: -1}, {ClientId: "c", RedirectUrl: "http://0.0.0.0/"}, {Scopes: []string{"a"}}} {
+	for _, i := range []*api.OIDCIssuer{
+		{KeyTtlNs: int64(PersonTTL) + 1}, {KeyTtlNs: -1}, {ClientId: "c", RedirectUrl: "http://0.0.0.0/"}, {Scopes: []string{"a"}},
+	} {
 		if i.Name, i.Url = "corp", "https://id.example"; CheckIssuer(i) == nil {
 			t.Errorf("CheckIssuer(%v) = nil", i)
 		}

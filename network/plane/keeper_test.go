@@ -3,14 +3,20 @@ package plane
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/internal/egress"
 	"warden/network"
+	"warden/network/names"
 	"warden/test/testcluster"
 	"warden/test/wire"
 )
@@ -134,5 +140,33 @@ func TestAttachWithTheSettingsOfAnotherZone(t *testing.T) {
 	err := k.attach(t.Context(), &api.Task{Id: "t1", Spec: &api.TaskSpec{Zone: "pci"}}, wire.Space(t))
 	if warden.CodeOf(err) != warden.CodeUnavailable || !strings.Contains(err.Error(), "settings of zone pci") {
 		t.Errorf("attach(a task of another zone) = %v, want code %s", err, warden.CodeUnavailable)
+	}
+}
+
+func TestTheHintForABarredResolverOpensIt(t *testing.T) {
+	for _, resolver := range []string{"192.0.2.53", "::ffff:192.0.2.53", "2001:db8::53", "fe80::1%eth0"} {
+		file := filepath.Join(t.TempDir(), "resolv.conf")
+		if err := os.WriteFile(file, []byte("nameserver "+resolver+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		k := &keeper{made: &made{names: names.New(names.Config{Resolvers: file})}}
+		notesWith := func(entries ...string) []*api.NetworkFinding {
+			t.Helper()
+			list, err := egress.Change(nil, nil, entries)
+			if err != nil {
+				t.Fatal(err)
+			}
+			k.state.Settings = &api.NetworkSettings{Zone: "pci", EgressListed: true, EgressAllowed: list}
+			k.made.names.Update(&k.state, network.Delta{Settings: true})
+			return k.resolverNotes()
+		}
+		notes := notesWith("0.0.0.0/0:443")
+		hint := regexp.MustCompile(`--egress-add '?([^' ]+)'? pci`).FindStringSubmatch(fmt.Sprint(notes))
+		if hint == nil {
+			t.Fatalf("resolverNotes() for %s = %v, want a hint", resolver, notes)
+		}
+		if notes := notesWith(hint[1]); notes != nil {
+			t.Errorf("resolverNotes() with the entry %s = %v, want none", hint[1], notes)
+		}
 	}
 }

@@ -108,8 +108,9 @@ func (x *tx) copies(serviceID string) map[string]int {
 }
 
 func newTx(s *State, txn *db, index uint64, now int64, cmd *api.Command) *tx {
-	x := &tx{s: s, base: s.db, txn: txn, index: index, now: now, cmd: cmd, written: make(map[Key]Record, len(cmd.GetOperations())), added: map[api.Kind]int{},
-		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: intern.Moments{}, cursors: s.cursors}
+	x := &tx{s: s, base: s.db, txn: txn, index: index, now: now, cmd: cmd, written: make(map[Key]Record, len(cmd.GetOperations())),
+		added: map[api.Kind]int{}, uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{},
+		spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: intern.Moments{}, cursors: s.cursors}
 	x.age = s.log.age
 	x.genesis, x.rules = x.cluster() == nil, x.cluster().GetApplyVersion()
 	for _, o := range cmd.GetOperations() {

@@ -358,3 +358,15 @@ func TestVolumesOfAFullZoneLoseLargeLabels(t *testing.T) {
 		}
 	}
 }
+
+func TestAFullZoneCanConfirmDataThatANodeHas(t *testing.T) {
+	w := newTeam(t, nil)
+	w.fits(store.Put(storetest.Mount(storetest.Service("db", "team"), "data"), 0))
+	w.limit(limits{"stored": 0})
+	node, d := w.node("t1"), api.Clone(w.node("w1").Description)
+	d.Volumes = []*api.ClaimedVolume{{Name: "data"}}
+	w.ok(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: node.Id, Description: d}}})
+	w.exceeds("stored=0B", store.Put(w.newVolume("t1", "new"), 0))
+	claimed := &api.Volume{Id: store.VolumeID(node.Id, "data"), NodeId: node.Id, Name: "data", ServiceName: "db", Slot: 1}
+	wantOutcome(t, "confirming the volume", w.admin(store.Put(claimed, 0)), "", "")
+}
