@@ -41,6 +41,22 @@ func TestAnEndedGrantShowsNothing(t *testing.T) {
 	})
 }
 
+// No command follows the end of the grant, so the time of the state stays before that end. A
+// deployer may not use the secret legacy, which names no zone.
+func TestAnEndedGrantAllowsNothing(t *testing.T) {
+	amongTenants(t, "deployer:a", func(t *testing.T, w tenancy) {
+		spec := tenant{}.spec("new", "a")
+		spec.Task.Secrets = []*api.SecretReference{{SecretName: "legacy"}}
+		explain := &api.ExplainPlacementRequest{Spec: spec}
+		give := &api.UpdateOperatorRequest{Reference: "alice", Add: typedGrants("admin"), ForNs: int64(time.Second)}
+		w.must(t, root, "UpdateOperator", give)
+		w.must(t, w.alice, "ExplainPlacement", explain)
+		time.Sleep(time.Second)
+		_, err := w.ask(t.Context(), w.alice, "ExplainPlacement", explain)
+		wantError(t, "ExplainPlacement after the end", err, warden.CodeDenied, "names no zone")
+	})
+}
+
 func TestADrainerLearnsThatARemovedHostMayHaveAToken(t *testing.T) {
 	for grant, want := range map[string]bool{"drainer:a": true, "maintainer:a": false} {
 		amongTenants(t, grant, func(t *testing.T, w tenancy) {

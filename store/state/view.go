@@ -33,6 +33,14 @@ func (v *View) Index() uint64 { return v.index }
 // resets the time.
 func (v *View) Time() int64 { return v.time }
 
+// AsOf returns the view with its time advanced to now. Authorise and its relatives need such a
+// view, because a grant may have ended since the last command.
+func (v *View) AsOf(now int64) *View {
+	later := *v
+	later.time = max(v.time, now)
+	return &later
+}
+
 // Cluster returns the cluster record.
 func (v *View) Cluster() *api.Cluster {
 	c := v.db.cluster()

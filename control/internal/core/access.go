@@ -2,6 +2,7 @@ package core
 
 import (
 	"cmp"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -50,7 +51,7 @@ func (s *Call) TooEarly(v *store.View, op, why string) error {
 
 // Authorise refuses operations that the apply would deny.
 func (s *Call) Authorise(v *store.View, ops ...*api.Operation) error {
-	return Denied(v.Authorise(s.Actor, ops))
+	return Denied(v.AsOf(time.Now().UnixNano()).Authorise(s.Actor, ops))
 }
 
 // Owns refuses a record that the caller sees but may not change. Plans call Owns first, so that the

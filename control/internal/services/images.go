@@ -46,7 +46,7 @@ func ResolveImage(ctx context.Context, s *core.Call, r *api.ResolveImageRequest)
 	v := s.Seen()
 	name, err := s.ZoneFor(policy.Deploy, r.Zone)
 	if name = cmp.Or(name, warden.DefaultZone); err == nil {
-		err = core.Denied(v.AuthorisePull(s.Actor, r.Image, name))
+		err = core.Denied(v.AsOf(time.Now().UnixNano()).AuthorisePull(s.Actor, r.Image, name))
 	}
 	if err != nil {
 		return nil, warden.Wrap("looking up image "+warden.Clip(r.Image), err)

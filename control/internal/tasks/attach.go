@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -69,7 +70,7 @@ func (e *execution) checkAttach(v *store.View) error {
 			return err
 		}
 	}
-	e.start.Steers = v.AuthoriseExec(e.call.Actor, e.task) == nil
+	e.start.Steers = v.AsOf(time.Now().UnixNano()).AuthoriseExec(e.call.Actor, e.task) == nil
 	if err := e.checkAlive(warden.RunVersion, "attach"); !errors.Is(err, errNoNode) || !e.onItsWay() || e.task.GetNodeId() != "" {
 		return err
 	}

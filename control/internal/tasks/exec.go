@@ -112,7 +112,7 @@ func (e *execution) checkExec(v *store.View) error {
 
 // mayAct returns a denial unless both the caller's grants and the task's zone allow exec.
 func (e *execution) mayAct(v *store.View) error {
-	if err := v.AuthoriseExec(e.call.Actor, e.task); err != nil {
+	if err := v.AsOf(time.Now().UnixNano()).AuthoriseExec(e.call.Actor, e.task); err != nil {
 		return core.Denied(err)
 	}
 	zone := e.task.GetSpec().GetZone()

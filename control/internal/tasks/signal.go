@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -45,7 +46,7 @@ func (t *target) checkSignal(v *store.View) error {
 	if err := t.find(v); err != nil {
 		return err
 	}
-	if err := v.AuthoriseExec(t.call.Actor, t.task); err != nil {
+	if err := v.AsOf(time.Now().UnixNano()).AuthoriseExec(t.call.Actor, t.task); err != nil {
 		return core.Denied(err)
 	}
 	return t.checkAlive(warden.RunVersion, "signals for tasks")
