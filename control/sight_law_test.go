@@ -29,6 +29,7 @@ import (
 // TestOtherZonesChangeNoAnswer holds the law of docs/reference/roles.md. Two clusters agree in what
 // alice may see. They differ in the other zones, in what happens there, and in the values that
 // alice may not read. Alice makes every call of Control in both, and watches the events meanwhile.
+// She is any kind of caller.
 func TestOtherZonesChangeNoAnswer(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
@@ -36,7 +37,8 @@ func TestOtherZonesChangeNoAnswer(t *testing.T) {
 		one, other := s.play(t, 0), s.play(t, 1)
 		for i := range one {
 			if one[i].text != other[i].text {
-				rt.Fatalf("with the grants %s, call %d, %s(%v), has two answers:\n%s\n--- and ---\n%s", api.GrantsText(s.grants), i, s.steps[i].method, s.steps[i].request, one[i].text, other[i].text)
+				rt.Fatalf("for %s with the grants %s, call %d, %s(%v), has two answers:\n%s\n--- and ---\n%s",
+					s.caller, api.GrantsText(s.grants), i, s.steps[i].method, s.steps[i].request, one[i].text, other[i].text)
 			}
 		}
 	})
@@ -58,6 +60,7 @@ func TestTheLawReachesEveryCall(t *testing.T) {
 			t.Fatalf("no drawn request made %v succeed: teach drawField the fields of the request", missing)
 		}
 		s := sightScenarios.Example(seed)
+		s.caller = invitedCaller // A login cannot renew or export keys.
 		for i, a := range s.play(t, 0) {
 			missing = slices.DeleteFunc(missing, func(method string) bool { return a.ok && method == s.steps[i].method })
 		}
@@ -72,8 +75,17 @@ func controlMethods() (names []string) {
 	return names
 }
 
+// The kinds of callers.
+const (
+	invitedCaller = "an invited operator"
+	endingCaller  = "an operator whose grants end"
+	personCaller  = "a person's login"
+	jobCaller     = "a job's login"
+)
+
 // sightScenario holds two clusters and the calls to make in them.
 type sightScenario struct {
+	caller  string
 	grants  []*api.Grant
 	tenants [2][]tenant
 	steps   []sightStep
@@ -83,12 +95,14 @@ type sightStep struct {
 	method  string
 	request proto.Message
 	// elsewhere holds, for each cluster, the number of the change that root makes in zone x before
-	// the call.
+	// the call. The next two numbers after changesElsewhere stand for logins in zone x.
 	elsewhere [2]int
 }
 
 // GoString keeps the log of rapid short.
 func (s sightScenario) GoString() string { return fmt.Sprintf("%+v", s.tenants) }
+
+const aliceBinding = "corp:groups=shop"
 
 // changesElsewhere are what happens in zone x. They use up addresses, ports and raft indexes.
 var changesElsewhere = []sightStep{
@@ -100,6 +114,9 @@ var changesElsewhere = []sightStep{
 	{method: "CreateToken", request: &api.CreateTokenRequest{Role: api.Role_ROLE_MANAGER, Zone: "a"}},
 	{method: "InviteOperator", request: &api.InviteOperatorRequest{Name: "x-new", Grants: []*api.Grant{{Role: policy.Viewer, Zones: []string{"x"}}}}},
 	{method: "RemoveOperator", request: &api.ReferenceRequest{Reference: "x-boss"}},
+	{method: "UpdateOperator", request: &api.UpdateOperatorRequest{Reference: "x-boss", RemoveOidcBindings: []string{"corp:groups=x"}}},
+	{method: "CreateOperator", request: &api.CreateOperatorRequest{Name: "x-team", Grants: typedGrants("deployer:x"),
+		OidcBindings: []string{aliceBinding}}},
 	{method: "RemoveNode", request: &api.RemoveNodeRequest{Reference: "x-one", Compromised: true}},
 	{method: "CreateSecret", request: &api.CreateSecretRequest{Name: "x-zoneless", Data: []byte("new")}},
 	{method: "CreateService", request: &api.CreateServiceRequest{Spec: inNetwork(tenant{}.spec("x-new", "x"), "shared")}},
@@ -124,6 +141,7 @@ var sightScenarios = rapid.Custom(func(t *rapid.T) (s sightScenario) {
 		s.grants = typedGrants(roles["a"] + ":a,b")
 	}
 	slices.SortFunc(s.grants, func(a, b *api.Grant) int { return strings.Compare(a.Role, b.Role) })
+	s.caller = oneOf(t, invitedCaller, endingCaller, personCaller, jobCaller)
 	draw := func(zone string) tenant {
 		yes := func() bool { return oneOf(t, true, false) }
 		quotas := oneOf(t, nil, nil, map[string]int64{"tasks": 3, "stored": 20 << 10}, map[string]int64{"addresses": 256, "ports": 0, "stored": 0})
@@ -333,15 +351,39 @@ type sightAnswer struct {
 	ok   bool
 }
 
+// become makes alice the kind of caller, and returns her actor.
+func (w tenancy) become(t *testing.T, caller string) *api.Actor {
+	switch caller {
+	case endingCaller:
+		// Her own grants outlast the calls. She was also an admin until just now, and no leader has
+		// removed that grant.
+		grants := api.Clone(w.store.View().Operator(w.alice.Id)).Grants
+		for _, g := range grants {
+			g.EndsNs = time.Now().Add(time.Hour).UnixNano()
+		}
+		grants = append(grants, &api.Grant{Role: policy.Admin, EndsNs: time.Now().Add(time.Millisecond).UnixNano()})
+		w.must(t, root, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "alice", Grants: grants})
+		time.Sleep(time.Millisecond)
+	case personCaller, jobCaller:
+		w.must(t, root, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "alice", AddOidcBindings: []string{aliceBinding}})
+		return w.logIn(t, "alice", "alice's token", caller == personCaller)
+	}
+	return w.alice
+}
+
 // play makes the calls in one of the two clusters.
 func (s sightScenario) play(t *testing.T, cluster int) (answers []sightAnswer) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTenancy(t, s.grants, s.tenants[cluster]...)
+		w.logIn(t, "x-boss", "the first token", true)
+		w.alice = w.become(t, s.caller)
 		events := w.watch(t, w.alice, &api.EventsRequest{})
 		for i, step := range s.steps {
 			if n := step.elsewhere[cluster]; n >= 0 && n < len(changesElsewhere) {
 				// A change fails if this cluster lacks its record.
 				_, _ = w.ask(t.Context(), root, changesElsewhere[n].method, changesElsewhere[n].request)
+			} else if n -= len(changesElsewhere); n == 0 || n == 1 {
+				w.logIn(t, []string{"x-boss", "x-team"}[n], fmt.Sprint("token ", i), i%2 == 0)
 			}
 			ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(api.RequestIDKey, fmt.Sprint("request-", i)))
 			replies, err := w.ask(ctx, w.alice, step.method, step.request)

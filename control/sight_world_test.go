@@ -146,8 +146,8 @@ func (z tenant) records() []store.Record {
 		all = append(append(all, login...),
 			&api.Token{Id: id(api.Kind_KIND_TOKEN, "token"), Meta: firstVersion(), Role: api.Role_ROLE_WORKER, Zone: z.Zone, ExpiresNs: 1 << 62, Key: steadyHash("key"), RootHash: steadyHash("root")},
 			&api.Tombstone{Id: id(api.Kind_KIND_NODE, "gone"), Meta: firstVersion(), Hostname: z.Zone + "-gone", Zone: z.Zone, Compromised: true},
-			&api.Operator{Id: id(api.Kind_KIND_OPERATOR, "boss"), Meta: firstVersion(), Name: z.Zone + "-boss", Grants: []*api.Grant{{Role: policy.Viewer, Zones: []string{z.Zone}}},
-				OidcBindings:  []string{"corp:groups=" + z.Zone},
+			&api.Operator{Id: id(api.Kind_KIND_OPERATOR, "boss"), Meta: firstVersion(), Name: z.Zone + "-boss",
+				Grants: []*api.Grant{{Role: policy.Viewer, Zones: []string{z.Zone}}}, OidcBindings: []string{"corp:groups=" + z.Zone},
 				SpentIdTokens: []*api.SpentIDToken{{Hash: steadyHash(z.Zone + "-token"), ExpiresNs: 1 << 62}}})
 	}
 	return all
@@ -203,6 +203,7 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 		t.Fatal(err)
 	}
 	c.AddressPools, c.AddressMaskLength, m.KeyHash = []string{"10.0.0.0/16"}, 24, steadyHash("manager")
+	c.OidcIssuers = []*api.OIDCIssuer{{Name: "corp", Url: "https://id.example", ClientId: "warden"}}
 	alice := &api.Operator{Id: steadyID(api.Kind_KIND_OPERATOR, "alice"), Meta: firstVersion(), Name: "alice", Grants: grants,
 		Keys: []*api.OperatorKey{{Id: "aaaaaaaaaaaa", Hash: steadyHash("alice"), ExpiresNs: 1 << 62}}}
 	zone := func(name string) *api.Zone {
@@ -263,7 +264,7 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 	w := &world{store: storetest.Open(t, c.Id, self, objects...), cluster: f, self: self}
 	f.relay = func(_ context.Context, nodeID string, r *api.LogsRequest, send func(*api.LogChunk) error) error {
 		v := w.store.View()
-		spec, grants := v.Task(r.TaskId).GetSpec(), v.OperatorByName("alice").GetGrants()
+		spec, grants := v.Task(r.TaskId).GetSpec(), v.OperatorByName("alice").At(time.Now().UnixNano()).GetGrants()
 		env := spec.GetEnv()
 		if policy.Holds(grants, policy.Logs, spec.GetZone()) && !policy.Holds(grants, policy.Read, spec.GetZone()) {
 			env = nil // An observer sees whatever a task prints.
@@ -282,4 +283,26 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 		OpenTransfer: func(context.Context, *api.TransferStart) (*api.TransferCall, error) { return nil, errExecReached },
 	})
 	return tenancy{w, &api.Actor{Kind: policy.KindOperator, Name: "alice", Id: alice.Id, KeyId: alice.Keys[0].Id, KeyHash: alice.Keys[0].Hash, Via: self}}
+}
+
+// logIn spends the ID token for the operator's first binding, as a manager does after it has
+// verified the token. All tokens have the same subject. logIn returns the actor with the new key,
+// or nil if the cluster lacks the operator or the binding.
+func (w tenancy) logIn(t *testing.T, operator, token string, browser bool) *api.Actor {
+	t.Helper()
+	v := w.store.View()
+	o := v.OperatorByName(operator)
+	if len(o.GetOidcBindings()) == 0 {
+		return nil
+	}
+	login := &api.OIDCLogin{Binding: o.OidcBindings[0], Subject: "7", Name: "alice@id.example", Browser: browser,
+		TokenHash: steadyHash(token)}
+	actor := &api.Actor{Kind: policy.KindOperator, Name: o.Name, Id: o.Id, Via: w.self, Person: login.Person(),
+		KeyId: steadyID(api.Kind_KIND_TOKEN, token), KeyHash: steadyHash("the key of " + token)}
+	op := &api.Operation{Of: &api.Operation_AcceptIdToken{AcceptIdToken: &api.AcceptIDToken{Login: login,
+		IssuerUrl: v.Cluster().OIDCIssuer(login.Issuer()).GetUrl(), TokenExpiresNs: time.Now().Add(time.Hour).UnixNano()}}}
+	if _, err := w.store.Propose(t.Context(), store.NamedCommand("log in", actor, op)); err != nil {
+		t.Fatalf("logging in as %s = %v", operator, err)
+	}
+	return actor
 }
