@@ -2,10 +2,12 @@ package state_test
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -116,8 +118,10 @@ func rebalanceOf(s *api.Service) *api.Operation {
 }
 
 func (p *invitee) actor() *api.Actor {
-	return &api.Actor{Kind: "operator", Name: "someone", Id: p.id, KeyId: p.keyID, KeyHash: p.hash}
+	return &api.Actor{Kind: "operator", Name: "someone", Id: p.id, KeyId: p.keyID, KeyHash: p.hash, Person: p.key().GetOidc().Person()}
 }
+
+func (p *invitee) key() *api.OperatorKey { return p.record().Key(p.keyID) }
 
 // commit applies the operations in the operator's name.
 func (p *invitee) commit(operations ...*api.Operation) *api.Result {
@@ -434,7 +438,7 @@ func (e estate) drawCommand(t *rapid.T) ops {
 		}
 		s.Spec.Task.Force++
 	}
-	switch rapid.IntRange(0, 15).Draw(t, "kind") {
+	switch rapid.IntRange(0, 16).Draw(t, "kind") {
 	case 0:
 		s := storetest.Service(name, zone.Draw(t, "zone"))
 		redo(s)
@@ -459,7 +463,7 @@ func (e estate) drawCommand(t *rapid.T) ops {
 		return ops{drawn(t, ops{store.Put(e.newVolume(drawn(t, v.Nodes()).Id, name), 0), remove(volume), put(volume, func(v *api.Volume) { v.Removing = true })})}
 	case 10:
 		token := storetest.Token(api.Role(rapid.IntRange(1, 2).Draw(t, "role")))
-		token.Zone = zone.Draw(t, "zone")
+		token.Zone, token.ExpiresNs = zone.Draw(t, "zone"), e.now+int64(time.Minute) // A login mints no token that outlasts it.
 		old := drawn(t, v.Tokens())
 		return ops{drawn(t, ops{store.Put(token, 0), remove(old), put(old, func(t *api.Token) { t.RevokedNs++ })})}
 	case 11, 12:
@@ -474,8 +478,36 @@ func (e estate) drawCommand(t *rapid.T) ops {
 		}))}
 	case 13:
 		return evictionOf(drawn(t, v.Nodes()))
+	case 14:
+		o := drawn(t, v.Operators())
+		return ops{drawn(t, ops{put(o, func(o *api.Operator) { o.OidcBindings = []string{"corp:groups=" + name, shopBinding} }),
+			put(o, func(o *api.Operator) { o.Keys = nil }), e.setIssuers()})}
 	}
 	return nil
+}
+
+// drawCaller gives alice the grants, and makes her an invited operator, an operator with grants
+// that end, or the login of a person or of a job. It returns when those grants or that login end,
+// or 0.
+func (e estate) drawCaller(t *rapid.T, grants []*api.Grant) (end int64) {
+	kind := rapid.SampledFrom([]string{"invited", "ending", "person", "job"}).Draw(t, "caller")
+	o := api.Clone(&api.Operator{Grants: grants})
+	if kind == "ending" {
+		end = e.now + int64(10*time.Minute)
+		for _, g := range o.Grants[rapid.IntRange(0, len(grants)-1).Draw(t, "lasting"):] {
+			g.EndsNs = cmp.Or(g.EndsNs, end)
+		}
+	}
+	e.ok(e.alice.give(o.Grants...))
+	if kind == "person" || kind == "job" {
+		e.ok(put(e.alice.record(), func(o *api.Operator) { o.OidcBindings = []string{shopBinding} }))
+		e.alice.browser = kind == "person"
+		if r := e.alice.logIn(storetest.Hash()); r.Code != "" {
+			t.Fatal(r)
+		}
+		end = e.alice.key().ExpiresNs
+	}
+	return end
 }
 
 // drawn returns one of the elements, or skips the draw if there is none.
@@ -487,9 +519,11 @@ func drawn[T any](t *rapid.T, all []T) T {
 }
 
 // Whatever commands a limited operator commits, in whatever state, no record of another zone
-// changes. The commands are drawn ones and the known ways, some with a mutated field.
+// changes. The commands are drawn ones and the known ways, some with a mutated field. The
+// operator is any kind of caller, and a login that has ended changes nothing at all.
 func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 	base := newEstate(t)
+	wantOutcome(t, "the login in zone pci", newBound(base.world, "bob", grantOf("maintainer", "pci")).logIn(storetest.Hash()), "", "")
 	ways := base.ways()
 	names := slices.Sorted(maps.Keys(ways))
 	changed, runs := map[api.Kind]int{}, 0
@@ -499,7 +533,7 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 			{grantOf("auditor"), grantOf("maintainer", "pci")}, {grantOf("deployer", "pci"), grantOf("maintainer", "default")},
 			{grantOf("drainer", "default"), grantOf("observer", "default", "pci")},
 			{grantOf("deployer", "default"), ending(grantOf("maintainer", "default", "pci"), e.now)}})
-		e.ok(put(e.alice.record(), func(o *api.Operator) { o.Grants = grants }))
+		end, last := e.drawCaller(t, grants), drawn(t, []int{40, 35, 20})
 		most := drawn(t, []int64{quota.None, quota.None, 0, 8})
 		e.ok(put(e.s.View().Cluster(), func(c *api.Cluster) { c.DefaultQuotas = map[string]int64{"services": most} }))
 		defer func() { storetest.CheckQuotaUse(t, e.s.View()) }()
@@ -508,7 +542,10 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 			e.ok(e.protect("own"), e.own("pci", 30000, 30001, "c"))
 			protected = e.service("own")
 		}
-		for range 40 {
+		for i := range 40 {
+			if i == last { // The next command comes exactly at the end.
+				e.now = max(e.now, end-int64(time.Second))
+			}
 			operations := e.drawCommand(t)
 			if operations == nil {
 				operations = ways[drawn(t, names)].ops
@@ -526,8 +563,10 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 			case 7:
 				mutate(t, c.Operations[0].ProtoReflect())
 			}
-			before := e.s.View()
-			e.alice.commit(c.Operations...)
+			before, key := e.s.View(), e.alice.key()
+			if r := e.alice.commit(c.Operations...); r.Code == "" && key.GetExpiresNs() <= e.now {
+				t.Fatalf("the command %v is applied after the end of the key {%v}", c.Operations, key)
+			}
 			if err := storetest.Trespass(before, e.s.View(), e.alice.id); err != nil {
 				t.Fatal(err)
 			}

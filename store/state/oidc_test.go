@@ -35,7 +35,8 @@ func (p *invitee) logIn(token []byte) *api.Result {
 
 func (p *invitee) repeat(token []byte) *api.Result {
 	return p.send(p.hash, &api.Operation{Of: &api.Operation_AcceptIdToken{AcceptIdToken: &api.AcceptIDToken{IssuerUrl: corpURL,
-		TokenExpiresNs: p.w.now + int64(time.Hour), Login: &api.OIDCLogin{Binding: shopBinding, Subject: "7", TokenHash: token}}}})
+		TokenExpiresNs: p.w.now + int64(time.Hour),
+		Login:          &api.OIDCLogin{Binding: shopBinding, Subject: "7", TokenHash: token, Browser: p.browser}}}})
 }
 
 func TestAnIDTokenCountsOnce(t *testing.T) {

@@ -19,6 +19,8 @@ type invitee struct {
 	id    string
 	keyID string
 	hash  []byte
+
+	browser bool // ID tokens come from a person's browser, and not from a job
 }
 
 func newInvitee(w *world, name string, grants ...*api.Grant) *invitee {

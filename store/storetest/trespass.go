@@ -106,7 +106,8 @@ func (j judge) owns(v *store.View, record store.Record) bool {
 	case *api.Token:
 		return r.Role == api.Role_ROLE_WORKER && r.OperatorId == "" && within(j.maintains, cmp.Or(r.Zone, warden.DefaultZone))
 	case *api.Operator:
-		return r.Id == j.operator.GetId() && api.SameGrants(r.Grants, j.operator.Grants)
+		return r.Id == j.operator.GetId() && api.SameGrants(r.Grants, j.operator.Grants) &&
+			slices.Equal(r.OidcBindings, j.operator.OidcBindings) && slices.Equal(r.Subjects, j.operator.Subjects)
 	}
 	return false
 }
