@@ -37,39 +37,54 @@ const desk = "desk"
 // operatorCallsMax is the number of calls after which an operator is removed and replaced.
 const operatorCallsMax = 25
 
-// The grants that an operator gets in turn. The state of an operator is one of them, or removed.
+// briefGrantMax limits how long a grant with an end lasts, so that calls come on both sides of the
+// end.
+const briefGrantMax = 300 * time.Millisecond
+
+// The grants that an operator gets in turn.
 const (
 	deploys   = "deployer:" + desk
 	views     = "viewer:" + desk
 	observes  = "observer:" + desk
 	elsewhere = "viewer:" + warden.DefaultZone
-	// ended stands for a grant to deploy whose end has passed, and for no grant at all.
-	ended = "none"
+	// ending stands for a grant to deploy that has an end. A read shows only lasting grants,
+	// because the leader removes the others at a moment of its own.
+	ending = "none"
 )
+
+// operatorState is the state of an operator.
+type operatorState struct {
+	Grant  string // one of the grants above, or removed
+	EndsNs uint64 // of the grant ending
+}
 
 // operatorModel allows an operator's call to succeed only at a moment at which the operator has the
 // grant for it. A refusal proves nothing: a manager that is behind refuses by the grants that it
-// knows.
+// knows. The Number of a grant is its end, and the Number of an operator's call is its begin, both
+// in Unix nanoseconds.
 var operatorModel = func() porcupine.Model {
-	m := model(deploys, func(s string, c call) (string, uint64, warden.Code) {
+	m := model(operatorState{Grant: deploys}, func(s operatorState, c call) (operatorState, uint64, warden.Code) {
 		switch {
-		case s == removed:
+		case s.Grant == removed:
 			return s, 0, warden.CodeNotFound
 		case c.Verb == "grant":
-			return c.Word, 0, ""
+			return operatorState{c.Word, c.Number}, 0, ""
 		case c.Verb == "rm":
-			return removed, 0, ""
+			return operatorState{Grant: removed}, 0, ""
 		}
 		panic(c.Verb)
 	}, warden.CodeConflict)
 	step := m.Step
 	m.Step = func(state, input, output any) (bool, any) {
-		refused := output.(reply).Code != ""
-		switch input.(call).Verb {
+		s, c, r := state.(operatorState), input.(call), output.(reply)
+		mayWrite := s.Grant == deploys || c.Number < s.EndsNs
+		switch c.Verb {
+		case read:
+			return r.State == s.Grant, s
 		case "write":
-			return refused || state == deploys, state
+			return r.Code != "" || mayWrite, s
 		case "look":
-			return refused || state == deploys || state == views || state == observes, state
+			return r.Code != "" || mayWrite || s.Grant == views || s.Grant == observes, s
 		}
 		return step(state, input, output)
 	}
@@ -118,9 +133,15 @@ func (c *client) operator(at *member) bool {
 			return err
 		})
 	case n < 15:
-		grant := []string{deploys, deploys, deploys, views, observes, elsewhere, ended}[c.rand.IntN(7)]
-		return change(call{Verb: "grant", Word: grant}, func(ctx context.Context) error {
-			_, err := at.control.UpdateOperator(ctx, &api.UpdateOperatorRequest{Reference: o.name, Grants: grantsOf(grant)})
+		what := call{Verb: "grant", Word: []string{deploys, deploys, deploys, views, observes, elsewhere, ending, ending}[c.rand.IntN(8)]}
+		grants := grantsOf(what.Word)
+		if what.Word == ending {
+			grants = grantsOf(deploys)
+			grants[0].EndsNs = time.Now().UnixNano() + c.rand.Int64N(int64(briefGrantMax))
+			what.Number = uint64(grants[0].EndsNs)
+		}
+		return change(what, func(ctx context.Context) error {
+			_, err := at.control.UpdateOperator(ctx, &api.UpdateOperatorRequest{Reference: o.name, Grants: grants})
 			return err
 		})
 	case n < 25:
@@ -140,9 +161,6 @@ func (c *client) operator(at *member) bool {
 }
 
 func grantsOf(text string) []*api.Grant {
-	if text == ended {
-		return []*api.Grant{{Role: "deployer", Zones: []string{desk}, EndsNs: 1}}
-	}
 	role, zone, _ := strings.Cut(text, ":")
 	return []*api.Grant{{Role: role, Zones: []string{zone}}}
 }
@@ -235,7 +253,7 @@ func (c *client) work(at *member, o *operator) bool {
 		return false
 	}
 	o, control := c.link.as, api.NewControlClient(c.link)
-	began, what := c.history.now(), call{Verb: "look"}
+	began, what := c.history.now(), call{Verb: "look", Number: uint64(time.Now().UnixNano())}
 	var err error
 	if c.rand.IntN(2) == 0 {
 		what.Verb = "write"
@@ -314,13 +332,15 @@ func TestOperatorModel(t *testing.T) {
 		{call{Verb: "grant", Word: views}, "look", 25, true},
 		{call{Verb: "grant", Word: elsewhere}, "look", 25, false},
 		{call{Verb: "grant", Word: observes}, "write", 25, false},
-		{call{Verb: "grant", Word: ended}, "look", 25, false},
+		{call{Verb: "grant", Word: ending, Number: 26}, "write", 25, true},
+		{call{Verb: "grant", Word: ending, Number: 25}, "write", 25, false},
+		{call{Verb: "grant", Word: ending, Number: 25}, "look", 25, false},
 		{call{Verb: "rm"}, "write", 25, false},
 		{call{Verb: "rm"}, "look", 25, false},
 	} {
 		got := porcupine.CheckOperations(operatorModel, []porcupine.Operation{
 			{Input: c.change, Call: 10, Output: reply{}, Return: 20},
-			{ClientId: 1, Input: call{Verb: c.verb}, Call: c.began, Output: reply{}, Return: 30},
+			{ClientId: 1, Input: call{Verb: c.verb, Number: uint64(c.began)}, Call: c.began, Output: reply{}, Return: 30},
 		})
 		if got != c.want {
 			t.Errorf("after %v, a %s that began at %d is allowed = %v, want %v", c.change, c.verb, c.began, got, c.want)
