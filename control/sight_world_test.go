@@ -157,7 +157,8 @@ func (z tenant) records() []store.Record {
 func (z tenant) setAside(zone *api.Zone) *api.Zone {
 	if first := warden.ChosenPortMin + 2*uint32(strings.Index("xyab", z.Zone)); z.Aside {
 		zone.Owned = &api.Owned{NamePrefixes: []string{z.Zone + "-"}, PortRanges: []*api.OwnedPorts{{First: first, Last: first + 1}}}
-		zone.TaskPolicy = &api.TaskPolicy{ProtectedServices: []*api.ProtectedService{{Name: z.Zone + "-web", HostNetwork: true}}}
+		zone.TaskPolicy = cmp.Or(zone.TaskPolicy, &api.TaskPolicy{})
+		zone.TaskPolicy.ProtectedServices = []*api.ProtectedService{{Name: z.Zone + "-web", HostNetwork: true}}
 	}
 	return zone
 }
