@@ -139,7 +139,7 @@ var may = map[string]string{
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
 	"internal/backoff":     ".",
 	"agent": ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host" +
-		" agent/internal/logforward agent/internal/transfer executor/mounts",
+		" agent/internal/logforward agent/internal/transfer executor/mounts internal/egress",
 	"agent/internal/transfer":   ". api taskspec guard backup/backupkey executor/mounts internal/durable internal/volumetar",
 	"internal/volumetar":        ".",
 	"agent/internal/logforward": ". internal/egress api executor taskspec internal/durable",

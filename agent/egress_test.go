@@ -19,7 +19,7 @@ func (t *fakeTask) ShareCalls() []egress.Rule {
 }
 
 func TestTaskStopsWhenTheEgressListForbidsItsShare(t *testing.T) {
-	for entry, want := range map[string]api.TaskState{"192.0.2.0/24": api.TaskState_TASK_RUNNING, "192.0.2.2": api.TaskState_TASK_SHUTDOWN} {
+	for entry, want := range map[string]api.TaskState{"192.0.2.0/24": api.TaskState_TASK_RUNNING, "192.0.2.2": api.TaskState_TASK_FAILED} {
 		synctest.Test(t, func(t *testing.T) {
 			c, web := newClusterWithShare(t)
 			c.run()
@@ -28,8 +28,9 @@ func TestTaskStopsWhenTheEgressListForbidsItsShare(t *testing.T) {
 			zone.TaskPolicy.EgressListed, zone.TaskPolicy.EgressAllowed = true, []string{entry}
 			storetest.Propose(t, c.store, store.Put(zone, zone.Meta.GetVersion()))
 			time.Sleep(time.Minute)
-			if got := c.status(web.Id); got.State != want {
-				t.Errorf("with the entry %s, the task has the status %v, want %v", entry, got, want)
+			got := c.status(web.Id)
+			if got.State != want || strings.Contains(got.Error, "--egress-add 192.0.2.1 default") != want.Ended() {
+				t.Errorf("with the entry %s, the task has the status %v, want %v, and the missing entry if it has ended", entry, got, want)
 			}
 		})
 	}

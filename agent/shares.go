@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/internal/egress"
 )
 
 // sharesPause is the time between two looks at the shares of a running task.
@@ -19,6 +20,7 @@ const sharesPause = time.Second
 type shares struct {
 	silent    []string        // the servers that do not answer
 	allowedBy *api.TaskPolicy // the latest policy that the shares were checked against
+	refusal   string          // the task's error, if it was stopped for a share that the list forbids
 }
 
 // problem names the silent servers for the task's status.
@@ -58,7 +60,7 @@ func (s *shares) follow(ctx context.Context, t *task) {
 }
 
 // obeyEgress stops the task if the zone's egress list forbids a share that the task has mounted.
-// Nothing else ends the connection of a mount.
+// Nothing else ends the connection of a mount. The task fails, and its error names the entry.
 func (s *shares) obeyEgress(t *task, user executor.ShareUser) {
 	t.a.mu.Lock()
 	policy := t.a.taskPolicy
@@ -71,8 +73,10 @@ func (s *shares) obeyEgress(t *task, user executor.ShareUser) {
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	for _, call := range calls {
-		if s.allowedBy = policy; !list.Allows(call) {
+		if s.allowedBy = policy; !list.Allows(call) && !t.stopping {
 			t.a.cfg.Logger.Info("stopping a task whose share the egress list forbids", "task_id", t.id, "share", call.String())
+			zone := cmp.Or(t.record, t.signed.Task).GetSpec().GetZone()
+			s.refusal = "stopped because of a share: " + egress.Refusal(zone, call).Error()
 			t.order(false)
 		}
 	}

@@ -435,6 +435,8 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	switch {
 	case state.Ended() && t.making.failure != "":
 		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.making.failure
+	case state == api.TaskState_TASK_SHUTDOWN && t.shares.refusal != "":
+		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.shares.refusal
 	case state == api.TaskState_TASK_RUNNING:
 		problem = t.problem()
 	case state == api.TaskState_TASK_SHUTDOWN && t.cut != nil:
