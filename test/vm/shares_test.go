@@ -58,9 +58,9 @@ type nas struct {
 	shell        []string // the image and the command that run a script
 }
 
-// TestShares mounts NFS and CIFS shares, moves a task with its share, and cuts the server off. The
-// long story also has the server come back and the nodes depart, and repeats all on a Docker
-// Engine.
+// TestShares mounts NFS and CIFS shares under an egress list, moves a task with its share, and
+// takes the list's entries away. It then cuts the server off in an open zone. The long story also
+// has the server come back and the nodes depart, and repeats all on a Docker Engine.
 func TestShares(t *testing.T) {
 	if os.Getenv(rpFilterVar) == "" {
 		t.Skip("runs inside the guest of TestStockKernel")
@@ -104,8 +104,10 @@ func newNAS(t *testing.T, shell ...string) *nas {
 func (s *nas) tell() {
 	defer s.removeAll() // A host cannot end while it has a mount of a server that has ended.
 	defer s.bed.Heal()
+	s.listsServer()
 	s.moves()
 	s.logsIn()
+	s.unlistsServer()
 	s.hangs()
 	if os.Getenv(longVar) != "" {
 		s.recovers()
@@ -154,15 +156,66 @@ func (s *nas) awaitTask(service, want string) {
 	s.await(want, func() string { return s.m.Ctl("service", "ps", "--no-trunc", service) })
 }
 
+// egress changes the zone's egress list.
+func (s *nas) egress(flags ...string) {
+	s.t.Helper()
+	s.m.Ctl(append(append([]string{"zone", "update"}, flags...), "default")...)
+}
+
+// awaitForbidden waits until a task of the service names the entry that the egress list lacks.
+func (s *nas) awaitForbidden(service, entry string) {
+	s.t.Helper()
+	s.awaitTask(service, "the egress list of zone default does not allow "+entry+";")
+}
+
+// listsServer gives the zone an egress list with the ports of NFS and CIFS. These entries are not
+// enough for version 3 of NFS.
+func (s *nas) listsServer() {
+	s.egress("--egress", "listed", "--egress-add", s.server.IP+":2049", "--egress-add", s.server.IP+":445")
+	s.create("portless", "true", s.nfs(s.dir+"/nfs", "nolock"))
+	s.awaitForbidden("portless", s.server.IP)
+}
+
+// unlistsServer has a task mount version 3 of NFS, and then takes away one entry after the other.
+// Each time, only the tasks that needed the entry stop. Once the list is suspended, the manager's
+// task mounts its share again.
+func (s *nas) unlistsServer() {
+	ip := s.server.IP
+	s.egress("--egress-add", ip)
+	s.create("old", `grep ' /data ' /proc/mounts >/data/mounts`, s.nfs(s.dir+"/nfs", "nolock,soft,rw"))
+	s.awaitFile("nfs/mounts", "nfs rw,nosuid,nodev,relatime,vers=3")
+	s.egress("--egress-rm", ip)
+	s.awaitForbidden("old", ip)
+	s.awaitTask("member", "Running")
+
+	s.egress("--egress-rm", ip+":445")
+	s.create("smb-unlisted", "true", s.cifs("files"), "--secret", "smb")
+	s.awaitForbidden("member", ip+":445/tcp")
+	s.awaitForbidden("smb-unlisted", ip+":445/tcp")
+	s.awaitTask("mover", "Running")
+
+	s.egress("--egress-rm", ip+":2049")
+	s.create("nfs-unlisted", "true", s.nfs("/", "vers=4.2"))
+	s.awaitForbidden("mover", ip+":2049/tcp")
+	s.awaitForbidden("nfs-unlisted", ip+":2049/tcp")
+	for _, h := range s.hosts {
+		s.awaitNoMounts(h)
+		s.await("connections:\nend", func() string {
+			return s.run(h, "sh", "-c", `echo connections:; ss -Htn state established dst $0; echo end`, ip)
+		})
+	}
+	s.egress("--egress", "open")
+	s.m.Ctl("service", "update", "--detach", "--force", "mover")
+	s.awaitFile("nfs/visits", "w1\nm1\nm1\n")
+}
+
 // moves has a task write a private file on one node, and its successor add to it on the other.
 func (s *nas) moves() {
 	s.create("mover", `umask 077; echo $NODE >>/data/visits`, s.nfs("/", "nfsvers=4.2"))
-	s.create("old", `grep ' /data ' /proc/mounts >/data/mounts`, s.nfs(s.dir+"/nfs", "nolock,soft,rw"))
 	s.create("missing", "true", s.nfs("/none", "vers=4.1"))
 	s.awaitFile("nfs/visits", "w1\n")
 	s.m.Ctl("service", "update", "--detach", "--constraint-rm", "node.hostname==w1", "--constraint-add", "node.hostname==m1", "mover")
 	s.awaitFile("nfs/visits", "w1\nm1\n")
-	s.awaitFile("nfs/mounts", "nfs rw,nosuid,nodev,relatime,vers=3")
 	s.awaitTask("missing", "the server has no such share")
 	if out := s.m.Ctl("volume", "ls", "--quiet"); strings.TrimSpace(out) != "" {
 		s.t.Errorf("volume ls = %q, want no volume", out)
