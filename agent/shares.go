@@ -20,7 +20,8 @@ const sharesPause = time.Second
 type shares struct {
 	silent    []string        // the servers that do not answer
 	allowedBy *api.TaskPolicy // the latest policy that the shares were checked against
-	refusal   string          // the task's error, if it was stopped for a share that the list forbids
+	// the task's error, if it was stopped for a share that the list forbids
+	refusal string
 }
 
 // problem names the silent servers for the task's status.

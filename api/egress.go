@@ -51,6 +51,20 @@ func RefusesHostNetwork(applyVersion uint32, zone HostNetworkRules, service stri
 	return spec.SharesHostNetwork() && ForbidsHostNetworkAt(applyVersion, zone) && !allowed
 }
 
+// HostNetworkRefusal returns the error for a service that RefusesHostNetwork refuses. For a
+// protected service, the hint names the allowance, so that an admin does not open the whole zone.
+func HostNetworkRefusal(name string, zone HostNetworkRules, service string) error {
+	why, hint := "", "add --network NAME or --publish; or --network bridge, if the service needs only the outside world"
+	if !zone.GetHostNetworkForbidden() {
+		why = ", which would bypass its egress list"
+	}
+	if zone.GetTaskPolicy().Protected(service) != nil {
+		hint += ". To allow the host network for this service alone, run " +
+			"`wardenctl zone update --protect " + service + " --host-network allow " + name + "`"
+	}
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network%s", name, why), hint)
+}
+
 // UsesEngineBridge reports whether a task is on the default bridge of a Docker Engine, as the
 // images of services from before warden.NetworksVersion are.
 func (s *TaskSpec) UsesEngineBridge() bool { return s.GetNetwork() == nil && !s.SharesHostNetwork() }

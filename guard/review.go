@@ -66,7 +66,7 @@ func (c *Charter) CheckRunnable(o *Order) error {
 		return err
 	}
 	if api.RefusesHostNetwork(warden.ApplyVersion, c.rules, o.Service, o.Spec.Task) {
-		return warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network", c.zone)
+		return api.HostNetworkRefusal(c.zone, c.rules, o.Service)
 	}
 	if err := taskspec.RefuseGuardedAudiences(o.Spec.Task.GetIdentity().GetAudiences()); err != nil {
 		return err

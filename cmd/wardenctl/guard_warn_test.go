@@ -347,6 +347,8 @@ func TestSignedEgressListWarnsOfTheHostNetwork(t *testing.T) {
 		k.output("service create --zone pci " + service + " host true")
 	}
 	out := k.output("zone update --egress listed pci")
+	k.output("zone update --protect probe pci")
+	k.refuses("service create --zone pci --name probe host true", "zone update --protect probe --host-network allow pci")
 	if !strings.Contains(out, "service onhost cannot start new tasks") || strings.Count(out, "does not limit the running tasks") != 1 ||
 		!strings.Contains(out, "does not limit the running tasks of service onhost") {
 		t.Errorf("zone update --egress listed prints %q, want warnings about service onhost alone", out)

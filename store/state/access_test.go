@@ -463,7 +463,8 @@ func (e estate) drawCommand(t *rapid.T) ops {
 		return ops{drawn(t, ops{store.Put(e.newVolume(drawn(t, v.Nodes()).Id, name), 0), remove(volume), put(volume, func(v *api.Volume) { v.Removing = true })})}
 	case 10:
 		token := storetest.Token(api.Role(rapid.IntRange(1, 2).Draw(t, "role")))
-		token.Zone, token.ExpiresNs = zone.Draw(t, "zone"), e.now+int64(time.Minute) // A login mints no token that outlasts it.
+		// A login mints no token that outlasts it.
+		token.Zone, token.ExpiresNs = zone.Draw(t, "zone"), e.now+int64(time.Minute)
 		old := drawn(t, v.Tokens())
 		return ops{drawn(t, ops{store.Put(token, 0), remove(old), put(old, func(t *api.Token) { t.RevokedNs++ })})}
 	case 11, 12:

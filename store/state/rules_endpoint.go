@@ -21,7 +21,7 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 	zone := x.zoneNamed(task.GetZone())
 	if api.RefusesHostNetwork(x.version(), zone, spec.GetName(), task) &&
 		(old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
-		return errHostForbidden(zone)
+		return api.HostNetworkRefusal(zone.GetName(), zone, spec.GetName())
 	}
 	endpoint := spec.Endpoint()
 	endpoint.Replicas, endpoint.ApplyVersion = spec.GetReplicas(), x.version()
@@ -36,15 +36,6 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 		return err
 	}
 	return assignPorts(x, old, next)
-}
-
-func errHostForbidden(zone *api.Zone) error {
-	why := ""
-	if !zone.GetHostNetworkForbidden() {
-		why = ", which would bypass its egress list"
-	}
-	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network%s", zone.GetName(), why),
-		"add --network NAME or --publish; or --network bridge, if the service needs only the outside world")
 }
 
 // publishable refuses published ports if all networks of the service are internal, or if a port

@@ -303,7 +303,7 @@ func taskPolicy(x *tx, zone string) *api.TaskPolicy {
 func joinNetworks(x *tx, node *api.Node, next *api.Task) error {
 	zone := x.zoneNamed(node.GetZone())
 	if api.RefusesHostNetwork(x.version(), zone, next.GetServiceName(), next.GetSpec()) {
-		return errHostForbidden(zone)
+		return api.HostNetworkRefusal(zone.GetName(), zone, next.GetServiceName())
 	}
 	if zone.GetTaskPolicy().At(x.version()).GetEgressListed() && node.GetDescription().GetApplyVersion() < warden.EgressVersion {
 		return warden.Errorf(warden.CodeNoFit, "", "node %s is too old for the egress list of zone %s", node.GetHostname(), zone.GetName())

@@ -172,7 +172,8 @@ func FlagError(cmd *cobra.Command, err error) error {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s", r.Error()), r.hint)
 	}
 	text := plainNumber(err).Error()
-	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok { // The value may be a whole file.
+	// The value may be a whole file.
+	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		text = strings.Replace(text, strconv.Quote(bad.GetValue()), strconv.Quote(warden.Clip(bad.GetValue())), 1)
 	}
 	return Usage(cmd, "%s", text)
