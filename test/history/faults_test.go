@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -81,18 +82,11 @@ var faults = []fault{
 	}},
 	// by less than what a manager refuses to work with
 	{name: "clocks differ", do: func(c *client) {
-		for _, m := range c.members {
-			m.Skew(time.Duration(c.rand.IntN(8000)-4000) * time.Millisecond)
-		}
-		c.hold(c.while())
-		c.skewed(0, c.members...)
+		c.skewed(c.members, func() time.Duration { return time.Duration(c.rand.IntN(8000)-4000) * time.Millisecond })
 	}},
 	// while commands are ahead of the others' clocks they refuse, then go on
 	{name: "a clock is out", do: func(c *client) {
-		m := c.drawn(c.managers, 1)[0]
-		c.skewed(time.Duration(c.rand.IntN(2)*30-15)*time.Second, m)
-		c.hold(c.while())
-		c.skewed(0, m)
+		c.skewed(c.drawn(c.managers, 1), func() time.Duration { return time.Duration(c.rand.IntN(2)*30-15) * time.Second })
 	}},
 	{name: "full disk", do: func(c *client) {
 		m := c.drawn(c.managers, 1)[0]
@@ -121,10 +115,17 @@ func (c *client) while() time.Duration {
 	return time.Second + time.Duration(c.rand.IntN(2000))*time.Millisecond
 }
 
-func (c *client) skewed(d time.Duration, members ...*member) {
+// skewed sets the clock of each member wrong for a while.
+func (c *client) skewed(members []*member, by func() time.Duration) {
+	c.clocksRight.Store(math.MaxInt64)
 	for _, m := range members {
-		m.Skew(d)
+		m.Skew(by())
 	}
+	c.hold(c.while())
+	for _, m := range members {
+		m.Skew(0)
+	}
+	c.clocksRight.Store(time.Now().UnixNano())
 }
 
 func (c *client) healed() {

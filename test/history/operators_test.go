@@ -55,13 +55,13 @@ const (
 // operatorState is the state of an operator.
 type operatorState struct {
 	Grant  string // one of the grants above, or removed
-	EndsNs uint64 // of the grant ending
+	EndsNs uint64 // when the grant ends, if Grant is ending
 }
 
 // operatorModel allows an operator's call to succeed only at a moment at which the operator has the
 // grant for it. A refusal proves nothing: a manager that is behind refuses by the grants that it
-// knows. The Number of a grant is its end, and the Number of an operator's call is its begin, both
-// in Unix nanoseconds.
+// knows. The Number of a grant is its end, and the Number of an operator's call is its start time,
+// both in Unix nanoseconds.
 var operatorModel = func() porcupine.Model {
 	m := model(operatorState{Grant: deploys}, func(s operatorState, c call) (operatorState, uint64, warden.Code) {
 		switch {
@@ -260,6 +260,9 @@ func (c *client) work(at *member, o *operator) bool {
 		_, err = control.CreateConfig(ctx, &api.CreateSecretRequest{Name: fmt.Sprint(o.name, ".", c.tags.Add(1)), Zones: []string{desk}, Data: []byte("text")})
 	} else {
 		_, err = control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_ZONE, References: []string{desk}})
+	}
+	if int64(what.Number) < c.clocksRight.Load() {
+		what.Number = 0 // A manager whose clock is behind rightly honours a grant for longer.
 	}
 	out, sent := c.outcome(err)
 	if sent && !out.Unknown {

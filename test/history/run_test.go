@@ -78,6 +78,8 @@ type run struct {
 	diskFull          atomic.Bool // somewhere: calls may fail for that
 	// when it was not any more, in ns since 1970: calls that began before may fail yet
 	diskFreed atomic.Int64
+	// since when all clocks are right, in ns since 1970; the far future while one is skewed
+	clocksRight atomic.Int64
 
 	mu       sync.Mutex        // guards all below
 	secret   map[string]string // what nobody may find anywhere, and what it is
