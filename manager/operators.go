@@ -213,7 +213,7 @@ func judgeConnection(v *store.View, o door.Operator, now time.Time) (until time.
 		return record.NextEnd(until), judgeGrants(record, o)
 	}
 	if o.Person != "" {
-		err = warden.Hint(err, "log in again with `wardenctl login --oidc "+api.IssuerOf(o.Person)+"`, and the same --context if you gave one")
+		err = warden.Hint(err, "log in again with `wardenctl login --oidc "+api.IssuerOf(o.Person)+"`; if this command had --context, add it there")
 	}
 	return until, err
 }

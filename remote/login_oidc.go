@@ -35,7 +35,8 @@ type OIDCLogin struct {
 	// there are none, both come from the context of an earlier login with this issuer.
 	RootHash  [32]byte
 	Addresses []string
-	// Chosen is the context that the user works in. Of several earlier logins, it is renewed first.
+	// Chosen is the context that the user has asked for, or "". A login without addresses stays in
+	// that context's cluster, and renews that context if several fit.
 	Chosen string
 	// Token is the ID token. If it is empty, Request is called to get one for the key with the
 	// hash.
@@ -108,14 +109,22 @@ func (f Folder) LoginOIDC(ctx context.Context, name string, l OIDCLogin) (string
 }
 
 // earlierLogin returns the context that a login without addresses renews: the named one, the chosen
-// one, the current one, or the only one that fits. For a new name or operator, it returns no name,
-// and a context that knows the way to the issuer's cluster.
+// one, the current one, or the only one that fits. If none fits, it returns an empty name and the
+// newest context with this issuer, which supplies the root and the addresses.
 func (f Folder) earlierLogin(name string, l OIDCLogin) (string, *Context, error) {
 	names, _ := f.Names()
+	cluster := ""
+	if cmp.Or(l.Chosen, Default) != Default && !slices.Contains(names, name) {
+		chosen, err := f.Read(l.Chosen)
+		if err != nil {
+			return "", nil, err
+		}
+		cluster = chosen.ClusterID
+	}
 	fitting, clusters := map[string]*Context{}, map[string]*Context{}
 	for _, n := range names {
 		c, err := f.Read(n)
-		if err != nil || c.Issuer != l.Issuer {
+		if err != nil || c.Issuer != l.Issuer || cmp.Or(cluster, c.ClusterID) != c.ClusterID {
 			continue
 		}
 		if cmp.Or(name, n) == n && cmp.Or(l.Operator, c.Operator) == c.Operator {
@@ -131,7 +140,6 @@ func (f Folder) earlierLogin(name string, l OIDCLogin) (string, *Context, error)
 			return n, c, nil
 		}
 	}
-	why := "the first login"
 	switch {
 	case len(fitting) > 1:
 		return "", nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "several contexts were made with issuer %s", l.Issuer),
@@ -139,9 +147,10 @@ func (f Folder) earlierLogin(name string, l OIDCLogin) (string, *Context, error)
 	case len(clusters) == 1:
 		return "", slices.Collect(maps.Values(clusters))[0], nil
 	case len(clusters) > 1:
-		why = "several clusters have an issuer " + l.Issuer + ", so a new context"
+		return "", nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "no context fits, and you use issuer %s at several clusters", l.Issuer),
+			"check --name and --as against `wardenctl context ls`; for a new context, choose its cluster with --context")
 	}
-	return "", nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s needs --root-hash and the address of a manager", why),
+	return "", nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the first login needs --root-hash and the address of a manager"),
 		"an admin gets the whole command from `wardenctl oidc ls --format '{{.Login}}'`")
 }
 

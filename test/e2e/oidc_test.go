@@ -90,6 +90,15 @@ func TestOIDC(t *testing.T) {
 	crowdLogsIn(t, c.Dir, remote.OIDCLogin{Issuer: "forge", Addresses: []string{m.Address}}, rootHash,
 		func() string { return p.Token(audience, nil) }, func() { invited.Ctl("config", "ls") })
 
+	// This person stays in the browser for longer than --timeout.
+	m.Ctl("oidc", "add", "corp", "--issuer", oidctest.Start(t).URL, "--client-id", "warden")
+	slow := c.Machine("laptop").Start("login", "--oidc", "corp", "--root-hash", rootHash, "--no-open", "--timeout", "3s", m.Address)
+	defer func() {
+		if said := slow.Output(); strings.Contains(said, "the browser has not returned") {
+			t.Errorf("the login with a browser says %s, want it to wait", said)
+		}
+	}()
+
 	// A stream ends with its key.
 	var brief *testcluster.Operator
 	said := cutStream(t, "config create", func(period string) *testcluster.Running {

@@ -25,7 +25,9 @@ const (
 
 const oidcLoginHelp = `With --oidc, an identity provider vouches for you instead. An admin gets that command from "wardenctl oidc add".
 The ID token comes from the first of these: --id-token-file, the variable ` + tokenVariable + `, GitHub Actions, your browser. The
-key ends within hours and does not renew. "wardenctl login --oidc ISSUER" alone repeats the login of an existing context.`
+key ends within hours and does not renew. "wardenctl login --oidc ISSUER" alone repeats the login of an existing context, which
+--context or --name can choose. With a new --name or --as, it makes a second context for the same cluster. You have ten minutes
+in the browser, which --timeout does not count.`
 
 // oidcFlags are the flags of a login with an ID token.
 type oidcFlags struct {
@@ -65,7 +67,11 @@ func (f *oidcFlags) login(c *cli.Run, cmd *cobra.Command, name string, addresses
 			return err
 		}
 	}
-	l.Chosen, _ = c.ChosenContext() // A login needs no context, so an error does not matter.
+	if c.Context != "" || os.Getenv("WARDEN_CONTEXT") != "" {
+		if l.Chosen, err = c.ChosenContext(); err != nil {
+			return err
+		}
+	}
 	if l.Token, err = f.givenToken(ctx, c, cmd); err != nil {
 		return err
 	}
