@@ -168,6 +168,13 @@ func (s *nas) awaitForbidden(service, entry string) {
 	s.awaitTask(service, "the egress list of zone default does not allow "+entry+";")
 }
 
+// keepsShare wants the service's task to read its share after its node has had time to stop it. A
+// node looks at the list once a second.
+func (s *nas) keepsShare(service string) {
+	s.t.Helper()
+	s.m.Ctl(append(append([]string{"service", "exec", service}, s.shell[1:]...), "sleep 2 && ls /data")...)
+}
+
 // listsServer gives the zone an egress list with the ports of NFS and CIFS. These entries are not
 // enough for version 3 of NFS.
 func (s *nas) listsServer() {
@@ -177,8 +184,8 @@ func (s *nas) listsServer() {
 }
 
 // unlistsServer has a task mount version 3 of NFS, and then takes away one entry after the other.
-// Each time, only the tasks that needed the entry stop. Once the list is suspended, the manager's
-// task mounts its share again.
+// Each time, only the tasks that needed the entry stop. After `--egress open`, the task on m1
+// mounts its share again.
 func (s *nas) unlistsServer() {
 	ip := s.server.IP
 	s.egress("--egress-add", ip)
@@ -186,13 +193,13 @@ func (s *nas) unlistsServer() {
 	s.awaitFile("nfs/mounts", "nfs rw,nosuid,nodev,relatime,vers=3")
 	s.egress("--egress-rm", ip)
 	s.awaitForbidden("old", ip)
-	s.awaitTask("member", "Running")
+	s.keepsShare("member")
 
 	s.egress("--egress-rm", ip+":445")
 	s.create("smb-unlisted", "true", s.cifs("files"), "--secret", "smb")
 	s.awaitForbidden("member", ip+":445/tcp")
 	s.awaitForbidden("smb-unlisted", ip+":445/tcp")
-	s.awaitTask("mover", "Running")
+	s.keepsShare("mover")
 
 	s.egress("--egress-rm", ip+":2049")
 	s.create("nfs-unlisted", "true", s.nfs("/", "vers=4.2"))
@@ -201,7 +208,7 @@ func (s *nas) unlistsServer() {
 	for _, h := range s.hosts {
 		s.awaitNoMounts(h)
 		s.await("connections:\nend", func() string {
-			return s.run(h, "sh", "-c", `echo connections:; ss -Htn state established dst $0; echo end`, ip)
+			return s.run(h, "sh", "-c", `echo connections: && ss -Htn state established dst $0 && echo end`, ip)
 		})
 	}
 	s.egress("--egress", "open")
