@@ -151,11 +151,16 @@ func TestNetworkCheckOfADeployerKnowsPortsOfHiddenServices(t *testing.T) {
 		Keys: []*api.OperatorKey{{Id: warden.NewID(), Hash: storetest.Hash(), ExpiresNs: 1 << 62}}}
 	w := newWorld(t, append(serving(storetest.Service("web", "default"), api.NetworkMode_NETWORK_MODE_OWN, nil, node), node, proxy, dan)...)
 	asDan := w.As(&api.Actor{Kind: policy.KindOperator, Id: dan.Id, Name: dan.Name, KeyId: dan.Keys[0].Id})
-	for to, note := range map[string]string{"192.0.2.1:3128": "a published port", "192.0.2.3:443": "unless a zone that you cannot see"} {
+	for to, note := range map[string]string{"192.0.2.1:3128": "a published port", "192.0.2.3:443": "a zone that you cannot see"} {
 		r, err := asDan.DiagnoseNetwork(t.Context(), &api.DiagnoseNetworkRequest{Services: []string{"web"}, Destination: to})
 		if len(r.GetFindings()) > 0 || !strings.Contains(fmt.Sprint(r.GetNotes()), note) {
 			t.Errorf("DiagnoseNetwork(web, %s) = %v, %v; want no problem and the note %q", to, r, err, note)
 		}
+	}
+	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", EgressListed: new(true)})
+	r, err := asDan.DiagnoseNetwork(t.Context(), &api.DiagnoseNetworkRequest{Services: []string{"web"}, Destination: "192.0.2.3:3128"})
+	if !strings.Contains(fmt.Sprint(r.GetFindings()), "no entry allows it, unless") {
+		t.Errorf("DiagnoseNetwork(web, an unlisted address) = %v, %v; want a refusal that allows for hidden nodes", r, err)
 	}
 }
 

@@ -84,7 +84,7 @@ func (d *diagnosis) call(s *api.Service, zone *api.Zone, call egress.Rule) {
 	}
 	unless := ""
 	if !d.v.SeesAllZones() {
-		unless = ", unless a zone that you cannot see has that address"
+		unless = ", unless the address belongs to a zone that you cannot see"
 	}
 	switch {
 	case !to.Is4():
@@ -113,7 +113,7 @@ func (d *diagnosis) call(s *api.Service, zone *api.Zone, call egress.Rule) {
 		if entry, found := list.Find(call); found {
 			d.note("egress", "the entry %s in the egress list of zone %s allows %s%s", entry, zone.GetName(), call, unless)
 		} else {
-			refuse("egress", egress.Remedy(zone.GetName(), call), "zone "+zone.GetName()+" has --egress listed, and no entry allows it")
+			refuse("egress", egress.Remedy(zone.GetName(), call), "zone "+zone.GetName()+" has --egress listed, and no entry allows it"+unless)
 		}
 	}
 }
