@@ -174,7 +174,7 @@ func FlagError(cmd *cobra.Command, err error) error {
 	text := plainNumber(err).Error()
 	// The value may be a whole file.
 	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		text = strings.Replace(text, strconv.Quote(bad.GetValue()), strconv.Quote(warden.Clip(bad.GetValue())), 1)
+		text = strings.ReplaceAll(text, strconv.Quote(bad.GetValue()), strconv.Quote(warden.Clip(bad.GetValue())))
 	}
 	return Usage(cmd, "%s", text)
 }
