@@ -77,7 +77,7 @@ func (s *shares) obeyEgress(t *task, user executor.ShareUser) {
 		if s.allowedBy = policy; !list.Allows(call) && !t.stopping {
 			t.a.cfg.Logger.Info("stopping a task whose share the egress list forbids", "task_id", t.id, "share", call.String())
 			zone := cmp.Or(t.record, t.signed.Task).GetSpec().GetZone()
-			s.refusal = "stopped because of a share: " + egress.Refusal(zone, call).Error()
+			s.refusal = "stopped because its share is no longer allowed: " + egress.Refusal(zone, call).Error()
 			t.order(false)
 		}
 	}

@@ -44,8 +44,8 @@ func ForbidsHostNetworkAt(applyVersion uint32, zone HostNetworkRules) bool {
 	return zone.GetHostNetworkForbidden() || applyVersion >= warden.EgressVersion && zone.GetTaskPolicy().GetEgressListed()
 }
 
-// RefusesHostNetwork reports whether the spec asks for the host network, the zone forbids that at
-// the apply version, and the service has no allowance for it.
+// RefusesHostNetwork reports whether the zone refuses the spec because it uses the host network. A
+// protected service's allowance lifts the ban.
 func RefusesHostNetwork(applyVersion uint32, zone HostNetworkRules, service string, spec *TaskSpec) bool {
 	allowed := applyVersion >= warden.ProtectedVersion && zone.GetTaskPolicy().Protected(service).GetHostNetwork()
 	return spec.SharesHostNetwork() && ForbidsHostNetworkAt(applyVersion, zone) && !allowed

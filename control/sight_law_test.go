@@ -29,7 +29,7 @@ import (
 // TestOtherZonesChangeNoAnswer holds the law of docs/reference/roles.md. Two clusters agree in what
 // alice may see. They differ in the other zones, in what happens there, and in the values that
 // alice may not read. Alice makes every call of Control in both, and watches the events meanwhile.
-// She is any kind of caller.
+// Each run draws what kind of caller she is.
 func TestOtherZonesChangeNoAnswer(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {

@@ -3,8 +3,8 @@
 //
 // A zone's use depends only on the records that exist, so a replica that has loaded a snapshot
 // agrees with one that has applied the log. It counts what specs ask for, and never the tasks that
-// exist, so no quota refuses the orchestrator a task. Only the volumes that tasks create count
-// without being judged; see [Ledger.KeepsLabels].
+// exist, so no quota refuses the orchestrator a task. Volumes that tasks create count towards the
+// use, but no quota refuses them; see [Ledger.KeepsLabels].
 //
 // All replicas must count and decide alike. A change of this package's rules needs a higher
 // warden.ApplyVersion.

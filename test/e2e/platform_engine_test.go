@@ -40,7 +40,7 @@ func TestProtectedServiceOnAnEngine(t *testing.T) {
 	w.Join(m.Token("--zone", "shop", "worker"), m)
 	m.Ctl("zone", "update", "--protect", "agent", "--bind-mount-add", logs, "shop")
 	const allow = "zone update --protect agent --host-network allow shop"
-	wantSaid(t, m, 3, "`wardenctl "+allow+"`", "service create --no-resolve-image --zone shop --name agent --network host "+image)
+	wantRefusal(t, m, allow, strings.Fields("service create --no-resolve-image --zone shop --name agent --network host "+image)...)
 	m.Ctl(strings.Fields(allow)...)
 	mount := "--mount type=bind,src=" + logs + ",dst=/logs,readonly "
 	m.Ctl(strings.Fields("service create --detach --no-resolve-image --zone shop --name agent --stop-grace-period 0s --network host " +

@@ -63,7 +63,7 @@ func List(ctx context.Context, s *core.Call, r *api.ListRequest) (*api.ListReply
 			cv.Data = nil
 			o = store.Wrap(cv)
 		}
-		// The same holds for the entries of egress lists.
+		// A full list also omits the entries of egress lists, which might not fit.
 		if z := o.GetZone(); len(z.GetTaskPolicy().GetEgressAllowed()) > 0 && len(r.References) == 0 {
 			z = api.Shallow(z)
 			z.TaskPolicy = api.Shallow(z.TaskPolicy)
