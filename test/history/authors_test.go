@@ -172,6 +172,9 @@ func (a *authors) check(c *api.Command) error {
 		// new keys after the removal of a manager
 		case actor.Kind == "node" && (op.GetUseToken() != nil || kind == api.Kind_KIND_NODE && record.GetId() == actor.Name):
 		// its join
+		case actor.Kind == "system" && actor.Name == "grants" && kind == api.Kind_KIND_OPERATOR &&
+			record != nil && len(op.GetPut().GetObject().GetOperator().GetGrants()) == 0:
+		// the end of a grant, which is its operator's only one
 		case actor.Kind == "system" && ofSystem(kind, record != nil):
 		default:
 			return fmt.Errorf("%s %s did what nobody asked for: %s", actor.Kind, actor.Name, kind)

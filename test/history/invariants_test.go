@@ -282,7 +282,9 @@ func (c *client) readEverything() {
 		for _, n := range c.nodes.ever() {
 			c.must(func() bool { return c.readNodes(at, n) })
 		}
-		c.must(func() bool { return c.readZones(at) })
+		for _, zone := range c.zones.names() {
+			c.must(func() bool { return c.readZone(at, zone) })
+		}
 		c.must(func() bool { return c.readNetworks(at) })
 		c.must(func() bool { return c.readPorts(at) })
 		c.must(func() bool { return c.readCluster(at) })

@@ -24,5 +24,5 @@ func (c *client) raceForQuota(at *member, zone string) bool {
 		both.Go(func() { other.bind(at, zone, false) })
 	}
 	both.Wait()
-	return c.readZones(at)
+	return c.readZone(at, zone)
 }

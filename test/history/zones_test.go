@@ -128,7 +128,7 @@ func (c *client) zone(at *member) bool {
 	zone := c.zones.pick(c.rand.IntN).name
 	switch n := c.rand.IntN(100); {
 	case n < 15:
-		return c.readZones(at)
+		return c.readZone(at, zone)
 	case n < 25:
 		_, sent := c.declare(at, zone)
 		return sent
@@ -187,7 +187,7 @@ func (c *client) changeLists(at *member, zone string) bool {
 		both.Go(func() { other.changeList(at, zone, entry, allows) })
 	}
 	both.Wait()
-	return c.readZones(at)
+	return c.readZone(at, zone)
 }
 
 func (c *client) changeList(at *member, zone string, entry int, allows bool) {
@@ -318,8 +318,9 @@ func (c *client) settlers(at *member, zone string) bool {
 	return sent
 }
 
-func (c *client) readZones(at *member) bool {
-	return readAll(c, at, api.Kind_KIND_ZONE, "zone/", nil, c.zones, func(reply *api.ListReply) map[string]any {
+// readZone names the zone, because a list of all zones lacks the entries of egress lists.
+func (c *client) readZone(at *member, zone string) bool {
+	return readAll(c, at, api.Kind_KIND_ZONE, "zone/", []string{zone}, c.zones, func(reply *api.ListReply) map[string]any {
 		states := map[string]any{}
 		for _, o := range reply.Objects {
 			s, p := zoneState{Declared: true}, o.GetZone().GetTaskPolicy()
