@@ -95,7 +95,9 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 	// All of a machine is one thread here, and other tests run beside it. With autogroups, a nice
 	// value counts only within a session: see sched(7).
 	const favoured = `test ! -e /proc/self/autogroup || echo -5 >/proc/self/autogroup; exec nice -n -5 "$@"`
-	cmd := exec.CommandContext(ctx, "sh", "-c", favoured, "sh", kernel, fmt.Sprintf("mem=%dM", memory>>20), "uml_dir="+dir+"/", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro",
+	running, kill := context.WithCancel(ctx)
+	defer kill()
+	cmd := exec.CommandContext(running, "sh", "-c", favoured, "sh", kernel, fmt.Sprintf("mem=%dM", memory>>20), "uml_dir="+dir+"/", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro",
 		"quiet", "con=null", "con0=fd:0,fd:1", "init="+filepath.Join(dir, "boot"), "--", dir)
 	if g.Own {
 		group, remove, err := ownGroup()
@@ -107,26 +109,44 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 		attr.UseCgroupFD, attr.CgroupFD = true, int(group.Fd())
 		cmd = exec.CommandContext(ctx, filepath.Join(dir, "boot"), dir)
 	}
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
+	out := &screen{kill: kill}
+	cmd.Stdout, cmd.Stderr = out, out
 	cmd.Env = append(os.Environ(), "TMPDIR="+memoryDir(dir))
 	cmd.SysProcAttr = attr
 	cmd.WaitDelay = 10 * time.Second
 	// a container that powers off is killed
-	if err := cmd.Run(); err != nil && (!g.Own || ctx.Err() != nil) {
-		return nil, out.Bytes(), errors.Join(ctx.Err(), err)
+	if err := cmd.Run(); err != nil && !out.halted && (!g.Own || ctx.Err() != nil) {
+		return nil, out.text, errors.Join(ctx.Err(), err)
 	}
 	failed = map[string]string{}
 	for _, job := range g.Jobs {
 		status, err := os.ReadFile(filepath.Join(dir, job.Name+".status"))
 		if err != nil {
-			return nil, out.Bytes(), fmt.Errorf("the guest ended before job %s did", job.Name)
+			return nil, out.text, fmt.Errorf("the guest ended before job %s did", job.Name)
 		}
 		if string(status) != "ok" {
 			failed[job.Name] = string(status)
 		}
 	}
-	return failed, out.Bytes(), nil
+	return failed, out.text, nil
+}
+
+// screen collects a guest's console, and kills the kernel once that has halted. The kernel's
+// process sometimes stays after its last line.
+type screen struct {
+	text   []byte
+	halted bool
+	kill   func()
+}
+
+func (s *screen) Write(p []byte) (int, error) {
+	const last = "reboot: System halted"
+	unseen := max(0, len(s.text)-len(last))
+	if s.text = append(s.text, p...); bytes.Contains(s.text[unseen:], []byte(last)) {
+		s.halted = true
+		s.kill()
+	}
+	return len(p), nil
 }
 
 // ownGroup makes a v2 cgroup for a container. remove takes it away with all that its systemd has
