@@ -33,8 +33,8 @@ func (v *View) Index() uint64 { return v.index }
 // resets the time.
 func (v *View) Time() int64 { return v.time }
 
-// AsOf returns the view with its time advanced to now. Authorise and its relatives need such a
-// view, because a grant may have ended since the last command.
+// AsOf returns the view with its time advanced to now. Call it before Authorise, AuthoriseExec or
+// AuthorisePull, because a grant may have ended since the last command.
 func (v *View) AsOf(now int64) *View {
 	later := *v
 	later.time = max(v.time, now)

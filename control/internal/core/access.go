@@ -54,6 +54,11 @@ func (s *Call) Authorise(v *store.View, ops ...*api.Operation) error {
 	return Denied(v.AsOf(time.Now().UnixNano()).Authorise(s.Actor, ops))
 }
 
+// AuthoriseExec refuses a caller whose grants do not allow a command in the task.
+func (s *Call) AuthoriseExec(v *store.View, t *api.Task) error {
+	return Denied(v.AsOf(time.Now().UnixNano()).AuthoriseExec(s.Actor, t))
+}
+
 // Owns refuses a record that the caller sees but may not change. Plans call Owns first, so that the
 // caller hears of the missing grant instead of some other obstacle.
 func (s *Call) Owns(v *store.View, r store.Record) error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strconv"
 	"sync/atomic"
-	"time"
 
 	"warden"
 	"warden/api"
@@ -70,11 +69,11 @@ func (e *execution) checkAttach(v *store.View) error {
 			return err
 		}
 	}
-	denial := v.AsOf(time.Now().UnixNano()).AuthoriseExec(e.call.Actor, e.task)
+	denial := e.call.AuthoriseExec(v, e.task)
 	// A program waits for its slowest client, so a client that only reads could still halt a
 	// protected service.
 	if denial != nil && v.Zone(e.task.GetSpec().GetZone()).GetTaskPolicy().At(v.ApplyVersion()).Protects(e.task.GetServiceName()) {
-		return core.Denied(denial)
+		return denial
 	}
 	e.start.Steers = denial == nil
 	if err := e.checkAlive(warden.RunVersion, "attach"); !errors.Is(err, errNoNode) || !e.onItsWay() || e.task.GetNodeId() != "" {

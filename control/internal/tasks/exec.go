@@ -112,8 +112,8 @@ func (e *execution) checkExec(v *store.View) error {
 
 // mayAct returns a denial unless both the caller's grants and the task's zone allow exec.
 func (e *execution) mayAct(v *store.View) error {
-	if err := v.AsOf(time.Now().UnixNano()).AuthoriseExec(e.call.Actor, e.task); err != nil {
-		return core.Denied(err)
+	if err := e.call.AuthoriseExec(v, e.task); err != nil {
+		return err
 	}
 	zone := e.task.GetSpec().GetZone()
 	if err := v.Zone(zone).GetTaskPolicy().CheckExec(zone); err != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"strconv"
-	"time"
 
 	"warden"
 	"warden/api"
@@ -46,8 +45,8 @@ func (t *target) checkSignal(v *store.View) error {
 	if err := t.find(v); err != nil {
 		return err
 	}
-	if err := v.AsOf(time.Now().UnixNano()).AuthoriseExec(t.call.Actor, t.task); err != nil {
-		return core.Denied(err)
+	if err := t.call.AuthoriseExec(v, t.task); err != nil {
+		return err
 	}
 	return t.checkAlive(warden.RunVersion, "signals for tasks")
 }
