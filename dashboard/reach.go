@@ -60,9 +60,8 @@ func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 	default:
 		say("All of its networks are internal, so its tasks can call neither published ports nor hosts outside the cluster.")
 	}
-	i := slices.IndexFunc(s.zones, func(z *api.Zone) bool { return z.GetName() == row.Zone })
-	if row.Net == netOwn && i >= 0 && len(s.zones[i].GetHostPorts()) > 0 {
-		say("Its zone lets the tasks call these ports of their own node: " + strings.Join(hostPorts(s.zones[i]), ", ") + ".")
+	if zone := s.zoneNamed(row.Zone); row.Net == netOwn && len(zone.GetHostPorts()) > 0 {
+		say("Its zone lets the tasks call these ports of their own node: " + strings.Join(hostPorts(zone), ", ") + ".")
 	}
 	if slices.ContainsFunc(specs, func(old *api.TaskSpec) bool {
 		return netOf(old) != row.Net || !slices.Equal(old.NetworkIDs(), specs[0].NetworkIDs())
@@ -85,7 +84,13 @@ func (s *scene) hasEgress(spec *api.TaskSpec) bool {
 
 // obeysList reports whether an egress list limits the tasks of the spec.
 func (s *scene) obeysList(spec *api.TaskSpec) bool {
-	return spec.OwnNetwork() && slices.ContainsFunc(s.zones, func(z *api.Zone) bool {
-		return z.GetName() == spec.GetZone() && z.GetTaskPolicy().GetEgressListed()
-	})
+	return spec.OwnNetwork() && s.zoneNamed(spec.GetZone()).GetTaskPolicy().GetEgressListed()
+}
+
+// zoneNamed returns the zone, or nil if the operator does not see it.
+func (s *scene) zoneNamed(name string) *api.Zone {
+	if i := slices.IndexFunc(s.zones, func(z *api.Zone) bool { return z.GetName() == name }); i >= 0 {
+		return s.zones[i]
+	}
+	return nil
 }
