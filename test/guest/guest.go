@@ -97,7 +97,8 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 	const favoured = `test ! -e /proc/self/autogroup || echo -5 >/proc/self/autogroup; exec nice -n -5 "$@"`
 	running, kill := context.WithCancel(ctx)
 	defer kill()
-	cmd := exec.CommandContext(running, "sh", "-c", favoured, "sh", kernel, fmt.Sprintf("mem=%dM", memory>>20), "uml_dir="+dir+"/", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro",
+	cmd := exec.CommandContext(running, "sh", "-c", favoured, "sh", kernel, fmt.Sprintf("mem=%dM", memory>>20), "uml_dir="+dir+"/",
+		"root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro",
 		"quiet", "con=null", "con0=fd:0,fd:1", "init="+filepath.Join(dir, "boot"), "--", dir)
 	if g.Own {
 		group, remove, err := ownGroup()
@@ -131,8 +132,8 @@ func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, c
 	return failed, out.text, nil
 }
 
-// screen collects a guest's console, and kills the kernel once that has halted. The kernel's
-// process sometimes stays after its last line.
+// screen collects the output of a guest's console. It kills the kernel's process when the kernel
+// reports its halt, because that process does not always exit by itself.
 type screen struct {
 	text   []byte
 	halted bool
