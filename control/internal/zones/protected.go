@@ -46,6 +46,11 @@ func protectionChange(v *store.View, op string, r *api.UpdateZoneRequest, now, n
 		}
 		warnings = append(warnings, "service "+name+" is in zone "+zone+", where this protection does not apply")
 	}
+	// Ending the open streams would not be enough, because a command can leave a process behind.
+	if !now.TaskPolicy.Protects(name) && hasTasks(v, name, next.Name) {
+		warnings = append(warnings, "the team's earlier commands and attached clients stay in the running tasks of service "+name+
+			"; replace those tasks with `wardenctl service update --force "+name+"`")
+	}
 	if len(next.TaskPolicy.Protected(name).Allowance()) > 0 {
 		warnings = append(warnings, report.Line("these nodes get no tasks of service "+name+" until they are upgraded: ",
 			olderNodes(v, next, warden.ProtectedVersion), "")...)
