@@ -261,7 +261,8 @@ func TestEachCallerHasAnAssuredShare(t *testing.T) {
 				t.Errorf("request %d of a late caller = %v, want only %d to begin", i, err, q.assured)
 			}
 		}
-		time.AfterFunc(time.Second, func() { join(0).end(0); join(1).end(0); join(1).end(0) })
+		// The caller's own request ends last: it wakes the waiter, which needs room in the total.
+		time.AfterFunc(time.Second, func() { join(1).end(0); join(1).end(0); join(0).end(0) })
 		if err := join(0).begin(t.Context(), time.Minute); err != nil {
 			t.Errorf("a request that has waited for its turn = %v", err)
 		}
