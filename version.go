@@ -147,6 +147,8 @@ const (
 	RestoredExposuresVersion = 13
 	// LogsUntilVersion lets a reader of logs name the end of a period.
 	LogsUntilVersion = 13
+	// CopyVersion lets operators copy the files of a task, and list its processes.
+	CopyVersion = 13
 	// DisksVersion lets a node report that its disk is short of space.
 	DisksVersion = 13
 	// LostVolumesVersion records that a task has lost its volume, and lets nodes name the volumes
@@ -155,6 +157,10 @@ const (
 	// PruneVersionsVersion removes the oldest unused version of a secret or config to make room for
 	// a new one.
 	PruneVersionsVersion = 13
+	// AsPostedVersion stores what Docker's API needs to return objects as they were posted. It
+	// records whether a spec had a label for zones, and whether an update changed nothing. It also
+	// stores the command that an image supplies, and ForceRotate.
+	AsPostedVersion = 13
 	// AuthorsVersion records who has created a service, secret or config, and which maintainer has
 	// removed a node as compromised.
 	AuthorsVersion = 13
@@ -186,10 +192,15 @@ const (
 	AudiencesVersion = 13
 	// VolumeTransferVersion adds the backup, the restore and the move of a volume.
 	VolumeTransferVersion = 13
+	// ComposeVersion adds what Compose needs: a container can be renamed, and a volume records
+	// that its client has named no node.
+	ComposeVersion = 13
 	// QuotasVersion adds the quotas of zones.
 	QuotasVersion = 13
 	// CountsVersion counts the restarts and the memory kills of each service.
 	CountsVersion = 13
+	// PortRangesVersion lets a service name the range from which the cluster chooses a port.
+	PortRangesVersion = 13
 	// NetworkSharesVersion adds volumes on NFS and CIFS servers, and the servers that a zone
 	// allows.
 	NetworkSharesVersion = 13
@@ -199,4 +210,8 @@ const (
 	OwnedVersion = 13
 	// EgressVersion lets a zone list the addresses outside the cluster that its tasks may reach.
 	EgressVersion = 13
+	// EarlyPeersVersion lets the tasks of a service find each other before they are ready.
+	EarlyPeersVersion = 13
+	// HostMountsVersion lets a zone allow the node's /sys at /sys, and mounts that propagate.
+	HostMountsVersion = 13
 )

@@ -241,6 +241,7 @@ type Operation struct {
 	//	*Operation_BeginRound
 	//	*Operation_EndRound
 	//	*Operation_HoldVolume
+	//	*Operation_NoteRepost
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -490,6 +491,15 @@ func (x *Operation) GetHoldVolume() *HoldVolume {
 	return nil
 }
 
+func (x *Operation) GetNoteRepost() *NoteRepost {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_NoteRepost); ok {
+			return x.NoteRepost
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -593,6 +603,10 @@ type Operation_HoldVolume struct {
 	HoldVolume *HoldVolume `protobuf:"bytes,75,opt,name=hold_volume,json=holdVolume,proto3,oneof"`
 }
 
+type Operation_NoteRepost struct {
+	NoteRepost *NoteRepost `protobuf:"bytes,140,opt,name=note_repost,json=noteRepost,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -638,6 +652,8 @@ func (*Operation_BeginRound) isOperation_Of() {}
 func (*Operation_EndRound) isOperation_Of() {}
 
 func (*Operation_HoldVolume) isOperation_Of() {}
+
+func (*Operation_NoteRepost) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -1558,6 +1574,60 @@ func (x *Rebalance) GetExpect() uint64 {
 	return 0
 }
 
+// NoteRepost sets Service.reposted_version, unless the service's version has changed. It
+// changes neither the service's version nor its tasks.
+type NoteRepost struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteRepost) Reset() {
+	*x = NoteRepost{}
+	mi := &file_command_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteRepost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteRepost) ProtoMessage() {}
+
+func (x *NoteRepost) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteRepost.ProtoReflect.Descriptor instead.
+func (*NoteRepost) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *NoteRepost) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *NoteRepost) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // CountNodes stores the number of nodes that are eligible for a global service. The store skips the
 // operation if the service is gone.
 type CountNodes struct {
@@ -1570,7 +1640,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1652,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1665,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{18}
+	return file_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -1624,7 +1694,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1706,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1719,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{19}
+	return file_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -1670,7 +1740,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1682,7 +1752,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1695,7 +1765,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{20}
+	return file_command_proto_rawDescGZIP(), []int{21}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -1716,7 +1786,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1798,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1811,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{21}
+	return file_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -1806,7 +1876,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1818,7 +1888,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1831,7 +1901,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{22}
+	return file_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1921,7 +1991,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2003,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2016,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{23}
+	return file_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -1986,7 +2056,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xb8\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xf3\n" +
 	"\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
@@ -2018,7 +2088,9 @@ const file_command_proto_rawDesc = "" +
 	"beginRound\x122\n" +
 	"\tend_round\x18? \x01(\v2\x13.warden.v1.EndRoundH\x00R\bendRound\x128\n" +
 	"\vhold_volume\x18K \x01(\v2\x15.warden.v1.HoldVolumeH\x00R\n" +
-	"holdVolumeB\x04\n" +
+	"holdVolume\x129\n" +
+	"\vnote_repost\x18\x8c\x01 \x01(\v2\x15.warden.v1.NoteRepostH\x00R\n" +
+	"noteRepostB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2084,7 +2156,12 @@ const file_command_proto_rawDesc = "" +
 	"\tRebalance\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
-	"\x06expect\x18\x02 \x01(\x04R\x06expect\"A\n" +
+	"\x06expect\x18\x02 \x01(\x04R\x06expect\"E\n" +
+	"\n" +
+	"NoteRepost\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"A\n" +
 	"\n" +
 	"CountNodes\x12\x1d\n" +
 	"\n" +
@@ -2131,7 +2208,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
@@ -2151,25 +2228,26 @@ var file_command_proto_goTypes = []any{
 	(*RollBack)(nil),         // 15: warden.v1.RollBack
 	(*DecideVolumes)(nil),    // 16: warden.v1.DecideVolumes
 	(*Rebalance)(nil),        // 17: warden.v1.Rebalance
-	(*CountNodes)(nil),       // 18: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),     // 19: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),        // 20: warden.v1.ResetTime
-	(*Result)(nil),           // 21: warden.v1.Result
-	(*SnapshotHeader)(nil),   // 22: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),     // 23: warden.v1.StoredResult
-	(*AcceptIDToken)(nil),    // 24: warden.v1.AcceptIDToken
-	(*RequestRound)(nil),     // 25: warden.v1.RequestRound
-	(*BeginRound)(nil),       // 26: warden.v1.BeginRound
-	(*EndRound)(nil),         // 27: warden.v1.EndRound
-	(*HoldVolume)(nil),       // 28: warden.v1.HoldVolume
-	(*AuditObject)(nil),      // 29: warden.v1.AuditObject
-	(*Object)(nil),           // 30: warden.v1.Object
-	(Kind)(0),                // 31: warden.v1.Kind
-	(*TaskStatus)(nil),       // 32: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 33: warden.v1.NodeDescription
-	(UpdateState)(0),         // 34: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 35: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 36: warden.v1.AuditAge
+	(*NoteRepost)(nil),       // 18: warden.v1.NoteRepost
+	(*CountNodes)(nil),       // 19: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 20: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 21: warden.v1.ResetTime
+	(*Result)(nil),           // 22: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 23: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 24: warden.v1.StoredResult
+	(*AcceptIDToken)(nil),    // 25: warden.v1.AcceptIDToken
+	(*RequestRound)(nil),     // 26: warden.v1.RequestRound
+	(*BeginRound)(nil),       // 27: warden.v1.BeginRound
+	(*EndRound)(nil),         // 28: warden.v1.EndRound
+	(*HoldVolume)(nil),       // 29: warden.v1.HoldVolume
+	(*AuditObject)(nil),      // 30: warden.v1.AuditObject
+	(*Object)(nil),           // 31: warden.v1.Object
+	(Kind)(0),                // 32: warden.v1.Kind
+	(*TaskStatus)(nil),       // 33: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 34: warden.v1.NodeDescription
+	(UpdateState)(0),         // 35: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 36: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 37: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2181,37 +2259,38 @@ var file_command_proto_depIdxs = []int32{
 	13, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
 	14, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
 	15, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	18, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	19, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
 	17, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	19, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	20, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	20, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	21, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
 	6,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
 	7,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
 	3,  // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
-	24, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
+	25, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
 	16, // 20: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
-	25, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
-	26, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
-	27, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
-	28, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
-	29, // 25: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 26: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	30, // 27: warden.v1.Put.object:type_name -> warden.v1.Object
-	31, // 28: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	32, // 29: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	33, // 30: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	34, // 31: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	35, // 32: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	36, // 33: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	21, // 34: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	26, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
+	27, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
+	28, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
+	29, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
+	18, // 25: warden.v1.Operation.note_repost:type_name -> warden.v1.NoteRepost
+	30, // 26: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 27: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	31, // 28: warden.v1.Put.object:type_name -> warden.v1.Object
+	32, // 29: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	33, // 30: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	34, // 31: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	35, // 32: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	36, // 33: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	37, // 34: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	22, // 35: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2248,6 +2327,7 @@ func file_command_proto_init() {
 		(*Operation_BeginRound)(nil),
 		(*Operation_EndRound)(nil),
 		(*Operation_HoldVolume)(nil),
+		(*Operation_NoteRepost)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2255,7 +2335,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

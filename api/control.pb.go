@@ -1768,9 +1768,11 @@ type UpdateClusterRequest struct {
 	// The period of the heartbeat. 0 keeps the current value.
 	HeartbeatNs int64 `protobuf:"varint,150,opt,name=heartbeat_ns,json=heartbeatNs,proto3" json:"heartbeat_ns,omitempty"`
 	// If true, the tasks of the nodes that are silent now are replaced without the brake.
-	ReleaseBrake  bool `protobuf:"varint,151,opt,name=release_brake,json=releaseBrake,proto3" json:"release_brake,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReleaseBrake bool `protobuf:"varint,151,opt,name=release_brake,json=releaseBrake,proto3" json:"release_brake,omitempty"`
+	// See Cluster.force_rotate_base. It only grows. Ignored before apply version 13.
+	ForceRotateBase uint64 `protobuf:"varint,144,opt,name=force_rotate_base,json=forceRotateBase,proto3" json:"force_rotate_base,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UpdateClusterRequest) Reset() {
@@ -1920,6 +1922,13 @@ func (x *UpdateClusterRequest) GetReleaseBrake() bool {
 		return x.ReleaseBrake
 	}
 	return false
+}
+
+func (x *UpdateClusterRequest) GetForceRotateBase() uint64 {
+	if x != nil {
+		return x.ForceRotateBase
+	}
+	return 0
 }
 
 type RotateUnlockKeyRequest struct {
@@ -3081,10 +3090,14 @@ type UpdateZoneRequest struct {
 	// If absent, the setting is unchanged. See TaskPolicy.egress_listed.
 	EgressListed *bool `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3,oneof" json:"egress_listed,omitempty"`
 	// See TaskPolicy.egress_allowed. Removals are applied before egress_add.
-	EgressRemove  []string `protobuf:"bytes,241,rep,name=egress_remove,json=egressRemove,proto3" json:"egress_remove,omitempty"`
-	EgressAdd     []string `protobuf:"bytes,242,rep,name=egress_add,json=egressAdd,proto3" json:"egress_add,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EgressRemove []string `protobuf:"bytes,241,rep,name=egress_remove,json=egressRemove,proto3" json:"egress_remove,omitempty"`
+	EgressAdd    []string `protobuf:"bytes,242,rep,name=egress_add,json=egressAdd,proto3" json:"egress_add,omitempty"`
+	// If absent, the setting is unchanged. See TaskPolicy.host_sys_allowed.
+	HostSysAllowed *bool `protobuf:"varint,150,opt,name=host_sys_allowed,json=hostSysAllowed,proto3,oneof" json:"host_sys_allowed,omitempty"`
+	// If absent, the setting is unchanged. See TaskPolicy.propagation_allowed.
+	PropagationAllowed *bool `protobuf:"varint,151,opt,name=propagation_allowed,json=propagationAllowed,proto3,oneof" json:"propagation_allowed,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -3362,6 +3375,20 @@ func (x *UpdateZoneRequest) GetEgressAdd() []string {
 	return nil
 }
 
+func (x *UpdateZoneRequest) GetHostSysAllowed() bool {
+	if x != nil && x.HostSysAllowed != nil {
+		return *x.HostSysAllowed
+	}
+	return false
+}
+
+func (x *UpdateZoneRequest) GetPropagationAllowed() bool {
+	if x != nil && x.PropagationAllowed != nil {
+		return *x.PropagationAllowed
+	}
+	return false
+}
+
 type CreateNetworkRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3374,7 +3401,9 @@ type CreateNetworkRequest struct {
 	// See Network.attachable. Requires apply version 6.
 	Attachable bool `protobuf:"varint,6,opt,name=attachable,proto3" json:"attachable,omitempty"`
 	// See Network.options.
-	Options       map[string]string `protobuf:"bytes,7,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Options map[string]string `protobuf:"bytes,7,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// See Network.zones_implied. Ignored before apply version 13.
+	ZonesImplied  bool `protobuf:"varint,140,opt,name=zones_implied,json=zonesImplied,proto3" json:"zones_implied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3456,6 +3485,13 @@ func (x *CreateNetworkRequest) GetOptions() map[string]string {
 		return x.Options
 	}
 	return nil
+}
+
+func (x *CreateNetworkRequest) GetZonesImplied() bool {
+	if x != nil {
+		return x.ZonesImplied
+	}
+	return false
 }
 
 type DiagnoseNetworkRequest struct {
@@ -3698,8 +3734,10 @@ type UpdateServiceRequest struct {
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
 	// The version of the service on which the new spec is based. If the service has changed since
 	// then, the call fails with a conflict.
-	Version       uint64       `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Spec          *ServiceSpec `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	Version uint64       `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Spec    *ServiceSpec `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	// If true, an unchanged spec sets Service.reposted_version. Ignored before apply version 13.
+	NoteRepost    bool `protobuf:"varint,140,opt,name=note_repost,json=noteRepost,proto3" json:"note_repost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3753,6 +3791,13 @@ func (x *UpdateServiceRequest) GetSpec() *ServiceSpec {
 		return x.Spec
 	}
 	return nil
+}
+
+func (x *UpdateServiceRequest) GetNoteRepost() bool {
+	if x != nil {
+		return x.NoteRepost
+	}
+	return false
 }
 
 type ScaleServiceRequest struct {
@@ -4610,7 +4655,9 @@ type CreateSecretRequest struct {
 	RotateEveryNs int64 `protobuf:"varint,8,opt,name=rotate_every_ns,json=rotateEveryNs,proto3" json:"rotate_every_ns,omitempty"`
 	// If true, the secret gets no value, because a job will make the first one. The request then has
 	// neither data nor generate. Requires apply version 13.
-	AwaitsJob     bool `protobuf:"varint,9,opt,name=awaits_job,json=awaitsJob,proto3" json:"awaits_job,omitempty"`
+	AwaitsJob bool `protobuf:"varint,9,opt,name=awaits_job,json=awaitsJob,proto3" json:"awaits_job,omitempty"`
+	// See Secret.zones_implied. Ignored before apply version 13.
+	ZonesImplied  bool `protobuf:"varint,140,opt,name=zones_implied,json=zonesImplied,proto3" json:"zones_implied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4704,6 +4751,13 @@ func (x *CreateSecretRequest) GetRotateEveryNs() int64 {
 func (x *CreateSecretRequest) GetAwaitsJob() bool {
 	if x != nil {
 		return x.AwaitsJob
+	}
+	return false
+}
+
+func (x *CreateSecretRequest) GetZonesImplied() bool {
+	if x != nil {
+		return x.ZonesImplied
 	}
 	return false
 }
@@ -5020,6 +5074,8 @@ type UpdateSecretRequest struct {
 	DryRun bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// See CreateSecretRequest.rotate_every_ns. If absent, the period is unchanged.
 	RotateEveryNs *int64 `protobuf:"varint,6,opt,name=rotate_every_ns,json=rotateEveryNs,proto3,oneof" json:"rotate_every_ns,omitempty"`
+	// If true, the update clears Secret.zones_implied.
+	ZonesStated   bool `protobuf:"varint,140,opt,name=zones_stated,json=zonesStated,proto3" json:"zones_stated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5094,6 +5150,13 @@ func (x *UpdateSecretRequest) GetRotateEveryNs() int64 {
 		return *x.RotateEveryNs
 	}
 	return 0
+}
+
+func (x *UpdateSecretRequest) GetZonesStated() bool {
+	if x != nil {
+		return x.ZonesStated
+	}
+	return false
 }
 
 type UpdateSecretReply struct {
@@ -5182,7 +5245,9 @@ type CreateVolumeRequest struct {
 	// If true, the request confirms a claim, and is refused unless the node claims the volume.
 	Claimed bool `protobuf:"varint,4,opt,name=claimed,proto3" json:"claimed,omitempty"`
 	// The slot whose data the volume holds, as SERVICE or SERVICE.SLOT. Requires claimed.
-	Owner         string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
+	// See Volume.node_implied. Ignored before apply version 13.
+	NodeImplied   bool `protobuf:"varint,170,opt,name=node_implied,json=nodeImplied,proto3" json:"node_implied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5250,6 +5315,13 @@ func (x *CreateVolumeRequest) GetOwner() string {
 		return x.Owner
 	}
 	return ""
+}
+
+func (x *CreateVolumeRequest) GetNodeImplied() bool {
+	if x != nil {
+		return x.NodeImplied
+	}
+	return false
 }
 
 type RemoveVolumeRequest struct {
@@ -7378,7 +7450,10 @@ type EventsRequest struct {
 	// If set, the stream reports only the task or the service with this full ID, and the tasks of
 	// that service. Its cost then does not grow with the cluster. It has no other kinds and no past
 	// events. Managers before apply version 9 ignore this field.
-	OnlyId        string `protobuf:"bytes,6,opt,name=only_id,json=onlyId,proto3" json:"only_id,omitempty"`
+	OnlyId string `protobuf:"bytes,6,opt,name=only_id,json=onlyId,proto3" json:"only_id,omitempty"`
+	// If true, the live events of services and tasks have Event.records. Managers before apply
+	// version 13 ignore this field.
+	Records       bool `protobuf:"varint,130,opt,name=records,proto3" json:"records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7455,6 +7530,13 @@ func (x *EventsRequest) GetOnlyId() string {
 	return ""
 }
 
+func (x *EventsRequest) GetRecords() bool {
+	if x != nil {
+		return x.Records
+	}
+	return false
+}
+
 // Event is one committed change.
 type Event struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -7468,7 +7550,9 @@ type Event struct {
 	// A description of the change, such as "state: running".
 	Detail string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
 	// Set only with EventsRequest.detailed.
-	Changes       []*EventChange `protobuf:"bytes,8,rep,name=changes,proto3" json:"changes,omitempty"`
+	Changes []*EventChange `protobuf:"bytes,8,rep,name=changes,proto3" json:"changes,omitempty"`
+	// Set only with EventsRequest.records.
+	Records       *EventRecords `protobuf:"bytes,130,opt,name=records,proto3" json:"records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7559,6 +7643,78 @@ func (x *Event) GetChanges() []*EventChange {
 	return nil
 }
 
+func (x *Event) GetRecords() *EventRecords {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+// EventRecords holds the records of an event of a service or a task, as the caller may see them. A
+// removed record has its last reported state.
+type EventRecords struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The event's service, or the service of its task. Absent if that service was removed earlier.
+	Service *Service `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	// The event's task. For a removed service with a Run, its newest task as last reported.
+	Task *Task `protobuf:"bytes,2,opt,name=task,proto3" json:"task,omitempty"`
+	// With "update": the event's record as last reported.
+	Before        *Object `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventRecords) Reset() {
+	*x = EventRecords{}
+	mi := &file_control_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventRecords) ProtoMessage() {}
+
+func (x *EventRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventRecords.ProtoReflect.Descriptor instead.
+func (*EventRecords) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *EventRecords) GetService() *Service {
+	if x != nil {
+		return x.Service
+	}
+	return nil
+}
+
+func (x *EventRecords) GetTask() *Task {
+	if x != nil {
+		return x.Task
+	}
+	return nil
+}
+
+func (x *EventRecords) GetBefore() *Object {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
 // EventChange is a property of a service or node that an update has changed.
 type EventChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7572,7 +7728,7 @@ type EventChange struct {
 
 func (x *EventChange) Reset() {
 	*x = EventChange{}
-	mi := &file_control_proto_msgTypes[79]
+	mi := &file_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7584,7 +7740,7 @@ func (x *EventChange) String() string {
 func (*EventChange) ProtoMessage() {}
 
 func (x *EventChange) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[79]
+	mi := &file_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7597,7 +7753,7 @@ func (x *EventChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventChange.ProtoReflect.Descriptor instead.
 func (*EventChange) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{79}
+	return file_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *EventChange) GetName() string {
@@ -7632,7 +7788,7 @@ type RevocationListRequest struct {
 
 func (x *RevocationListRequest) Reset() {
 	*x = RevocationListRequest{}
-	mi := &file_control_proto_msgTypes[80]
+	mi := &file_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7644,7 +7800,7 @@ func (x *RevocationListRequest) String() string {
 func (*RevocationListRequest) ProtoMessage() {}
 
 func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[80]
+	mi := &file_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7657,7 +7813,7 @@ func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
 func (*RevocationListRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{80}
+	return file_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RevocationListRequest) GetRoot() bool {
@@ -7677,7 +7833,7 @@ type RevocationListPart struct {
 
 func (x *RevocationListPart) Reset() {
 	*x = RevocationListPart{}
-	mi := &file_control_proto_msgTypes[81]
+	mi := &file_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7689,7 +7845,7 @@ func (x *RevocationListPart) String() string {
 func (*RevocationListPart) ProtoMessage() {}
 
 func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[81]
+	mi := &file_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7702,7 +7858,7 @@ func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
 func (*RevocationListPart) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{81}
+	return file_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RevocationListPart) GetData() []byte {
@@ -7856,7 +8012,7 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xc3\x06\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xf0\x06\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
@@ -7875,7 +8031,8 @@ const file_control_proto_rawDesc = "" +
 	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x12-\n" +
 	"\x0fidentity_issuer\x18\x8e\x01 \x01(\tH\x03R\x0eidentityIssuer\x88\x01\x01\x12\"\n" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12$\n" +
-	"\rrelease_brake\x18\x97\x01 \x01(\bR\freleaseBrakeB\v\n" +
+	"\rrelease_brake\x18\x97\x01 \x01(\bR\freleaseBrake\x12+\n" +
+	"\x11force_rotate_base\x18\x90\x01 \x01(\x04R\x0fforceRotateBaseB\v\n" +
 	"\t_autolockB\x0e\n" +
 	"\f_auto_unlockB\x12\n" +
 	"\x10_shares_requiredB\x12\n" +
@@ -7972,7 +8129,7 @@ const file_control_proto_rawDesc = "" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
 	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\x12'\n" +
-	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\"\x8b\x0e\n" +
+	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\"\x9f\x0f\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
 	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x129\n" +
@@ -8012,7 +8169,10 @@ const file_control_proto_rawDesc = "" +
 	"\regress_listed\x18\xf0\x01 \x01(\bH\bR\fegressListed\x88\x01\x01\x12$\n" +
 	"\regress_remove\x18\xf1\x01 \x03(\tR\fegressRemove\x12\x1e\n" +
 	"\n" +
-	"egress_add\x18\xf2\x01 \x03(\tR\tegressAddB\x19\n" +
+	"egress_add\x18\xf2\x01 \x03(\tR\tegressAdd\x12.\n" +
+	"\x10host_sys_allowed\x18\x96\x01 \x01(\bH\tR\x0ehostSysAllowed\x88\x01\x01\x125\n" +
+	"\x13propagation_allowed\x18\x97\x01 \x01(\bH\n" +
+	"R\x12propagationAllowed\x88\x01\x01B\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
@@ -8021,7 +8181,9 @@ const file_control_proto_rawDesc = "" +
 	"\f_log_forwardB\x18\n" +
 	"\x16_wait_for_lost_volumesB\x17\n" +
 	"\x15_secret_env_forbiddenB\x10\n" +
-	"\x0e_egress_listed\"\x98\x03\n" +
+	"\x0e_egress_listedB\x13\n" +
+	"\x11_host_sys_allowedB\x16\n" +
+	"\x14_propagation_allowed\"\xbe\x03\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -8031,7 +8193,8 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"attachable\x18\x06 \x01(\bR\n" +
 	"attachable\x12F\n" +
-	"\aoptions\x18\a \x03(\v2,.warden.v1.CreateNetworkRequest.OptionsEntryR\aoptions\x1a9\n" +
+	"\aoptions\x18\a \x03(\v2,.warden.v1.CreateNetworkRequest.OptionsEntryR\aoptions\x12$\n" +
+	"\rzones_implied\x18\x8c\x01 \x01(\bR\fzonesImplied\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -8051,11 +8214,13 @@ const file_control_proto_rawDesc = "" +
 	"\afinding\x18\x03 \x01(\v2\x19.warden.v1.NetworkFindingR\afinding\"`\n" +
 	"\x14CreateServiceRequest\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12\x1c\n" +
-	"\trecreated\x18\x02 \x01(\bR\trecreated\"z\n" +
+	"\trecreated\x18\x02 \x01(\bR\trecreated\"\x9c\x01\n" +
 	"\x14UpdateServiceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12*\n" +
-	"\x04spec\x18\x03 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\"O\n" +
+	"\x04spec\x18\x03 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12 \n" +
+	"\vnote_repost\x18\x8c\x01 \x01(\bR\n" +
+	"noteRepost\"O\n" +
 	"\x13ScaleServiceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\x04R\breplicas\"G\n" +
@@ -8107,7 +8272,7 @@ const file_control_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
 	"\x04hint\x18\x03 \x01(\tR\x04hint\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\rR\x05index\"\xa0\x03\n" +
+	"\x05index\x18\x05 \x01(\rR\x05index\"\xc6\x03\n" +
 	"\x13CreateSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.warden.v1.CreateSecretRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -8118,7 +8283,8 @@ const file_control_proto_rawDesc = "" +
 	"\x0fguarded_version\x18\a \x01(\x04R\x0eguardedVersion\x12&\n" +
 	"\x0frotate_every_ns\x18\b \x01(\x03R\rrotateEveryNs\x12\x1d\n" +
 	"\n" +
-	"awaits_job\x18\t \x01(\bR\tawaitsJob\x1a9\n" +
+	"awaits_job\x18\t \x01(\bR\tawaitsJob\x12$\n" +
+	"\rzones_implied\x18\x8c\x01 \x01(\bR\fzonesImplied\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
@@ -8146,14 +8312,15 @@ const file_control_proto_rawDesc = "" +
 	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\x12&\n" +
 	"\x0epruned_further\x18\xdc\x01 \x01(\rR\rprunedFurther\x12\x10\n" +
 	"\x03job\x18\a \x01(\tR\x03job\x12 \n" +
-	"\vunscheduled\x18\b \x01(\bR\vunscheduled\"\xba\x02\n" +
+	"\vunscheduled\x18\b \x01(\bR\vunscheduled\"\xde\x02\n" +
 	"\x13UpdateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12B\n" +
 	"\x06labels\x18\x03 \x03(\v2*.warden.v1.UpdateSecretRequest.LabelsEntryR\x06labels\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12+\n" +
-	"\x0frotate_every_ns\x18\x06 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01\x1a9\n" +
+	"\x0frotate_every_ns\x18\x06 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01\x12\"\n" +
+	"\fzones_stated\x18\x8c\x01 \x01(\bR\vzonesStated\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
@@ -8163,13 +8330,14 @@ const file_control_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12%\n" +
 	"\x0elabels_changed\x18\x03 \x01(\bR\rlabelsChanged\x128\n" +
 	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\x12%\n" +
-	"\x0eperiod_changed\x18\x05 \x01(\bR\rperiodChanged\"\xec\x01\n" +
+	"\x0eperiod_changed\x18\x05 \x01(\bR\rperiodChanged\"\x90\x02\n" +
 	"\x13CreateVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12B\n" +
 	"\x06labels\x18\x03 \x03(\v2*.warden.v1.CreateVolumeRequest.LabelsEntryR\x06labels\x12\x18\n" +
 	"\aclaimed\x18\x04 \x01(\bR\aclaimed\x12\x14\n" +
-	"\x05owner\x18\x05 \x01(\tR\x05owner\x1a9\n" +
+	"\x05owner\x18\x05 \x01(\tR\x05owner\x12\"\n" +
+	"\fnode_implied\x18\xaa\x01 \x01(\bR\vnodeImplied\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
@@ -8386,7 +8554,7 @@ const file_control_proto_rawDesc = "" +
 	"\bsince_ns\x18\x03 \x03(\v2\".warden.v1.LogsResume.SinceNsEntryR\asinceNs\x1a:\n" +
 	"\fSinceNsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xc2\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xdd\x01\n" +
 	"\rEventsRequest\x12%\n" +
 	"\x05kinds\x18\x01 \x03(\x0e2\x0f.warden.v1.KindR\x05kinds\x12\x1f\n" +
 	"\vsince_index\x18\x02 \x01(\x04R\n" +
@@ -8394,7 +8562,8 @@ const file_control_proto_rawDesc = "" +
 	"\bsince_ns\x18\x03 \x01(\x03R\asinceNs\x12\x19\n" +
 	"\buntil_ns\x18\x04 \x01(\x03R\auntilNs\x12\x1a\n" +
 	"\bdetailed\x18\x05 \x01(\bR\bdetailed\x12\x17\n" +
-	"\aonly_id\x18\x06 \x01(\tR\x06onlyId\"\xe1\x01\n" +
+	"\aonly_id\x18\x06 \x01(\tR\x06onlyId\x12\x19\n" +
+	"\arecords\x18\x82\x01 \x01(\bR\arecords\"\x95\x02\n" +
 	"\x05Event\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12#\n" +
@@ -8403,7 +8572,12 @@ const file_control_proto_rawDesc = "" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x16\n" +
 	"\x06action\x18\x06 \x01(\tR\x06action\x12\x16\n" +
 	"\x06detail\x18\a \x01(\tR\x06detail\x120\n" +
-	"\achanges\x18\b \x03(\v2\x16.warden.v1.EventChangeR\achanges\"O\n" +
+	"\achanges\x18\b \x03(\v2\x16.warden.v1.EventChangeR\achanges\x122\n" +
+	"\arecords\x18\x82\x01 \x01(\v2\x17.warden.v1.EventRecordsR\arecords\"\x8c\x01\n" +
+	"\fEventRecords\x12,\n" +
+	"\aservice\x18\x01 \x01(\v2\x12.warden.v1.ServiceR\aservice\x12#\n" +
+	"\x04task\x18\x02 \x01(\v2\x0f.warden.v1.TaskR\x04task\x12)\n" +
+	"\x06before\x18\x03 \x01(\v2\x11.warden.v1.ObjectR\x06before\"O\n" +
 	"\vEventChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
@@ -8432,7 +8606,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xa9I\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\x88K\n" +
 	"\aControl\x12^\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list\x12f\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list0\x01\x12\x81\x01\n" +
@@ -8496,7 +8670,10 @@ const file_control_proto_rawDesc = "" +
 	"\x05Usage\x12\x17.warden.v1.UsageRequest\x1a\x14.warden.v1.NodeUsage\",\xc2\xf3\x18(\b\x01\x10\x03\x1a\x12see what tasks use\"\n" +
 	"read usage(\x040\r0\x01\x12d\n" +
 	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x15run commands in tasks\"\x04exec(\x050\x06@\x01(\x010\x01\x12`\n" +
-	"\x06Attach\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"%\xc2\xf3\x18!\b\x02\x10\x03\x1a\x0fattach to tasks\"\x06attach(\x050\t(\x010\x01\x12r\n" +
+	"\x06Attach\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"%\xc2\xf3\x18!\b\x02\x10\x03\x1a\x0fattach to tasks\"\x06attach(\x050\t(\x010\x01\x12j\n" +
+	"\x04Copy\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"1\xc2\xf3\x18-\b\x03\x10\x03\x1a\x17copy the files of tasks\"\n" +
+	"copy files(\x050\r(\x010\x01\x12q\n" +
+	"\x03Top\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"9\xc2\xf3\x185\b\x02\x10\x03\x1a\x1blist the processes of tasks\"\x0elist processes(\x050\r(\x010\x01\x12r\n" +
 	"\n" +
 	"SignalTask\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\"2\xc2\xf3\x18.\b\x03\x10\x03\x1a\x15send signals to tasks\"\vsignal task(\x050\t8\x01\x12j\n" +
 	"\n" +
@@ -8547,7 +8724,7 @@ func file_control_proto_rawDescGZIP() []byte {
 }
 
 var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                     // 0: warden.v1.Liveness
 	(Absence)(0),                      // 1: warden.v1.Absence
@@ -8632,145 +8809,148 @@ var file_control_proto_goTypes = []any{
 	(*LogsResume)(nil),                // 80: warden.v1.LogsResume
 	(*EventsRequest)(nil),             // 81: warden.v1.EventsRequest
 	(*Event)(nil),                     // 82: warden.v1.Event
-	(*EventChange)(nil),               // 83: warden.v1.EventChange
-	(*RevocationListRequest)(nil),     // 84: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),        // 85: warden.v1.RevocationListPart
-	nil,                               // 86: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                               // 87: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                               // 88: warden.v1.CreateNetworkRequest.OptionsEntry
-	nil,                               // 89: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                               // 90: warden.v1.UpdateSecretRequest.LabelsEntry
-	nil,                               // 91: warden.v1.CreateVolumeRequest.LabelsEntry
-	nil,                               // 92: warden.v1.LogsResume.SinceNsEntry
-	(Kind)(0),                         // 93: warden.v1.Kind
-	(*Object)(nil),                    // 94: warden.v1.Object
-	(*QuotaUse)(nil),                  // 95: warden.v1.QuotaUse
-	(*Renewal)(nil),                   // 96: warden.v1.Renewal
-	(*Readiness)(nil),                 // 97: warden.v1.Readiness
-	(*KeyProtection)(nil),             // 98: warden.v1.KeyProtection
-	(*IdentityState)(nil),             // 99: warden.v1.IdentityState
-	(*KeyShares)(nil),                 // 100: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 101: warden.v1.PlacementStrategy
-	(*QuotaChange)(nil),               // 102: warden.v1.QuotaChange
-	(RootPlace)(0),                    // 103: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 104: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 105: warden.v1.RootChain
-	(Role)(0),                         // 106: warden.v1.Role
-	(Availability)(0),                 // 107: warden.v1.Availability
-	(*Exposure)(nil),                  // 108: warden.v1.Exposure
-	(*HostPort)(nil),                  // 109: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 110: warden.v1.TaskPolicy
-	(*Owned)(nil),                     // 111: warden.v1.Owned
-	(Confinement)(0),                  // 112: warden.v1.Confinement
-	(*ProtectedService)(nil),          // 113: warden.v1.ProtectedService
-	(*NetworkFinding)(nil),            // 114: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 115: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 116: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 117: warden.v1.RoundOptions
-	(*ResumeRequest)(nil),             // 118: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 119: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 120: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 121: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 122: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 123: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 124: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 125: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 126: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 127: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 128: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 129: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 130: warden.v1.ExportKeyRequest
-	(*AddIssuerRequest)(nil),          // 131: warden.v1.AddIssuerRequest
-	(*SearchAuditRequest)(nil),        // 132: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 133: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 134: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 135: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 136: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 137: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 138: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 139: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 140: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 141: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 142: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 143: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 144: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 145: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 146: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 147: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 148: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 149: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 150: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 151: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 152: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 153: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 154: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 155: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 156: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 157: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 158: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 159: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 160: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 161: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 162: warden.v1.VerifyZoneReply
+	(*EventRecords)(nil),              // 83: warden.v1.EventRecords
+	(*EventChange)(nil),               // 84: warden.v1.EventChange
+	(*RevocationListRequest)(nil),     // 85: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),        // 86: warden.v1.RevocationListPart
+	nil,                               // 87: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                               // 88: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                               // 89: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                               // 90: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                               // 91: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                               // 92: warden.v1.CreateVolumeRequest.LabelsEntry
+	nil,                               // 93: warden.v1.LogsResume.SinceNsEntry
+	(Kind)(0),                         // 94: warden.v1.Kind
+	(*Object)(nil),                    // 95: warden.v1.Object
+	(*QuotaUse)(nil),                  // 96: warden.v1.QuotaUse
+	(*Renewal)(nil),                   // 97: warden.v1.Renewal
+	(*Readiness)(nil),                 // 98: warden.v1.Readiness
+	(*KeyProtection)(nil),             // 99: warden.v1.KeyProtection
+	(*IdentityState)(nil),             // 100: warden.v1.IdentityState
+	(*KeyShares)(nil),                 // 101: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 102: warden.v1.PlacementStrategy
+	(*QuotaChange)(nil),               // 103: warden.v1.QuotaChange
+	(RootPlace)(0),                    // 104: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 105: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 106: warden.v1.RootChain
+	(Role)(0),                         // 107: warden.v1.Role
+	(Availability)(0),                 // 108: warden.v1.Availability
+	(*Exposure)(nil),                  // 109: warden.v1.Exposure
+	(*HostPort)(nil),                  // 110: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 111: warden.v1.TaskPolicy
+	(*Owned)(nil),                     // 112: warden.v1.Owned
+	(Confinement)(0),                  // 113: warden.v1.Confinement
+	(*ProtectedService)(nil),          // 114: warden.v1.ProtectedService
+	(*NetworkFinding)(nil),            // 115: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 116: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 117: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 118: warden.v1.RoundOptions
+	(*Service)(nil),                   // 119: warden.v1.Service
+	(*Task)(nil),                      // 120: warden.v1.Task
+	(*ResumeRequest)(nil),             // 121: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 122: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 123: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 124: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 125: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 126: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 127: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 128: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 129: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 130: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 131: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 132: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 133: warden.v1.ExportKeyRequest
+	(*AddIssuerRequest)(nil),          // 134: warden.v1.AddIssuerRequest
+	(*SearchAuditRequest)(nil),        // 135: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 136: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 137: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 138: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 139: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 140: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 141: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 142: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 143: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 144: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 145: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 146: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 147: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 148: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 149: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 150: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 151: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 152: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 153: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 154: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 155: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 156: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 157: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 158: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 159: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 160: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 161: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 162: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 163: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 164: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 165: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
-	93,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	94,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
 	5,   // 1: warden.v1.ListRequest.purpose:type_name -> warden.v1.Purpose
-	94,  // 2: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	95,  // 2: warden.v1.ListReply.objects:type_name -> warden.v1.Object
 	18,  // 3: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
 	11,  // 4: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
 	9,   // 5: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
-	95,  // 6: warden.v1.ListReply.quotas:type_name -> warden.v1.QuotaUse
+	96,  // 6: warden.v1.ListReply.quotas:type_name -> warden.v1.QuotaUse
 	10,  // 7: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	93,  // 8: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	94,  // 8: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
 	13,  // 9: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
 	5,   // 10: warden.v1.BrowseRequest.purpose:type_name -> warden.v1.Purpose
 	15,  // 11: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	94,  // 12: warden.v1.Line.object:type_name -> warden.v1.Object
+	95,  // 12: warden.v1.Line.object:type_name -> warden.v1.Object
 	18,  // 13: warden.v1.Line.node:type_name -> warden.v1.NodeState
 	16,  // 14: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	17,  // 15: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
-	96,  // 16: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
-	97,  // 17: warden.v1.Line.readiness:type_name -> warden.v1.Readiness
+	97,  // 16: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
+	98,  // 17: warden.v1.Line.readiness:type_name -> warden.v1.Readiness
 	0,   // 18: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	98,  // 19: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	99,  // 19: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
 	2,   // 20: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	99,  // 21: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	100, // 21: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
 	1,   // 22: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
-	100, // 23: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	101, // 24: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	102, // 25: warden.v1.UpdateClusterRequest.default_quotas:type_name -> warden.v1.QuotaChange
-	100, // 26: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	103, // 27: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	104, // 28: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	105, // 29: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	106, // 30: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	107, // 31: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	86,  // 32: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	106, // 33: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	106, // 34: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	108, // 35: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	101, // 23: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	102, // 24: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	103, // 25: warden.v1.UpdateClusterRequest.default_quotas:type_name -> warden.v1.QuotaChange
+	101, // 26: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	104, // 27: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	105, // 28: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	106, // 29: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	107, // 30: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	108, // 31: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	87,  // 32: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	107, // 33: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	107, // 34: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	109, // 35: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
 	35,  // 36: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
-	102, // 37: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	109, // 38: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	110, // 39: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	111, // 40: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
-	102, // 41: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	109, // 42: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	109, // 43: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	112, // 44: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	113, // 45: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
-	113, // 46: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
-	111, // 47: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
-	111, // 48: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
-	87,  // 49: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	88,  // 50: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	103, // 37: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	110, // 38: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	111, // 39: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	112, // 40: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
+	103, // 41: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	110, // 42: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	110, // 43: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	113, // 44: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	114, // 45: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
+	114, // 46: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
+	112, // 47: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
+	112, // 48: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
+	88,  // 49: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	89,  // 50: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
 	41,  // 51: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
 	41,  // 52: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	114, // 53: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	115, // 54: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	115, // 55: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	115, // 56: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	115, // 53: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	116, // 54: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	116, // 55: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	116, // 56: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
 	50,  // 57: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
 	52,  // 58: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
 	38,  // 59: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
@@ -8784,13 +8964,13 @@ var file_control_proto_depIdxs = []int32{
 	54,  // 67: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
 	3,   // 68: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
 	55,  // 69: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	89,  // 70: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	116, // 71: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	116, // 72: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	117, // 73: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	90,  // 74: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	90,  // 70: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	117, // 71: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	117, // 72: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	118, // 73: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	91,  // 74: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
 	59,  // 75: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	91,  // 76: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	92,  // 76: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
 	65,  // 77: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
 	18,  // 78: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
 	67,  // 79: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
@@ -8812,173 +8992,181 @@ var file_control_proto_depIdxs = []int32{
 	72,  // 95: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
 	78,  // 96: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
 	80,  // 97: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	92,  // 98: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	93,  // 99: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	93,  // 100: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	83,  // 101: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	4,   // 102: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 103: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 104: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 105: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 106: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 107: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 108: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 109: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 110: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 111: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	118, // 112: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 113: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 114: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 115: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 116: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	119, // 117: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 118: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 119: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 120: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 121: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 122: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 123: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 124: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 125: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 126: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 127: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 128: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 129: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 130: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 131: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 132: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 133: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 134: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 135: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 136: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 137: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 138: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 139: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 140: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 141: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 142: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 143: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 144: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 145: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 146: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	120, // 147: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	121, // 148: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	120, // 149: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	64,  // 150: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	84,  // 151: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 152: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	122, // 153: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	123, // 154: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	123, // 155: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	124, // 156: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 157: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 158: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	125, // 159: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	126, // 160: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 161: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	127, // 162: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	128, // 163: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	129, // 164: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	130, // 165: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	131, // 166: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 167: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	132, // 168: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	133, // 169: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	134, // 170: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 171: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	135, // 172: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 173: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	136, // 174: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	137, // 175: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	138, // 176: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	139, // 177: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	140, // 178: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	141, // 179: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	142, // 180: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 181: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 182: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 183: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 184: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 185: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 186: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 187: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 188: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 189: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 190: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	143, // 191: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 192: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 193: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 194: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 195: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 196: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 197: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 198: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 199: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 200: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 201: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 202: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 203: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 204: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 205: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 207: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 208: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 209: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 210: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 211: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 212: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	144, // 213: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 214: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 215: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 216: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 217: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 218: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 219: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 220: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 221: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 222: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 223: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 224: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 225: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	145, // 226: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	145, // 227: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	145, // 228: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 229: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	85,  // 230: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	146, // 231: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	147, // 232: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	148, // 233: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	148, // 234: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	149, // 235: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 236: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 237: warden.v1.Control.Events:output_type -> warden.v1.Event
-	150, // 238: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 239: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 240: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	151, // 241: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	152, // 242: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 243: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	153, // 244: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 245: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 246: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	154, // 247: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	155, // 248: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	156, // 249: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 250: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 251: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 252: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	157, // 253: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	158, // 254: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 255: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	159, // 256: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	160, // 257: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	161, // 258: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	162, // 259: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	181, // [181:260] is the sub-list for method output_type
-	102, // [102:181] is the sub-list for method input_type
-	102, // [102:102] is the sub-list for extension type_name
-	102, // [102:102] is the sub-list for extension extendee
-	0,   // [0:102] is the sub-list for field type_name
+	93,  // 98: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	94,  // 99: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	94,  // 100: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	84,  // 101: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	83,  // 102: warden.v1.Event.records:type_name -> warden.v1.EventRecords
+	119, // 103: warden.v1.EventRecords.service:type_name -> warden.v1.Service
+	120, // 104: warden.v1.EventRecords.task:type_name -> warden.v1.Task
+	95,  // 105: warden.v1.EventRecords.before:type_name -> warden.v1.Object
+	4,   // 106: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 107: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 108: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 109: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 110: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 111: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 112: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 113: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 114: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 115: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	121, // 116: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 117: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 118: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 119: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 120: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	122, // 121: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 122: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 123: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 124: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 125: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 126: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 127: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 128: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 129: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 130: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 131: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 132: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 133: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 134: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 135: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 136: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 137: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 138: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 139: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 140: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 141: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 142: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 143: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 144: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 145: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 146: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 147: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 148: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 149: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 150: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	123, // 151: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	124, // 152: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	123, // 153: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	64,  // 154: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	85,  // 155: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 156: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	125, // 157: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	126, // 158: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	126, // 159: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	126, // 160: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
+	126, // 161: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
+	127, // 162: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 163: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 164: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	128, // 165: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	129, // 166: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 167: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	130, // 168: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	131, // 169: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	132, // 170: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	133, // 171: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	134, // 172: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 173: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	135, // 174: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	136, // 175: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	137, // 176: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 177: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	138, // 178: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 179: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	139, // 180: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	140, // 181: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	141, // 182: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	142, // 183: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	143, // 184: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	144, // 185: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	145, // 186: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 187: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 188: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 189: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 191: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 192: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 193: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 194: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 195: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 196: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	146, // 197: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 198: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 199: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 200: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 201: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 202: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 203: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 204: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 205: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 207: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 208: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 209: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 210: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 211: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 212: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 213: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 214: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 215: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 216: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 217: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 218: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	147, // 219: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 220: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 221: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 222: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 223: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 224: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 225: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 226: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 227: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 228: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 229: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 230: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 231: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	148, // 232: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	148, // 233: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	148, // 234: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 235: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	86,  // 236: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	149, // 237: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	150, // 238: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	151, // 239: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	151, // 240: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	151, // 241: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
+	151, // 242: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
+	152, // 243: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 244: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 245: warden.v1.Control.Events:output_type -> warden.v1.Event
+	153, // 246: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 247: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 248: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	154, // 249: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	155, // 250: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 251: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	156, // 252: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 253: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 254: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	157, // 255: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	158, // 256: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	159, // 257: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 258: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 259: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 260: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	160, // 261: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	161, // 262: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 263: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	162, // 264: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	163, // 265: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	164, // 266: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	165, // 267: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	187, // [187:268] is the sub-list for method output_type
+	106, // [106:187] is the sub-list for method input_type
+	106, // [106:106] is the sub-list for extension type_name
+	106, // [106:106] is the sub-list for extension extendee
+	0,   // [0:106] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -9024,7 +9212,7 @@ func file_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   89,
+			NumMessages:   90,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -24,8 +25,10 @@ const (
 	ExecsPerNode = 64       // commands that run on one node at once
 	// AttachesPerNode is the number of clients that are attached to the tasks of one node at once.
 	AttachesPerNode = 128
+	ProcessesMax    = 1024 // processes in a ProcessList
 
 	execStartMax = 256 << 10 // bytes of a command with its environment and working directory
+	copyPathMax  = 1024      // bytes of the path of a copy, which the audit log records in full
 	// execSilences is the number of heartbeat periods without any message after which a call counts
 	// as lost. Periods are counted instead of time, so that a suspended caller can resume.
 	execSilences = 10
@@ -42,33 +45,62 @@ func (s *ExecStart) Check() error {
 	if err := s.Terminal.check(); err != nil {
 		return err
 	}
-	if !s.Attach {
+	switch {
+	case s.Runs() && s.Copy == nil:
 		return taskspec.CheckExec(s.Command, s.Env, s.Workdir)
-	}
-	if len(s.Command)+len(s.Env)+len(s.Workdir) > 0 {
-		return warden.Errorf(warden.CodeInvalid, "", "a request to attach takes no command, variables or working directory")
+	case len(s.Command)+len(s.Env)+len(s.Workdir) > 0:
+		return warden.Errorf(warden.CodeInvalid, "", "a request to %s takes no command, variables or working directory", s.Word())
+	case s.Attach && s.Top, !s.Runs() && s.Copy != nil:
+		return warden.Errorf(warden.CodeInvalid, "", "a request may ask for only one of attach, top and copy")
+	case s.Copy != nil:
+		return s.Copy.check()
 	}
 	return nil
 }
 
-// Word returns "exec" or "attach", the name of the request in logs.
+func (c *FileCopy) check() error {
+	switch {
+	case c.Direction < FileCopy_STAT || c.Direction > FileCopy_IN:
+		return warden.Errorf(warden.CodeInvalid, "", "the request does not say in which direction to copy")
+	case len(c.Path) > copyPathMax:
+		return warden.Errorf(warden.CodeTooLarge, "", "the path has %d bytes; the limit is %d", len(c.Path), copyPathMax)
+	case !strings.HasPrefix(c.Path, "/") || strings.Contains(c.Path, "\x00") || !utf8.ValidString(c.Path):
+		return warden.Errorf(warden.CodeInvalid, "", "the path %q must be absolute, in UTF-8, and without a NUL", warden.Clip(c.Path))
+	}
+	return nil
+}
+
+// Word returns "stat", "out" or "in".
+func (d FileCopy_Direction) Word() string { return strings.ToLower(d.String()) }
+
+// Word returns "exec", "attach", "top" or "copy", the name of the request in logs.
 func (s *ExecStart) Word() string {
-	if s.GetAttach() {
+	switch {
+	case s.GetAttach():
 		return "attach"
+	case s.GetTop():
+		return "top"
+	case s.GetCopy() != nil:
+		return "copy"
 	}
 	return "exec"
 }
 
-// Acts reports whether the caller acts inside the task, by running a command or by writing to the
+// Runs reports whether the request starts a process in the task, as a command and a copy do. The
+// other requests need only the right to read. They count towards AttachesPerNode, so that readers
+// cannot use up ExecsPerNode.
+func (s *ExecStart) Runs() bool { return !s.GetAttach() && !s.GetTop() }
+
+// Acts reports whether the caller acts inside the task, by starting a process or by writing to the
 // program's input. Such a request is subject to the zone's rule about exec.
-func (s *ExecStart) Acts() bool { return !s.GetAttach() || s.GetStdin() }
+func (s *ExecStart) Acts() bool { return s.Runs() || s.GetStdin() }
 
 // CheckCount returns CodeLimited if a node cannot serve n requests of this kind at once.
 func (s *ExecStart) CheckCount(n int) error {
 	switch {
-	case s.GetAttach() && n > AttachesPerNode:
+	case !s.Runs() && n > AttachesPerNode:
 		return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d clients are attached to the node's tasks already; that is the limit", AttachesPerNode), "detach one of these clients")
-	case !s.GetAttach() && n > ExecsPerNode:
+	case s.Runs() && n > ExecsPerNode:
 		return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d commands are running on the node already; that is the limit", ExecsPerNode), "end one of these commands")
 	}
 	return nil
@@ -135,7 +167,9 @@ func (s *ExecStart) LogAttrs() []any {
 	who := s.GetCaller()
 	attrs := []any{"exec_id", warden.Clip(s.GetId()), "subject", warden.Clip(who.GetKind() + ":" + who.GetName()), "via", warden.Clip(who.GetVia()),
 		"task_id", warden.Clip(s.GetReference())}
-	if !s.GetAttach() {
+	if c := s.GetCopy(); c != nil {
+		attrs = append(attrs, "direction", c.GetDirection().Word(), "path", warden.Clip(c.GetPath()))
+	} else if s.Runs() {
 		attrs = append(attrs, "program", warden.Clip(program), "arguments", arguments, "variables", len(s.GetEnv()))
 	}
 	return append(attrs, "stdin", s.GetStdin(), "terminal", s.GetTerminal() != nil)
@@ -160,10 +194,10 @@ type ExecCall struct {
 	silent atomic.Int32
 }
 
-// OpenExec offers a command through call, which is Control.Exec, Control.Attach, Peer.RelayExec or
-// Session.Exec of a client. It waits until the node has accepted the command. If patience is not 0
-// and passes first, OpenExec returns CodeTimeout. After any error, the command has not run and
-// never will.
+// OpenExec offers a command through call, which is a client's method that takes ExecInput, such as
+// Control.Exec or Session.Exec. It waits until the node has accepted the command. If patience is
+// not 0 and passes first, OpenExec returns CodeTimeout. After any error, the command has not run
+// and never will.
 //
 // The call lasts until ctx ends or Close is called.
 func OpenExec(ctx context.Context, call func(context.Context, ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error),

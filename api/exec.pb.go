@@ -21,6 +21,61 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type FileCopy_Direction int32
+
+const (
+	FileCopy_DIRECTION_UNSPECIFIED FileCopy_Direction = 0
+	// The output is one line of JSON that describes the file, like Docker's PathStat.
+	FileCopy_STAT FileCopy_Direction = 1
+	// The output is that line, and then a tar archive of the file or folder.
+	FileCopy_OUT FileCopy_Direction = 2
+	// The input is a tar archive, which is unpacked into the folder.
+	FileCopy_IN FileCopy_Direction = 3
+)
+
+// Enum value maps for FileCopy_Direction.
+var (
+	FileCopy_Direction_name = map[int32]string{
+		0: "DIRECTION_UNSPECIFIED",
+		1: "STAT",
+		2: "OUT",
+		3: "IN",
+	}
+	FileCopy_Direction_value = map[string]int32{
+		"DIRECTION_UNSPECIFIED": 0,
+		"STAT":                  1,
+		"OUT":                   2,
+		"IN":                    3,
+	}
+)
+
+func (x FileCopy_Direction) Enum() *FileCopy_Direction {
+	p := new(FileCopy_Direction)
+	*p = x
+	return p
+}
+
+func (x FileCopy_Direction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FileCopy_Direction) Descriptor() protoreflect.EnumDescriptor {
+	return file_exec_proto_enumTypes[0].Descriptor()
+}
+
+func (FileCopy_Direction) Type() protoreflect.EnumType {
+	return &file_exec_proto_enumTypes[0]
+}
+
+func (x FileCopy_Direction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FileCopy_Direction.Descriptor instead.
+func (FileCopy_Direction) EnumDescriptor() ([]byte, []int) {
+	return file_exec_proto_rawDescGZIP(), []int{2, 0}
+}
+
 // ExecInput is a message from the caller of a command to the node that runs the command.
 // Control.Exec, Peer.RelayExec and Session.Exec all follow the same steps:
 //
@@ -163,7 +218,9 @@ type ExecStart struct {
 	Stdin bool `protobuf:"varint,5,opt,name=stdin,proto3" json:"stdin,omitempty"`
 	// If set, the command gets a terminal of this size, and all its output counts as stdout.
 	Terminal *TerminalSize `protobuf:"bytes,6,opt,name=terminal,proto3" json:"terminal,omitempty"`
-	Caller   *Actor        `protobuf:"bytes,7,opt,name=caller,proto3" json:"caller,omitempty"`
+	// Only for Control.Copy. Such a request has no command, so older managers and nodes refuse it.
+	Copy   *FileCopy `protobuf:"bytes,130,opt,name=copy,proto3" json:"copy,omitempty"`
+	Caller *Actor    `protobuf:"bytes,7,opt,name=caller,proto3" json:"caller,omitempty"`
 	// Identifies the command in the logs of the manager and of the node.
 	Id string `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
 	// The raft index of the state in which the manager has checked the request.
@@ -173,7 +230,10 @@ type ExecStart struct {
 	Attach bool `protobuf:"varint,10,opt,name=attach,proto3" json:"attach,omitempty"`
 	// With attach: the caller has the right to run commands in the task. Only such a caller resizes
 	// the program's terminal, and ends the wait of a task that has await_client.
-	Steers        bool `protobuf:"varint,11,opt,name=steers,proto3" json:"steers,omitempty"`
+	Steers bool `protobuf:"varint,11,opt,name=steers,proto3" json:"steers,omitempty"`
+	// If true, the call came through Control.Top. The node runs nothing, and its output is an encoded
+	// ProcessList.
+	Top           bool `protobuf:"varint,131,opt,name=top,proto3" json:"top,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -250,6 +310,13 @@ func (x *ExecStart) GetTerminal() *TerminalSize {
 	return nil
 }
 
+func (x *ExecStart) GetCopy() *FileCopy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
 func (x *ExecStart) GetCaller() *Actor {
 	if x != nil {
 		return x.Caller
@@ -285,6 +352,227 @@ func (x *ExecStart) GetSteers() bool {
 	return false
 }
 
+func (x *ExecStart) GetTop() bool {
+	if x != nil {
+		return x.Top
+	}
+	return false
+}
+
+// FileCopy asks for files to be copied out of a task or into it. The node copies them with the
+// rights of a command in the task, and reports a failure as the error of the call.
+type FileCopy struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Direction FileCopy_Direction     `protobuf:"varint,1,opt,name=direction,proto3,enum=warden.v1.FileCopy_Direction" json:"direction,omitempty"`
+	// An absolute path in the task.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// With IN: a file may replace a folder, and a folder may replace a file.
+	ReplaceKind   bool `protobuf:"varint,3,opt,name=replace_kind,json=replaceKind,proto3" json:"replace_kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileCopy) Reset() {
+	*x = FileCopy{}
+	mi := &file_exec_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileCopy) ProtoMessage() {}
+
+func (x *FileCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_exec_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileCopy.ProtoReflect.Descriptor instead.
+func (*FileCopy) Descriptor() ([]byte, []int) {
+	return file_exec_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *FileCopy) GetDirection() FileCopy_Direction {
+	if x != nil {
+		return x.Direction
+	}
+	return FileCopy_DIRECTION_UNSPECIFIED
+}
+
+func (x *FileCopy) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *FileCopy) GetReplaceKind() bool {
+	if x != nil {
+		return x.ReplaceKind
+	}
+	return false
+}
+
+// ProcessList holds the processes of a task, sorted by ID.
+type ProcessList struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Processes []*Process             `protobuf:"bytes,1,rep,name=processes,proto3" json:"processes,omitempty"`
+	// The number of further processes that the list leaves out.
+	Omitted       uint32 `protobuf:"varint,2,opt,name=omitted,proto3" json:"omitted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProcessList) Reset() {
+	*x = ProcessList{}
+	mi := &file_exec_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProcessList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProcessList) ProtoMessage() {}
+
+func (x *ProcessList) ProtoReflect() protoreflect.Message {
+	mi := &file_exec_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProcessList.ProtoReflect.Descriptor instead.
+func (*ProcessList) Descriptor() ([]byte, []int) {
+	return file_exec_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ProcessList) GetProcesses() []*Process {
+	if x != nil {
+		return x.Processes
+	}
+	return nil
+}
+
+func (x *ProcessList) GetOmitted() uint32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+// Process is a process of a task. The IDs are those that the task sees.
+type Process struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Pid       uint32                 `protobuf:"varint,1,opt,name=pid,proto3" json:"pid,omitempty"`
+	ParentPid uint32                 `protobuf:"varint,2,opt,name=parent_pid,json=parentPid,proto3" json:"parent_pid,omitempty"`
+	Uid       uint32                 `protobuf:"varint,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	AgeNs     int64                  `protobuf:"varint,4,opt,name=age_ns,json=ageNs,proto3" json:"age_ns,omitempty"`
+	// The processor time that the process has used.
+	CpuNanos int64 `protobuf:"varint,5,opt,name=cpu_nanos,json=cpuNanos,proto3" json:"cpu_nanos,omitempty"`
+	// The controlling terminal, such as "pts/0". Empty if there is none.
+	Terminal string `protobuf:"bytes,6,opt,name=terminal,proto3" json:"terminal,omitempty"`
+	// The start of the command line. The process can write anything there.
+	Command       string `protobuf:"bytes,7,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Process) Reset() {
+	*x = Process{}
+	mi := &file_exec_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Process) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Process) ProtoMessage() {}
+
+func (x *Process) ProtoReflect() protoreflect.Message {
+	mi := &file_exec_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Process.ProtoReflect.Descriptor instead.
+func (*Process) Descriptor() ([]byte, []int) {
+	return file_exec_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Process) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
+func (x *Process) GetParentPid() uint32 {
+	if x != nil {
+		return x.ParentPid
+	}
+	return 0
+}
+
+func (x *Process) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *Process) GetAgeNs() int64 {
+	if x != nil {
+		return x.AgeNs
+	}
+	return 0
+}
+
+func (x *Process) GetCpuNanos() int64 {
+	if x != nil {
+		return x.CpuNanos
+	}
+	return 0
+}
+
+func (x *Process) GetTerminal() string {
+	if x != nil {
+		return x.Terminal
+	}
+	return ""
+}
+
+func (x *Process) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
 // SignalRequest asks for a signal to be sent to the program of a task.
 type SignalRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -309,7 +597,7 @@ type SignalRequest struct {
 
 func (x *SignalRequest) Reset() {
 	*x = SignalRequest{}
-	mi := &file_exec_proto_msgTypes[2]
+	mi := &file_exec_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +609,7 @@ func (x *SignalRequest) String() string {
 func (*SignalRequest) ProtoMessage() {}
 
 func (x *SignalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_exec_proto_msgTypes[2]
+	mi := &file_exec_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +622,7 @@ func (x *SignalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalRequest.ProtoReflect.Descriptor instead.
 func (*SignalRequest) Descriptor() ([]byte, []int) {
-	return file_exec_proto_rawDescGZIP(), []int{2}
+	return file_exec_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SignalRequest) GetReference() string {
@@ -387,7 +675,7 @@ type SignalReply struct {
 
 func (x *SignalReply) Reset() {
 	*x = SignalReply{}
-	mi := &file_exec_proto_msgTypes[3]
+	mi := &file_exec_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -399,7 +687,7 @@ func (x *SignalReply) String() string {
 func (*SignalReply) ProtoMessage() {}
 
 func (x *SignalReply) ProtoReflect() protoreflect.Message {
-	mi := &file_exec_proto_msgTypes[3]
+	mi := &file_exec_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -412,7 +700,7 @@ func (x *SignalReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalReply.ProtoReflect.Descriptor instead.
 func (*SignalReply) Descriptor() ([]byte, []int) {
-	return file_exec_proto_rawDescGZIP(), []int{3}
+	return file_exec_proto_rawDescGZIP(), []int{6}
 }
 
 // TerminalSize is the size of a terminal in characters. Each number is at most 65535.
@@ -426,7 +714,7 @@ type TerminalSize struct {
 
 func (x *TerminalSize) Reset() {
 	*x = TerminalSize{}
-	mi := &file_exec_proto_msgTypes[4]
+	mi := &file_exec_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -438,7 +726,7 @@ func (x *TerminalSize) String() string {
 func (*TerminalSize) ProtoMessage() {}
 
 func (x *TerminalSize) ProtoReflect() protoreflect.Message {
-	mi := &file_exec_proto_msgTypes[4]
+	mi := &file_exec_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -451,7 +739,7 @@ func (x *TerminalSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminalSize.ProtoReflect.Descriptor instead.
 func (*TerminalSize) Descriptor() ([]byte, []int) {
-	return file_exec_proto_rawDescGZIP(), []int{4}
+	return file_exec_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TerminalSize) GetRows() uint32 {
@@ -485,7 +773,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_exec_proto_msgTypes[5]
+	mi := &file_exec_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +785,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_exec_proto_msgTypes[5]
+	mi := &file_exec_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +798,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_exec_proto_rawDescGZIP(), []int{5}
+	return file_exec_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExecOutput) GetOf() isExecOutput_Of {
@@ -586,7 +874,7 @@ type ExecExit struct {
 
 func (x *ExecExit) Reset() {
 	*x = ExecExit{}
-	mi := &file_exec_proto_msgTypes[6]
+	mi := &file_exec_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +886,7 @@ func (x *ExecExit) String() string {
 func (*ExecExit) ProtoMessage() {}
 
 func (x *ExecExit) ProtoReflect() protoreflect.Message {
-	mi := &file_exec_proto_msgTypes[6]
+	mi := &file_exec_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +899,7 @@ func (x *ExecExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecExit.ProtoReflect.Descriptor instead.
 func (*ExecExit) Descriptor() ([]byte, []int) {
-	return file_exec_proto_rawDescGZIP(), []int{6}
+	return file_exec_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExecExit) GetCode() uint32 {
@@ -639,7 +927,7 @@ const file_exec_proto_rawDesc = "" +
 	"\x05stdin\x18\x02 \x01(\fH\x00R\x05stdin\x12#\n" +
 	"\fstdin_closed\x18\x03 \x01(\bH\x00R\vstdinClosed\x121\n" +
 	"\x06resize\x18\x04 \x01(\v2\x17.warden.v1.TerminalSizeH\x00R\x06resizeB\x04\n" +
-	"\x02of\"\xba\x02\n" +
+	"\x02of\"\xf7\x02\n" +
 	"\tExecStart\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -647,12 +935,35 @@ const file_exec_proto_rawDesc = "" +
 	"\aworkdir\x18\x04 \x01(\tR\aworkdir\x12\x14\n" +
 	"\x05stdin\x18\x05 \x01(\bR\x05stdin\x123\n" +
 	"\bterminal\x18\x06 \x01(\v2\x17.warden.v1.TerminalSizeR\bterminal\x12(\n" +
+	"\x04copy\x18\x82\x01 \x01(\v2\x13.warden.v1.FileCopyR\x04copy\x12(\n" +
 	"\x06caller\x18\a \x01(\v2\x10.warden.v1.ActorR\x06caller\x12\x0e\n" +
 	"\x02id\x18\b \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\t \x01(\x04R\x05index\x12\x16\n" +
 	"\x06attach\x18\n" +
 	" \x01(\bR\x06attach\x12\x16\n" +
-	"\x06steers\x18\v \x01(\bR\x06steers\"\xae\x01\n" +
+	"\x06steers\x18\v \x01(\bR\x06steers\x12\x11\n" +
+	"\x03top\x18\x83\x01 \x01(\bR\x03top\"\xc1\x01\n" +
+	"\bFileCopy\x12;\n" +
+	"\tdirection\x18\x01 \x01(\x0e2\x1d.warden.v1.FileCopy.DirectionR\tdirection\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12!\n" +
+	"\freplace_kind\x18\x03 \x01(\bR\vreplaceKind\"A\n" +
+	"\tDirection\x12\x19\n" +
+	"\x15DIRECTION_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04STAT\x10\x01\x12\a\n" +
+	"\x03OUT\x10\x02\x12\x06\n" +
+	"\x02IN\x10\x03\"Y\n" +
+	"\vProcessList\x120\n" +
+	"\tprocesses\x18\x01 \x03(\v2\x12.warden.v1.ProcessR\tprocesses\x12\x18\n" +
+	"\aomitted\x18\x02 \x01(\rR\aomitted\"\xb6\x01\n" +
+	"\aProcess\x12\x10\n" +
+	"\x03pid\x18\x01 \x01(\rR\x03pid\x12\x1d\n" +
+	"\n" +
+	"parent_pid\x18\x02 \x01(\rR\tparentPid\x12\x10\n" +
+	"\x03uid\x18\x03 \x01(\rR\x03uid\x12\x15\n" +
+	"\x06age_ns\x18\x04 \x01(\x03R\x05ageNs\x12\x1b\n" +
+	"\tcpu_nanos\x18\x05 \x01(\x03R\bcpuNanos\x12\x1a\n" +
+	"\bterminal\x18\x06 \x01(\tR\bterminal\x12\x18\n" +
+	"\acommand\x18\a \x01(\tR\acommand\"\xae\x01\n" +
 	"\rSignalRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\x12\n" +
@@ -687,29 +998,37 @@ func file_exec_proto_rawDescGZIP() []byte {
 	return file_exec_proto_rawDescData
 }
 
-var file_exec_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_exec_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_exec_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_exec_proto_goTypes = []any{
-	(*ExecInput)(nil),     // 0: warden.v1.ExecInput
-	(*ExecStart)(nil),     // 1: warden.v1.ExecStart
-	(*SignalRequest)(nil), // 2: warden.v1.SignalRequest
-	(*SignalReply)(nil),   // 3: warden.v1.SignalReply
-	(*TerminalSize)(nil),  // 4: warden.v1.TerminalSize
-	(*ExecOutput)(nil),    // 5: warden.v1.ExecOutput
-	(*ExecExit)(nil),      // 6: warden.v1.ExecExit
-	(*Actor)(nil),         // 7: warden.v1.Actor
+	(FileCopy_Direction)(0), // 0: warden.v1.FileCopy.Direction
+	(*ExecInput)(nil),       // 1: warden.v1.ExecInput
+	(*ExecStart)(nil),       // 2: warden.v1.ExecStart
+	(*FileCopy)(nil),        // 3: warden.v1.FileCopy
+	(*ProcessList)(nil),     // 4: warden.v1.ProcessList
+	(*Process)(nil),         // 5: warden.v1.Process
+	(*SignalRequest)(nil),   // 6: warden.v1.SignalRequest
+	(*SignalReply)(nil),     // 7: warden.v1.SignalReply
+	(*TerminalSize)(nil),    // 8: warden.v1.TerminalSize
+	(*ExecOutput)(nil),      // 9: warden.v1.ExecOutput
+	(*ExecExit)(nil),        // 10: warden.v1.ExecExit
+	(*Actor)(nil),           // 11: warden.v1.Actor
 }
 var file_exec_proto_depIdxs = []int32{
-	1, // 0: warden.v1.ExecInput.start:type_name -> warden.v1.ExecStart
-	4, // 1: warden.v1.ExecInput.resize:type_name -> warden.v1.TerminalSize
-	4, // 2: warden.v1.ExecStart.terminal:type_name -> warden.v1.TerminalSize
-	7, // 3: warden.v1.ExecStart.caller:type_name -> warden.v1.Actor
-	7, // 4: warden.v1.SignalRequest.caller:type_name -> warden.v1.Actor
-	6, // 5: warden.v1.ExecOutput.exit:type_name -> warden.v1.ExecExit
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2,  // 0: warden.v1.ExecInput.start:type_name -> warden.v1.ExecStart
+	8,  // 1: warden.v1.ExecInput.resize:type_name -> warden.v1.TerminalSize
+	8,  // 2: warden.v1.ExecStart.terminal:type_name -> warden.v1.TerminalSize
+	3,  // 3: warden.v1.ExecStart.copy:type_name -> warden.v1.FileCopy
+	11, // 4: warden.v1.ExecStart.caller:type_name -> warden.v1.Actor
+	0,  // 5: warden.v1.FileCopy.direction:type_name -> warden.v1.FileCopy.Direction
+	5,  // 6: warden.v1.ProcessList.processes:type_name -> warden.v1.Process
+	11, // 7: warden.v1.SignalRequest.caller:type_name -> warden.v1.Actor
+	10, // 8: warden.v1.ExecOutput.exit:type_name -> warden.v1.ExecExit
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_exec_proto_init() }
@@ -724,7 +1043,7 @@ func file_exec_proto_init() {
 		(*ExecInput_StdinClosed)(nil),
 		(*ExecInput_Resize)(nil),
 	}
-	file_exec_proto_msgTypes[5].OneofWrappers = []any{
+	file_exec_proto_msgTypes[8].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -734,13 +1053,14 @@ func file_exec_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_exec_proto_rawDesc), len(file_exec_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   7,
+			NumEnums:      1,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_exec_proto_goTypes,
 		DependencyIndexes: file_exec_proto_depIdxs,
+		EnumInfos:         file_exec_proto_enumTypes,
 		MessageInfos:      file_exec_proto_msgTypes,
 	}.Build()
 	File_exec_proto = out.File

@@ -369,9 +369,11 @@ type InitRequest struct {
 	RootCrl []byte `protobuf:"bytes,20,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
 	// The IP address or interface on which the manager listens, with an optional port. If empty, the
 	// daemon's own setting applies. Daemons that do not support apply version 6 ignore this field.
-	Listen        string `protobuf:"bytes,21,opt,name=listen,proto3" json:"listen,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Listen string `protobuf:"bytes,21,opt,name=listen,proto3" json:"listen,omitempty"`
+	// See Cluster.force_rotate_base.
+	ForceRotateBase uint64 `protobuf:"varint,144,opt,name=force_rotate_base,json=forceRotateBase,proto3" json:"force_rotate_base,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *InitRequest) Reset() {
@@ -514,6 +516,13 @@ func (x *InitRequest) GetListen() string {
 		return x.Listen
 	}
 	return ""
+}
+
+func (x *InitRequest) GetForceRotateBase() uint64 {
+	if x != nil {
+		return x.ForceRotateBase
+	}
+	return 0
 }
 
 type InitReply struct {
@@ -1410,7 +1419,7 @@ const file_local_proto_rawDesc = "" +
 	"\x0eReconnectReply\x12\x1d\n" +
 	"\n" +
 	"manager_id\x18\x01 \x01(\tR\tmanagerId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xd8\x04\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x85\x05\n" +
 	"\vInitRequest\x12\x1c\n" +
 	"\tadvertise\x18\x01 \x01(\tR\tadvertise\x12\x1a\n" +
 	"\bautolock\x18\x02 \x01(\bR\bautolock\x12\x1e\n" +
@@ -1429,7 +1438,8 @@ const file_local_proto_rawDesc = "" +
 	"\vissuing_key\x18\v \x01(\fR\n" +
 	"issuingKey\x12\x19\n" +
 	"\broot_crl\x18\x14 \x01(\fR\arootCrl\x12\x16\n" +
-	"\x06listen\x18\x15 \x01(\tR\x06listen\"g\n" +
+	"\x06listen\x18\x15 \x01(\tR\x06listen\x12+\n" +
+	"\x11force_rotate_base\x18\x90\x01 \x01(\x04R\x0fforceRotateBase\"g\n" +
 	"\tInitReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +

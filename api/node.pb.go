@@ -2003,7 +2003,10 @@ type ServiceEndpoint struct {
 	// Set only in the table of a network. Empty with ENDPOINT_MODE_DNSRR.
 	VirtualIp string `protobuf:"bytes,4,opt,name=virtual_ip,json=virtualIp,proto3" json:"virtual_ip,omitempty"`
 	// The service's published ports. Set only in the table "ports/ZONE".
-	Ports         []*PortConfig `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`
+	Ports []*PortConfig `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`
+	// See ServiceSpec.early_peers. Set only in the table of a network.
+	// Requires apply version 13.
+	EarlyPeers    bool `protobuf:"varint,150,opt,name=early_peers,json=earlyPeers,proto3" json:"early_peers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2073,6 +2076,13 @@ func (x *ServiceEndpoint) GetPorts() []*PortConfig {
 	return nil
 }
 
+func (x *ServiceEndpoint) GetEarlyPeers() bool {
+	if x != nil {
+		return x.EarlyPeers
+	}
+	return false
+}
+
 // TaskEndpoint is the entry for a task with an IP address in one table of the network state.
 type TaskEndpoint struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2094,7 +2104,10 @@ type TaskEndpoint struct {
 	// True if the task was told to stop.
 	Stopping bool `protobuf:"varint,9,opt,name=stopping,proto3" json:"stopping,omitempty"`
 	// The edition of the task's spec.
-	Edition       uint32 `protobuf:"varint,10,opt,name=edition,proto3" json:"edition,omitempty"`
+	Edition uint32 `protobuf:"varint,10,opt,name=edition,proto3" json:"edition,omitempty"`
+	// True if the task is not ready and has a health check, so that early_peers does not apply to it.
+	// Requires apply version 13.
+	AwaitsHealth  bool `protobuf:"varint,150,opt,name=awaits_health,json=awaitsHealth,proto3" json:"awaits_health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2197,6 +2210,13 @@ func (x *TaskEndpoint) GetEdition() uint32 {
 		return x.Edition
 	}
 	return 0
+}
+
+func (x *TaskEndpoint) GetAwaitsHealth() bool {
+	if x != nil {
+		return x.AwaitsHealth
+	}
+	return false
 }
 
 type NetworkAck struct {
@@ -2780,7 +2800,7 @@ const file_node_proto_rawDesc = "" +
 	"\x03ips\x18\x05 \x03(\tR\x03ips\x12(\n" +
 	"\x04keys\x18\x06 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\x12\x19\n" +
 	"\bsaid_ips\x18\a \x03(\tR\asaidIps\x12\x12\n" +
-	"\x04zone\x18\b \x01(\tR\x04zone\"\xaa\x01\n" +
+	"\x04zone\x18\b \x01(\tR\x04zone\"\xcc\x01\n" +
 	"\x0fServiceEndpoint\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x12\n" +
@@ -2788,7 +2808,9 @@ const file_node_proto_rawDesc = "" +
 	"\aaliases\x18\x03 \x03(\tR\aaliases\x12\x1d\n" +
 	"\n" +
 	"virtual_ip\x18\x04 \x01(\tR\tvirtualIp\x12+\n" +
-	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\"\xa3\x02\n" +
+	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12 \n" +
+	"\vearly_peers\x18\x96\x01 \x01(\bR\n" +
+	"earlyPeers\"\xc9\x02\n" +
 	"\fTaskEndpoint\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1d\n" +
 	"\n" +
@@ -2801,7 +2823,8 @@ const file_node_proto_rawDesc = "" +
 	"\x04slot\x18\b \x01(\tR\x04slot\x12\x1a\n" +
 	"\bstopping\x18\t \x01(\bR\bstopping\x12\x18\n" +
 	"\aedition\x18\n" +
-	" \x01(\rR\aedition\"\xfe\x01\n" +
+	" \x01(\rR\aedition\x12$\n" +
+	"\rawaits_health\x18\x96\x01 \x01(\bR\fawaitsHealth\"\xfe\x01\n" +
 	"\n" +
 	"NetworkAck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x123\n" +

@@ -1659,8 +1659,11 @@ type Cluster struct {
 	// together. See Zone.quotas. Empty in a cluster that was upgraded.
 	// Requires apply version 13.
 	DefaultQuotas map[string]int64 `protobuf:"bytes,220,rep,name=default_quotas,json=defaultQuotas,proto3" json:"default_quotas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Docker's API shows ForceRotate as the sum of this number and the number of replaced root keys.
+	// Requires apply version 13.
+	ForceRotateBase uint64 `protobuf:"varint,144,opt,name=force_rotate_base,json=forceRotateBase,proto3" json:"force_rotate_base,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -2125,6 +2128,13 @@ func (x *Cluster) GetDefaultQuotas() map[string]int64 {
 		return x.DefaultQuotas
 	}
 	return nil
+}
+
+func (x *Cluster) GetForceRotateBase() uint64 {
+	if x != nil {
+		return x.ForceRotateBase
+	}
+	return 0
 }
 
 // KeyShares is the public record of a key that was split into shares. The record proves a single
@@ -2826,7 +2836,10 @@ type NodeDescription struct {
 	LogTroubles []*LogTrouble `protobuf:"bytes,65,rep,name=log_troubles,json=logTroubles,proto3" json:"log_troubles,omitempty"`
 	// A node names the volumes on its disk. Its manager passes on only those of the node's zone that
 	// have no record. They are claims, which place no task.
-	Volumes       []*ClaimedVolume `protobuf:"bytes,30,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	Volumes []*ClaimedVolume `protobuf:"bytes,30,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// The release of the kernel, as `uname -r` prints it.
+	// Requires apply version 13.
+	KernelVersion string `protobuf:"bytes,140,opt,name=kernel_version,json=kernelVersion,proto3" json:"kernel_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2999,6 +3012,13 @@ func (x *NodeDescription) GetVolumes() []*ClaimedVolume {
 		return x.Volumes
 	}
 	return nil
+}
+
+func (x *NodeDescription) GetKernelVersion() string {
+	if x != nil {
+		return x.KernelVersion
+	}
+	return ""
 }
 
 // ShortDisk is a file system of a node that is short of space.
@@ -4455,8 +4475,14 @@ type TaskPolicy struct {
 	// effect without egress_listed.
 	// Requires apply version 13.
 	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// If true, a task may mount the node's /sys read-only at /sys, whatever bind_mounts allows.
+	// Requires apply version 13.
+	HostSysAllowed bool `protobuf:"varint,150,opt,name=host_sys_allowed,json=hostSysAllowed,proto3" json:"host_sys_allowed,omitempty"`
+	// If true, a bind mount may have the propagation rslave or slave.
+	// Requires apply version 13.
+	PropagationAllowed bool `protobuf:"varint,151,opt,name=propagation_allowed,json=propagationAllowed,proto3" json:"propagation_allowed,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *TaskPolicy) Reset() {
@@ -4608,6 +4634,20 @@ func (x *TaskPolicy) GetEgressAllowed() []string {
 	return nil
 }
 
+func (x *TaskPolicy) GetHostSysAllowed() bool {
+	if x != nil {
+		return x.HostSysAllowed
+	}
+	return false
+}
+
+func (x *TaskPolicy) GetPropagationAllowed() bool {
+	if x != nil {
+		return x.PropagationAllowed
+	}
+	return false
+}
+
 // HostPort is a port number with its protocol, such as a port of a node.
 type HostPort struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4685,7 +4725,10 @@ type Network struct {
 	Attachable bool `protobuf:"varint,8,opt,name=attachable,proto3" json:"attachable,omitempty"`
 	// Options of Docker's overlay driver. They have no effect, and Docker's clients get them back.
 	// Requires apply version 8.
-	Options       map[string]string `protobuf:"bytes,9,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Options map[string]string `protobuf:"bytes,9,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Like Secret.zones_implied.
+	// Requires apply version 13.
+	ZonesImplied  bool `protobuf:"varint,140,opt,name=zones_implied,json=zonesImplied,proto3" json:"zones_implied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4788,6 +4831,13 @@ func (x *Network) GetOptions() map[string]string {
 		return x.Options
 	}
 	return nil
+}
+
+func (x *Network) GetZonesImplied() bool {
+	if x != nil {
+		return x.ZonesImplied
+	}
+	return false
 }
 
 // AddressBlock is an IP prefix that belongs either to a node, for the addresses of its tasks, or to
@@ -5812,6 +5862,12 @@ type Mount struct {
 	// cluster keeps no record. See taskspec.Share.
 	// Requires apply version 13.
 	DriverOptions map[string]string `protobuf:"bytes,70,rep,name=driver_options,json=driverOptions,proto3" json:"driver_options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The owner and the group of a tmpfs, as the task sees them. 0 means root, or with strict
+	// confinement the user and the group of the task.
+	// Requires apply version 13.
+	TmpfsUid uint32 `protobuf:"varint,160,opt,name=tmpfs_uid,json=tmpfsUid,proto3" json:"tmpfs_uid,omitempty"`
+	// Requires apply version 13.
+	TmpfsGid      uint32 `protobuf:"varint,161,opt,name=tmpfs_gid,json=tmpfsGid,proto3" json:"tmpfs_gid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5935,6 +5991,20 @@ func (x *Mount) GetDriverOptions() map[string]string {
 		return x.DriverOptions
 	}
 	return nil
+}
+
+func (x *Mount) GetTmpfsUid() uint32 {
+	if x != nil {
+		return x.TmpfsUid
+	}
+	return 0
+}
+
+func (x *Mount) GetTmpfsGid() uint32 {
+	if x != nil {
+		return x.TmpfsGid
+	}
+	return 0
 }
 
 // Container describes the environment and the privileges of a task's program. An empty field takes
@@ -6401,7 +6471,13 @@ type PortConfig struct {
 	Mode      PublishMode `protobuf:"varint,4,opt,name=mode,proto3,enum=warden.v1.PublishMode" json:"mode,omitempty"`
 	// The names of additional zones whose nodes serve the port. The nodes of the service's own zone
 	// always serve it.
-	Zones         []string `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`
+	Zones []string `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`
+	// If published is 0, the cluster chooses a port from choose_from to choose_to, both included. If
+	// both are 0, any port will do. Service.ports has the chosen port and no range.
+	// Requires apply version 13.
+	ChooseFrom uint32 `protobuf:"varint,160,opt,name=choose_from,json=chooseFrom,proto3" json:"choose_from,omitempty"`
+	// Requires apply version 13.
+	ChooseTo      uint32 `protobuf:"varint,161,opt,name=choose_to,json=chooseTo,proto3" json:"choose_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6469,6 +6545,20 @@ func (x *PortConfig) GetZones() []string {
 		return x.Zones
 	}
 	return nil
+}
+
+func (x *PortConfig) GetChooseFrom() uint32 {
+	if x != nil {
+		return x.ChooseFrom
+	}
+	return 0
+}
+
+func (x *PortConfig) GetChooseTo() uint32 {
+	if x != nil {
+		return x.ChooseTo
+	}
+	return 0
 }
 
 // UpdatePolicy says how a service's tasks are replaced when their spec changes. Without a policy,
@@ -6593,7 +6683,12 @@ type ServiceSpec struct {
 	Run *Run `protobuf:"bytes,13,opt,name=run,proto3" json:"run,omitempty"`
 	// If set, the job runs again and again.
 	// Requires apply version 13.
-	Schedule      *Schedule `protobuf:"bytes,14,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Schedule *Schedule `protobuf:"bytes,14,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	// If true, the service's own tasks find each other in tasks.SERVICE before they are ready, unless
+	// they have a health check. New services from Docker's API and from stack files have it. An older
+	// node answers with the ready tasks only.
+	// Requires apply version 13.
+	EarlyPeers    bool `protobuf:"varint,150,opt,name=early_peers,json=earlyPeers,proto3" json:"early_peers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6724,6 +6819,13 @@ func (x *ServiceSpec) GetSchedule() *Schedule {
 		return x.Schedule
 	}
 	return nil
+}
+
+func (x *ServiceSpec) GetEarlyPeers() bool {
+	if x != nil {
+		return x.EarlyPeers
+	}
+	return false
 }
 
 // Run makes a replicated service with one replica behave like a container of a Docker Engine.
@@ -6921,9 +7023,13 @@ type Service struct {
 	Rounds *Rounds `protobuf:"bytes,22,opt,name=rounds,proto3" json:"rounds,omitempty"`
 	// Absent until there is something to count. Set by the store.
 	// Requires apply version 13.
-	Counts        *ServiceCounts `protobuf:"bytes,55,opt,name=counts,proto3" json:"counts,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Counts *ServiceCounts `protobuf:"bytes,55,opt,name=counts,proto3" json:"counts,omitempty"`
+	// Equals Meta.version if a client of Docker's API has posted the spec again without a change.
+	// That API then shows the spec as the previous one too, as Swarm does.
+	// Requires apply version 13.
+	RepostedVersion uint64 `protobuf:"varint,140,opt,name=reposted_version,json=repostedVersion,proto3" json:"reposted_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Service) Reset() {
@@ -7066,6 +7172,13 @@ func (x *Service) GetCounts() *ServiceCounts {
 		return x.Counts
 	}
 	return nil
+}
+
+func (x *Service) GetRepostedVersion() uint64 {
+	if x != nil {
+		return x.RepostedVersion
+	}
+	return 0
 }
 
 type VirtualIP struct {
@@ -7322,6 +7435,10 @@ type TaskStatus struct {
 	// The servers of the running task's network shares that do not answer the node, sorted.
 	// Requires apply version 13.
 	SilentServers []string `protobuf:"bytes,65,rep,name=silent_servers,json=silentServers,proto3" json:"silent_servers,omitempty"`
+	// The words that the image supplies at the start of the command line. See CutCommand for the
+	// limits.
+	// Requires apply version 13.
+	ImageCommand  []string `protobuf:"bytes,140,rep,name=image_command,json=imageCommand,proto3" json:"image_command,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7450,6 +7567,13 @@ func (x *TaskStatus) GetOutOfMemory() bool {
 func (x *TaskStatus) GetSilentServers() []string {
 	if x != nil {
 		return x.SilentServers
+	}
+	return nil
+}
+
+func (x *TaskStatus) GetImageCommand() []string {
+	if x != nil {
+		return x.ImageCommand
 	}
 	return nil
 }
@@ -7896,6 +8020,10 @@ type Secret struct {
 	// store.
 	// Requires apply version 13.
 	DeployerWrote bool `protobuf:"varint,230,opt,name=deployer_wrote,json=deployerWrote,proto3" json:"deployer_wrote,omitempty"`
+	// True if the record was posted through Docker's API without the label for zones. That API then
+	// does not add the label.
+	// Requires apply version 13.
+	ZonesImplied  bool `protobuf:"varint,140,opt,name=zones_implied,json=zonesImplied,proto3" json:"zones_implied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8024,6 +8152,13 @@ func (x *Secret) GetRotateEveryNs() int64 {
 func (x *Secret) GetDeployerWrote() bool {
 	if x != nil {
 		return x.DeployerWrote
+	}
+	return false
+}
+
+func (x *Secret) GetZonesImplied() bool {
+	if x != nil {
+		return x.ZonesImplied
 	}
 	return false
 }
@@ -8612,7 +8747,11 @@ type Volume struct {
 	// The slots that shared the volume with its owner before it moved here. Their tasks come here
 	// too.
 	// Requires apply version 13.
-	Sharers       []*VolumeSlot `protobuf:"bytes,77,rep,name=sharers,proto3" json:"sharers,omitempty"`
+	Sharers []*VolumeSlot `protobuf:"bytes,77,rep,name=sharers,proto3" json:"sharers,omitempty"`
+	// True if a client of Docker's API has created the volume without naming a node. That API shows
+	// the volume as it was posted: without the node in its name, and without a label for its zone.
+	// Requires apply version 13.
+	NodeImplied   bool `protobuf:"varint,170,opt,name=node_implied,json=nodeImplied,proto3" json:"node_implied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8743,6 +8882,13 @@ func (x *Volume) GetSharers() []*VolumeSlot {
 		return x.Sharers
 	}
 	return nil
+}
+
+func (x *Volume) GetNodeImplied() bool {
+	if x != nil {
+		return x.NodeImplied
+	}
+	return false
 }
 
 // Object is one record of any kind.
@@ -9080,7 +9226,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xb0\x15\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xdd\x15\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -9153,7 +9299,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x0fidentity_issuer\x18\x8f\x01 \x01(\tR\x0eidentityIssuer\x12\"\n" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12+\n" +
 	"\x11brake_released_ns\x18\x97\x01 \x01(\x03R\x0fbrakeReleasedNs\x12M\n" +
-	"\x0edefault_quotas\x18\xdc\x01 \x03(\v2%.warden.v1.Cluster.DefaultQuotasEntryR\rdefaultQuotas\x1a@\n" +
+	"\x0edefault_quotas\x18\xdc\x01 \x03(\v2%.warden.v1.Cluster.DefaultQuotasEntryR\rdefaultQuotas\x12+\n" +
+	"\x11force_rotate_base\x18\x90\x01 \x01(\x04R\x0fforceRotateBase\x1a@\n" +
 	"\x12DefaultQuotasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"Z\n" +
@@ -9213,7 +9360,7 @@ const file_objects_proto_rawDesc = "" +
 	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\x12\x1f\n" +
 	"\vovertime_ns\x18\n" +
 	" \x01(\x03R\n" +
-	"overtimeNs\"\xe8\a\n" +
+	"overtimeNs\"\x90\b\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -9236,7 +9383,8 @@ const file_objects_proto_rawDesc = "" +
 	"\vshort_disks\x18\x11 \x03(\v2\x14.warden.v1.ShortDiskR\n" +
 	"shortDisks\x128\n" +
 	"\flog_troubles\x18A \x03(\v2\x15.warden.v1.LogTroubleR\vlogTroubles\x122\n" +
-	"\avolumes\x18\x1e \x03(\v2\x18.warden.v1.ClaimedVolumeR\avolumes\x1a?\n" +
+	"\avolumes\x18\x1e \x03(\v2\x18.warden.v1.ClaimedVolumeR\avolumes\x12&\n" +
+	"\x0ekernel_version\x18\x8c\x01 \x01(\tR\rkernelVersion\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +
@@ -9387,7 +9535,7 @@ const file_objects_proto_rawDesc = "" +
 	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1d\n" +
 	"\n" +
-	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xb7\x05\n" +
+	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\x94\x06\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -9409,10 +9557,12 @@ const file_objects_proto_rawDesc = "" +
 	"\rshare_servers\x18F \x03(\tR\fshareServers\x12K\n" +
 	"\x12protected_services\x18\xe6\x01 \x03(\v2\x1b.warden.v1.ProtectedServiceR\x11protectedServices\x12$\n" +
 	"\regress_listed\x18\xf0\x01 \x01(\bR\fegressListed\x12&\n" +
-	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\"O\n" +
+	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\x12)\n" +
+	"\x10host_sys_allowed\x18\x96\x01 \x01(\bR\x0ehostSysAllowed\x120\n" +
+	"\x13propagation_allowed\x18\x97\x01 \x01(\bR\x12propagationAllowed\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
-	"\x04port\x18\x02 \x01(\rR\x04port\"\xcf\x03\n" +
+	"\x04port\x18\x02 \x01(\rR\x04port\"\xf5\x03\n" +
 	"\aNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9425,7 +9575,8 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"attachable\x18\b \x01(\bR\n" +
 	"attachable\x129\n" +
-	"\aoptions\x18\t \x03(\v2\x1f.warden.v1.Network.OptionsEntryR\aoptions\x1a9\n" +
+	"\aoptions\x18\t \x03(\v2\x1f.warden.v1.Network.OptionsEntryR\aoptions\x12$\n" +
+	"\rzones_implied\x18\x8c\x01 \x01(\bR\fzonesImplied\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -9538,7 +9689,7 @@ const file_objects_proto_rawDesc = "" +
 	"timeout_ns\x18\x03 \x01(\x03R\ttimeoutNs\x12\x18\n" +
 	"\aretries\x18\x04 \x01(\rR\aretries\x12&\n" +
 	"\x0fstart_period_ns\x18\x05 \x01(\x03R\rstartPeriodNs\x12*\n" +
-	"\x11start_interval_ns\x18\x06 \x01(\x03R\x0fstartIntervalNs\"\xe7\x04\n" +
+	"\x11start_interval_ns\x18\x06 \x01(\x03R\x0fstartIntervalNs\"\xa3\x05\n" +
 	"\x05Mount\x12(\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x14.warden.v1.MountTypeR\x04type\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
@@ -9554,7 +9705,9 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"tmpfs_mode\x18\v \x01(\rR\ttmpfsMode\x12%\n" +
 	"\x0ewritable_below\x18\f \x01(\bR\rwritableBelow\x12J\n" +
-	"\x0edriver_options\x18F \x03(\v2#.warden.v1.Mount.DriverOptionsEntryR\rdriverOptions\x1a9\n" +
+	"\x0edriver_options\x18F \x03(\v2#.warden.v1.Mount.DriverOptionsEntryR\rdriverOptions\x12\x1c\n" +
+	"\ttmpfs_uid\x18\xa0\x01 \x01(\rR\btmpfsUid\x12\x1c\n" +
+	"\ttmpfs_gid\x18\xa1\x01 \x01(\rR\btmpfsGid\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
@@ -9606,14 +9759,17 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12!\n" +
 	"\fnetwork_name\x18\x02 \x01(\tR\vnetworkName\x12\x18\n" +
-	"\aaliases\x18\x03 \x03(\tR\aaliases\"\xb5\x01\n" +
+	"\aaliases\x18\x03 \x03(\tR\aaliases\"\xf5\x01\n" +
 	"\n" +
 	"PortConfig\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\rR\x06target\x12\x1c\n" +
 	"\tpublished\x18\x03 \x01(\rR\tpublished\x12*\n" +
 	"\x04mode\x18\x04 \x01(\x0e2\x16.warden.v1.PublishModeR\x04mode\x12\x14\n" +
-	"\x05zones\x18\x05 \x03(\tR\x05zones\"\x85\x02\n" +
+	"\x05zones\x18\x05 \x03(\tR\x05zones\x12 \n" +
+	"\vchoose_from\x18\xa0\x01 \x01(\rR\n" +
+	"chooseFrom\x12\x1c\n" +
+	"\tchoose_to\x18\xa1\x01 \x01(\rR\bchooseTo\"\x85\x02\n" +
 	"\fUpdatePolicy\x12 \n" +
 	"\vparallelism\x18\x01 \x01(\rR\vparallelism\x12\x19\n" +
 	"\bdelay_ns\x18\x02 \x01(\x03R\adelayNs\x12?\n" +
@@ -9621,7 +9777,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"monitor_ns\x18\x04 \x01(\x03R\tmonitorNs\x12*\n" +
 	"\x11max_failure_ratio\x18\x05 \x01(\x01R\x0fmaxFailureRatio\x12,\n" +
-	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\x98\x06\n" +
+	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xba\x06\n" +
 	"\vServiceSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x06labels\x18\x02 \x03(\v2\".warden.v1.ServiceSpec.LabelsEntryR\x06labels\x12\x1a\n" +
@@ -9637,7 +9793,9 @@ const file_objects_proto_rawDesc = "" +
 	"\tplacement\x18\v \x01(\v2\x14.warden.v1.PlacementR\tplacement\x12M\n" +
 	"\rdocker_fields\x18\f \x03(\v2(.warden.v1.ServiceSpec.DockerFieldsEntryR\fdockerFields\x12 \n" +
 	"\x03run\x18\r \x01(\v2\x0e.warden.v1.RunR\x03run\x12/\n" +
-	"\bschedule\x18\x0e \x01(\v2\x13.warden.v1.ScheduleR\bschedule\x1a9\n" +
+	"\bschedule\x18\x0e \x01(\v2\x13.warden.v1.ScheduleR\bschedule\x12 \n" +
+	"\vearly_peers\x18\x96\x01 \x01(\bR\n" +
+	"earlyPeers\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -9656,7 +9814,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xaa\x05\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xd6\x05\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -9675,7 +9833,8 @@ const file_objects_proto_rawDesc = "" +
 	"\flost_volumes\x18\x14 \x03(\v2\x15.warden.v1.LostVolumeR\vlostVolumes\x12!\n" +
 	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\x12)\n" +
 	"\x06rounds\x18\x16 \x01(\v2\x11.warden.v1.RoundsR\x06rounds\x120\n" +
-	"\x06counts\x187 \x01(\v2\x18.warden.v1.ServiceCountsR\x06counts\"D\n" +
+	"\x06counts\x187 \x01(\v2\x18.warden.v1.ServiceCountsR\x06counts\x12*\n" +
+	"\x10reposted_version\x18\x8c\x01 \x01(\x04R\x0frepostedVersion\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +
@@ -9694,7 +9853,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xee\x03\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\x94\x04\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -9711,7 +9870,8 @@ const file_objects_proto_rawDesc = "" +
 	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\x12%\n" +
 	"\x0emissing_volume\x18\x14 \x01(\tR\rmissingVolume\x12\"\n" +
 	"\rout_of_memory\x187 \x01(\bR\voutOfMemory\x12%\n" +
-	"\x0esilent_servers\x18A \x03(\tR\rsilentServers\"\xb8\a\n" +
+	"\x0esilent_servers\x18A \x03(\tR\rsilentServers\x12$\n" +
+	"\rimage_command\x18\x8c\x01 \x03(\tR\fimageCommand\"\xb8\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -9749,7 +9909,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04arch\x18\x03 \x01(\tR\x04arch\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
-	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xa6\x04\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xcc\x04\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9764,7 +9924,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06recipe\x18\x16 \x01(\v2\x17.warden.v1.SecretRecipeR\x06recipe\x12\x18\n" +
 	"\aguarded\x18\x17 \x01(\bR\aguarded\x12&\n" +
 	"\x0frotate_every_ns\x18\x18 \x01(\x03R\rrotateEveryNs\x12&\n" +
-	"\x0edeployer_wrote\x18\xe6\x01 \x01(\bR\rdeployerWrote\x1a9\n" +
+	"\x0edeployer_wrote\x18\xe6\x01 \x01(\bR\rdeployerWrote\x12$\n" +
+	"\rzones_implied\x18\x8c\x01 \x01(\bR\fzonesImplied\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
@@ -9820,7 +9981,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x05empty\x18\t \x01(\bR\x05empty\"7\n" +
 	"\rClaimedVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xee\x03\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\"\x92\x04\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9836,7 +9997,8 @@ const file_objects_proto_rawDesc = "" +
 	"\tconfirmed\x18\v \x01(\bR\tconfirmed\x12)\n" +
 	"\x04hold\x18K \x01(\v2\x15.warden.v1.VolumeHoldR\x04hold\x12\x19\n" +
 	"\bmoved_to\x18L \x01(\tR\amovedTo\x12/\n" +
-	"\asharers\x18M \x03(\v2\x15.warden.v1.VolumeSlotR\asharers\x1a9\n" +
+	"\asharers\x18M \x03(\v2\x15.warden.v1.VolumeSlotR\asharers\x12\"\n" +
+	"\fnode_implied\x18\xaa\x01 \x01(\bR\vnodeImplied\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x06\n" +

@@ -39,6 +39,7 @@ func (p *TaskPolicy) For(service string) *TaskPolicy {
 		p.Confinement = Confinement_CONFINEMENT_UNSPECIFIED
 	}
 	p.SetuidAllowed, p.SecretEnvForbidden = p.SetuidAllowed || s.Setuid, p.SecretEnvForbidden && !s.SecretEnv
+	p.HostSysAllowed, p.PropagationAllowed = p.HostSysAllowed || s.HostSys, p.PropagationAllowed || s.Propagation
 	p.CapabilityAdd, p.CapabilityDrop = taskspec.ChangeCapabilities(p.CapabilityAdd, p.CapabilityDrop, s.Capabilities, nil)
 	if slices.Contains(s.Capabilities, "ALL") {
 		p.CapabilityDrop = nil
@@ -85,6 +86,8 @@ func (s *ProtectedService) Allowance() (texts []string) {
 	flag(s.GetOrdinaryConfinement(), "confinement ordinary")
 	flag(s.GetSetuid(), "setuid")
 	flag(s.GetSecretEnv(), "secret-env")
+	flag(s.GetHostSys(), "host-sys")
+	flag(s.GetPropagation(), "mount-propagation")
 	list("capability", s.GetCapabilities())
 	list("image", s.GetImages())
 	list("bind-mount", s.GetBindMounts())
@@ -135,6 +138,8 @@ func (p *TaskPolicy) changeProtected(r *UpdateZoneRequest) error {
 	s.OrdinaryConfinement = s.OrdinaryConfinement && !remove.GetOrdinaryConfinement() || add.OrdinaryConfinement
 	s.Setuid = s.Setuid && !remove.GetSetuid() || add.Setuid
 	s.SecretEnv = s.SecretEnv && !remove.GetSecretEnv() || add.SecretEnv
+	s.HostSys = s.HostSys && !remove.GetHostSys() || add.HostSys
+	s.Propagation = s.Propagation && !remove.GetPropagation() || add.Propagation
 	s.ShareServers = taskspec.ChangeShareServers(s.ShareServers, remove.GetShareServers(), add.ShareServers)
 	capability := func(text string) (string, error) { return taskspec.CapabilityName(text), nil }
 	path := func(text string) (string, error) { return text, nil }

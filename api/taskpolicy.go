@@ -13,7 +13,7 @@ func (p *TaskPolicy) Values() taskspec.Policy {
 	return taskspec.Policy{NoSecretEnv: p.GetSecretEnvForbidden(),
 		Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts(),
 		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi(), IdentityDNS: p.GetIdentityDns(), Audiences: p.GetAudiences(),
-		ShareServers: p.GetShareServers()}
+		ShareServers: p.GetShareServers(), HostSys: p.GetHostSysAllowed(), Propagation: p.GetPropagationAllowed()}
 }
 
 // At returns the policy as managers and nodes of an apply version understand it. Before
@@ -39,6 +39,10 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 		p = Clone(p)
 		p.EgressListed, p.EgressAllowed = false, nil
 	}
+	if applyVersion < warden.HostMountsVersion && p.AllowsHostMounts() {
+		p = Clone(p)
+		p.HostSysAllowed, p.PropagationAllowed = false, false
+	}
 	added := p.GetCapabilityAdd()
 	if applyVersion >= warden.PrivilegesVersion || slices.Contains(added, "SYS_CHROOT") || slices.Contains(added, "ALL") {
 		return p
@@ -54,8 +58,8 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 // Check returns a CodeWrongZone error if the zone's policy does not allow spec. had is the
 // service's current task spec, or nil for a new service.
 func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
-	return cmp.Or(checkPolicy(p.Values(), spec, had, spec.GetIdentity().GetDnsNames()), p.checkAudiences(spec, had),
-		p.checkLogForward(spec, had), p.checkBridge(spec, had))
+	return cmp.Or(p.checkHostMounts(spec, had), checkPolicy(p.Values(), spec, had, spec.GetIdentity().GetDnsNames()),
+		p.checkAudiences(spec, had), p.checkLogForward(spec, had), p.checkBridge(spec, had))
 }
 
 // CheckAt is like Check, with the rules and the hints of an apply version.
@@ -66,10 +70,31 @@ func (p *TaskPolicy) CheckAt(applyVersion uint32, spec, had *TaskSpec) error {
 	if applyVersion < warden.IdentityVersion {
 		return checkPolicy(values, spec, had, nil)
 	}
+	// This check comes first, because its hint (--host-sys) allows less than --bind-mount-add /sys.
+	if err := p.checkHostMounts(spec, had); err != nil && applyVersion >= warden.HostMountsVersion {
+		return err
+	}
 	if err := checkPolicy(values, spec, had, spec.GetIdentity().GetDnsNames()); err != nil || applyVersion < warden.AudiencesVersion {
 		return err
 	}
 	return cmp.Or(p.checkAudiences(spec, had), p.checkLogForward(spec, had), p.checkBridge(spec, had))
+}
+
+// AllowsHostMounts reports whether the policy has a setting of warden.HostMountsVersion.
+func (p *TaskPolicy) AllowsHostMounts() bool {
+	return p.GetHostSysAllowed() || p.GetPropagationAllowed()
+}
+
+// HasHostMounts reports whether the spec has a mount that needs warden.HostMountsVersion.
+func (s *TaskSpec) HasHostMounts() bool {
+	return slices.ContainsFunc(s.mounts(), func(m taskspec.Mount) bool { return m.IsHostSys() || m.Propagates() })
+}
+
+func (p *TaskPolicy) checkHostMounts(spec, had *TaskSpec) error {
+	if had.GetZone() != spec.GetZone() {
+		had = nil
+	}
+	return p.Values().CheckHostMounts(spec.GetZone(), spec.mounts(), had.mounts())
 }
 
 func (p *TaskPolicy) checkAudiences(spec, had *TaskSpec) error {

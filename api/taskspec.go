@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"time"
 
 	"warden/taskspec"
@@ -30,9 +31,24 @@ func (s *ServiceSpec) Endpoint() taskspec.Endpoint {
 	e := taskspec.Endpoint{Network: networkWord(s.GetTask().GetNetwork()), AddressesAll: mode == EndpointMode_ENDPOINT_MODE_DNSRR,
 		ModeKnown: mode >= EndpointMode_ENDPOINT_MODE_UNSPECIFIED && mode <= EndpointMode_ENDPOINT_MODE_DNSRR}
 	for _, p := range s.GetPorts() {
-		e.Ports = append(e.Ports, taskspec.Port{Protocol: p.GetProtocol().Word(), Target: p.GetTarget(), Published: p.GetPublished(), Mode: p.GetMode().Word(), Zones: p.GetZones()})
+		e.Ports = append(e.Ports, taskspec.Port{Protocol: p.GetProtocol().Word(), Target: p.GetTarget(), Published: p.GetPublished(),
+			Mode: p.GetMode().Word(), Zones: p.GetZones(), ChooseFrom: p.GetChooseFrom(), ChooseTo: p.GetChooseTo()})
 	}
 	return e
+}
+
+// RangeText returns the range from which the cluster chooses the port, as FIRST-LAST. It returns ""
+// if p has no range.
+func (p *PortConfig) RangeText() string {
+	if p.GetChooseTo() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d-%d", p.ChooseFrom, p.ChooseTo)
+}
+
+// MayGet reports whether the cluster may choose the port for p.
+func (p *PortConfig) MayGet(port uint32) bool {
+	return p.GetChooseTo() == 0 || p.ChooseFrom <= port && port <= p.ChooseTo
 }
 
 // Word returns the name of the confinement in package taskspec. For an unknown confinement, it
@@ -138,7 +154,7 @@ func (s *TaskSpec) mounts() (all []taskspec.Mount) {
 		all = append(all, taskspec.Mount{
 			Type: m.GetType().Word(), Source: m.GetSource(), Target: m.GetTarget(), ReadOnly: m.GetReadOnly(), Propagation: m.GetPropagation(), NonRecursive: m.GetNonRecursive(),
 			WritableBelow: m.GetWritableBelow(), NoCopy: m.GetNoCopy(), Subpath: m.GetSubpath(), Labels: m.GetLabels(), TmpfsBytes: m.GetTmpfsSizeBytes(), TmpfsMode: m.GetTmpfsMode(),
-			DriverOptions: m.GetDriverOptions(),
+			DriverOptions: m.GetDriverOptions(), TmpfsUID: m.GetTmpfsUid(), TmpfsGID: m.GetTmpfsGid(),
 		})
 	}
 	return all

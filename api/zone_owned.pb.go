@@ -50,8 +50,12 @@ type ProtectedService struct {
 	ShareServers []string `protobuf:"bytes,9,rep,name=share_servers,json=shareServers,proto3" json:"share_servers,omitempty"`
 	// Requires apply version 13.
 	LogDestinations []string `protobuf:"bytes,10,rep,name=log_destinations,json=logDestinations,proto3" json:"log_destinations,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Requires apply version 13.
+	HostSys bool `protobuf:"varint,150,opt,name=host_sys,json=hostSys,proto3" json:"host_sys,omitempty"`
+	// Requires apply version 13.
+	Propagation   bool `protobuf:"varint,151,opt,name=propagation,proto3" json:"propagation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProtectedService) Reset() {
@@ -152,6 +156,20 @@ func (x *ProtectedService) GetLogDestinations() []string {
 		return x.LogDestinations
 	}
 	return nil
+}
+
+func (x *ProtectedService) GetHostSys() bool {
+	if x != nil {
+		return x.HostSys
+	}
+	return false
+}
+
+func (x *ProtectedService) GetPropagation() bool {
+	if x != nil {
+		return x.Propagation
+	}
+	return false
 }
 
 // Owned lists the names and the published ports that only the objects of one zone may take.
@@ -270,7 +288,7 @@ var File_zone_owned_proto protoreflect.FileDescriptor
 
 const file_zone_owned_proto_rawDesc = "" +
 	"\n" +
-	"\x10zone_owned.proto\x12\twarden.v1\"\xe0\x02\n" +
+	"\x10zone_owned.proto\x12\twarden.v1\"\x9f\x03\n" +
 	"\x10ProtectedService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fhost_network\x18\x02 \x01(\bR\vhostNetwork\x121\n" +
@@ -284,7 +302,9 @@ const file_zone_owned_proto_rawDesc = "" +
 	"bindMounts\x12#\n" +
 	"\rshare_servers\x18\t \x03(\tR\fshareServers\x12)\n" +
 	"\x10log_destinations\x18\n" +
-	" \x03(\tR\x0flogDestinations\"d\n" +
+	" \x03(\tR\x0flogDestinations\x12\x1a\n" +
+	"\bhost_sys\x18\x96\x01 \x01(\bR\ahostSys\x12!\n" +
+	"\vpropagation\x18\x97\x01 \x01(\bR\vpropagation\"d\n" +
 	"\x05Owned\x12#\n" +
 	"\rname_prefixes\x18\x01 \x03(\tR\fnamePrefixes\x126\n" +
 	"\vport_ranges\x18\x02 \x03(\v2\x15.warden.v1.OwnedPortsR\n" +

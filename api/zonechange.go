@@ -17,7 +17,8 @@ func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
 		EgressListed: new(p.GetEgressListed()), EgressAdd: p.GetEgressAllowed(),
 		Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
 		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns(),
-		AudiencesAdd: p.GetAudiences(), ShareServersAdd: p.GetShareServers()})
+		AudiencesAdd: p.GetAudiences(), ShareServersAdd: p.GetShareServers(),
+		HostSysAllowed: new(p.GetHostSysAllowed()), PropagationAllowed: new(p.GetPropagationAllowed())})
 	for _, s := range p.GetProtectedServices() {
 		if err == nil {
 			next, err = next.Changed(&UpdateZoneRequest{Protect: s})
@@ -45,6 +46,12 @@ func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
 	next.CapabilityAdd, next.CapabilityDrop = taskspec.ChangeCapabilities(next.CapabilityAdd, next.CapabilityDrop, r.GetCapabilityAdd(), r.GetCapabilityDrop())
 	if r.SetuidAllowed != nil {
 		next.SetuidAllowed = r.GetSetuidAllowed()
+	}
+	if r.HostSysAllowed != nil {
+		next.HostSysAllowed = *r.HostSysAllowed
+	}
+	if r.PropagationAllowed != nil {
+		next.PropagationAllowed = *r.PropagationAllowed
 	}
 	if r.SecretEnvForbidden != nil {
 		next.SecretEnvForbidden = *r.SecretEnvForbidden

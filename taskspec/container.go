@@ -127,6 +127,15 @@ func (p Program) CommandLine(entrypoint, command []string) []string {
 	return slices.Concat(entrypoint, command)
 }
 
+// FromImage returns the words at the start of CommandLine that the image supplies. Pure.
+func (p Program) FromImage(entrypoint, command []string) []string {
+	if len(p.Container.Entrypoint) > 0 {
+		return nil
+	}
+	words := p.CommandLine(entrypoint, command)
+	return words[:len(words)-len(p.Command)]
+}
+
 // IsStrict reports whether the confinement is the strict one.
 func (c Container) IsStrict() bool { return c.Confinement != ConfinementOrdinary }
 

@@ -187,8 +187,13 @@ func Expand(s Spec, f Facts) (Spec, error) {
 				return Spec{}, err
 			}
 		}
-		if m.Target, err = f.expand(fmt.Sprintf("the target %q", warden.Clip(m.Target)), m.Target, mountPathMax, true); err != nil {
+		asked := m.Target
+		if m.Target, err = f.expand(fmt.Sprintf("the target %q", warden.Clip(asked)), asked, mountPathMax, true); err != nil {
 			return Spec{}, err
+		}
+		// The zone has judged the target with its placeholders.
+		if m.Target == sysDir && asked != sysDir {
+			return Spec{}, warden.Wrap("with its placeholders replaced", errKernelTarget(sysDir))
 		}
 	}
 	s.Templates = false

@@ -19,3 +19,12 @@ func (c Container) HighestID() (highest uint64) {
 	}
 	return highest
 }
+
+// HighestID is like Container.HighestID, but also counts the owners of tmpfs mounts.
+func (p Program) HighestID() uint64 {
+	highest := p.Container.HighestID()
+	for _, m := range p.Mounts {
+		highest = max(highest, uint64(m.TmpfsUID), uint64(m.TmpfsGID))
+	}
+	return highest
+}

@@ -24,6 +24,8 @@ type Mount struct {
 	Labels        map[string]string
 	TmpfsBytes    int64  // 0: as much as the task may have
 	TmpfsMode     uint32 // 0: 01777
+	// TmpfsUID and TmpfsGID own a tmpfs. 0 means root, or with strict confinement the task's user.
+	TmpfsUID, TmpfsGID uint32
 
 	// DriverOptions make a volume a network share or a folder of the node; see Effective and Share.
 	DriverOptions map[string]string
@@ -33,6 +35,9 @@ type Mount struct {
 	// Allowed lists the paths that the task's zone lets tasks mount. The node fills it in for a
 	// bind mount. No symbolic link may lead outside these paths.
 	Allowed []string
+	// MayPropagate says that the zone allows the propagations rslave and slave. The node fills it
+	// in.
+	MayPropagate bool
 	// Socket is the path of a socket that the node has made for this task. If the node fills it in,
 	// the task gets that socket instead of Source, and Allowed does not apply.
 	Socket string
@@ -62,25 +67,22 @@ const (
 // would let a task create mounts on its node.
 var Propagations = []string{"rprivate", "private", "rslave", "slave"}
 
-// WhyNoSlave explains why tasks cannot have the propagations rslave and slave. mount_setattr(2)
-// changes only existing mounts, so a mount that propagates later keeps the options that it has on
-// the node.
-const WhyNoSlave = "what the node mounts there later would be writable in the task, with its devices and set-uid programs"
-
-// checkAskedMounts refuses mounts that older managers accepted but that nodes refuse.
-func checkAskedMounts(mounts []Mount) error {
+// checkTmpfsOwners refuses an owner that a mount cannot have.
+func checkTmpfsOwners(mounts []Mount) error {
 	for _, m := range mounts {
-		if strings.HasSuffix(m.Propagation, "slave") {
-			return warden.Hint(invalid("the mount at %s has the propagation %s: %s", warden.Clip(m.Target), m.Propagation, WhyNoSlave),
-				"leave out bind-propagation. Tasks see what is mounted when they start: `wardenctl service update --force SERVICE` replaces them")
+		if id := max(m.TmpfsUID, m.TmpfsGID); id != 0 && m.Type != MountTmpfs {
+			return invalid("the mount at %s has type=%s and options of another type", warden.Clip(m.Target), m.Type)
+		} else if id > idMax {
+			return invalid("the uid or gid of the mount at %s is too large; the highest is %d", warden.Clip(m.Target), idMax)
 		}
 	}
 	return nil
 }
 
 // checkMounts refuses mounts that no task can have. holdConfigs says whether a config may lie
-// inside a volume or a bind mount. Errors: CodeInvalid, CodeTooLarge.
-func checkMounts(mounts []Mount, configs []File, holdConfigs bool) error {
+// inside a volume or a bind mount, and knowsSys whether the node's /sys may be at /sys. Errors:
+// CodeInvalid, CodeTooLarge.
+func checkMounts(mounts []Mount, configs []File, holdConfigs, knowsSys bool) error {
 	if len(mounts) > mountsMax {
 		return tooLarge("%d mounts; the limit is %d", len(mounts), mountsMax)
 	}
@@ -90,7 +92,7 @@ func checkMounts(mounts []Mount, configs []File, holdConfigs bool) error {
 			return warden.Hint(invalid("two mounts have the target %s", warden.Clip(m.Target)), "give each mount its own target")
 		}
 		targets[m.Target] = true
-		if err := m.check(); err != nil {
+		if err := m.check(knowsSys); err != nil {
 			return err
 		}
 		// A tmpfs, such as one at /run, may contain a reserved directory, because a tmpfs is
@@ -119,12 +121,22 @@ func cleanPath(text string) bool {
 	return path.IsAbs(text) && path.Clean(text) == text && len(text) <= mountPathMax && !strings.ContainsAny(text, "\x00\n")
 }
 
-func (m Mount) check() error {
+func errKernelTarget(target string) error {
+	return warden.Hint(invalid("a mount cannot have the target %s: it is the kernel's", warden.Clip(target)), "choose another target")
+}
+
+func (m Mount) check(knowsSys bool) error {
 	switch t := m.Target; {
 	case !cleanPath(t) || t == "/":
 		return warden.Hint(invalid("the target %q of a mount is not the absolute path of a file or folder", warden.Clip(t)), "write it as target=/data")
-	case t == "/proc" || t == "/sys" || t == "/dev" || strings.HasPrefix(t, "/proc/"):
-		return warden.Hint(invalid("a mount cannot have the target %s: it is the kernel's", warden.Clip(t)), "choose another target")
+	case t == sysDir && knowsSys && m.IsHostSys():
+	case t == sysDir && knowsSys:
+		return warden.Hint(errKernelTarget(t),
+			"choose another target. If the zone allows it, a task can have the node's /sys read-only: /sys:/sys:ro")
+	case m.IsHostSys():
+		return warden.Hint(errKernelTarget(t), "choose another target. A zone can allow this one when all managers are upgraded")
+	case t == "/proc" || t == sysDir || t == "/dev" || strings.HasPrefix(t, "/proc/"):
+		return errKernelTarget(t)
 	}
 	isVolume, isBind, isTmpfs := m.Type == MountVolume, m.Type == MountBind, m.Type == MountTmpfs
 	switch {

@@ -24,6 +24,8 @@ type Port struct {
 	Target, Published uint32 // Published 0: the cluster chooses one
 	Mode              string // PortIngress or PortHost; "" if invalid
 	Zones             []string
+	// ChooseFrom and ChooseTo bound the cluster's choice. Both are 0 if any port will do.
+	ChooseFrom, ChooseTo uint32
 }
 
 // Ways to publish a port.
@@ -54,6 +56,9 @@ func CheckEndpoint(e Endpoint) error {
 	seen := map[taken]bool{}
 	for _, p := range e.Ports {
 		at := taken{p.Protocol, p.Published}
+		if e.ApplyVersion < warden.PortRangesVersion {
+			p.ChooseFrom, p.ChooseTo = 0, 0
+		}
 		switch {
 		case p.Protocol == "":
 			return invalid("the protocol of a published port is neither tcp nor udp")
@@ -61,6 +66,10 @@ func CheckEndpoint(e Endpoint) error {
 			return invalid("the mode of a published port is neither ingress nor host")
 		case p.Target == 0 || p.Target > portMax || p.Published > portMax:
 			return invalid("a published port is out of range: target %d, published %d", p.Target, p.Published)
+		case (p.ChooseFrom != 0 || p.ChooseTo != 0) && (p.ChooseFrom == 0 || p.ChooseFrom > p.ChooseTo || p.ChooseTo > portMax):
+			return invalid("%d-%d is not a range of ports from 1 to %d", p.ChooseFrom, p.ChooseTo, portMax)
+		case p.ChooseTo != 0 && p.Published != 0:
+			return invalid("port %d/%s has both a published port and a range to choose one from", p.Target, p.Protocol)
 		case p.Published != 0 && seen[at]:
 			return invalid("port %d/%s is published twice", p.Published, p.Protocol)
 		case p.Mode == PortIngress && e.AddressesAll:

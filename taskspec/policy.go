@@ -38,6 +38,9 @@ type Policy struct {
 	IdentityDNS []string
 	// Audiences lists the audiences for which tasks may get tokens. See CheckZoneAudiences.
 	Audiences []string
+	// HostSys allows the node's /sys at /sys, and Propagation allows the propagations rslave and
+	// slave. See CheckHostMounts.
+	HostSys, Propagation bool
 }
 
 // Confinement returns the weakest confinement that tasks may have.
@@ -124,9 +127,10 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 		}
 		asked, m := m, m.Effective()
 		had := had != nil && slices.ContainsFunc(had.Mounts, func(h Mount) bool {
-			return h.Type == asked.Type && h.Effective().Type == MountBind && h.Effective().Source == m.Source
+			return h.Type == asked.Type && h.IsHostSys() == asked.IsHostSys() &&
+				h.Effective().Type == MountBind && h.Effective().Source == m.Source
 		})
-		if m.Type != MountBind || had || p.GivesReadAPI(asked) {
+		if m.Type != MountBind || had || asked.IsHostSys() && p.HostSys || p.GivesReadAPI(asked) {
 			continue
 		}
 		if paths := LacksPaths(m.Source, p.BindMounts, guarded); len(paths) > 0 {

@@ -12,6 +12,7 @@
 package taskspec
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -189,7 +190,7 @@ func Check(s Spec) error {
 	if s.Templates && (s.Placement == nil || p.ApplyVersion >= warden.ProgramsVersion) {
 		s.Mounts = withSampleVolumes(s.Mounts)
 	}
-	if err := checkMounts(s.Mounts, s.Configs, s.knowsPaths()); err != nil {
+	if err := checkMounts(s.Mounts, s.Configs, s.knowsPaths(), s.knowsHostMounts()); err != nil {
 		return err
 	}
 	if s.knowsPaths() {
@@ -308,7 +309,7 @@ func CheckAsked(s Spec, now *Spec) error {
 	if err := checkAskedContainer(s.Container, s.Image, s.Network); err != nil {
 		return err
 	}
-	if err := checkAskedMounts(s.Mounts); err != nil {
+	if err := cmp.Or(checkAskedPropagation(s), checkTmpfsOwners(s.Mounts)); err != nil {
 		return err
 	}
 	if err := checkAskedHealth(s.Health, s.Image); err != nil {

@@ -298,6 +298,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Checked}
 	case "warden.v1.ServiceEndpoint.ports":
 		return Rule{words: Checked}
+	case "warden.v1.ServiceEndpoint.early_peers":
+		return Rule{words: Obeyed, Since: 13}
 	case "warden.v1.TaskEndpoint.task_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.TaskEndpoint.service_id":
@@ -318,6 +320,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.TaskEndpoint.edition":
 		return Rule{words: Obeyed}
+	case "warden.v1.TaskEndpoint.awaits_health":
+		return Rule{words: Obeyed, Since: 13}
 	case "warden.v1.CheckNetworkRequest.task_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.CheckNetworkRequest.address":
@@ -458,6 +462,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Cluster.default_quotas":
 		return Rule{words: Global | Audited, Since: 13}
+	case "warden.v1.Cluster.force_rotate_base":
+		return Rule{words: Global | Audited | Uninspected, Since: 13}
 	case "warden.v1.Operator.subjects":
 		return Rule{Since: 8}
 	case "warden.v1.Operator.oidc_bindings":
@@ -522,6 +528,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private, Since: 13}
 	case "warden.v1.NodeDescription.volumes":
 		return Rule{words: Private}
+	case "warden.v1.NodeDescription.kernel_version":
+		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.NetworkReport.withheld":
 		return Rule{Since: 13}
 	case "warden.v1.WithheldPort.port":
@@ -646,6 +654,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.TaskPolicy.egress_allowed":
 		return Rule{words: Signed, Since: 13}
+	case "warden.v1.TaskPolicy.host_sys_allowed":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.TaskPolicy.propagation_allowed":
+		return Rule{words: Signed, Since: 13}
 	case "warden.v1.HostPort.protocol":
 		return Rule{words: Signed}
 	case "warden.v1.HostPort.port":
@@ -670,6 +682,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public | Ignored | Unaudited, Since: 6}
 	case "warden.v1.Network.options":
 		return Rule{words: Private | Ignored | Unaudited | Uninspected, Since: 8}
+	case "warden.v1.Network.zones_implied":
+		return Rule{words: Private | Ignored | Unaudited | Uninspected, Since: 13}
 	case "warden.v1.Token.operator_id":
 		return Rule{Since: 7}
 	case "warden.v1.Token.static_ns":
@@ -812,6 +826,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed}
 	case "warden.v1.Mount.driver_options":
 		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.Mount.tmpfs_uid":
+		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.Mount.tmpfs_gid":
+		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.Container.confinement":
 		return Rule{words: Public | Signed | Audited}
 	case "warden.v1.Container.read_only":
@@ -884,6 +902,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public | Signed}
 	case "warden.v1.PortConfig.zones":
 		return Rule{words: Private | Signed}
+	case "warden.v1.PortConfig.choose_from":
+		return Rule{words: Public | Ignored, Since: 13}
+	case "warden.v1.PortConfig.choose_to":
+		return Rule{words: Public | Ignored, Since: 13}
 	case "warden.v1.UpdatePolicy.parallelism":
 		return Rule{words: Public | Ignored}
 	case "warden.v1.UpdatePolicy.delay_ns":
@@ -924,6 +946,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public | Ignored | Audited, Since: 9}
 	case "warden.v1.ServiceSpec.schedule":
 		return Rule{words: Public | Ignored | Audited, Since: 13}
+	case "warden.v1.ServiceSpec.early_peers":
+		return Rule{words: Private | Ignored | Audited, Since: 13}
 	case "warden.v1.Run.stopped":
 		return Rule{words: Public}
 	case "warden.v1.Run.auto_remove":
@@ -972,6 +996,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public, Since: 13}
 	case "warden.v1.Service.counts":
 		return Rule{words: Private | Uninspected, Since: 13}
+	case "warden.v1.Service.reposted_version":
+		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.VirtualIP.network_id":
 		return Rule{words: Public}
 	case "warden.v1.VirtualIP.address":
@@ -1018,6 +1044,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored | Uninspected, Since: 13}
 	case "warden.v1.TaskStatus.silent_servers":
 		return Rule{words: Private | Ignored, Since: 13}
+	case "warden.v1.TaskStatus.image_command":
+		return Rule{words: Sensitive | Ignored | Uninspected, Since: 13}
 	case "warden.v1.Task.id":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.Task.meta":
@@ -1104,6 +1132,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Audited, Since: 13}
 	case "warden.v1.Secret.deployer_wrote":
 		return Rule{words: Unaudited | Uninspected, Since: 13}
+	case "warden.v1.Secret.zones_implied":
+		return Rule{words: Unaudited | Uninspected, Since: 13}
 	case "warden.v1.SecretVersion.id":
 		return Rule{words: Private | Unaudited}
 	case "warden.v1.SecretVersion.meta":
@@ -1154,6 +1184,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Unaudited, Since: 13}
 	case "warden.v1.Volume.sharers":
 		return Rule{words: Unaudited, Since: 13}
+	case "warden.v1.Volume.node_implied":
+		return Rule{words: Unaudited | Uninspected, Since: 13}
 	case "warden.v1.Making.secrets":
 		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.Making.seed":
@@ -1249,6 +1281,10 @@ func ruleOf(field string) Rule {
 	case "warden.v1.ProtectedService.share_servers":
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.ProtectedService.log_destinations":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.host_sys":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.ProtectedService.propagation":
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.Owned.name_prefixes":
 		return Rule{Since: 13}

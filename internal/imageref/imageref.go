@@ -1,0 +1,30 @@
+// Package imageref takes the name of an image apart, which has the form REPOSITORY[:TAG][@DIGEST].
+// It accepts any text, and leaves checks and canonical forms to package taskspec.
+package imageref
+
+import "strings"
+
+// Digest returns the digest in the name of an image, or "".
+func Digest(name string) string {
+	_, digest, _ := strings.Cut(name, "@")
+	return digest
+}
+
+// Unpinned returns the name of an image without its digest.
+func Unpinned(name string) string {
+	name, _, _ = strings.Cut(name, "@")
+	return name
+}
+
+// Repository returns the name of an image without its tag and its digest.
+func Repository(name string) string {
+	name = Unpinned(name)
+	// An earlier colon belongs to the port of the registry.
+	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
+		return name[:colon]
+	}
+	return name
+}
+
+// HasTag reports whether the name of an image has a tag.
+func HasTag(name string) bool { return Unpinned(name) != Repository(name) }
