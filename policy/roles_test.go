@@ -46,10 +46,10 @@ func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
 		"none viewer observer drainer deployer maintainer backup auditor admin": "ExportKey RenewKey ReportRefusal WhoAmI",
 		"viewer observer drainer deployer maintainer auditor admin":             "Browse Events ExplainPlacement IdentityStatus Images List Status Usage VerifyZone",
-		"deployer maintainer admin": "AcceptEmptyVolumes Attach BackUpVolume CheckPlan CreateConfig CreateNetwork CreateSecret CreateService " +
+		"deployer maintainer admin": "AcceptEmptyVolumes Attach BackUpVolume CheckPlan Copy CreateConfig CreateNetwork CreateSecret CreateService " +
 			"CreateVolume DiagnoseNetwork Exec LogIn MoveVolumes PushCharter ReadCharter RebalanceService " +
 			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveTask RemoveVolume ResolveImage RestoreVolume " +
-			"RollBackService RotateConfig RotateSecret ScaleService SignalTask UpdateConfig UpdateSecret UpdateService",
+			"RollBackService RotateConfig RotateSecret ScaleService SignalTask Top UpdateConfig UpdateSecret UpdateService",
 		"maintainer admin":                   "ApproveNode CreateToken RevokeToken",
 		"drainer maintainer admin":           "RemoveNode UpdateNode",
 		"observer deployer maintainer admin": "Logs",

@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/netrule"
 )
 
 // All addresses are assigned while a command is applied, so that two managers cannot assign the
@@ -27,7 +28,6 @@ const (
 	maskDefault = 26 // default length of a block's prefix
 	maskMin     = 16
 	maskMax     = 29
-	subnetMin   = 8 // shortest prefix of a network's subnet
 )
 
 // span is an IPv4 prefix, given as its first and last address in numeric form.
@@ -50,20 +50,7 @@ func spanOf(p netip.Prefix) span {
 func (s span) contains(n uint32) bool { return s.first <= n && n <= s.last }
 
 // usable returns how many addresses of the span can be assigned.
-func (s span) usable() int {
-	const whole = 1 << 8
-	if n := int(s.last-s.first) + 1; n >= whole {
-		return n - n/whole*2
-	} else if !gives(s.first) || !gives(s.last) {
-		return n - 1
-	} else {
-		return n
-	}
-}
-
-// gives reports whether the address can be assigned. Addresses that end in 0 or 255 are skipped,
-// because some programs mistake them for network or broadcast addresses.
-func gives(n uint32) bool { return n&0xff != 0 && n&0xff != 0xff }
+func (s span) usable() int { return netrule.Usable(s.first, int(s.last-s.first)+1) }
 
 // blockID returns the ID of a block. IDs sort like addresses.
 func blockID(first uint32) string { return fmt.Sprintf("%08x", first) }
@@ -193,7 +180,7 @@ func assignAddress(x *tx, h *holder) (string, error) {
 		return "", warden.Errorf(warden.CodeTooLarge, "", "all %d addresses of %s are taken", most.usable(), most.record.GetPrefix())
 	}
 	at := most.first + most.record.GetNext()
-	for !most.contains(at) || !gives(at) || h.taken[at] {
+	for !most.contains(at) || !netrule.Gives(at) || h.taken[at] {
 		if at++; !most.contains(at) {
 			at = most.first
 		}

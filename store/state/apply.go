@@ -166,6 +166,8 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			version, err = rebalance(x, of.Rebalance)
+		case *api.Operation_NoteRepost:
+			err = noteRepost(x, of.NoteRepost)
 		case *api.Operation_DecideVolumes:
 			if x.version() < warden.LostVolumesVersion {
 				return errUnknownOperation

@@ -90,6 +90,9 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 	}
 	if next != nil {
 		f.Add("old_hostname", x.formerName(old, next))
+		if was := as[*api.Service](old).GetSpec().GetName(); was != as[*api.Service](next).GetSpec().GetName() {
+			f.Add("old_name", was)
+		}
 		f.Add("variables", describe.ChangedVariables(as[*api.Service](old), as[*api.Service](next))...)
 		f.Add("labels", describe.ChangedKeys(as[*api.Node](old).GetLabels(), as[*api.Node](next).GetLabels())...)
 		if c := as[*api.Cluster](next); c.GetApplyVersion() >= warden.IdentityVersion {

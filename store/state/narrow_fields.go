@@ -14,10 +14,8 @@ import (
 func (s *sight) veiled(db source, record any) any {
 	switch r := record.(type) {
 	case *api.Task:
-		if r.GetStatus().GetError() != "" && !s.read.has(r.GetSpec().GetZone()) {
-			r = api.Shallow(r)
-			r.Status = api.Shallow(r.Status)
-			r.Status.Error = veil.Failure(r.Status) + "; " + veil.Details
+		if !s.read.has(r.GetSpec().GetZone()) {
+			return veil.Status(r)
 		}
 		return r
 	case *api.Service:

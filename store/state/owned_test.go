@@ -71,3 +71,52 @@ func TestChosenPortsKeepToTheRanges(t *testing.T) {
 	w.ok(put(w.s.View().ServiceByName("new"), func(s *api.Service) { s.Spec.Task.Zone = "pci" }))
 	want(warden.ChosenPortMin, warden.ChosenPortMin+1, warden.ChosenPortMin+10)
 }
+
+func TestAPortIsChosenFromItsRange(t *testing.T) {
+	w := newWorld(t)
+	ranged := func(name string, mode api.PublishMode, ranges ...[2]uint32) *api.Service {
+		s := withPorts(name, "default", 0)
+		s.Spec.Ports = nil
+		for i, r := range ranges {
+			s.Spec.Ports = append(s.Spec.Ports,
+				&api.PortConfig{Protocol: api.Protocol_PROTOCOL_TCP, Mode: mode, Target: uint32(80 + i), ChooseFrom: r[0], ChooseTo: r[1]})
+		}
+		return s
+	}
+	want := func(name string, ports ...uint32) {
+		t.Helper()
+		var got []uint32
+		for _, p := range w.s.View().ServiceByName(name).Ports {
+			got = append(got, p.Published+p.ChooseTo)
+		}
+		if !slices.Equal(got, ports) {
+			t.Errorf("the ports of %s = %v, want %v", name, got, ports)
+		}
+	}
+	change := func(name string, f func(*api.Service)) { w.ok(put(w.s.View().ServiceByName(name), f)) }
+	const ingress, host = api.PublishMode_PUBLISH_INGRESS, api.PublishMode_PUBLISH_HOST
+	w.ok(w.own("pci", 8001, 8001), store.Put(withPorts("fixed", "default", 8000), 0))
+	w.ok(store.Put(ranged("a", ingress, [2]uint32{8000, 8003}, [2]uint32{8000, 8002}), 0))
+	want("a", 8003, 8002)
+	wantOutcome(t, "a full range", w.apply(store.Put(ranged("b", ingress, [2]uint32{8000, 8003}), 0)), warden.CodeInUse, "8000-8003 is free")
+	wantOutcome(t, "a reversed range", w.apply(store.Put(ranged("b", ingress, [2]uint32{9, 8}), 0)), warden.CodeInvalid, "not a range")
+
+	change("fixed", func(s *api.Service) { s.Spec.Ports = nil })
+	change("a", func(s *api.Service) { s.Spec.Replicas++ })
+	want("a", 8003, 8002)
+	change("a", func(s *api.Service) {
+		s.Spec.Ports = ranged("a", ingress, [2]uint32{8002, 8002}, [2]uint32{9000, 9001}).Spec.Ports
+	})
+	want("a", 8002, 9000)
+
+	w.ok(store.Put(ranged("c", host, [2]uint32{7000, 7009}), 0))
+	w.ok(store.Put(ranged("d", host, [2]uint32{7000, 7009}), 0))
+	want("d", 7001)
+
+	udp := ranged("udp", ingress, [2]uint32{warden.PassPort, warden.PassPort + 1})
+	udp.Spec.Ports[0].Protocol = api.Protocol_PROTOCOL_UDP
+	w.ok(store.Put(udp, 0))
+	want("udp", warden.PassPort+1)
+	crowd := ranged("crowd", ingress, slices.Repeat([][2]uint32{{10_000, 20_000}}, 200)...)
+	wantOutcome(t, "many equal ranges", w.apply(store.Put(crowd, 0)), warden.CodeTooLarge, "after 16384 tries")
+}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"strings"
 
 	"warden"
@@ -170,8 +171,9 @@ func (g *guard) operation(op *api.Operation) error {
 		case *api.Operation_Rebalance:
 			s := g.find(api.Kind_KIND_SERVICE, of.Rebalance.GetServiceId())
 			return g.write(s, s)
-		case *api.Operation_RequestRound:
-			if s := g.find(api.Kind_KIND_SERVICE, of.RequestRound.GetServiceId()); g.version() >= warden.RoundsVersion {
+		case *api.Operation_RequestRound, *api.Operation_NoteRepost:
+			id := cmp.Or(op.GetRequestRound().GetServiceId(), op.GetNoteRepost().GetServiceId())
+			if s := g.find(api.Kind_KIND_SERVICE, id); g.version() >= max(warden.RoundsVersion, warden.AsPostedVersion) {
 				return g.write(s, s)
 			}
 		case *api.Operation_DecideVolumes:
@@ -213,9 +215,9 @@ func (g *guard) lasting(op *api.Operation) error {
 // dropRollbacks runs after the operations of a limited operator's command. If a service that the
 // command wrote has a previous spec that the operator could not write, the service loses that spec.
 // The operator could otherwise make an update fail, and the automatic rollback would restore the
-// spec.
+// spec. A repost starts no update.
 func (g *guard) dropRollbacks(x *tx) {
-	if !g.limited() {
+	if ops := x.cmd.GetOperations(); !g.limited() || len(ops) == 1 && ops[0].GetNoteRepost() != nil {
 		return
 	}
 	for _, key := range sortedKeys(x.written) {

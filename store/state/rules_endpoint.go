@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/portchoice"
 	"warden/store/state/internal/indexkey"
 	"warden/taskspec"
 )
@@ -84,8 +85,9 @@ func assignVirtualIPs(x *tx, old, next *api.Service) error {
 }
 
 // assignPorts copies the ports of the spec to next.Ports and chooses a published port for each
-// entry that has none, first from the zone's own ranges. A port that the cluster chose earlier is
-// kept if it is still free. As in Docker, a stopped container has no ports.
+// entry that has none: from the entry's range if it has one, and otherwise first from the zone's
+// own ranges. A port that the cluster chose earlier is kept if it is still free and in the entry's
+// range. As in Docker, a stopped container has no ports.
 func assignPorts(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	if next.Ports = nil; x.stopped(next) {
@@ -101,6 +103,9 @@ func assignPorts(x *tx, old, next *api.Service) error {
 	for _, p := range spec.GetPorts() {
 		c := api.Clone(p)
 		next.Ports = append(next.Ports, c)
+		if x.version() < warden.PortRangesVersion {
+			c.ChooseFrom, c.ChooseTo = 0, 0
+		}
 		if p.GetPublished() == 0 {
 			continue
 		}
@@ -109,14 +114,11 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
+	var probes portchoice.Probes
 	var tried uint32 // the last of the zone's own ports that was tried
-	for _, p := range next.GetPorts() {
-		if p.GetPublished() != 0 {
-			continue
-		}
+	for _, p := range portchoice.Order(old.GetPorts(), next.GetPorts()) {
 		for _, had := range old.GetPorts() {
-			if had.GetProtocol() == p.GetProtocol() && had.GetTarget() == p.GetTarget() && had.GetMode() == p.GetMode() &&
-				!own[indexkey.Port(p.GetProtocol(), had.GetPublished())] {
+			if portchoice.MayKeep(p, had) && !own[indexkey.Port(p.GetProtocol(), had.GetPublished())] {
 				if p.Published = had.GetPublished(); portFree(x, old, next, p) == nil {
 					break
 				}
@@ -128,6 +130,15 @@ func assignPorts(x *tx, old, next *api.Service) error {
 				p.Published = 0
 			}
 		}
+		for port := p.GetChooseFrom(); p.GetChooseTo() != 0 && p.GetPublished() == 0; port++ {
+			if err := probes.Next(p, port); err != nil {
+				return err
+			}
+			if port != warden.PassPort || p.GetProtocol() != api.Protocol_PROTOCOL_UDP {
+				take(port)
+			}
+		}
+		p.ChooseFrom, p.ChooseTo = 0, 0
 		for port := range x.zoneNamed(spec.GetTask().GetZone()).GetOwned().Choices(tried) {
 			if p.GetPublished() != 0 || x.version() < warden.OwnedVersion {
 				break

@@ -75,11 +75,15 @@ func (x *tx) sameName(a, b string) bool {
 // other. As in Docker, several services may share an alias. The alias then resolves to all of them,
 // so that, for example, two versions of a service can share the traffic. Such services must spell
 // the alias alike, because two spellings suggest that two names were meant.
+//
+// The aliases of a stopped container are checked when it starts. Compose creates a container with
+// the name of its predecessor as an alias, and only then removes the predecessor.
 func namesFree(x *tx, next *api.Service) error {
+	answers := func(s *api.Service) bool { return !x.stopped(s) || x.version() < warden.ComposeVersion }
 	name := next.GetSpec().GetName()
 	for _, a := range next.GetSpec().GetTask().GetNetwork().GetNetworks() {
 		ownAlias := func(like string) string {
-			if i := slices.IndexFunc(a.GetAliases(), func(alias string) bool { return x.sameName(alias, like) }); i >= 0 {
+			if i := slices.IndexFunc(a.GetAliases(), func(alias string) bool { return x.sameName(alias, like) }); i >= 0 && answers(next) {
 				return a.GetAliases()[i]
 			}
 			return ""
@@ -93,7 +97,7 @@ func namesFree(x *tx, next *api.Service) error {
 				return warden.Errorf(warden.CodeExists, "", "the alias %s is the name of another service in network %s", own, a.GetNetworkName())
 			}
 			for _, o := range s.GetSpec().GetTask().GetNetwork().GetNetworks() {
-				if o.GetNetworkId() != a.GetNetworkId() {
+				if o.GetNetworkId() != a.GetNetworkId() || !answers(s) {
 					continue
 				}
 				for _, alias := range o.GetAliases() {

@@ -2,13 +2,13 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"warden"
 	"warden/api"
+	"warden/internal/netrule"
 	"warden/store/state/internal/check"
 	"warden/store/state/internal/indexkey"
 )
@@ -17,7 +17,7 @@ import (
 
 // ReservedNetworks lists the names that no network can have, because `--network` gives these words
 // a special meaning.
-var ReservedNetworks = []string{"host", "none", "bridge"}
+var ReservedNetworks = netrule.Reserved
 
 func ruleNetwork(x *tx, old, next *api.Network) error {
 	if err := cmp.Or(
@@ -86,12 +86,9 @@ func zonesExist(x *tx, zones []string) error {
 // freeSubnet parses the subnet that an operator chose for the virtual IPs of a network, and checks
 // that its addresses are free.
 func freeSubnet(x *tx, text string) (netip.Prefix, error) {
-	p, err := check.PrivatePrefix(text)
+	p, err := netrule.Subnet(text)
 	if err != nil {
 		return p, err
-	}
-	if p.Bits() < subnetMin || p.Bits() > maskMax {
-		return p, warden.Hint(invalid("the subnet %s has %d addresses", p, uint64(1)<<(32-p.Bits())), fmt.Sprintf("use a length from /%d to /%d", subnetMin, maskMax))
 	}
 	s := spanOf(p)
 	within, _ := pools(x.cluster())

@@ -6,7 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
+	"warden/internal/netrule"
 )
 
 // rulePools checks the address pools of the cluster, and sets defaults.
@@ -39,7 +39,7 @@ func rulePools(x *tx, old, next *api.Cluster) error {
 	}
 	var all []netip.Prefix
 	for _, text := range next.GetAddressPools() {
-		p, err := check.PrivatePrefix(text)
+		p, err := netrule.PrivatePrefix(text)
 		if err != nil {
 			return warden.Wrap("checking the address pools", err)
 		}

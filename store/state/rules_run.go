@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+
 	"warden"
 	"warden/api"
 	"warden/store/state/internal/indexkey"
@@ -55,6 +57,34 @@ func ruleRun(x *tx, old, next *api.Service) error {
 	return nil
 }
 
+// ruleRename lets only a container change its name. Its tasks get the new name too, because zones
+// judge a task by that name. Its volumes stay with the old name, so that a successor with that name
+// gets them.
+func ruleRename(x *tx, old, next *api.Service) error {
+	name := next.GetSpec().GetName()
+	if name == old.GetSpec().GetName() {
+		return nil
+	}
+	tasks := list[*api.Task](x.txn, api.Kind_KIND_TASK, byService, old.GetId())
+	if err := cmp.Or(old.CheckRename(x.version(), tasks), x.unique(api.Kind_KIND_SERVICE, name)); err != nil {
+		return err
+	}
+	for _, s := range []*api.Service{old, next} {
+		if p := protection(x.txn, x.version(), s.GetSpec().GetTask().GetZone()); p.Protects(name) || p.Protects(old.GetSpec().GetName()) {
+			return invalid("a container cannot take or give up the name of a protected service")
+		}
+	}
+	for _, t := range tasks {
+		renamed := api.Shallow(t)
+		renamed.ServiceName = name
+		if err := checkCapitals(x, x.node(t.GetNodeId()), renamed); err != nil && t.Holds() {
+			return err
+		}
+		x.store(api.Kind_KIND_TASK, t, renamed)
+	}
+	return nil
+}
+
 // checkStart refuses to place a task of a container that has been stopped or started again since
 // the leader decided. If the container runs once, checkStart also refuses a second task of one
 // start. Such a task could come from two proposals whose outcomes the leader did not know.
@@ -81,7 +111,9 @@ func checkStart(x *tx, t *api.Task) error {
 
 // sharesPort reports whether s is a container, and another service publishes the port. The cluster
 // does not choose such a port even in host mode, because the container may already run on the node
-// of that service's task, and would then have to leave.
+// of that service's task, and would then have to leave. The same holds for a port that is chosen
+// from a range in host mode.
 func sharesPort(x *tx, s *api.Service, p *api.PortConfig) bool {
-	return x.isContainer(s) && first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, indexkey.Port(p.GetProtocol(), p.GetPublished())) != nil
+	alone := x.isContainer(s) || p.GetChooseTo() != 0 && p.GetMode() == api.PublishMode_PUBLISH_HOST
+	return alone && first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, indexkey.Port(p.GetProtocol(), p.GetPublished())) != nil
 }

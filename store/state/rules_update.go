@@ -164,6 +164,18 @@ func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 	return version, nil
 }
 
+// noteRepost records that a client has posted the spec of a service again.
+func noteRepost(x *tx, r *api.NoteRepost) error {
+	if x.version() < warden.AsPostedVersion {
+		return errUnknownOperation
+	} else if old := x.service(r.GetServiceId()); old != nil && old.GetMeta().GetVersion() == r.GetVersion() {
+		next := api.Shallow(old)
+		next.RepostedVersion = r.GetVersion()
+		x.mark(api.Kind_KIND_SERVICE, next)
+	}
+	return nil
+}
+
 // countNodes records how many nodes are eligible for a global service.
 func countNodes(x *tx, c *api.CountNodes) {
 	old := x.service(c.GetServiceId())

@@ -107,7 +107,7 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	if err := inUse(volumeUsers(x, from)); err != nil {
 		return err
 	}
-	to.Labels, to.Fresh, to.Confirmed = from.Labels, from.Fresh, from.Confirmed
+	to.Labels, to.Fresh, to.Confirmed, to.NodeImplied = from.Labels, from.Fresh, from.Confirmed, from.NodeImplied
 	// A service of the same name in another zone must not own the new record; see KeepsVolume. A
 	// removed service stays the owner, so that its slots find their data if it is created again.
 	if s := first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, from.ServiceName); s == nil || KeepsVolume(s, from, x.version()) {

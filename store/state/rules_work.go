@@ -66,8 +66,8 @@ func ruleService(x *tx, old, next *api.Service) error {
 		keepPeak(x, nil, next)
 		return cmp.Or(x.unique(api.Kind_KIND_SERVICE, spec.GetName()), x.room(api.Kind_KIND_SERVICE, warden.ServicesMax))
 	}
-	if old.GetSpec().GetName() != spec.GetName() {
-		return invalid("the name of a service never changes")
+	if err := ruleRename(x, old, next); err != nil {
+		return err
 	}
 	if x.version() >= warden.ModesVersion {
 		next.Nodes = old.GetNodes()

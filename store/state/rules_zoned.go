@@ -10,8 +10,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/netrule"
 	"warden/policy"
-	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
@@ -200,7 +200,7 @@ func (g *guard) network(n *api.Network) error {
 // could therefore cut a manager off from operators, registries or its KMS. ruleManagerEnters
 // applies the same rule when a manager enters a zone.
 func (g *guard) subnet(old, next *api.Network) error {
-	p, err := check.PrivatePrefix(next.GetSubnet())
+	p, err := netrule.PrivatePrefix(next.GetSubnet())
 	// ruleNetwork refuses a malformed subnet.
 	if old != nil && g.txn.cluster().GetApplyVersion() < warden.ManagerPortsVersion || err != nil {
 		return nil

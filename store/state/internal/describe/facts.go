@@ -200,6 +200,8 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 	f.Flag("egress_listed", p.At(version).GetEgressListed())
 	f.Number("egress_entries", uint64(len(p.At(version).GetEgressAllowed())))
 	f.Flag("setuid_allowed", p.GetSetuidAllowed())
+	f.Flag("host_sys_allowed", p.At(version).GetHostSysAllowed())
+	f.Flag("propagation_allowed", p.At(version).GetPropagationAllowed())
 	f.Flag("secret_env_forbidden", p.At(version).GetSecretEnvForbidden())
 	f.Flag("exec_forbidden", p.GetExecForbidden())
 	f.Flag("read_api", p.At(version).GetReadApi())

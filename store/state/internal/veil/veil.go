@@ -30,6 +30,21 @@ func Failure(st *api.TaskStatus) string {
 	return "the node reported an error"
 }
 
+// Status hides the error of a task, and the command that its image supplies.
+func Status(t *api.Task) *api.Task {
+	st := t.GetStatus()
+	if st.GetError() == "" && len(st.GetImageCommand()) == 0 {
+		return t
+	}
+	t = api.Shallow(t)
+	t.Status = api.Shallow(st)
+	t.Status.ImageCommand = hideAfter(0, st.ImageCommand)
+	if st.Error != "" {
+		t.Status.Error = Failure(st) + "; " + Details
+	}
+	return t
+}
+
 // Cluster returns what an operator who sees only some zones may read of the cluster.
 func Cluster(c *api.Cluster) *api.Cluster {
 	out := &api.Cluster{}
