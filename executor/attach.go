@@ -47,3 +47,10 @@ type Exposer interface {
 	// task.
 	Exposed(ctx context.Context) ([]string, error)
 }
+
+// ImageCommander is implemented by a Task that knows the command of its image.
+type ImageCommander interface {
+	// ImageCommand returns the words at the start of the command line that the image has supplied.
+	// It returns nil for an adopted task.
+	ImageCommand() []string
+}

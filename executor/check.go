@@ -3,6 +3,7 @@ package executor
 import (
 	"cmp"
 	"path"
+	"slices"
 
 	"warden"
 	"warden/taskspec"
@@ -62,11 +63,30 @@ func described(files []SecretFile) (all []taskspec.File) {
 // directory, and those in apart are absolute. The results share their Data with secrets. Pure.
 func SplitSecrets(secrets []SecretFile) (together, apart []SecretFile) {
 	for _, f := range secrets {
-		if f.Target = taskspec.SecretTarget(f.Target); path.IsAbs(f.Target) {
+		if f.Target = taskspec.SecretTarget(f.Target); f.apart && !path.IsAbs(f.Target) {
+			f.Target = path.Join(warden.SecretsDir, f.Target)
+		}
+		if path.IsAbs(f.Target) {
 			apart = append(apart, f)
 		} else {
 			together = append(together, f)
 		}
 	}
 	return together, apart
+}
+
+// PlacingSecrets calls start, which must leave nothing behind if it fails. If start rejects a task
+// whose mounts may meet warden.SecretsDir, PlacingSecrets tries again with each secret as a mount
+// of its own. Only the image shows whether the mounts do meet that folder. The first attempt uses
+// one shared mount, because its secrets change at the same moment.
+func PlacingSecrets(spec Spec, start func(Spec) (Task, error)) (Task, error) {
+	t, err := start(spec)
+	if warden.CodeOf(err) != warden.CodeInvalid || len(spec.Secrets) == 0 || !spec.MountsMeetSecrets() {
+		return t, err
+	}
+	spec.Secrets = slices.Clone(spec.Secrets)
+	for i := range spec.Secrets {
+		spec.Secrets[i].apart = true
+	}
+	return start(spec)
 }

@@ -38,6 +38,8 @@ type SecretFile struct {
 	// Env names an environment variable that also gets a secret's value, as EnvValue returns it.
 	// The program, its health check and commands have the variable. Refresh leaves it alone.
 	Env string
+
+	apart bool // set by PlacingSecrets
 }
 
 // Spec describes the task that Start is to run.

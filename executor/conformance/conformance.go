@@ -65,6 +65,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"LogLimits", testLogLimits}, {"LogsSlowFollower", testLogsSlowFollower},
 		{"LogsBounded", testLogsBounded}, {"Secrets", testSecrets}, {"SecretsNowhereElse", testSecretsNowhereElse},
 		{"SecretsOfOthers", testSecretsOfOthers}, {"Configs", testConfigs}, {"Refresh", testRefresh},
+		{"SecretsBesideVarRun", testSecretsBesideVarRun}, {"HostSys", testHostSys},
 		{"SecretPaths", testSecretPaths}, {"SecretPathsRefused", testSecretPathsRefused}, {"FolderOwners", testFolderOwners}, {"Shares", testShares},
 		{"Identity", testIdentity}, {"IdentityRenewals", testIdentityRenewals}, {"IdentityRefusals", testIdentityRefusals},
 		{"SecretEnv", testSecretEnv}, {"SecretEnvRefusals", testSecretEnvRefusals},

@@ -15,12 +15,15 @@ import (
 	"warden/taskspec"
 )
 
-// RunProcesses runs the cases for process 1 and for executor.Execer, in parallel. If h.OwnFiles is
-// true, the tasks have ordinary confinement. This machine must have Debian's tini and dumb-init.
+// RunProcesses runs the cases for process 1, and for executor.Execer, Copier and ProcessLister, in
+// parallel. If h.OwnFiles is true, the tasks have ordinary confinement. This machine must have
+// Debian's tini and dumb-init.
 func RunProcesses(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 	runCases(t, open, h, []testCase{
 		{"Exec", func(t *testing.T, s suite) { testExec(t, s, taskspec.InitAlways) }},
 		{"ExecBesideFirst", func(t *testing.T, s suite) { testExec(t, s, taskspec.InitNever) }},
+		{"Copy", func(t *testing.T, s suite) { testCopy(t, s, taskspec.InitAlways) }},
+		{"CopyBesideFirst", func(t *testing.T, s suite) { testCopy(t, s, taskspec.InitNever) }},
 		{"ExecAtTheLimit", testExecAtTheLimit}, {"First", testFirst}, {"FirstEnds", testFirstEnds}, {"Inits", testInits},
 		{"FirstKillsAll", testFirstKillsAll}, {"OutputOfInit", testOutputOfInit}, {"ControllingTerminal", testControllingTerminal},
 		{"StopWithSIGPIPE", testStopWithSIGPIPE},

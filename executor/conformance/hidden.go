@@ -23,7 +23,7 @@ func RunHidden(t *testing.T, open func(hidden []string) executor.Executor, h Hos
 		err = errors.Join(err, os.WriteFile(at(name), []byte(name+"\n"), 0o644))
 	}
 	must(t, err)
-	s := suite{Host: h, e: open([]string{at("warden"), at("warden/pins"), at("link"), at("missing"), at("foreign/token")})}
+	s := suite{Host: h, e: open([]string{at("warden"), at("warden/pins"), at("link"), at("missing"), at("foreign/token"), at("way/token")})}
 	s.needsMounts(t)
 	readOnly, allowed := bind(dir, dir, "/ro"), bind(dir, dir, "/allowed")
 	readOnly.ReadOnly, allowed.Allowed = true, []string{dir, at("warden"), at("token")}
@@ -43,6 +43,7 @@ func RunHidden(t *testing.T, open func(hidden []string) executor.Executor, h Hos
 			t.Errorf("Start(a mount of %s) = %v, want a refusal", path, err)
 		}
 	}
+	s.propagation(t, dir)
 }
 
 // hiddenBelowAForeignFolder hides a file in a folder whose owner has no uid in the task. The root

@@ -209,8 +209,8 @@ func testEmptyFolder(t *testing.T, s suite) {
 	}
 }
 
-// testTmpfs checks that a tmpfs has the requested size and mode, and counts towards the task's
-// memory limit.
+// testTmpfs checks that a tmpfs has the requested size, mode and owner, and counts towards the
+// task's memory limit.
 func testTmpfs(t *testing.T, s suite) {
 	s.needsMounts(t)
 	memory := func(target string, bytes int64, mode uint32) taskspec.Mount {
@@ -224,6 +224,14 @@ func testTmpfs(t *testing.T, s suite) {
 	file, canary := secret("one")
 	spec.Secrets, spec.Configs = []executor.SecretFile{file}, []executor.SecretFile{config("/etc/new/app.conf", "\nhello\n")}
 	s.want(t, spec, canary+"\nhello\n755\n700\n")
+	// An engine's own tmpfs stays if it holds a config, so both kinds need their owner.
+	for i := range spec.Mounts {
+		spec.Mounts[i].TmpfsUID, spec.Mounts[i].TmpfsGID, spec.Mounts[i].TmpfsMode = 1009, 1010, 0o755
+	}
+	spec.Mounts[0].Target = "/scratch"
+	owned := mounting(s.spec("stat -c '%u %g %a' /scratch /etc/new"), spec.Mounts...)
+	owned.Configs = []executor.SecretFile{config("/etc/new/app.conf", "hello")}
+	s.want(t, owned, "1009 1010 755\n1009 1010 755\n")
 	if !s.Memory {
 		return
 	}

@@ -99,20 +99,29 @@ func (p plan) mount(o owner) (tmpfsmount.Plan, error) {
 func (o owner) own(of []executor.SecretFile) ([]tmpfsmount.File, error) {
 	files := make([]tmpfsmount.File, 0, len(of))
 	for _, s := range of {
-		f := tmpfsmount.File{Name: s.Target, UID: o.uid, GID: o.gid, Mode: s.Mode, Data: s.Data}
-		okUID, okGID := true, true
-		if s.UID != 0 {
-			f.UID, okUID = o.uids.host(s.UID)
+		uid, gid, err := o.host(s.UID, s.GID)
+		if err != nil {
+			return nil, err
 		}
-		if s.GID != 0 {
-			f.GID, okGID = o.gids.host(s.GID)
-		}
-		if !okUID || !okGID {
-			return nil, warden.Errorf(warden.CodeInvalid, "finding the owner of a file", "containers of this engine cannot have uid %d or gid %d", s.UID, s.GID)
-		}
-		files = append(files, f.For(o.uid, o.gid))
+		files = append(files, tmpfsmount.File{Name: s.Target, UID: uid, GID: gid, Mode: s.Mode, Data: s.Data}.For(o.uid, o.gid))
 	}
 	return files, nil
+}
+
+// host translates the owner of a file to ids of the host. A uid or gid of 0 becomes that of o.
+func (o owner) host(uid, gid uint32) (hostUID, hostGID uint32, err error) {
+	hostUID, hostGID = o.uid, o.gid
+	okUID, okGID := true, true
+	if uid != 0 {
+		hostUID, okUID = o.uids.host(uid)
+	}
+	if gid != 0 {
+		hostGID, okGID = o.gids.host(gid)
+	}
+	if !okUID || !okGID {
+		err = warden.Errorf(warden.CodeInvalid, "finding the owner of a file", "containers of this engine cannot have uid %d or gid %d", uid, gid)
+	}
+	return hostUID, hostGID, err
 }
 
 // idMap is the uid map or gid map of a user namespace (user_namespaces(7)).

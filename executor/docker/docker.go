@@ -166,6 +166,10 @@ func (e *Executor) SecretMounts() string { return e.mounts }
 //   - CodeUnavailable or CodeTimeout if the engine does not respond. If the engine has stopped, the
 //     error also wraps executor.ErrInterrupted.
 func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
+	return executor.PlacingSecrets(spec, func(spec executor.Spec) (executor.Task, error) { return e.start(ctx, spec) })
+}
+
+func (e *Executor) start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	op := "starting task " + spec.TaskID
 	plan, err := check(spec)
 	if err == nil {
@@ -319,6 +323,7 @@ func (e *Executor) launch(ctx context.Context, spec executor.Spec, plan plan, im
 	defer g.Close()
 	g.hasOwnUID = uid != 0
 	t := &task{e: e, id: spec.TaskID, pidfd: g.pidfd, done: make(chan struct{}), running: make(chan struct{}), over: make(chan struct{})}
+	t.imageCommand = spec.FromImage(img.entrypoint, img.command)
 	if err := e.release(ctx, g, t, id, img, plan, spec, sources); err != nil {
 		t.DropNext()
 		close(t.over)

@@ -21,6 +21,12 @@ func (t *task) Exec(ctx context.Context, c executor.Command) (executor.Exit, err
 	return exit, warden.Wrap("task "+t.id, err)
 }
 
+// Copy copies files through the task's runner; see executor.Copier. The engine's own copy is not
+// used, because it has the rights of the node's root.
+func (t *task) Copy(ctx context.Context, c executor.Copy) error {
+	return runner.Copy(ctx, t.e.taskDir(t.id), c)
+}
+
 // giveCommands sends the socket for commands to the gate. dir is the task's directory, and pids
 // is its limit on processes.
 func (g *gateConn) giveCommands(dir string, pids int64) error {

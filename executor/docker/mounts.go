@@ -40,6 +40,9 @@ func (e *Executor) RemoveVolume(ctx context.Context, name string) error {
 // targets returns the placeholder mounts that make the engine create the task's mount points.
 func (e *Executor) targets(spec executor.Spec, sources mounts.Sources) (all []mount.Mount) {
 	for _, m := range spec.Mounts {
+		if m.IsHostSys() { // The mount covers the container's own /sys.
+			continue
+		}
 		isFile := slices.ContainsFunc(sources, func(s *mounts.Source) bool { return s.Target == m.Target && !s.IsDir })
 		if isFile {
 			all = append(all, readOnlyBind(filepath.Join(e.taskDir(spec.TaskID), emptyFile), m.Target))
@@ -134,7 +137,11 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 		if stays[m.Target] = holdsFiles(spec, m); stays[m.Target] {
 			mount = furnish
 		}
-		steps[m.Target] = func() error { return mount(m, root[0], root[1]) }
+		owner, err := g.tmpfsOwner(m, root)
+		if err != nil {
+			return warden.Recode(warden.CodeInvalid, op, err)
+		}
+		steps[m.Target] = func() error { return mount(m, owner[0], owner[1]) }
 	}
 	users := mounts.TaskIDs{Root: root, User: [2]int{int(g.uid), int(g.gid)}, IsStrict: spec.Container.IsStrict()}
 	isFile := map[string]bool{}
@@ -160,6 +167,9 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 			if err := places.Furnish(tree, s.Mount, filling, users); err != nil {
 				return err
 			}
+			if err := mounts.Pin(tree, s.Pinned); err != nil {
+				return err
+			}
 			return mounts.Hide(tree, s.Hidden)
 		}
 	}
@@ -167,7 +177,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 	all := slices.SortedFunc(slices.Values(spec.Mounts), func(a, b taskspec.Mount) int { return cmp.Compare(a.Target, b.Target) })
 	err = g.inside(func() error {
 		for _, m := range slices.Backward(all) {
-			if stays[m.Target] {
+			if stays[m.Target] || m.IsHostSys() {
 				continue
 			}
 			if err := unix.Unmount(m.Target, unix.MNT_DETACH); err != nil {
@@ -193,6 +203,21 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 		return warden.Wrap(op, err)
 	}
 	return warden.Recode(warden.CodeInternal, "filling a volume", sources.Filled())
+}
+
+// tmpfsOwner returns the uid and the gid on the host that own a tmpfs. usual has the ids for a
+// mount that names none.
+func (g *gateConn) tmpfsOwner(m taskspec.Mount, usual [2]int) ([2]int, error) {
+	if m.TmpfsUID == 0 && m.TmpfsGID == 0 {
+		return usual, nil
+	}
+	o, err := g.owner()
+	if err != nil {
+		return usual, err
+	}
+	o.uid, o.gid = uint32(usual[0]), uint32(usual[1])
+	uid, gid, err := o.host(m.TmpfsUID, m.TmpfsGID)
+	return [2]int{int(uid), int(gid)}, err
 }
 
 // newTargets returns the checker of the task's mount points.

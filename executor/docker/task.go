@@ -85,6 +85,8 @@ type task struct {
 	done    chan struct{} // closed when the exit status is known
 	exit    executor.Exit // valid once done is closed
 
+	imageCommand []string // the words that the image has supplied
+
 	// mu guards record.Engine, record.StopBy, record.Exit and the fields below. It is held while
 	// the record is written.
 	mu      sync.Mutex
@@ -432,6 +434,9 @@ func (t *task) Signal(_ context.Context, name string) (err error) {
 
 // isAlive reports whether the container's process 1 has not exited yet.
 func (t *task) isAlive() bool { return t.pidfd != nil && !hasEnded(t.pidfd) }
+
+// ImageCommand implements executor.ImageCommander.
+func (t *task) ImageCommand() []string { return t.imageCommand }
 
 // Exposed implements executor.Exposer. A container has exactly the ports of its image, because the
 // executor publishes none through the engine.

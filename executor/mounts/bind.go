@@ -21,7 +21,7 @@ import (
 // the real location of the opened file, and the same open file is mounted later. Swapping a symlink
 // in between therefore has no effect.
 func (n Node) openPath(s *Source) error {
-	if strings.HasSuffix(s.Propagation, "slave") {
+	if s.Propagates() && !s.MayPropagate {
 		return warden.Errorf(warden.CodeInvalid, "", "the propagation %s is refused: %s", s.Propagation, taskspec.WhyNoSlave)
 	}
 	fd, err := unix.Openat2(unix.AT_FDCWD, s.Mount.Source, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_MAGICLINKS})
@@ -41,6 +41,12 @@ func (n Node) openPath(s *Source) error {
 	leads := warden.Clip(s.Mount.Source) + " leads to " + warden.Clip(real) + " of the node"
 	around, below := n.hiddenFrom(real, places)
 	s.Hidden = below
+	if s.IsHostSys() {
+		s.Hidden = append(s.Hidden, hiddenInSys...)
+	}
+	if s.Propagates() {
+		s.Pinned = n.waysToHidden(real, places)
+	}
 	if lacks := taskspec.LacksPaths(real, places, append(resolve(n.Guarded), around...)); len(lacks) > 0 {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s, and the task's zone does not allow tasks to mount %s", leads, warden.Clip(strings.Join(lacks, ", "))),
 			"an operator can allow it: `wardenctl zone update "+shellword.Flags("--bind-mount-add", lacks)+" ZONE`")

@@ -5,12 +5,17 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/taskspec"
 )
+
+// hiddenInSys lists the firmware's tables, and the energy counters that leak what other programs
+// compute. A task's own /sys hides them, so a mount of the node's /sys must hide them too.
+var hiddenInSys = []string{"firmware", "devices/virtual/powercap"}
 
 // hiddenFrom classifies the existing paths of n.Hidden for a bind mount of the resolved path
 // source. around has the paths that contain the source, which the caller treats like guarded paths.
@@ -37,6 +42,52 @@ func (n Node) hiddenFrom(source string, allowed []string) (around, below []strin
 		}
 	}
 	return around, below
+}
+
+// waysToHidden returns the entries of the resolved folder source that lead to a path of n.Hidden
+// which the zone does not allow. The path need not exist: its file system may be mounted later.
+func (n Node) waysToHidden(source string, allowed []string) (names []string) {
+	for _, path := range resolve(n.Hidden) {
+		if path != source && taskspec.Within(path, source) && !slices.Contains(allowed, path) {
+			relative, _ := filepath.Rel(source, path) // Both paths are absolute.
+			name, _, _ := strings.Cut(relative, "/")
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Pin keeps the node's later mounts out of the folders of Source.Pinned, because such a mount could
+// expose a hidden path. It covers each folder with a private copy. Attach must have attached the
+// tree. Pin has the same requirements on the calling thread as Attach.
+func Pin(tree *os.File, names []string) error {
+	for _, name := range names {
+		if err := pin(int(tree.Fd()), name); err != nil {
+			return warden.Recode(warden.CodeInternal, "keeping later mounts out of "+warden.Clip(name)+" in a bind mount", err)
+		}
+	}
+	return nil
+}
+
+func pin(tree int, name string) error {
+	point, err := unix.Openat(tree, name, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer unix.Close(point)
+	const all = unix.AT_EMPTY_PATH | unix.AT_RECURSIVE
+	private, err := unix.OpenTree(point, "", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|all)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(private)
+	if err := unix.MountSetattr(private, "", all, &unix.MountAttr{Propagation: unix.MS_PRIVATE}); err != nil {
+		return err
+	}
+	return unix.MoveMount(private, "", point, "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
 }
 
 // Hide covers the paths of Source.Hidden in a tree that Attach has attached: a folder with an empty

@@ -19,7 +19,8 @@
 //   - A volume is filled once, before any program uses it.
 //   - A bind mount exposes nothing outside the allowed paths, and exposes a guarded or hidden path
 //     only if that path is allowed explicitly.
-//   - Every mount is nodev and nosuid, and later mounts on the node do not propagate into it.
+//   - Every mount is nodev and nosuid. Later mounts on the node propagate into it only if the zone
+//     allows that, and keep their own options. No mount ever propagates from a task to its node.
 //
 // The package needs Linux 5.12 and root. References: open_tree(2), mount_setattr(2), move_mount(2).
 package mounts
@@ -45,6 +46,9 @@ type Source struct {
 	IsDir bool
 	// Hidden lists the paths, relative to the source, that the caller must pass to Hide.
 	Hidden []string
+	// Pinned lists the folders in the source that the caller must pass to Pin, before it calls
+	// Hide.
+	Pinned []string
 
 	file *os.File // the source, opened with O_PATH
 	data string   // the volume's data directory if the task has to fill it, or ""
@@ -207,6 +211,9 @@ func (s *Source) clone() (fd int, deep uint, err error) {
 
 func (s *Source) setAttributes(fd int, deep uint) error {
 	attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV, Propagation: unix.MS_PRIVATE}
+	if s.Propagates() {
+		attr.Propagation = unix.MS_SLAVE
+	}
 	// Attach makes a volume read-only later, because the volume may have to be filled first.
 	if s.ReadOnly && s.Type == taskspec.MountBind && !s.WritableBelow {
 		attr.Attr_set |= unix.MOUNT_ATTR_RDONLY

@@ -22,6 +22,9 @@ func (t *task) Exec(ctx context.Context, c executor.Command) (executor.Exit, err
 	return exit, warden.Wrap("task "+t.id, err)
 }
 
+// Copy copies files through the task's init; see executor.Copier.
+func (t *task) Copy(ctx context.Context, c executor.Copy) error { return runner.Copy(ctx, t.dir, c) }
+
 // fork starts an operator's command. Init does not keep the program's ulimits, and Go cannot set
 // them between fork and exec, so the command of a task with ulimits starts through runLimited.
 func (j initJob) fork(path string, args []string, attr *syscall.ProcAttr) (pid int, err error) {

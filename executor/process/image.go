@@ -123,6 +123,7 @@ func (j *job) fromImage(img Unpacked) error {
 	case len(img.Layers) > layersMax:
 		return warden.Errorf(warden.CodeInvalid, op, "the image has %d layers; the limit is %d", len(img.Layers), layersMax)
 	}
+	j.imageCommand = j.Program.FromImage(img.Entrypoint, img.Command)
 	j.Command = j.CommandLine(img.Entrypoint, img.Command)
 	if len(j.Command) == 0 || j.Command[0] == "" {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no command, and the image %s has no entrypoint or default command", warden.Clip(j.Program.Image)),

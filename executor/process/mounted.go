@@ -20,8 +20,8 @@ type mounted struct {
 	FD    int  // init's descriptor of the detached mount; 0 for a tmpfs, which init mounts itself
 	IsDir bool // whether the source is a directory
 	Fills bool // whether this is a new volume, to be filled with the files at the target
-	// Hidden is a copy of mounts.Source.Hidden.
-	Hidden []string
+	// Hidden and Pinned are copies of the fields of mounts.Source.
+	Hidden, Pinned []string
 }
 
 // diskIDs returns the mapping from ids on disk to the task's ids on the node. In a bind mount, the
@@ -54,7 +54,8 @@ func (s *supervisor) mountAll(first int, shares *os.File) (sources mounts.Source
 			closeAll(trees)
 			return nil, nil, nil, err
 		}
-		all = append(all, mounted{Mount: source.Mount, FD: first + len(trees), IsDir: source.IsDir, Fills: source.Fills(), Hidden: source.Hidden})
+		all = append(all, mounted{Mount: source.Mount, FD: first + len(trees), IsDir: source.IsDir, Fills: source.Fills(),
+			Hidden: source.Hidden, Pinned: source.Pinned})
 		trees = append(trees, tree)
 	}
 	// Sort by target so that a nested mount comes after its parent.
@@ -102,9 +103,9 @@ func (b *builder) mounts(j initJob, owner user, isStrict, hasSecrets bool) {
 		case m.FD != 0:
 			b.err = m.attach(&b.targets, owner, isStrict)
 		case isStrict:
-			b.err = mounts.Memory(m.Mount, owner.UID, owner.GID)
+			b.err = mounts.Memory(m.Mount, cmp.Or(int(m.TmpfsUID), owner.UID), cmp.Or(int(m.TmpfsGID), owner.GID))
 		default:
-			b.err = mounts.Memory(m.Mount, 0, 0)
+			b.err = mounts.Memory(m.Mount, int(m.TmpfsUID), int(m.TmpfsGID))
 		}
 	}
 	b.ownFolder(warden.IdentityDir, j.IdentityFD)
@@ -126,6 +127,9 @@ func (m mounted) attach(targets *mounts.Targets, owner user, isStrict bool) erro
 	ids := mounts.TaskIDs{User: [2]int{owner.UID, owner.GID}, IsStrict: isStrict}
 	if !m.Fills {
 		if err := targets.Furnish(tree, m.Mount, nil, ids); err != nil {
+			return err
+		}
+		if err := mounts.Pin(tree, m.Pinned); err != nil {
 			return err
 		}
 		return mounts.Hide(tree, m.Hidden)

@@ -67,6 +67,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/copier"
 	"warden/executor/internal/netshare"
 	"warden/executor/internal/nextdir"
 	"warden/executor/internal/runner"
@@ -115,6 +116,8 @@ func Main(args []string) (handled bool) {
 		os.Exit(runForerunner())
 	case limitVerb:
 		os.Exit(runLimited(args[2:]))
+	case copier.Verb:
+		os.Exit(copier.Main(args[2:]))
 	case checkVerb:
 		os.Exit(0)
 	}
@@ -266,6 +269,10 @@ func (e *Executor) probe(image bool, blank string) error {
 //   - CodeUnsupported if a limit cannot be enforced.
 //   - CodeUnavailable if the disk has no room for the trial of images.
 func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
+	return executor.PlacingSecrets(spec, func(spec executor.Spec) (executor.Task, error) { return e.start(ctx, spec) })
+}
+
+func (e *Executor) start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	j, err := e.job(spec)
 	if err == nil && j.FromImage {
 		var img Unpacked
@@ -396,6 +403,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	}
 	j.Cgroup = e.cgroupOf(j.TaskID)
 	t := &task{e: e, id: j.TaskID, dir: j.Dir, idBase: j.IDBase, netns: j.ownNetns(), cgroup: j.Cgroup, grace: j.StopGrace, exposed: j.Exposed, done: make(chan struct{})}
+	t.command = j.imageCommand
 	defer func() {
 		if err == nil {
 			return

@@ -40,6 +40,7 @@ type task struct {
 	meter   meter.Meter
 	grace   time.Duration // for executor.OwnGrace; 0 means the default
 	exposed []string      // the ports that the image declares
+	command []string      // the words that the image has supplied
 	pid     int           // the supervisor's PID
 	process *os.Process   // the supervisor; nil if it had exited before the task was adopted
 	done    chan struct{}
@@ -51,6 +52,9 @@ func (t *task) ID() string { return t.id }
 
 // hasEnded reports whether the supervisor has exited.
 func (t *task) hasEnded() bool { return chans.IsClosed(t.done) }
+
+// ImageCommand implements executor.ImageCommander.
+func (t *task) ImageCommand() []string { return t.command }
 
 // Exposed returns the ports that the image declares; see executor.Exposer. It returns none for a
 // task that an older version started.

@@ -52,6 +52,7 @@ type job struct {
 	Check        []string       // the health check command; empty if there is none
 	AwaitClient  bool           // whether the daemon attaches clients before the program starts
 	Exposed      []string       // the ports that the image declares
+	imageCommand []string       // see executor.ImageCommander; only the daemon needs it
 	Variables    []runner.SecretVariable
 
 	IdentityOwner *identityOwner // nil if the task has no identity

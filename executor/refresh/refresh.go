@@ -28,6 +28,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 
@@ -138,6 +139,14 @@ func split(secrets []executor.SecretFile) (together, apart []executor.SecretFile
 	if len(together) == 0 {
 		return nil, others, nil
 	}
+	// A file in the shared mount is no mount itself. See executor.PlacingSecrets.
+	if at, err := find(path.Join(warden.SecretsDir, together[0].Target)); err == nil {
+		at.close()
+		for i, s := range together {
+			together[i].Target = path.Join(warden.SecretsDir, s.Target)
+		}
+		return nil, append(together, others...), nil
+	}
 	for _, s := range others {
 		switch name := mounts.InSecretsDir("", s.Target, nil); {
 		case name == "":
@@ -162,6 +171,10 @@ func (c *change) compareFolder(secrets []executor.SecretFile) error {
 		return err
 	}
 	defer dir.close()
+	// If the folder lies in a volume, another task can replace it by a link to some other mount.
+	if !dir.isSealed() {
+		return misplaced(warden.SecretsDir, errOther)
+	}
 	var all []tmpfsmount.File
 	changed := false
 	for _, s := range secrets {

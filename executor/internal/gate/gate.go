@@ -25,6 +25,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/copier"
 	"warden/executor/internal/runner"
 )
 
@@ -35,8 +36,8 @@ const Verb = "internal-gate"
 // code for its own failures.
 const gateFailed = 125
 
-// Main runs this process as a gate or a runner and exits if args (os.Args) ask for that. Otherwise
-// it returns false.
+// Main runs this process as a gate, a runner or a copier and exits if args (os.Args) ask for that.
+// Otherwise it returns false.
 func Main(args []string) (handled bool) {
 	var err error
 	code := gateFailed
@@ -45,6 +46,8 @@ func Main(args []string) (handled bool) {
 		code, err = gate(args[2:])
 	case len(args) > 1 && args[1] == runnerVerb:
 		err = runRunner()
+	case len(args) > 1 && args[1] == copier.Verb:
+		code = copier.Main(args[2:])
 	default:
 		return false
 	}

@@ -28,14 +28,30 @@ var (
 	// ErrGone means that the runner has exited, usually together with its task.
 	ErrGone      = errors.New("the task has ended")
 	errMalformed = errors.New("the task sent a malformed answer")
+	errOldTask   = warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "an older version of Warden started the task"),
+		"replace the service's tasks: wardenctl service update --force SERVICE")
 )
 
 // Exec implements executor.Execer for the task whose directory is dir. An error with CodeConflict
 // wraps ErrGone.
 func Exec(ctx context.Context, dir string, c executor.Command) (executor.Exit, error) {
-	asked, err := requestOf(c)
+	switch {
+	case len(c.Args) == 0 || c.Args[0] == "":
+		return executor.Exit{}, warden.Errorf(warden.CodeInvalid, "", "the command is empty")
+	case slices.ContainsFunc(c.Env, func(v string) bool { return strings.IndexByte(v, '=') < 1 }):
+		return executor.Exit{}, warden.Errorf(warden.CodeInvalid, "", "an environment variable does not have the form KEY=VALUE")
+	}
+	return run(ctx, dir, request{Args: c.Args, Env: c.Env, Workdir: c.Workdir, Input: c.Stdin != nil, Terminal: c.Terminal}, c)
+}
+
+// run sends a request to the runner, and connects the process that the runner starts to the streams
+// of c.
+func run(ctx context.Context, dir string, what request, c executor.Command) (executor.Exit, error) {
+	asked, err := json.Marshal(what)
 	if err != nil {
 		return executor.Exit{}, err
+	} else if len(asked) > requestMax {
+		return executor.Exit{}, warden.Errorf(warden.CodeTooLarge, "", "the command and its environment have more than %d bytes", requestMax)
 	}
 	l, err := dial(dir, socketFile)
 	if err != nil {
@@ -69,21 +85,6 @@ func Exec(ctx context.Context, dir string, c executor.Command) (executor.Exit, e
 	return executor.Exit{}, warden.Recode(warden.CodeConflict, "", ErrGone)
 }
 
-// requestOf checks a command and encodes it. Errors: CodeInvalid, CodeTooLarge.
-func requestOf(c executor.Command) ([]byte, error) {
-	switch {
-	case len(c.Args) == 0 || c.Args[0] == "":
-		return nil, warden.Errorf(warden.CodeInvalid, "", "the command is empty")
-	case slices.ContainsFunc(c.Env, func(v string) bool { return strings.IndexByte(v, '=') < 1 }):
-		return nil, warden.Errorf(warden.CodeInvalid, "", "an environment variable does not have the form KEY=VALUE")
-	}
-	b, err := json.Marshal(request{Args: c.Args, Env: c.Env, Workdir: c.Workdir, Input: c.Stdin != nil, Terminal: c.Terminal})
-	if len(b) > requestMax {
-		return nil, warden.Errorf(warden.CodeTooLarge, "", "the command and its environment have more than %d bytes", requestMax)
-	}
-	return b, err
-}
-
 // dial connects to a socket of the task whose directory is dir.
 func dial(dir, name string) (*link, error) {
 	var l link
@@ -95,8 +96,7 @@ func dial(dir, name string) (*link, error) {
 	})
 	switch {
 	case found && errors.Is(err, fs.ErrNotExist):
-		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "an older version of Warden started the task"),
-			"replace the service's tasks: wardenctl service update --force SERVICE")
+		return nil, errOldTask
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ECONNREFUSED):
 		return nil, warden.Recode(warden.CodeConflict, "", ErrGone)
 	}

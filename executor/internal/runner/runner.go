@@ -1,5 +1,5 @@
-// Package runner runs an operator's commands in a task. It implements executor.Execer for all
-// executors. It also implements executor.Attacher for tasks without an engine.
+// Package runner runs an operator's commands in a task. It implements executor.Execer and
+// executor.Copier for all executors, and executor.Attacher for tasks without an engine.
 //
 // The runner is the process of Warden that has the program's namespaces, cgroup, user, capabilities
 // and seccomp filter, and that also runs the health checks. A command is its child, so a command
@@ -108,6 +108,8 @@ type request struct {
 	Workdir   string
 	Input     bool // whether input follows
 	Terminal  *executor.TerminalSize
+	// Copy holds the arguments of a copier. Args is then empty, so an older runner hangs up.
+	Copy []string `json:",omitempty"`
 }
 
 type result struct {

@@ -14,6 +14,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/copier"
 	"warden/internal/drain"
 )
 
@@ -44,6 +45,10 @@ func (s *Server) Serve(socket *os.File) error {
 func (s *Server) answer(l *link) {
 	defer l.Close()
 	r, ok := l.receiveRequest()
+	if len(r.Copy) > 0 {
+		// The copier's threads count towards the task's limit on processes.
+		r.Args, r.Env = append([]string{"/proc/self/exe", copier.Verb}, r.Copy...), []string{"GOMAXPROCS=1", "GODEBUG="}
+	}
 	if !ok || len(r.Args) == 0 {
 		return
 	}
