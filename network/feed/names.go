@@ -14,11 +14,19 @@ import (
 func named(e *api.TaskEndpoint, t *api.Task) *api.TaskEndpoint {
 	e = api.Shallow(e)
 	e.Hostname, e.Edition, e.Stopping = sharedHostname(t), t.GetSpec().GetEdition(), t.GetDesiredState() != api.TaskState_TASK_RUNNING
+	e.AwaitsHealth = !e.Ready && hasHealthCheck(t)
 	// As in Docker, the node's ID takes the place of the slot in a global service.
 	if e.Slot = t.GetOnlyNode(); e.Slot == "" {
 		e.Slot = strconv.FormatUint(t.GetSlot(), 10)
 	}
 	return e
+}
+
+// hasHealthCheck reports whether the task has a health check. Managers learn of an image's own
+// check only from the task's status.
+func hasHealthCheck(t *api.Task) bool {
+	test := t.GetSpec().GetHealth().GetTest()
+	return len(test) > 0 && test[0] != "NONE" || t.GetStatus().GetHealth() != api.Health_HEALTH_UNSPECIFIED
 }
 
 // sharedHostname returns the host name that the task's service chose, as other tasks look it up. It

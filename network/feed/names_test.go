@@ -114,3 +114,32 @@ func TestRemovedNetworkOutlivesItsTasks(t *testing.T) {
 		t.Error("the scope outlives its last task")
 	}
 }
+
+// A task with a health check, from its spec or from its image, is no early peer.
+func TestAwaitsHealth(t *testing.T) {
+	for _, c := range []struct {
+		test        []string
+		health      api.Health
+		ready, want bool
+	}{
+		{}, {test: []string{"NONE"}}, {test: []string{"CMD", "true"}, want: true}, {health: api.Health_HEALTH_STARTING, want: true},
+		{test: []string{"CMD", "true"}, health: api.Health_HEALTH_HEALTHY, ready: true},
+	} {
+		task := &api.Task{Spec: &api.TaskSpec{Health: &api.HealthCheck{Test: c.test}}, Status: &api.TaskStatus{Health: c.health}}
+		if got := named(&api.TaskEndpoint{Ready: c.ready}, task).AwaitsHealth; got != c.want {
+			t.Errorf("named(%+v).AwaitsHealth = %t, want %t", c, got, c.want)
+		}
+	}
+	if s := (&api.Service{Spec: &api.ServiceSpec{EarlyPeers: true}}); !serviceIn(s, nil).EarlyPeers {
+		t.Error("serviceIn(a service with early peers) lacks them")
+	}
+}
+
+func TestAStoppedContainerHasNoAliases(t *testing.T) {
+	for stopped, want := range map[bool]int{false: 1, true: 0} {
+		s := &api.Service{Spec: &api.ServiceSpec{Run: &api.Run{Stopped: stopped}}}
+		if got := serviceIn(s, &api.NetworkAttachment{Aliases: []string{"db"}}).Aliases; len(got) != want {
+			t.Errorf("the aliases of a container (stopped: %t) = %q, want %d", stopped, got, want)
+		}
+	}
+}

@@ -95,7 +95,11 @@ func networkOf(n *api.Network) *api.Network {
 
 // serviceIn returns the endpoint of a service in the network of attachment a.
 func serviceIn(s *api.Service, a *api.NetworkAttachment) *api.ServiceEndpoint {
-	e := &api.ServiceEndpoint{ServiceId: s.GetId(), Name: s.GetSpec().GetName(), Aliases: a.GetAliases()}
+	e := &api.ServiceEndpoint{ServiceId: s.GetId(), Name: s.GetSpec().GetName(), Aliases: a.GetAliases(), EarlyPeers: s.GetSpec().GetEarlyPeers()}
+	if s.GetSpec().GetRun().GetStopped() {
+		// A stopped container must not take calls from a running one with its alias.
+		e.Aliases = nil
+	}
 	for _, ip := range s.GetVirtualIps() {
 		if ip.GetNetworkId() == a.GetNetworkId() {
 			e.VirtualIp = ip.GetAddress()

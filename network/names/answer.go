@@ -53,7 +53,7 @@ func (t *client) judge(query []byte, room int) verdict {
 	t.server.knowing.RLock()
 	defer t.server.knowing.RUnlock()
 	x := &t.server.index
-	found, known := x.lookup(t.networks, name, most+1)
+	found, known := x.lookup(t.service, t.networks, name, most+1)
 	if name == t.host && t.address.IsValid() {
 		found, known = []netip.Addr{t.address}, true
 	}

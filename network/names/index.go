@@ -39,12 +39,18 @@ const (
 )
 
 type service struct {
+	id      string
 	name    string
 	aliases []string
 	virtual netip.Addr
 	known   bool // false if only tasks of the service have arrived, but not its record
 	ready   []*task
 	staying []*task // the tasks that were not told to stop, ready or not
+	// early has the ready tasks, and the staying tasks that have no health check. If earlyPeers is
+	// set, tasks.SERVICE gives this list to the service's own tasks. All other tasks get the list
+	// ready.
+	early      []*task
+	earlyPeers bool
 }
 
 type task struct {
@@ -52,7 +58,7 @@ type task struct {
 	host              hostKey // the name is "" if the service chose none
 	edition           uint32
 	address           netip.Addr
-	ready             bool
+	ready, early      bool
 	places            [lists]int // the task's index in each list that it is in
 }
 
@@ -125,10 +131,10 @@ func (m *members) setService(id string, e *api.ServiceEndpoint) {
 		return
 	}
 	if s == nil {
-		s = &service{}
+		s = &service{id: id}
 		m.services[id] = s
 	}
-	s.known, s.name, s.aliases = true, strings.ToLower(e.GetName()), nil
+	s.known, s.name, s.aliases, s.earlyPeers = true, strings.ToLower(e.GetName()), nil, e.GetEarlyPeers()
 	m.names[own][s.name] = append(m.names[own][s.name], s)
 	host := servicehost.Of(s.name)
 	m.names[certified][host] = append(m.names[certified][host], s)
@@ -154,18 +160,21 @@ func (m *members) setTask(id string, e *api.TaskEndpoint) {
 		return
 	}
 	t := &task{id: id, service: e.GetServiceId(), slot: e.GetSlot(), host: hostKey{e.GetHostname(), e.GetStopping()},
-		edition: e.GetEdition(), address: address, ready: e.GetReady()}
+		edition: e.GetEdition(), address: address, ready: e.GetReady(), early: e.GetReady() || !e.GetStopping() && !e.GetAwaitsHealth()}
 	m.tasks[id], m.hosts[hostname(id)], m.holders[address] = t, t, t
 	if t.host.name != "" {
 		m.chosen[t.host] = t.enlist(m.chosen[t.host], hostList)
 	}
 	s := m.services[t.service]
 	if s == nil {
-		s = &service{}
+		s = &service{id: t.service}
 		m.services[t.service] = s
 	}
 	if t.ready {
 		s.ready = t.enlist(s.ready, readyList)
+	}
+	if t.early {
+		s.early = t.enlist(s.early, earlyList)
 	}
 	if !t.host.stopping {
 		s.staying = t.enlist(s.staying, stayingList)
@@ -177,6 +186,9 @@ func (m *members) removeTask(t *task) {
 	s := m.services[t.service]
 	if t.ready {
 		s.ready = t.delist(s.ready, readyList)
+	}
+	if t.early {
+		s.early = t.delist(s.early, earlyList)
 	}
 	if !t.host.stopping {
 		s.staying = t.delist(s.staying, stayingList)
@@ -217,14 +229,18 @@ func remove(from map[string][]*service, name string, s *service) {
 	}
 }
 
-// lookup resolves a lower-case name in the given networks. It returns up to most addresses in
-// random order. known reports whether the name exists; an existing name may have no address.
+// lookup resolves a lower-case name in the given networks, for a task of the service with the ID
+// asker. It returns up to most addresses in random order. known reports whether the name exists; an
+// existing name may have no address.
 //
 // It tries each kind of name with and without a network suffix before it tries the next kind. A
 // host name that a service chose therefore shadows no other name. A reserved name can only be the
 // certified name of a service.
-func (x *index) lookup(networks []string, name string, most int) (found []netip.Addr, known bool) {
-	finders := []finder{(*index).within, (*index).peers, (*index).chosenHosts}
+func (x *index) lookup(asker string, networks []string, name string, most int) (found []netip.Addr, known bool) {
+	within := func(x *index, networks []string, name string, most int) ([]netip.Addr, bool) {
+		return x.within(asker, networks, name, most)
+	}
+	finders := []finder{within, (*index).peers, (*index).chosenHosts}
 	if servicehost.Reserved(name) {
 		finders = []finder{(*index).certifiedNames}
 	}
@@ -271,11 +287,16 @@ func entrances(of []*service, most int) []netip.Addr {
 // within resolves the names of services and the default host names of tasks. It tries the form
 // tasks.NAME first, so that a service called "tasks.NAME" cannot shadow the tasks of the service
 // NAME.
-func (x *index) within(networks []string, name string, most int) ([]netip.Addr, bool) {
-	ready := func(list []netip.Addr, s *service) []netip.Addr { return sample(list, s.ready, most) }
+func (x *index) within(asker string, networks []string, name string, most int) ([]netip.Addr, bool) {
+	tasks := func(list []netip.Addr, s *service) []netip.Addr {
+		if s.earlyPeers && s.id == asker {
+			return sample(list, s.early, most)
+		}
+		return sample(list, s.ready, most)
+	}
 	if short, ok := strings.CutPrefix(name, "tasks."); ok {
 		if s := x.services(networks, short); len(s) > 0 {
-			return addresses(s, most, ready), true
+			return addresses(s, most, tasks), true
 		}
 	}
 	if s := x.services(networks, name); len(s) > 0 {

@@ -150,6 +150,7 @@ func (s *Server) Close() {
 type client struct {
 	server   *Server
 	id       string
+	service  string     // the ID of the task's service
 	host     string     // the task's host name
 	outside  *resolvers // upstream resolvers; set before the sockets are served
 	servers  []string   // the DNS servers in the task's spec
@@ -172,6 +173,7 @@ type client struct {
 
 func newClient(s *Server, task *api.Task) *client {
 	t := &client{server: s, id: task.GetId(), host: hostname(task.GetId()), outside: s.outside, searches: s.searchesOf(task)}
+	t.service = task.GetServiceId()
 	t.servers = task.GetSpec().GetContainer().GetDnsServers()
 	if h := task.Hostname(); h != "" {
 		t.host = strings.ToLower(strings.TrimSuffix(h, "."))

@@ -18,6 +18,7 @@ const allPrefix = "tasks.all."
 const (
 	readyList   = iota // service.ready
 	stayingList        // service.staying
+	earlyList          // service.early
 	hostList           // a list in members.chosen
 	lists
 )

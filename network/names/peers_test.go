@@ -86,3 +86,42 @@ func TestPeers(t *testing.T) {
 		t.Errorf("the index keeps %v and %v", m.chosen, m.services[id("idle")])
 	}
 }
+
+// TestEarlyPeers checks who finds the tasks of a service in tasks.SERVICE before they are ready.
+func TestEarlyPeers(t *testing.T) {
+	c := newCluster(t, "")
+	task := func(name, address string, e *api.TaskEndpoint) *api.TaskEndpoint {
+		e.TaskId, e.ServiceId, e.Address = id(name), id("ring"), address
+		return e
+	}
+	tasks := []*api.TaskEndpoint{
+		task("ring1", "10.192.4.1", &api.TaskEndpoint{Ready: true}), task("ring2", "10.192.4.2", &api.TaskEndpoint{}),
+		task("ring3", "10.192.4.3", &api.TaskEndpoint{AwaitsHealth: true}), task("ring4", "10.192.4.4", &api.TaskEndpoint{Stopping: true}),
+	}
+	for i, row := range []struct {
+		early             bool
+		asker, name, want string
+	}{
+		{true, "ring", "tasks.ring", "10.192.4.1 10.192.4.2"},
+		{true, "ring", "tasks.seeds.back", "10.192.4.1 10.192.4.2"},
+		{true, "ring", "ring", "10.192.4.1"},
+		{true, "web", "tasks.ring", "10.192.4.1"},
+		{false, "ring", "tasks.ring", "10.192.4.1"},
+	} {
+		service := &api.ServiceEndpoint{ServiceId: id("ring"), Name: "ring", Aliases: []string{"seeds"}, EarlyPeers: row.early}
+		scope := &api.NetworkScope{Id: id("back"), Index: uint64(2 + i), PutServices: []*api.ServiceEndpoint{service}, PutTasks: tasks}
+		c.take(&api.NetworkSet{Index: scope.Index, Scopes: []*api.NetworkScope{scope}})
+		record := taskIn("asker", "10.192.3.2", "back")
+		record.ServiceId = id(row.asker)
+		asker := newClient(c.server, record)
+		query, err := new(dns.Msg).SetQuestion(row.name+".", dns.TypeA).Pack()
+		var r dns.Msg
+		if err == nil {
+			err = r.Unpack(asker.judge(query, dns.MinMsgSize).answer)
+		}
+		asker.close()
+		if got := summary(&r); err != nil || got != row.want {
+			t.Errorf("%s for a task of %s (early peers: %t) = %q, %v, want %q", row.name, row.asker, row.early, got, err, row.want)
+		}
+	}
+}

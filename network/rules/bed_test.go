@@ -197,8 +197,7 @@ func serve(t testing.TB, netns, name, at string) *server {
 			all.Go(func() { // ends when the client disconnects or the test ends
 				defer context.AfterFunc(ctx, func() { c.Close() })()
 				defer c.Close()
-				// The wrappers keep io.Copy from using splice, which would leave a pipe open.
-				_, _ = io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c})
+				_, _ = io.Copy(c, c)
 			})
 		}
 	})

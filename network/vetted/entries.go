@@ -52,6 +52,7 @@ func (c *Charter) service(scope string, sent *api.ServiceEndpoint) *api.ServiceE
 		return nil
 	}
 	e.Aliases = only(sent.GetAliases(), func(a string) bool { return slices.Contains(aliases, a) })
+	e.EarlyPeers = sent.GetEarlyPeers()
 	if ip, _ := netip.ParseAddr(sent.GetVirtualIp()); n.subnet.Contains(ip) || c.hasAddress(sent.GetVirtualIp()) {
 		e.VirtualIp = sent.GetVirtualIp()
 	}
@@ -65,7 +66,8 @@ func (c *Charter) task(scope string, sent *api.TaskEndpoint) *api.TaskEndpoint {
 		return nil
 	}
 	e := &api.TaskEndpoint{TaskId: sent.GetTaskId(), ServiceId: sent.GetServiceId(), Address: sent.GetAddress(), Ready: sent.GetReady(),
-		Silent: sent.GetSilent(), Checked: sent.GetChecked(), Stopping: sent.GetStopping(), Edition: sent.GetEdition()}
+		Silent: sent.GetSilent(), Checked: sent.GetChecked(), Stopping: sent.GetStopping(), Edition: sent.GetEdition(),
+		AwaitsHealth: sent.GetAwaitsHealth()}
 	if isSlot(sent.GetSlot()) {
 		e.Slot = sent.GetSlot()
 	}

@@ -48,10 +48,10 @@ func honest() *tables {
 		&api.NetworkPeer{NodeId: "n", Number: 2, Address: "10.192.1.1", Blocks: []string{"10.192.1.0/26"}, Ips: []string{"192.0.2.1"}, SaidIps: []string{"192.0.2.2"},
 			Keys: []*api.TunnelKey{{Epoch: 2}}, Zone: "vault"},
 		&api.Network{Id: networkID("back"), Name: "back", Internal: true},
-		&api.ServiceEndpoint{ServiceId: "s", Name: "DB", Aliases: []string{"DB-alias"}, VirtualIp: "172.20.0.5"},
+		&api.ServiceEndpoint{ServiceId: "s", Name: "DB", Aliases: []string{"DB-alias"}, VirtualIp: "172.20.0.5", EarlyPeers: true},
 		&api.ServiceEndpoint{ServiceId: "s", Name: "web", Ports: signed().Orders[1].Ports},
 		&api.TaskEndpoint{TaskId: id("t"), ServiceId: "s", Address: "10.192.1.2", Ready: true, Silent: []*api.HostPort{{Port: 1}}, Checked: true,
-			Hostname: "pg-3", Slot: "3", Stopping: true, Edition: 6},
+			Hostname: "pg-3", Slot: "3", Stopping: true, Edition: 6, AwaitsHealth: true},
 	}
 }
 
