@@ -70,7 +70,7 @@ type keeper struct {
 	hasRules  bool  // made.rules has received the state, and must receive every later change
 	isOpen    bool  // the host's network is at least partly set up
 	works     bool  // the host's network is completely set up
-	isRemoved bool  // remove has succeeded, so a late set or charter must set up nothing
+	isRemoved bool  // remove has succeeded, so a late set, charter or task must set up nothing
 	findings  []*api.NetworkFinding
 	ports     ports
 	trial     trial
@@ -221,10 +221,11 @@ func (k *keeper) report(trouble error) {
 // claim takes charge of the host's network and creates k.made. Its error says why the process
 // cannot work on this host.
 func (k *keeper) claim() error {
+	if k.isRemoved {
+		return nil
+	}
 	if k.made != nil {
-		if k.one != nil { // k.one is nil after remove
-			k.one.takeName()
-		}
+		k.one.takeName()
 		return nil
 	}
 	if err := able(); err != nil {
@@ -527,6 +528,10 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 		ns.Close()
 		return warden.Wrap(op, ctx.Err())
 	}
+	if k.isRemoved {
+		ns.Close()
+		return warden.Errorf(warden.CodeUnavailable, op, "the network process is ending")
+	}
 	if k.made == nil {
 		ns.Close()
 		return warden.Errorf(warden.CodeUnsupported, op, "%s", k.status.trouble())
@@ -641,25 +646,38 @@ func (k *keeper) drain(ctx context.Context, task string) error {
 func (k *keeper) remove() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.made == nil {
-		return nil
+	if k.made != nil {
+		if err := k.undo(); err != nil {
+			return err
+		}
 	}
+	// An earlier process of this node may have started tunnels that this one has not found.
+	dir, err := os.Getwd()
+	if err == nil {
+		err = tunnel.Forget(dir)
+	}
+	if err != nil {
+		return warden.Wrap("removing the tunnels", err)
+	}
+	k.isRemoved = true
+	k.release()
+	return nil
+}
+
+// undo releases the tasks and the ports, and removes the rules and the tunnels.
+func (k *keeper) undo() error {
 	for _, a := range k.attached {
 		k.letGo(a)
 	}
 	k.ports.close()
 	k.ports.programs.reserve(nil)
 	k.ports.programs.save()
-	if k.isOpen {
-		err := errors.Join(k.made.rules.Remove(), k.made.tunnel.Remove())
-		k.isOpen, k.hasRules, k.works = err != nil, false, false
-		if err != nil {
-			return err
-		}
+	if !k.isOpen {
+		return nil
 	}
-	k.isRemoved = true
-	k.release()
-	return nil
+	err := errors.Join(k.made.rules.Remove(), k.made.tunnel.Remove())
+	k.isOpen, k.hasRules, k.works = err != nil, false, false
+	return err
 }
 
 // idle reports whether the process has set up nothing on this host, so that it can exit without any

@@ -133,6 +133,63 @@ func TestTunnelsDoNotWait(t *testing.T) {
 	}
 }
 
+// A second daemon takes over the host's network while the first daemon's process is replaced. The
+// first daemon must then remove its own tunnel's socket, and keep that of the second daemon.
+func TestRemoveAfterAnotherDaemonTookOver(t *testing.T) {
+	wire.NeedRoot(t)
+	first, second := t.TempDir(), t.TempDir()
+	open := func(dir string) *keeper {
+		t.Chdir(dir)
+		k := unattended(t)
+		give(t, k, func(*api.NetworkSettings) {})
+		testcluster.Await(t, time.Minute, k.open) // The other tunnel may still have the UDP port.
+		return k
+	}
+	k := open(first)
+	if k.made.tunnel.Kind() != "userspace" {
+		t.Skip("needs a kernel without WireGuard, where a tunnel has a process")
+	}
+	k.made.close()
+	k.made, k.isOpen = nil, false // as in the daemon's next process
+	k.release()
+	other := open(second)
+
+	t.Chdir(first)
+	if k.look(); k.made != nil {
+		t.Fatal("both keepers have the host's network")
+	}
+	if err := k.remove(); err != nil {
+		t.Fatal(err)
+	}
+	for dir, want := range map[string]bool{first: false, second: true} {
+		if _, err := os.Lstat(filepath.Join(dir, "wdf0")); (err == nil) != want {
+			t.Errorf("Lstat(the tunnel's socket in %s) = %v, want a socket: %t", dir, err, want)
+		}
+	}
+
+	t.Chdir(second)
+	if err := other.remove(); err != nil {
+		t.Fatal(err)
+	}
+	if k.look(); k.made != nil {
+		t.Error("after remove, the keeper has claimed the host's network again")
+	}
+}
+
+func TestALateTaskSetsUpNothing(t *testing.T) {
+	wire.NeedRoot(t)
+	t.Chdir(t.TempDir())
+	k := unattended(t)
+	give(t, k, func(*api.NetworkSettings) {})
+	if err := k.remove(); err != nil {
+		t.Fatal(err)
+	}
+	err := k.attach(t.Context(), &api.Task{Id: "t1", Address: "10.192.1.2"}, wire.Space(t))
+	if warden.CodeOf(err) != warden.CodeUnavailable || k.opened() {
+		t.Errorf("attach() after remove = %v, opened() = %t; want code %s and false", err, k.opened(), warden.CodeUnavailable)
+	}
+}
+
 // A node that has just moved may still have the egress list of its earlier zone.
 func TestAttachWithTheSettingsOfAnotherZone(t *testing.T) {
 	k := known(t)

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -51,13 +52,31 @@ func groupOf(dir, name string) string {
 	return fmt.Sprintf("warden-%x-%s", sum[:6], name)
 }
 
-// unbound removes the cgroup of a device whose process has ended.
+// unbound removes the cgroup of a device, and kills any process in it. It does nothing if systemd
+// manages the cgroups.
 func unbound(dir, name string) error {
 	found, scoped, _ := cgroups.Hierarchies()
 	if scoped || found["memory"] == "" {
 		return nil
 	}
 	return cgroups.Remove(filepath.Join(found["memory"], groupOf(dir, name)))
+}
+
+// Forget removes the sockets in dir and the cgroups of their processes; see unbound. It does not
+// touch the devices, which may be gone or belong to another daemon.
+func Forget(dir string) (failed error) {
+	for _, name := range devices {
+		socket := filepath.Join(dir, name)
+		if _, err := os.Lstat(socket); errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		err := unbound(dir, name)
+		if err == nil {
+			err = os.Remove(socket)
+		}
+		failed = errors.Join(failed, err)
+	}
+	return failed
 }
 
 // processAt returns the PID at the other end of c. It fails unless that process is the tunnel

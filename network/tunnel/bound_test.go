@@ -2,11 +2,14 @@ package tunnel
 
 import (
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -47,6 +50,17 @@ func TestGroup(t *testing.T) {
 		t.Errorf("after Remove, the cgroup %s is there: %v", group, err)
 	}
 
+	// Forget removes the cgroup although its process still runs.
+	h.in(func() error { return h.Open() })
+	testcluster.Until(t, "the process is in its cgroup", func() bool { return read("cgroup.procs") != "" })
+	if err := Forget(h.dir); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(group); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("after Forget, the cgroup %s is there: %v", group, err)
+	}
+	h.in(func() error { return h.Remove() })
+
 	const all = "/sys/fs/cgroup"
 	// Hide the cgroups. The mount affects only the tests' own mount namespace.
 	if err := unix.Mount("none", all, "tmpfs", unix.MS_RDONLY, ""); err != nil {
@@ -55,4 +69,16 @@ func TestGroup(t *testing.T) {
 	defer unix.Unmount(all, unix.MNT_DETACH)
 	h.in(func() error { return h.Open() })
 	testcluster.Until(t, "the tunnel says that it has no cgroup", func() bool { return errors.Is(h.Free(), errOpen) })
+}
+
+func TestCloseWaitsForTheCgroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		held, _ := net.Pipe()
+		u := &userspace{held: held, bounded: make(chan struct{})}
+		u.close() // returns although the attempt never ends
+		time.AfterFunc(endTime/2, func() { close(u.bounded) })
+		if u.close(); !u.isBounded() {
+			t.Error("close() has returned while the cgroup may still be created")
+		}
+	})
 }

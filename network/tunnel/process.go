@@ -345,5 +345,13 @@ func (u *userspace) await() {
 	}
 }
 
-// close disconnects from the process, which keeps running.
-func (u *userspace) close() { u.held.Close() }
+// close disconnects from the process, which keeps running. It waits for the attempt to create the
+// process's cgroup, which could otherwise appear after the device was removed. The wait ends after
+// endTime, so that a systemd that hangs does not keep a dead tunnel from restarting.
+func (u *userspace) close() {
+	u.held.Close()
+	select {
+	case <-u.bounded:
+	case <-time.After(endTime):
+	}
+}

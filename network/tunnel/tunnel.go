@@ -30,7 +30,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -701,11 +700,8 @@ func (t *Tunnels) Remove() error {
 	var failed error
 	for _, d := range t.devices {
 		failed = errors.Join(failed, t.maker.remove(d))
-		if err := os.Remove(t.cfg.Dir + "/" + d.name()); err != nil && !errors.Is(err, os.ErrNotExist) {
-			failed = errors.Join(failed, err)
-		}
 	}
-	if failed != nil {
+	if failed = errors.Join(failed, Forget(t.cfg.Dir)); failed != nil {
 		return fmt.Errorf("removing the tunnels: %w", failed)
 	}
 	d, err := newDevice(0, t.epoch, t.path.Ports()[0])
