@@ -22,10 +22,10 @@ const execConfirmFor = time.Minute
 
 type execStream = grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]
 
-// Exec runs a command in a task or attaches the caller to the task's program, and logs the request
-// or its refusal. The command is killed, or the caller is detached, if the call or the session
-// ends, or if the zone forbids what the caller does. The errors do not name the task, because the
-// manager adds the name.
+// Exec serves a request about a task (see jobFor) or attaches the caller to the task's program, and
+// logs the request or its refusal. The command is killed, or the caller is detached, if the call or
+// the session ends, or if the zone forbids what the caller does. The errors do not name the task,
+// because the manager adds the name.
 func (s *session) Exec(stream execStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *session) Exec(stream execStream) error {
 // admitExec decides whether the request may be served. If so, it records end as the way to end the
 // call, and the caller must call forgetExec. run serves the request. dropped is closed if the call
 // must end because the task is being removed.
-func (s *session) admitExec(start *api.ExecStart, end context.CancelCauseFunc) (run func(*command) (executor.Exit, error), dropped <-chan struct{}, err error) {
+func (s *session) admitExec(start *api.ExecStart, end context.CancelCauseFunc) (run job, dropped <-chan struct{}, err error) {
 	if err := start.Check(); err != nil {
 		return nil, nil, err
 	}
@@ -115,15 +115,12 @@ func (s *session) admitExec(start *api.ExecStart, end context.CancelCauseFunc) (
 	if start.GetAttach() {
 		run, err = func(c *command) (executor.Exit, error) { return t.serve(c, start) }, t.checkAssigned()
 	} else if err = t.checkRunning(); err == nil {
-		execer, able := t.exec.(executor.Execer)
-		if !able {
-			err = warden.Errorf(warden.CodeUnsupported, "", "the node's executor cannot run commands in tasks")
-		}
-		run, dropped = func(c *command) (executor.Exit, error) { return execer.Exec(c.ctx, c.Command) }, t.drop
+		run, err = jobFor(start, t.exec)
+		dropped = t.drop
 	}
 	alike := 1
 	for other := range s.execs {
-		if other.GetAttach() == start.GetAttach() {
+		if other.Runs() == start.Runs() {
 			alike++
 		}
 	}
@@ -189,7 +186,7 @@ func (a *Agent) ruleExecs(s *session, policy *api.TaskPolicy) {
 	if err := policy.CheckExec(s.zone); err != nil {
 		for start, end := range s.execs {
 			switch {
-			case !start.GetAttach():
+			case start.Runs():
 				end(warden.Wrap("the node has killed the command", err))
 			case start.Acts():
 				end(warden.Wrap("the node has detached the client", err))

@@ -45,6 +45,18 @@ func (t *fakeTask) Exec(ctx context.Context, c executor.Command) (executor.Exit,
 	return executor.Exit{Code: 137, Signal: "SIGKILL"}, nil
 }
 
+// Copy waits to be killed. The task records when each copy begins and ends.
+func (t *fakeTask) Copy(ctx context.Context, _ executor.Copy) error {
+	t.note("copying")
+	defer t.note("ended")
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (t *fakeTask) Processes(int) ([]executor.Process, int, error) {
+	return []executor.Process{{PID: 1, Command: "init"}}, 0, nil
+}
+
 // wantCommands waits until nothing moves, and checks which commands have begun and ended.
 func wantCommands(t *testing.T, e *fakeExecutor, taskID, want string) {
 	t.Helper()
@@ -196,6 +208,50 @@ func TestExecIsKilled(t *testing.T) {
 			t.Errorf("a command whose session ends = %v, want [unavailable]", err)
 		}
 		wantCommands(t, c.exec, id, "began ended began ended")
+	})
+}
+
+// The zone's ban on exec ends a copy and stops new ones at the node. It does not stop top.
+func TestNodeTreatsACopyAsExec(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t)
+		h.start()
+		client, web := <-h.clients, put("host", 'a')
+		sets, err := assign(t, client, &api.AssignmentSet{Sequence: 1, Complete: true, PutTasks: []*api.Task{web}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		ask := func(start *api.ExecStart) (string, error) {
+			call, err := api.OpenExec(t.Context(), client.Exec, start, 0)
+			if err != nil {
+				return "", api.FromError(err)
+			}
+			call.Send(&api.ExecInput{})
+			out, _, _, err := outcome(call)
+			return out, err
+		}
+		files, top, both := command(web.Id), command(web.Id), command(web.Id)
+		files.Copy = &api.FileCopy{Direction: api.FileCopy_OUT, Path: "/run/secrets"}
+		top.Top, both.Top, both.Copy = true, true, files.Copy
+		refused := func(what string, start *api.ExecStart, want warden.Code) {
+			if _, err := ask(start); warden.CodeOf(err) != want {
+				t.Errorf("%s = %v, want [%s]", what, err, want)
+			}
+		}
+		var running sync.WaitGroup
+		running.Go(func() { refused("a copy that runs while its zone forbids exec", files, warden.CodeWrongZone) })
+		wantCommands(t, h.exec, web.Id, "copying")
+		if err := push(sets, &api.AssignmentSet{Sequence: 2, TaskPolicy: &api.TaskPolicy{ExecForbidden: true}}); err != nil {
+			t.Fatal(err)
+		}
+		running.Wait()
+		refused("a new copy", files, warden.CodeWrongZone)
+		refused("a copy that also asks for top", both, warden.CodeInvalid)
+		wantCommands(t, h.exec, web.Id, "copying ended")
+		if out, err := ask(top); err != nil || !strings.Contains(out, "init") {
+			t.Errorf("top = %q, %v, want the task's process", out, err)
+		}
 	})
 }
 

@@ -52,3 +52,12 @@ func (t *task) expose(ctx context.Context) {
 		t.insist(ctx, "reading the ports of a task's image", func() error { return t.readExposed(ctx, t.exec) })
 	}
 }
+
+// imageCommand returns the words of the command line that a task's image has supplied, or nil if
+// they are not known. started may be nil.
+func imageCommand(started executor.Task) []string {
+	if e, able := started.(executor.ImageCommander); able {
+		return api.CutCommand(e.ImageCommand())
+	}
+	return nil
+}

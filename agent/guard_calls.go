@@ -23,7 +23,7 @@ var guardedCalls = []string{
 
 // refusedCalls says what some of the other calls would do.
 var refusedCalls = map[string]string{
-	api.Session_Exec_FullMethodName:         "run a command in a task, or attach to a task",
+	api.Session_Exec_FullMethodName:         "run a command in a task, attach to it, copy its files or list its processes",
 	api.Session_Signal_FullMethodName:       "send a signal to a task",
 	api.Session_DeleteVolume_FullMethodName: "delete a volume",
 	api.Session_Collect_FullMethodName:      "collect the values that a job has made",

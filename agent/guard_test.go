@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -236,6 +237,46 @@ func TestOnlyTheCharterAllowsAServer(t *testing.T) {
 	g.must(g.send(&api.AssignmentSet{PutTasks: []*api.Task{task}, TaskPolicy: &api.TaskPolicy{ShareServers: []string{"nas"}}}))
 	if s := g.await(task, began); !strings.Contains(s.Error, "does not allow shares of the server nas") {
 		t.Errorf("the task has the status %v, want a refusal of the server", s)
+	}
+}
+
+func TestOnlyTheCharterAllowsHostMounts(t *testing.T) {
+	const bind = api.MountType_MOUNT_TYPE_BIND
+	g := newGuarded(t)
+	sys, slave := g.Spec("sys", "true"), g.Spec("slave", "true")
+	sys.Task.Mounts = []*api.Mount{{Type: bind, Source: "/sys", Target: "/sys", ReadOnly: true}}
+	slave.Task.Mounts = []*api.Mount{{Type: bind, Source: "/srv", Target: "/srv", Propagation: "rslave"}}
+	g.Order(sys)
+	g.Order(slave)
+	claimed := &api.TaskPolicy{BindMounts: []string{"/"}, HostSysAllowed: true, PropagationAllowed: true}
+	for _, signed := range []*api.TaskPolicy{{}, {HostSysAllowed: true}, {PropagationAllowed: true}} {
+		signed.BindMounts = []string{"/srv"}
+		g.Rules(func(r *api.CharterRules) { r.TaskPolicy = signed })
+		g.sendCharter()
+		for _, c := range []struct {
+			task    *api.Task
+			allowed bool
+			refusal string
+		}{
+			{taskOf(sys), signed.HostSysAllowed, "does not allow the node's /sys"},
+			{taskOf(slave), signed.PropagationAllowed, "does not allow the propagation rslave"},
+		} {
+			g.must(g.send(&api.AssignmentSet{PutTasks: []*api.Task{c.task}, TaskPolicy: claimed}))
+			s := g.await(c.task, began)
+			if !c.allowed {
+				if !strings.Contains(s.Error, c.refusal) {
+					t.Errorf("under the policy %v, the task has the status %v, want the refusal %q", signed, s, c.refusal)
+				}
+				continue
+			}
+			g.exec.mu.Lock()
+			mounts := g.exec.mounts[c.task.Id]
+			g.exec.mu.Unlock()
+			if len(mounts) != 1 || mounts[0].MayPropagate != signed.PropagationAllowed ||
+				slices.Contains(mounts[0].Allowed, "/sys") != signed.HostSysAllowed {
+				t.Errorf("under the policy %v, the task has the status %v and the mounts %+v", signed, s, mounts)
+			}
+		}
 	}
 }
 

@@ -80,6 +80,7 @@ func (t *task) retell() {
 	status := api.Clone(t.status)
 	status.Error, status.Refreshes, status.Health = t.problem(), t.refreshes, api.Health(t.health.State)
 	status.Ready, status.Exposed = t.serves() && state == api.TaskState_TASK_RUNNING, t.exposed
+	status.ImageCommand = imageCommand(t.exec)
 	if state == api.TaskState_TASK_STARTING {
 		status.Message = "waiting for its health check to succeed"
 	} else {

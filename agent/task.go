@@ -238,6 +238,10 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 		m := &spec.Mounts[i]
 		*m = m.Effective()
 		m.Allowed, m.Cluster, m.Zone, m.Node = policy.GetBindMounts(), t.a.cfg.ClusterID, record.GetSpec().GetZone(), t.a.cfg.NodeID
+		m.MayPropagate = policy.GetPropagationAllowed()
+		if m.IsHostSys() && policy.GetHostSysAllowed() {
+			m.Allowed = append(slices.Clip(m.Allowed), m.Source)
+		}
 		if t.a.cfg.Guard != nil { // A charter names no cluster, so the volumes belong to none.
 			m.Cluster, m.Service, m.Literal = guardedCluster, record.ServiceName, m.Source == record.Spec.Mounts[i].Source
 		}
@@ -447,6 +451,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	if state == api.TaskState_TASK_RUNNING {
 		t.status.Silent, t.status.SilentServers = t.listening.GetSilent(), t.shares.silent
 	}
+	t.status.ImageCommand = imageCommand(t.exec)
 	t.status.OutOfMemory = exit.OutOfMemory && state == api.TaskState_TASK_FAILED
 	t.a.tell(t)
 	if state.Ended() {

@@ -73,6 +73,8 @@ const (
 	Control_Usage_FullMethodName                 = "/warden.v1.Control/Usage"
 	Control_Exec_FullMethodName                  = "/warden.v1.Control/Exec"
 	Control_Attach_FullMethodName                = "/warden.v1.Control/Attach"
+	Control_Copy_FullMethodName                  = "/warden.v1.Control/Copy"
+	Control_Top_FullMethodName                   = "/warden.v1.Control/Top"
 	Control_SignalTask_FullMethodName            = "/warden.v1.Control/SignalTask"
 	Control_RemoveTask_FullMethodName            = "/warden.v1.Control/RemoveTask"
 	Control_Events_FullMethodName                = "/warden.v1.Control/Events"
@@ -239,6 +241,12 @@ type ControlClient interface {
 	// Exec, with a start that has no command. The task may still be waiting for its node or its
 	// image. If the call ends early, the program keeps running.
 	Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
+	// Copy copies files out of a task or into it, wherever the caller could run a command. It follows
+	// the steps of Exec, with a start that has a FileCopy and no command.
+	Copy(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
+	// Top lists the processes of a task. It follows the steps of Exec, with a start that has only a
+	// reference. The output is an encoded ProcessList.
+	Top(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// SignalTask sends a signal to the program of a task. If the program ends, the task's service
 	// treats that like any other end.
 	SignalTask(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error)
@@ -902,6 +910,32 @@ func (c *controlClient) Attach(ctx context.Context, opts ...grpc.CallOption) (gr
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_AttachClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
 
+func (c *controlClient) Copy(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[9], Control_Copy_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExecInput, ExecOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_CopyClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
+
+func (c *controlClient) Top(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[10], Control_Top_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExecInput, ExecOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_TopClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
+
 func (c *controlClient) SignalTask(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SignalReply)
@@ -924,7 +958,7 @@ func (c *controlClient) RemoveTask(ctx context.Context, in *ReferenceRequest, op
 
 func (c *controlClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[9], Control_Events_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[11], Control_Events_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1033,7 +1067,7 @@ func (c *controlClient) RemoveIssuer(ctx context.Context, in *ReferenceRequest, 
 
 func (c *controlClient) SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[10], Control_SearchAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[12], Control_SearchAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1052,7 +1086,7 @@ type Control_SearchAuditClient = grpc.ServerStreamingClient[SearchAuditReply]
 
 func (c *controlClient) ExportAudit(ctx context.Context, in *ExportAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditLines], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[11], Control_ExportAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[13], Control_ExportAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1111,7 +1145,7 @@ func (c *controlClient) RemoveBackupRecipient(ctx context.Context, in *Reference
 
 func (c *controlClient) CreateBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BackupInput, BackupOutput], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[12], Control_CreateBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[14], Control_CreateBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1174,7 +1208,7 @@ func (c *controlClient) ReadCharter(ctx context.Context, in *ReadCharterRequest,
 
 func (c *controlClient) VerifyZone(ctx context.Context, in *VerifyZoneRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyZoneReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[13], Control_VerifyZone_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[15], Control_VerifyZone_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1330,6 +1364,12 @@ type ControlServer interface {
 	// Exec, with a start that has no command. The task may still be waiting for its node or its
 	// image. If the call ends early, the program keeps running.
 	Attach(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
+	// Copy copies files out of a task or into it, wherever the caller could run a command. It follows
+	// the steps of Exec, with a start that has a FileCopy and no command.
+	Copy(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
+	// Top lists the processes of a task. It follows the steps of Exec, with a start that has only a
+	// reference. The output is an encoded ProcessList.
+	Top(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// SignalTask sends a signal to the program of a task. If the program ends, the task's service
 	// treats that like any other end.
 	SignalTask(context.Context, *SignalRequest) (*SignalReply, error)
@@ -1551,6 +1591,12 @@ func (UnimplementedControlServer) Exec(grpc.BidiStreamingServer[ExecInput, ExecO
 }
 func (UnimplementedControlServer) Attach(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
 	return status.Error(codes.Unimplemented, "method Attach not implemented")
+}
+func (UnimplementedControlServer) Copy(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
+	return status.Error(codes.Unimplemented, "method Copy not implemented")
+}
+func (UnimplementedControlServer) Top(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
+	return status.Error(codes.Unimplemented, "method Top not implemented")
 }
 func (UnimplementedControlServer) SignalTask(context.Context, *SignalRequest) (*SignalReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignalTask not implemented")
@@ -2545,6 +2591,20 @@ func _Control_Attach_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_AttachServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
 
+func _Control_Copy_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ControlServer).Copy(&grpc.GenericServerStream[ExecInput, ExecOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_CopyServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
+
+func _Control_Top_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ControlServer).Top(&grpc.GenericServerStream[ExecInput, ExecOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_TopServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
+
 func _Control_SignalTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SignalRequest)
 	if err := dec(in); err != nil {
@@ -3270,6 +3330,18 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Attach",
 			Handler:       _Control_Attach_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Copy",
+			Handler:       _Control_Copy_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Top",
+			Handler:       _Control_Top_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -84,11 +84,16 @@ func staffActor(name string) *api.Actor {
 	return &api.Actor{Kind: "operator", Name: name, Id: staffID(name), KeyId: "key"}
 }
 
+func copyOf(task string) *api.ExecStart {
+	return &api.ExecStart{Reference: task, Copy: &api.FileCopy{Direction: api.FileCopy_OUT, Path: "/etc"}}
+}
+
 // callAs runs a method as the operator with the name.
 func callAs(ctx context.Context, s *control.Server, name, method string, req proto.Message) (any, error) {
 	if start, ok := req.(*api.ExecStart); ok {
 		input := []*api.ExecInput{{Of: &api.ExecInput_Start{Start: start}}}
-		open := map[string]func(api.ControlServer, api.Control_ExecServer) error{"Exec": api.ControlServer.Exec, "Attach": api.ControlServer.Attach}[method]
+		open := map[string]func(api.ControlServer, api.Control_ExecServer) error{"Exec": api.ControlServer.Exec, "Attach": api.ControlServer.Attach,
+			"Copy": api.ControlServer.Copy, "Top": api.ControlServer.Top}[method]
 		return nil, api.FromError(open(s.As(staffActor(name)), &operator{ctx: ctx, input: input}))
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
@@ -156,6 +161,8 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		{"vic", "RemoveService", ref("pci-web"), denied, "deployer:pci"},
 		{"vic", "Exec", &api.ExecStart{Reference: w.tasks["pci-web"], Command: []string{"true"}}, denied, "deployer:pci"},
 		{"vic", "Attach", &api.ExecStart{Reference: w.tasks["pci-web"]}, denied, "vic may not attach to tasks"},
+		{"vic", "Top", &api.ExecStart{Reference: w.tasks["pci-web"]}, denied, "vic may not list the processes of tasks"},
+		{"vic", "Copy", copyOf(w.tasks["pci-web"]), denied, "vic may not copy the files of tasks"},
 		{"vic", "SignalTask", &api.SignalRequest{Reference: w.tasks["pci-web"], Stop: true}, denied, "vic may not send signals to tasks"},
 		{"vic", "RemoveTask", ref(w.tasks["pci-web"]), denied, "vic may not remove tasks"},
 
@@ -182,6 +189,10 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		{"dana", "Exec", &api.ExecStart{Reference: w.tasks["default-web"], Command: []string{"true"}}, warden.CodeNotFound, ""},
 		{"dana", "Attach", &api.ExecStart{Reference: w.tasks["lab-web"]}, denied, lab},
 		{"dana", "Attach", &api.ExecStart{Reference: w.tasks["default-web"]}, warden.CodeNotFound, ""},
+		{"dana", "Top", &api.ExecStart{Reference: w.tasks["lab-web"]}, denied, lab},
+		{"dana", "Top", &api.ExecStart{Reference: w.tasks["default-web"]}, warden.CodeNotFound, ""},
+		{"dana", "Copy", copyOf(w.tasks["lab-web"]), denied, lab},
+		{"dana", "Copy", copyOf(w.tasks["default-web"]), warden.CodeNotFound, ""},
 		{"dana", "SignalTask", &api.SignalRequest{Reference: w.tasks["lab-web"], Signal: "KILL"}, denied, lab},
 		{"dana", "SignalTask", &api.SignalRequest{Reference: w.tasks["default-web"], Signal: "KILL"}, warden.CodeNotFound, ""},
 		{"dana", "RemoveTask", ref(w.tasks["lab-web"]), denied, lab},

@@ -240,6 +240,14 @@ func (c caller) Attach(from api.Control_AttachServer) error {
 	return core.Converse(c.Caller, api.Control_Attach_FullMethodName, from, tasks.Attach)
 }
 
+func (c caller) Copy(from api.Control_CopyServer) error {
+	return core.Converse(c.Caller, api.Control_Copy_FullMethodName, from, tasks.Copy)
+}
+
+func (c caller) Top(from api.Control_TopServer) error {
+	return core.Converse(c.Caller, api.Control_Top_FullMethodName, from, tasks.Top)
+}
+
 func (c caller) SignalTask(ctx context.Context, r *api.SignalRequest) (*api.SignalReply, error) {
 	return core.Answer(ctx, c.Caller, api.Control_SignalTask_FullMethodName, r, tasks.SignalTask)
 }

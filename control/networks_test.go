@@ -174,6 +174,14 @@ func TestSetuidWaitsForManagers(t *testing.T) {
 	wantError(t, "creating a zone", err, warden.CodeUnsupported, "upgrade all managers")
 }
 
+func TestHostMountsWaitForManagers(t *testing.T) {
+	w := newWorldOf(t, warden.HostMountsVersion-1)
+	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", HostSysAllowed: new(true)})
+	wantError(t, "updating a zone", err, warden.CodeUnsupported, "upgrade all managers")
+	_, err = call(t.Context(), w.Server, "CreateZone", &api.CreateZoneRequest{Name: "edge", TaskPolicy: &api.TaskPolicy{PropagationAllowed: true}})
+	wantError(t, "creating a zone", err, warden.CodeUnsupported, "upgrade all managers")
+}
+
 func TestSecretEnvWaitsForManagers(t *testing.T) {
 	w := newWorldOf(t, warden.SecretEnvVersion-1)
 	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "pci", SecretEnvForbidden: new(true)})

@@ -179,7 +179,10 @@ func drawRequest(t *rapid.T, method string) proto.Message {
 	if method == "Exec" {
 		return &api.ExecInput{Of: &api.ExecInput_Start{Start: &api.ExecStart{Reference: drawReference(t, api.Kind_KIND_TASK), Command: []string{"env"}}}}
 	}
-	if method == "Attach" {
+	if method == "Copy" {
+		return &api.ExecInput{Of: &api.ExecInput_Start{Start: copyOf(drawReference(t, api.Kind_KIND_TASK))}}
+	}
+	if method == "Attach" || method == "Top" {
 		return &api.ExecInput{Of: &api.ExecInput_Start{Start: &api.ExecStart{Reference: drawReference(t, api.Kind_KIND_TASK), Stdin: oneOf(t, false, true)}}}
 	}
 	if method == "BackUpVolume" || method == "RestoreVolume" || method == "MoveVolumes" {

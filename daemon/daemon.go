@@ -619,6 +619,16 @@ func (d *Daemon) describe() *api.NodeDescription {
 		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, ArchVariant: cpulevel.Highest(), NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
 		EngineLabels: d.cfg.EngineLabels, GenericResources: d.cfg.GenericResources, Version: d.cfg.Version, Executor: d.cfg.Executor.Name(), SecretMounts: d.cfg.Executor.SecretMounts(),
 		Advertise: d.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities, ShortDisks: short,
-		ManagerPorts: portsOf(d.managerAddresses()),
+		ManagerPorts: portsOf(d.managerAddresses()), KernelVersion: kernelVersion(),
 	}
+}
+
+// kernelVersion returns the release of the kernel in a form that managers accept, or "".
+func kernelVersion() string {
+	var name unix.Utsname
+	if unix.Uname(&name) != nil {
+		return ""
+	}
+	release := agent.OneLine(unix.ByteSliceToString(name.Release[:]))
+	return strings.ToValidUTF8(release[:min(len(release), warden.NameMax)], "")
 }

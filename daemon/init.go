@@ -83,6 +83,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	cluster.AddressPools, cluster.AddressMaskLength = poolsFor(r.AddressPools), r.AddressMaskLength
 	cluster.DefaultQuotas = quota.Defaults()
 	cluster.DataPathPort, cluster.UnlockShares, cluster.HeartbeatNs = r.DataPathPort, r.UnlockShares, r.HeartbeatNs
+	cluster.ForceRotateBase = r.ForceRotateBase
 	if err := r.UnlockShares.Check(cluster.UnlockKeyId); err != nil {
 		return nil, warden.Wrap(op, err)
 	}

@@ -185,10 +185,12 @@ func tooNew(node *api.Node, zone *api.Zone, task *api.Task) string {
 		return "capitals in the name or the aliases of a service"
 	case version < warden.ProgramsVersion && spec.NewSetting() != "" && taskspec.Check(spec.Values(warden.ProgramsVersion-1)) != nil:
 		return spec.NewSetting()
+	case version < warden.HostMountsVersion && slices.ContainsFunc(spec.Values(0).Mounts, taskspec.Mount.IsHostSys):
+		return "the node's /sys at /sys"
 	case !node.GetDescription().KnowsIdentities() && spec.GetIdentity() != nil && task.GetDesiredState() == api.TaskState_TASK_RUNNING:
 		return "--identity"
 	case version < warden.RoundsVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING && len(fieldrule.Newer(spec, warden.GuardVersion)) > 0:
-		return "--makes, --audience, --log-driver, volume-opt or env= of a secret"
+		return "--makes, --audience, --log-driver, volume-opt, a tmpfs's owner or env= of a secret"
 	// A task that the node has already taken keeps running, and the cluster's status names the
 	// node.
 	case version < warden.EgressVersion && zone.GetTaskPolicy().GetEgressListed() && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&

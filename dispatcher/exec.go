@@ -26,7 +26,7 @@ func (d *Dispatcher) OpenExec(ctx context.Context, nodeID string, start *api.Exe
 		return nil, err
 	}
 	count := &s.execs
-	if start.GetAttach() {
+	if !start.Runs() {
 		count = &s.attaches
 		if err := s.needsRun(); err != nil {
 			return nil, err
@@ -114,6 +114,11 @@ func (s *session) needsRun() error {
 // awaitExec also waits until the node knows its tasks and that its zone allows exec. The node would
 // otherwise refuse a command that follows right after the zone has allowed it.
 func (s *session) awaitExec(ctx context.Context, acts bool) error {
+	// During a hold, a node does not get its zone's policy, and refuses every request without it.
+	if s.d.cfg.Store.View().Held() {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the cluster is held after a restore, so nodes refuse this request"),
+			"an admin can end the hold with `wardenctl swarm resume`")
+	}
 	for begun := time.Now(); ; {
 		if err := s.d.cfg.Store.View().Zone(s.peer.Zone).GetTaskPolicy().CheckExec(s.peer.Zone); err != nil && acts {
 			return err
@@ -121,8 +126,6 @@ func (s *session) awaitExec(ctx context.Context, acts bool) error {
 		switch {
 		case (s.mayExec.Load() || !acts) && s.d.cfg.MayPush():
 			return nil
-		case acts && s.d.cfg.Store.View().Held():
-			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the cluster is held after a restore, so nodes run no commands"), "an admin can end the hold with `wardenctl swarm resume`")
 		case time.Since(begun) > execPatience:
 			return warden.Errorf(warden.CodeUnavailable, "", "the node's manager could not bring the node up to date")
 		case !warden.Sleep(ctx, execPeriod):

@@ -15,29 +15,41 @@ import (
 	"warden/store/storetest"
 )
 
-// A node that has gone back to an older release connects before its record shows that. It does not
-// know shares, and would start the task on an empty local volume.
-func TestNodeOfAnOlderReleaseGetsNoShare(t *testing.T) {
-	for version, want := range map[uint32]int{warden.NetworkSharesVersion - 1: 0, warden.NetworkSharesVersion: 1} {
-		synctest.Test(t, func(t *testing.T) {
-			web := task('a', strings.Repeat("n", warden.IDLength))
-			web.Spec.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data", Target: "/data",
-				DriverOptions: map[string]string{"type": "nfs", "device": "nas:/web"}}}
-			m, got := newManager(t, store.Wrap(web)), -1
-			_, _ = m.serve(t.Context(), &node{
-				describe: func(context.Context) (*api.DescribeReply, error) {
-					return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: &api.NodeDescription{Hostname: "n", ApplyVersion: version}}, nil
-				},
-				assign: func(s grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
-					set, err := s.Recv()
-					got = len(set.GetPutTasks())
-					return err
-				},
+// tasksSent returns the number of tasks in the first set that a node of the apply version gets.
+func tasksSent(t *testing.T, m *manager, version uint32) int {
+	got := -1
+	_, _ = m.serve(t.Context(), &node{
+		describe: func(context.Context) (*api.DescribeReply, error) {
+			return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: &api.NodeDescription{Hostname: "n", ApplyVersion: version}}, nil
+		},
+		assign: func(s grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
+			set, err := s.Recv()
+			got = len(set.GetPutTasks())
+			return err
+		},
+	})
+	return got
+}
+
+// A node that has gone back to an older release connects before its record shows that. It would
+// start a task on an empty local volume instead of a share, and ignore the owner of a tmpfs. A
+// mount of /sys at /sys would make it refuse its whole assignment.
+func TestNodeOfAnOlderReleaseGetsNoNewMount(t *testing.T) {
+	share := map[string]string{"type": "nfs", "device": "nas:/web"}
+	for mount, since := range map[*api.Mount]uint32{
+		{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data", Target: "/data", DriverOptions: share}: warden.NetworkSharesVersion,
+		{Type: api.MountType_MOUNT_TYPE_TMPFS, Target: "/data", TmpfsUid: 1000}:                        warden.RoundsVersion,
+		{Type: api.MountType_MOUNT_TYPE_BIND, Source: "/sys", Target: "/sys", ReadOnly: true}:          warden.HostMountsVersion,
+	} {
+		for version, want := range map[uint32]int{since - 1: 0, since: 1} {
+			synctest.Test(t, func(t *testing.T) {
+				web := task('a', strings.Repeat("n", warden.IDLength))
+				web.Spec.Mounts = []*api.Mount{mount}
+				if got := tasksSent(t, newManager(t, store.Wrap(web)), version); got != want {
+					t.Errorf("a node of apply version %d gets %d tasks with the mount %v, want %d", version, got, mount, want)
+				}
 			})
-			if got != want {
-				t.Errorf("a node of apply version %d gets %d tasks, want %d", version, got, want)
-			}
-		})
+		}
 	}
 }
 
@@ -48,22 +60,11 @@ func TestNodeOfAnOlderReleaseGetsNoNewTaskUnderAnEgressList(t *testing.T) {
 			web := task('a', strings.Repeat("n", warden.IDLength))
 			web.Status = &api.TaskStatus{State: state}
 			cluster := &api.Cluster{Id: warden.NewID(), LeafTtlNs: int64(warden.LeafTTLDefault), ApplyVersion: warden.EgressVersion}
-			m, got := newManager(t, store.Wrap(web), store.Wrap(cluster)), -1
+			m := newManager(t, store.Wrap(web), store.Wrap(cluster))
 			zone := api.Clone(m.store.View().Zone(web.Spec.Zone))
 			zone.TaskPolicy = &api.TaskPolicy{EgressListed: true}
 			storetest.Propose(t, m.store, store.Put(zone, zone.Meta.GetVersion()))
-			_, _ = m.serve(t.Context(), &node{
-				describe: func(context.Context) (*api.DescribeReply, error) {
-					return &api.DescribeReply{TimeNs: time.Now().UnixNano(),
-						Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.EgressVersion - 1}}, nil
-				},
-				assign: func(s grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
-					set, err := s.Recv()
-					got = len(set.GetPutTasks())
-					return err
-				},
-			})
-			if got != want {
+			if got := tasksSent(t, m, warden.EgressVersion-1); got != want {
 				t.Errorf("an older node gets %d tasks in the state %v, want %d", got, state, want)
 			}
 		})

@@ -153,7 +153,7 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
 		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent()),
 		MissingVolume: warden.Cut(s.GetMissingVolume(), reportTextMax), Exposed: cutPorts(s.GetExposed()), OutOfMemory: s.GetOutOfMemory(),
-		SilentServers: s.GetSilentServers()}}
+		SilentServers: s.GetSilentServers(), ImageCommand: api.CutCommand(s.GetImageCommand())}}
 }
 
 // withOwnServers returns the report with only those silent servers that the task's spec names. That
@@ -168,6 +168,18 @@ func withOwnServers(r *api.TaskReport, task *api.Task) *api.TaskReport {
 		return status.State != api.TaskState_TASK_RUNNING || !slices.Contains(said, server)
 	})
 	return &api.TaskReport{TaskId: r.TaskId, Status: status}
+}
+
+// imageCommand returns the image's command from the first status that has one. A restarted daemon
+// reports no command, so callers also pass the task's earlier statuses. The result is nil while a
+// manager is too old to hide the command from viewers.
+func imageCommand(applyVersion uint32, statuses ...*api.TaskStatus) []string {
+	for _, s := range statuses {
+		if words := s.GetImageCommand(); len(words) > 0 && applyVersion >= warden.AsPostedVersion {
+			return words
+		}
+	}
+	return nil
 }
 
 // known returns h if h is a defined value. Any other value becomes HEALTH_STARTING, because the
@@ -194,9 +206,10 @@ func checkDescription(d *api.NodeDescription) error {
 	case len(d.GetEngineLabels()) > warden.LabelsMax:
 		return bad("the list of labels")
 	}
-	for _, s := range []string{d.GetOs(), d.GetArch(), d.GetArchVariant(), d.GetVersion(), d.GetExecutor(), d.GetSecretMounts()} {
+	for _, s := range []string{d.GetOs(), d.GetArch(), d.GetArchVariant(), d.GetVersion(), d.GetExecutor(), d.GetSecretMounts(),
+		d.GetKernelVersion()} {
 		if !isText(s, warden.NameMax) {
-			return bad("the platform, version, executor or kind of secret mounts")
+			return bad("the platform, kernel, version, executor or kind of secret mounts")
 		}
 	}
 	if len(d.GetAbilities()) > abilitiesMax {
@@ -284,6 +297,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 		r = cutReport(r)
 		r.TaskId = task.GetId() // Reuse the store's string, so that told keeps no second copy.
 		r.Status.Refreshes = min(r.Status.Refreshes, task.GetRefreshes())
+		r.Status.ImageCommand = imageCommand(v.ApplyVersion(), task.GetStatus(), s.told[r.GetTaskId()].GetStatus(), r.Status)
 		if s.told[r.GetTaskId()].GetStatus().GetState() < api.TaskState_TASK_RUNNING {
 			explainPull(v, task, r.Status)
 		}

@@ -56,11 +56,14 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	for _, f := range fieldrule.Newer(spec, 0) {
 		all |= versionNeeds[fieldrule.Of(f).Since]
 	}
-	if container.HighestID() > lowIDsMax {
+	if values.HighestID() > lowIDsMax {
 		all |= scheduler.HighIDs
 	}
 	if spec.GetIdentity() != nil || spec.GetMakes() != nil {
 		all |= scheduler.DetachMounts
+	}
+	if spec.HasHostMounts() {
+		all |= scheduler.MountHost
 	}
 	if spec.NewSetting() != "" {
 		all |= scheduler.NewSettings
@@ -111,6 +114,12 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	}
 	if d.GetApplyVersion() >= warden.EgressVersion {
 		can |= scheduler.LimitEgress
+	}
+	if d.GetApplyVersion() >= warden.HostMountsVersion {
+		can |= scheduler.MountHost
+	}
+	if d.GetApplyVersion() >= warden.EarlyPeersVersion {
+		can |= scheduler.ReadEarlyPeers
 	}
 	if d.GetApplyVersion() >= warden.ReadAPIVersion {
 		can |= scheduler.ReadAPI

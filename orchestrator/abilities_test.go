@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/scheduler"
 )
 
 // TestPlacementAgreesWithExecutors checks that a node counts as able to run a spec exactly if its
@@ -79,6 +80,19 @@ func TestLevelOfOlderNodes(t *testing.T) {
 		d := &api.NodeDescription{ApplyVersion: c.version, Arch: "amd64", ArchVariant: c.reported, Abilities: []*api.Ability{{Kind: warden.KindImage, Executor: c.executor}}}
 		if got := variant(d); got != c.want {
 			t.Errorf("variant(%v) = %q, want %q", d, got, c.want)
+		}
+	}
+}
+
+// An older node would refuse the node's /sys at /sys, and a mount that propagates.
+func TestHostMountsNeedANewNode(t *testing.T) {
+	for _, m := range []*api.Mount{{Target: "/sys", ReadOnly: true}, {Target: "/host", Propagation: "rslave"}} {
+		m.Type, m.Source = api.MountType_MOUNT_TYPE_BIND, "/sys"
+		needs := needsOf(&api.TaskSpec{Image: "app", Mounts: []*api.Mount{m}}) & scheduler.MountHost
+		for version, want := range map[uint32]bool{warden.HostMountsVersion - 1: false, warden.HostMountsVersion: true} {
+			if got := needs&^knowledge(&api.NodeDescription{ApplyVersion: version}) == 0; got != want {
+				t.Errorf("a node of apply version %d can mount %v: %t, want %t", version, m, got, want)
+			}
 		}
 	}
 }

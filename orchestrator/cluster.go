@@ -240,6 +240,9 @@ func (c *cluster) group(t *api.Task) *group {
 	}
 	if zone.GetGuard() != nil {
 		g.Needs |= scheduler.FollowCharter
+		if c.service(t.GetServiceId()).GetSpec().GetEarlyPeers() {
+			g.Needs |= scheduler.ReadEarlyPeers
+		}
 	}
 	if zone.GetTaskPolicy().At(c.version).GetEgressListed() {
 		g.Needs |= scheduler.LimitEgress
@@ -401,7 +404,7 @@ func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 		return lost
 	}
 	// The node has gone back to an older release, so managers will never send it the task.
-	lacks := (scheduler.Renew | scheduler.LimitEgress) &^ n.Can
+	lacks := (scheduler.Renew | scheduler.LimitEgress | scheduler.MountHost) &^ n.Can
 	if t.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && lacks != 0 && c.group(t).Needs&lacks != 0 {
 		return "the daemon of its node is too old for it"
 	}

@@ -38,7 +38,10 @@ func fill(m protoreflect.Message, depth int) {
 			if depth > 0 {
 				fill(m.Mutable(f).List().AppendMutable().Message(), depth-1)
 			}
-		case f.IsList(), f.IsMap():
+		case f.IsList():
+			list := m.Mutable(f).List()
+			list.Append(list.NewElement())
+		case f.IsMap():
 		case f.Kind() == protoreflect.MessageKind:
 			if depth > 0 {
 				fill(m.Mutable(f).Message(), depth-1)

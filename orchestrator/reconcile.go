@@ -651,7 +651,7 @@ func edit(t *api.Task) *api.Task {
 		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(),
 			TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(),
 			Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(), MissingVolume: s.GetMissingVolume(),
-			OutOfMemory: s.GetOutOfMemory(), SilentServers: s.GetSilentServers()},
+			OutOfMemory: s.GetOutOfMemory(), SilentServers: s.GetSilentServers(), ImageCommand: s.GetImageCommand()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

@@ -63,13 +63,17 @@ const (
 	DetachMounts Needs = 1 << (iota - 1) // build a mount that has no path on the host
 	// FollowCharter is the ability to check a task against the charter of a guarded zone.
 	FollowCharter Needs = 1 << (iota - 1)
-	// Renew is the ability to run makers, to forward logs, and to give a task tokens, shares, or
-	// secrets as variables.
+	// Renew is the ability to run makers, to forward logs, and to give a task tokens, shares,
+	// secrets as variables, or a tmpfs with an owner.
 	Renew Needs = 1 << (iota - 1)
 	// HonourAllowance is the ability to apply the allowance of a protected service.
 	HonourAllowance Needs = 1 << (iota - 1)
 	// LimitEgress is the ability to enforce the egress list of a zone.
 	LimitEgress Needs = 1 << (iota - 1)
+	// MountHost is the ability to mount the node's /sys at /sys, and to let a mount propagate.
+	MountHost Needs = 1 << (iota - 1)
+	// ReadEarlyPeers is the ability to read a signed order that has api.ServiceSpec.EarlyPeers.
+	ReadEarlyPeers Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -95,9 +99,11 @@ var needs = []struct {
 	{ForbidSetuid, "honour no-new-privileges: its warden is older", ClassAbility},
 	{Attach, "attach clients or publish all ports of an image: its warden is older", ClassAbility},
 	{Identify, "give tasks an identity: its warden is older", ClassAbility},
-	{Renew, "honour --log-driver, --makes, --audience, volume-opt or env= of a secret: its warden is older", ClassAbility},
+	{Renew, "honour --log-driver, --makes, --audience, volume-opt, a tmpfs's owner or env= of a secret: its warden is older", ClassAbility},
 	{HonourAllowance, "honour the allowance of a protected service: its warden is older", ClassAbility},
 	{LimitEgress, "enforce the zone's egress list: its warden is older", ClassAbility},
+	{MountHost, "mount its /sys at /sys, or let a mount propagate: its warden is older", ClassAbility},
+	{ReadEarlyPeers, "read the signed order of the service: its warden is older", ClassAbility},
 	{DetachMounts, "give tasks an identity or /run/next: its kernel does not support detached mounts", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }

@@ -49,6 +49,10 @@ type Options struct {
 	// one, as on the command line. The default target is the real name, so Complete then leaves
 	// missing targets to the manager.
 	NamesMayBeIDs bool
+
+	// EarlyPeers sets api.ServiceSpec.EarlyPeers in a new service if the cluster knows that
+	// setting. Clients set it for specs that were written for Swarm, whose programs rely on it.
+	EarlyPeers bool
 }
 
 // An ImageResolver finds the digest and the platforms of an image. If the registry cannot tell, the
@@ -67,6 +71,7 @@ const (
 	WarnEngineBridge = "engine-bridge" // The tasks get no network of their own.
 	WarnNoDigest     = "no-digest"     // The image is not pinned to a digest.
 	WarnPlainBraces  = "plain-braces"  // Text that looks like a placeholder is not replaced.
+	WarnVarRun       = "var-run"       // With most images, a mount below /var/run stops the tasks.
 )
 
 // Complete returns a copy of spec with all defaults filled in, and warnings for the user.
@@ -106,6 +111,9 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 		completeContainer(t, current)
 	}
 	completeEdition(t, current, opt.ApplyVersion)
+	if opt.EarlyPeers && opt.Current == nil && opt.ApplyVersion >= warden.EarlyPeersVersion {
+		spec.EarlyPeers = true
+	}
 	warnings, err := completeTemplates(t, opt)
 	if err != nil {
 		return nil, nil, err
@@ -122,6 +130,9 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 		completeTargets(t.Configs, api.Kind_KIND_CONFIG)
 	}
 	Normalize(spec, opt.ApplyVersion)
+	if err := taskspec.CheckVarRun(t.Values(opt.ApplyVersion)); err != nil {
+		more = append(more, warden.Reason{Class: WarnVarRun, Text: "nodes will probably reject the tasks: " + err.Error() + "; " + warden.HintOf(err)})
+	}
 	return spec, append(warnings, more...), nil
 }
 

@@ -200,3 +200,21 @@ func TestEngineBridge(t *testing.T) {
 		}
 	}
 }
+
+// Only a new service gets early peers, and only if the cluster knows them.
+func TestEarlyPeers(t *testing.T) {
+	spec := parse(t, `task{image:"host"}`)
+	for _, c := range []struct {
+		opt  servicespec.Options
+		want bool
+	}{
+		{servicespec.Options{EarlyPeers: true, ApplyVersion: warden.EarlyPeersVersion}, true},
+		{servicespec.Options{EarlyPeers: true, ApplyVersion: warden.EarlyPeersVersion - 1}, false},
+		{servicespec.Options{EarlyPeers: true, ApplyVersion: warden.EarlyPeersVersion, Current: spec}, false},
+		{servicespec.Options{ApplyVersion: warden.EarlyPeersVersion}, false},
+	} {
+		if got, _, err := servicespec.Complete(t.Context(), spec, c.opt); err != nil || got.EarlyPeers != c.want {
+			t.Errorf("Complete(%+v) = %v, %v, want early peers: %t", c.opt, got, err, c.want)
+		}
+	}
+}

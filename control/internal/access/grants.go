@@ -185,6 +185,9 @@ func grantWarnings(v *store.View, now, next []*api.Grant) (warnings []string) {
 		if len(p.GetCapabilityAdd()) > 0 {
 			allowed = append(allowed, "add the capabilities "+report.Some(p.GetCapabilityAdd()))
 		}
+		if p.GetPropagationAllowed() {
+			allowed = append(allowed, "receive what their nodes mount later")
+		}
 		if p.GetSetuidAllowed() {
 			allowed = append(allowed, "run set-uid programs")
 		}

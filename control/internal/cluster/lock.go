@@ -61,6 +61,9 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 		} else if set {
 			changed, warnings = true, append(warnings, more...)
 		}
+		if r.ForceRotateBase > c.ForceRotateBase && c.ApplyVersion >= warden.AsPostedVersion {
+			c.ForceRotateBase, changed = r.ForceRotateBase, true
+		}
 		if ttl != 0 && c.LeafTtlNs != r.LeafTtlNs {
 			c.LeafTtlNs, changed = r.LeafTtlNs, true
 		}

@@ -47,7 +47,7 @@ func CreateNetwork(ctx context.Context, s *core.Call, r *api.CreateNetworkReques
 		}
 		c, err := core.Create(v, op, r.Name,
 			&api.Network{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, Internal: r.Internal, Subnet: r.Subnet,
-				Attachable: r.Attachable, Options: r.Options})
+				Attachable: r.Attachable, Options: r.Options, ZonesImplied: r.ZonesImplied && v.ApplyVersion() >= warden.AsPostedVersion})
 		if err != nil || c.Already != nil {
 			return c, err
 		}

@@ -81,6 +81,7 @@ func Events(ctx context.Context, s *core.Call, r *api.EventsRequest, send func(*
 			told = selected.snapshot(now, watched)
 		}
 		var events []*api.Event
+		batch := reported{told: told, unsent: map[store.Key]*api.Object{}}
 		for _, k := range withFollowers(now, kinds, told, selected.keys(now, told, ch.Keys)) {
 			after := now.Object(k.Kind, k.ID)
 			e := shownEvent(now, event(told[k], after, k, now))
@@ -88,6 +89,9 @@ func Events(ctx context.Context, s *core.Call, r *api.EventsRequest, send func(*
 				e = withChanges(e, told[k], after)
 			}
 			if e != nil && slices.Contains(kinds, k.Kind) {
+				if r.Records {
+					batch.unsent[k] = told[k]
+				}
 				events = append(events, e)
 			}
 			told[k] = after
@@ -97,6 +101,9 @@ func Events(ctx context.Context, s *core.Call, r *api.EventsRequest, send func(*
 		}
 		slices.SortStableFunc(events, func(a, b *api.Event) int { return cmp.Compare(a.Index, b.Index) })
 		for _, e := range append(events, states.events(live, now)...) {
+			if r.Records {
+				e.Records = batch.records(now, e)
+			}
 			if err := send(e); err != nil {
 				return err
 			}

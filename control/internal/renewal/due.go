@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/internal/specrule"
 	"warden/store"
 )
 
@@ -65,7 +66,7 @@ func scheduleDue(s *api.Service) (int64, error) {
 	case at == nil:
 		return 0, nil
 	}
-	next, err := nextRun(at, time.Unix(0, max(r.GetBegunNs(), r.GetScheduledNs())))
+	next, err := specrule.NextRun(at, time.Unix(0, max(r.GetBegunNs(), r.GetScheduledNs())))
 	if err != nil {
 		return 0, err
 	}

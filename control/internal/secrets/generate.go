@@ -7,6 +7,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/needs"
+	"warden/internal/specrule"
 	"warden/secrets/recipe"
 	"warden/store"
 )
@@ -16,7 +17,7 @@ import (
 func checkSource(op string, kind api.Kind, data []byte, asked *api.SecretRecipe) error {
 	switch {
 	case asked == nil:
-		return checkValue(op, kind, data)
+		return specrule.CheckValue(op, kind, data)
 	case kind == api.Kind_KIND_CONFIG:
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a config cannot be generated, because its value is not confidential"),
 			"use a secret")

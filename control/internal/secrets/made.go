@@ -15,6 +15,7 @@ import (
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
+	"warden/internal/specrule"
 	"warden/store"
 )
 
@@ -198,7 +199,7 @@ func Renew(s *core.Server, v *store.View, of *api.Secret, data []byte) ([]*api.O
 	var asked *api.SecretRecipe
 	if data == nil {
 		asked = &api.SecretRecipe{}
-	} else if err := checkValue(op, api.Kind_KIND_SECRET, data); err != nil {
+	} else if err := specrule.CheckValue(op, api.Kind_KIND_SECRET, data); err != nil {
 		return nil, err
 	} else if of.Login != nil {
 		data = bytes.TrimSuffix(data, []byte("\n"))

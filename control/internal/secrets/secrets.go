@@ -55,7 +55,8 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 	}
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones,
-			CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG, TemplateDriver: r.TemplateDriver}
+			CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG, TemplateDriver: r.TemplateDriver,
+			ZonesImplied: r.ZonesImplied && v.ApplyVersion() >= warden.AsPostedVersion}
 		if err := s.GuardValue(v, record, r.GuardedVersion, r.Data, "create"); err != nil {
 			return core.Change{}, warden.Wrap(op, err)
 		}
@@ -104,20 +105,6 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 		c.Ops = append(c.Ops, store.Put(version, 0))
 		return c, nil
 	})
-}
-
-func checkValue(op string, kind api.Kind, data []byte) error {
-	bytesMax := warden.SecretBytesMax
-	if kind == api.Kind_KIND_CONFIG {
-		bytesMax = warden.ConfigBytesMax
-	}
-	switch {
-	case len(data) == 0:
-		return warden.Errorf(warden.CodeInvalid, op, "the value is empty")
-	case len(data) > bytesMax:
-		return warden.Errorf(warden.CodeTooLarge, op, "the value has %d bytes; the limit is %d", len(data), bytesMax)
-	}
-	return nil
 }
 
 // seal returns a new version of a secret or config. It encrypts a secret's value under the

@@ -2,17 +2,14 @@ package secrets
 
 import (
 	"cmp"
-	"fmt"
 
 	"warden"
 	"warden/api"
 	"warden/control/internal/needs"
+	"warden/internal/specrule"
 	"warden/store"
 	"warden/taskspec"
 )
-
-// Only nodes expand templates. The checks in this file use sample values to find, while the
-// operator is still there, the mistakes that would make every node reject a task.
 
 // checkTemplate refuses an unknown template driver, and a template with a mistake.
 func checkTemplate(v *store.View, op string, of *api.Secret, data []byte) error {
@@ -34,90 +31,35 @@ func checkNextVersion(v *store.View, op string, of *api.Secret, data []byte) err
 	if err := checkTemplate(v, op, of, data); err != nil || of.Guarded && !of.Config {
 		return err
 	}
+	stored := Values(v)
+	next := func(kind api.Kind, ref *api.SecretReference) []byte {
+		if ref.SecretId == of.Id && ref.Version == 0 {
+			return data
+		}
+		return stored(kind, ref)
+	}
 	for sv := range v.ServicesBySecret(of.Id) {
-		t := sv.Spec.Task
-		if !follows(sv, of.Id) || !t.HasTemplatedFiles() {
+		if !follows(sv, of.Id) || !sv.Spec.Task.HasTemplatedFiles() {
 			continue
 		}
-		sample, facts, err := SampleTask(sv.Spec, v.ApplyVersion())
-		from := taskspec.Sources{Facts: facts, Env: sample.Env}
-		if err != nil || checkTemplatedFiles(v, t, from, nil) != nil {
+		if _, err := specrule.CheckPlaceholders(sv.Spec, v.ApplyVersion(), stored); err != nil {
 			continue
 		}
-		if err := checkTemplatedFiles(v, t, from, map[string][]byte{of.Id: data}); err != nil {
+		if _, err := specrule.CheckPlaceholders(sv.Spec, v.ApplyVersion(), next); err != nil {
 			return warden.Wrap(op+": service "+sv.Spec.Name, err)
 		}
 	}
 	return nil
 }
 
-// CheckPlaceholders refuses a spec whose placeholders or templates cannot work. It returns the
-// values of the spec as one of its tasks would get them.
-func CheckPlaceholders(v *store.View, spec *api.ServiceSpec, applyVersion uint32) (taskspec.Spec, error) {
-	if !spec.Task.Expands() {
-		return spec.Task.Values(applyVersion), nil
-	}
-	sample, facts, err := SampleTask(spec, applyVersion)
-	if err != nil {
-		return sample, err
-	}
-	return sample, checkTemplatedFiles(v, spec.Task, taskspec.Sources{Facts: facts, Env: sample.Env}, nil)
-}
-
-// SampleTask replaces the placeholders of the spec for its first slot and for its last slot, whose
-// names are the shortest and the longest. It returns the values and the facts of the last slot.
-func SampleTask(spec *api.ServiceSpec, applyVersion uint32) (sample taskspec.Spec, facts taskspec.Facts, err error) {
-	for _, slot := range []uint64{1, max(1, spec.Replicas)} {
-		facts = taskspec.SampleFacts(spec.Name, spec.Labels, slot, spec.Mode.Global())
-		if sample, err = taskspec.Expand(spec.Task.Values(applyVersion), facts); err != nil {
-			break
+// Values returns the stored values of configs, and stand-ins for those of secrets. The references
+// must be resolved.
+func Values(v *store.View) specrule.Values {
+	return func(_ api.Kind, ref *api.SecretReference) []byte {
+		version := v.FileVersion(ref.SecretId, cmp.Or(ref.Version, v.File(ref.SecretId).GetCurrentVersion()))
+		if version.GetConfig() {
+			return version.Data
 		}
+		return specrule.Sealed(version.GetSizeBytes())
 	}
-	return sample, facts, err
-}
-
-// checkTemplatedFiles refuses templates that refer to something that the spec lacks, or whose
-// results would exceed the limits of a task's files. next holds, by ID, values that are about to
-// become the current version. No secret is opened: zeros of its length stand for its value, so only
-// its node finds the wrong references of a stored secret that is a template.
-func checkTemplatedFiles(v *store.View, t *api.TaskSpec, from taskspec.Sources, next map[string][]byte) error {
-	if !t.HasTemplatedFiles() {
-		return nil
-	}
-	zeros := make([]byte, warden.SecretBytesMax)
-	values := func(refs []*api.SecretReference) map[string][]byte {
-		byTarget := map[string][]byte{}
-		for _, ref := range refs {
-			version := v.FileVersion(ref.SecretId, cmp.Or(ref.Version, v.File(ref.SecretId).GetCurrentVersion()))
-			switch data := next[ref.SecretId]; {
-			case data != nil && ref.Version == 0:
-				byTarget[ref.Target] = data
-			case version.GetConfig():
-				byTarget[ref.Target] = version.Data
-			default:
-				byTarget[ref.Target] = zeros[:min(version.GetSizeBytes(), warden.SecretBytesMax)]
-			}
-		}
-		return byTarget
-	}
-	from.Secrets, from.Configs = values(t.Secrets), values(t.Configs)
-	check := func(noun string, refs []*api.SecretReference, texts map[string][]byte, bytesMax int) (err error) {
-		total := 0
-		for _, ref := range refs {
-			size := len(texts[ref.Target])
-			if ref.Templated {
-				if size, err = (taskspec.Template{Text: texts[ref.Target], Secret: noun == "secret"}).Size(from); err != nil {
-					return warden.Wrap(fmt.Sprintf("%s %q", noun, ref.SecretName), err)
-				}
-			}
-			total += size
-		}
-		if total > bytesMax {
-			return warden.Errorf(warden.CodeTooLarge, "",
-				"its %ss have %d bytes together with their placeholders replaced; the limit is %d", noun, total, bytesMax)
-		}
-		return nil
-	}
-	return cmp.Or(check("secret", t.Secrets, from.Secrets, warden.TaskSecretsMax),
-		check("config", t.Configs, from.Configs, warden.TaskConfigsMax))
 }

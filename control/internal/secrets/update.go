@@ -10,6 +10,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
+	"warden/internal/specrule"
 	"warden/store"
 )
 
@@ -48,7 +49,7 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 			return c, warden.Hint(warden.Errorf(warden.CodeConflict, op, "the %s has changed since it was read", noun), "run the command again")
 		}
 		next := api.Clone(now)
-		next.Labels = r.Labels
+		next.Labels, next.ZonesImplied = r.Labels, now.ZonesImplied && !r.ZonesStated
 		c.Ops = []*api.Operation{store.Put(next, now.Meta.Version)}
 		reply.LabelsChanged, version = !maps.Equal(now.Labels, r.Labels), 0
 		if r.RotateEveryNs != nil {
@@ -66,7 +67,7 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 			}
 			planned, version, c.Action = c, next.CurrentVersion, "rotate "+noun
 		}
-		if !r.DryRun && (reply.LabelsChanged || reply.PeriodChanged || version != 0) {
+		if !r.DryRun && (reply.LabelsChanged || reply.PeriodChanged || version != 0 || next.ZonesImplied != now.ZonesImplied) {
 			c.Already = nil
 		} else {
 			c.Ops = nil
@@ -109,7 +110,7 @@ func beforeUpdate(ctx context.Context, s *core.Call, op string, kind api.Kind, r
 	now := v.File(id)
 	next := api.Clone(now)
 	if len(r.Data) > 0 {
-		if err := checkValue(op, kind, r.Data); err != nil {
+		if err := specrule.CheckValue(op, kind, r.Data); err != nil {
 			return "", err
 		}
 		next.CurrentVersion++

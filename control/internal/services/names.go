@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -8,7 +9,7 @@ import (
 	"warden/api"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
-	"warden/internal/servicehost"
+	"warden/internal/specrule"
 	"warden/store"
 )
 
@@ -25,30 +26,14 @@ func checkServiceNames(v *store.View, op string, spec *api.ServiceSpec) error {
 	return lookup.CheckCase(v, op, api.Kind_KIND_SERVICE, spec.Name)
 }
 
-// checkReservedNames refuses a name that belongs to the host names of services, unless the service
-// has that name already. now is nil for a new service. Security does not depend on this check:
-// nodes do not resolve such a name, and managers do not certify it.
-func checkReservedNames(op string, spec *api.ServiceSpec, now *api.TaskSpec) error {
-	asked, had := furtherNames(spec.GetTask()), furtherNames(now)
-	if now == nil {
-		asked = append(asked, spec.GetName())
+// checkRename refuses a spec with another name, unless the service is a container that can take
+// that name.
+func checkRename(v *store.View, op string, now *api.Service, next *api.ServiceSpec) error {
+	if next.Name == now.Spec.Name {
+		return nil
 	}
-	for _, name := range asked {
-		if servicehost.Reserved(name) && !slices.Contains(had, name) {
-			return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the name %s is reserved for the host names of services", warden.Clip(name)),
-				"choose a name without "+servicehost.Domain+
-					". Each service gets its host name by itself; `wardenctl service inspect --pretty` shows it")
-		}
+	if err := cmp.Or(now.CheckRename(v.ApplyVersion(), nil), warden.CheckNameAnyCase("container", next.Name)); err != nil {
+		return warden.Wrap(op, err)
 	}
-	return nil
-}
-
-// furtherNames returns a service's network aliases, and the extra DNS names that its spec requests
-// for its identity.
-func furtherNames(t *api.TaskSpec) []string {
-	names := slices.Clone(t.GetIdentity().GetDnsNames())
-	for _, a := range t.GetNetwork().GetNetworks() {
-		names = append(names, a.GetAliases()...)
-	}
-	return names
+	return specrule.CheckNames(op, next, nil)
 }

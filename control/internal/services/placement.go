@@ -6,6 +6,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/needs"
+	"warden/internal/specrule"
 	"warden/scheduler"
 	"warden/store"
 )
@@ -35,16 +36,5 @@ func checkPlacement(v *store.View, op string, spec *api.ServiceSpec) error {
 			return warden.Errorf(warden.CodeInvalid, op, "it spreads its tasks over %s twice", key)
 		}
 	}
-	for _, text := range slices.Concat(p.Affinities, p.AntiAffinities) {
-		if _, err := warden.ParseAffinity(text); err != nil {
-			return warden.Wrap(op, err)
-		}
-	}
-	for _, a := range p.Affinities {
-		if slices.Contains(p.AntiAffinities, a) {
-			return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "its tasks cannot be with and without tasks of %s", a),
-				"remove the affinity or the anti-affinity")
-		}
-	}
-	return nil
+	return specrule.CheckAffinities(op, p)
 }

@@ -21,16 +21,13 @@ import (
 	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
 	"warden/internal/fieldrule"
+	"warden/internal/specrule"
 	"warden/policy"
 	"warden/scheduler"
 	"warden/servicespec"
 	"warden/store"
 	"warden/taskspec"
 )
-
-// specMax bounds the size of a task spec in bytes. One command must hold both an old task and its
-// replacement.
-const specMax = warden.CommandBytes/2 - 16<<10
 
 // CreateService checks a spec and stores it. The orchestrator then creates the tasks. If the spec
 // names a secret without a version, each task gets the version that is current when the task is
@@ -91,9 +88,8 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 		next := api.Clone(now)
 		// Clearing the status resumes a paused update.
 		next.Spec, next.UpdateStatus, next.Previous = api.Clone(r.Spec), nil, nil
-		if next.Spec.Name != now.Spec.Name {
-			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the name of a service never changes: it is %q", now.Spec.Name),
-				"create another service, and remove this one")
+		if err := checkRename(v, op, now, next.Spec); err != nil {
+			return c, err
 		}
 		if now.Meta.Version != r.Version {
 			stale = true
@@ -112,9 +108,14 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 			c.Already = now.Meta
 		}
 		c.Ops, c.Warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
-		err = secrets.PlanMade(s, &c, v, op, next.Spec.Task)
+		if err = secrets.PlanMade(s, &c, v, op, next.Spec.Task); err == nil && r.NoteRepost && v.ApplyVersion() >= warden.AsPostedVersion {
+			noteRepost(&c, now, next)
+		}
 		return c, err
 	})
+	if err == nil && reply.Version == 0 { // A repost keeps the version.
+		reply.Version = r.Version
+	}
 	if stale { // an earlier call with this request ID may have changed the version
 		if res := s.Request.Effect(s.Seen()); res != nil {
 			id, err := s.Seen().Resolve(api.Kind_KIND_SERVICE, r.Reference)
@@ -122,6 +123,20 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 		}
 	}
 	return reply, err
+}
+
+// noteRepost marks the update from now to next as a repost if the update changes no setting.
+func noteRepost(c *core.Change, now, next *api.Service) {
+	version, settings := now.Meta.Version, api.Shallow(next.Spec)
+	settings.DockerFields = now.Spec.DockerFields
+	switch {
+	case !proto.Equal(now.Spec, settings):
+	case c.Already == nil:
+		next.RepostedVersion = version + 1
+	case now.RepostedVersion != version:
+		c.Already = nil
+		c.Ops = []*api.Operation{{Of: &api.Operation_NoteRepost{NoteRepost: &api.NoteRepost{ServiceId: now.Id, Version: version}}}}
+	}
 }
 
 // ScaleService sets the number of replicas. An unchanged number creates no new version.
@@ -147,7 +162,7 @@ func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest)
 		sv := api.Clone(now) // a paused update stays paused
 		sv.Spec.Replicas, sv.Previous = r.Replicas, nil
 		if r.Replicas > now.Spec.Replicas { // A higher slot can make a name too long.
-			if _, _, err := secrets.SampleTask(sv.Spec, max(1, v.ApplyVersion())); err != nil {
+			if _, _, err := specrule.SampleTask(sv.Spec, max(1, v.ApplyVersion())); err != nil {
 				return c, warden.Wrap(op, err)
 			}
 		}
@@ -295,11 +310,8 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if err := networks.ResolveNetworks(v, op, t); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(spec.Ports, func(p *api.PortConfig) bool {
-		return p.Protocol == api.Protocol_PROTOCOL_UDP && p.Published == warden.PassPort
-	}) {
-		return warden.Hint(warden.Errorf(warden.CodeInUse, op,
-			"port %d/udp is taken: the nodes use it for the traffic between them", warden.PassPort), "choose another port")
+	if err := specrule.CheckPorts(op, spec); err != nil {
+		return err
 	}
 	if d := time.Duration(t.RestartDelayNs); d > warden.RestartDelayMax &&
 		d <= warden.RestartPauseMax && v.ApplyVersion() < warden.RestartDelayVersion {
@@ -321,7 +333,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if newer := fieldrule.Newer(spec, rules); len(newer) > 0 {
 		return needs.Upgrade(op, "older managers would ignore %s", strings.ReplaceAll(string(newer[0].Name()), "_", "-"))
 	}
-	if err := checkReservedNames(op, spec, now); err != nil {
+	if err := specrule.CheckNames(op, spec, now); err != nil {
 		return err
 	}
 	if rules < warden.GatewayVersion && t.Values(rules).Container.NamesNode() {
@@ -331,18 +343,14 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if now != nil {
 		has = new(now.Values(rules))
 	}
-	sample, err := secrets.CheckPlaceholders(v, spec, rules)
+	sample, err := specrule.CheckPlaceholders(spec, rules, secrets.Values(v))
 	if err != nil {
 		return warden.Wrap(op, err)
 	}
 	if err := taskspec.CheckAsked(sample, has); err != nil {
 		return warden.Wrap(op, err)
 	}
-	if n := proto.Size(t); n > specMax {
-		return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "the task spec has %d bytes; the limit is %d", n, specMax),
-			"put large values into the image, or into secrets or configs, not into environment variables")
-	}
-	return nil
+	return specrule.CheckSize(op, t)
 }
 
 // checkEdition refuses an edition of the defaults that the cluster does not know. A later release
@@ -368,12 +376,7 @@ func checkPolicies(v *store.View, op string, spec *api.ServiceSpec) error {
 		(spec.Rollback != nil || spec.Task.RestartWindowNs != 0 || !plain(spec.Update) || spec.Mode.Word() != taskspec.ModeReplicated) {
 		return needs.Upgrade(op, "older managers would ignore its mode, or how it is to be updated, rolled back and restarted")
 	}
-	if spec.Task.KeepsVolumes() && (spec.Update.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST ||
-		spec.Rollback.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "its tasks have volumes, so the old task must stop before the new one starts"),
-			"use the order stop-first")
-	}
-	return nil
+	return specrule.CheckOrder(op, spec)
 }
 
 // checkOnChange refuses an on-change setting that would have no effect.
@@ -382,20 +385,16 @@ func checkOnChange(v *store.View, op, noun string, ref *api.SecretReference) err
 	case ref.OnChange == api.OnChange_ON_CHANGE_UNSPECIFIED && ref.Signal == "":
 	case v.ApplyVersion() < warden.ContainersVersion:
 		return needs.Upgrade(op, "older managers would ignore on-change of %s %q", noun, ref.SecretName)
-	case ref.Version != 0:
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op,
-			"%s %q is pinned to version %d, which never changes, so on-change has no meaning", noun, ref.SecretName, ref.Version),
-			"leave out on-change, or the version")
 	}
-	return nil
+	return specrule.CheckOnChange(op, noun, ref)
 }
 
 // resolveFiles resolves each secret or config and its pinned or current version. It refuses any
 // that is not allowed in the service's zone (I6).
 func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, creates bool) error {
-	noun, refs, bytesMax := store.Noun(kind), t.Secrets, uint64(warden.TaskSecretsMax)
+	noun, refs := store.Noun(kind), t.Secrets
 	if kind == api.Kind_KIND_CONFIG {
-		refs, bytesMax = t.Configs, warden.TaskConfigsMax
+		refs = t.Configs
 	}
 	if len(refs) > warden.SecretRefsMax {
 		return warden.Errorf(warden.CodeInvalid, op, "%d %ss; the limit is %d", len(refs), noun, warden.SecretRefsMax)
@@ -436,10 +435,7 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 		total += version.SizeBytes
 		ref.Target = cmp.Or(ref.Target, servicespec.DefaultTarget(kind, file.Name))
 	}
-	if total > bytesMax {
-		return warden.Errorf(warden.CodeInvalid, op, "its %ss have %d bytes together; the limit is %d", noun, total, bytesMax)
-	}
-	return nil
+	return specrule.CheckTotal(op, kind, total)
 }
 
 // checkTaskIdentity refuses an identity that is invalid, or that older managers would ignore.

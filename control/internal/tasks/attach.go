@@ -14,12 +14,22 @@ import (
 	"warden/store"
 )
 
-// attachesMax limits the calls of Attach that one manager serves at a time. A client counts both
+// attachesMax limits the calls of Attach and Top that one manager serves at a time. A client counts
 // while it is attached and while it waits for its task to reach a node.
 const attachesMax = 1024
 
-// attaches counts the calls of Attach in progress.
+// attaches counts the calls of Attach and Top in progress.
 type attaches struct{ atomic.Int64 }
+
+// joinReaders counts a call until leave is called. full is CodeLimited if there are too many calls.
+func joinReaders(s *core.Call) (leave func(), full error) {
+	count := core.Kept[attaches](s)
+	if count.Add(1) > attachesMax {
+		full = warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d clients are attached through this manager already; that is the limit",
+			attachesMax), "detach one of these clients, or use another manager")
+	}
+	return func() { count.Add(-1) }, full
+}
 
 // Attach connects the caller to the program of a task. It waits for as long as the task is on its
 // way to a node. Once the node has accepted the call, the task's record does not matter, so the
@@ -27,13 +37,12 @@ type attaches struct{ atomic.Int64 }
 func Attach(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 	e := newExecution(s, asked, "attaching to a task", "attaching to")
 	e.start.Attach = true
-	attached := core.Kept[attaches](s).Add(1)
-	defer core.Kept[attaches](s).Add(-1)
+	leave, full := joinReaders(s)
+	defer leave()
 	return e.relay(from, "the program keeps running unless its input was cut off; see `docker ps -a` and `docker logs`",
 		func(ctx context.Context) error {
-			if attached > attachesMax {
-				return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d clients are attached through this manager already; that is the limit",
-					attachesMax), "detach one of these clients, or use another manager")
+			if full != nil {
+				return full
 			}
 			if err := e.admit(ctx, e.checkAttach,
 				&api.AuditField{Name: "stdin", Values: []string{strconv.FormatBool(e.start.GetStdin())}}); err != nil {
@@ -72,7 +81,7 @@ func (e *execution) checkAttach(v *store.View) error {
 	denial := e.call.AuthoriseExec(v, e.task)
 	// A program waits for its slowest client, so a client that only reads could still halt a
 	// protected service.
-	if denial != nil && v.Zone(e.task.GetSpec().GetZone()).GetTaskPolicy().At(v.ApplyVersion()).Protects(e.task.GetServiceName()) {
+	if denial != nil && e.isProtected(v) {
 		return denial
 	}
 	e.start.Steers = denial == nil
@@ -99,4 +108,9 @@ func (e *execution) awaitNode(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// isProtected reports whether the task's zone protects its service.
+func (e *execution) isProtected(v *store.View) bool {
+	return v.Zone(e.task.GetSpec().GetZone()).GetTaskPolicy().At(v.ApplyVersion()).Protects(e.task.GetServiceName())
 }

@@ -14,25 +14,32 @@ import (
 // Exec runs a command in a task, and relays its input and output.
 func Exec(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 	e := newExecution(s, asked, "running a command", "running a command in")
+	// The record leaves out the command, whose arguments may be secret.
+	return e.run(from, "the node kills the command; check what the command has done before you repeat it", e.checkExec)
+}
+
+// run serves a request that starts a process in the task, if the request passes the check. The
+// audit record has the details. See relay for lostHint.
+func (e *execution) run(from core.ExecStream, lostHint string, check func(*store.View) error, details ...*api.AuditField) error {
+	s := e.call
 	done, room := s.Shares.Execs.Try(s.Who(), 1)
 	if room {
 		defer done()
 	}
-	return e.relay(from, "the node kills the command; check what the command has done before you repeat it", func(ctx context.Context) error {
+	return e.relay(from, lostHint, func(ctx context.Context) error {
 		if !room {
 			return warden.Hint(warden.Errorf(warden.CodeLimited, "", "too many commands are running through this manager; "+
 				"the limit is %d for one caller, and %d for all",
 				s.Shares.Execs.Each, s.Shares.Execs.Total), "end one of these commands, or use another manager")
 		}
-		// The record leaves out the command, whose arguments may be secret.
-		if err := e.admit(ctx, e.checkExec); err != nil {
+		if err := e.admit(ctx, check, details...); err != nil {
 			return err
 		}
-		return e.offer(ctx, e.checkExec, "the command has not run; see `wardenctl node ls`")
+		return e.offer(ctx, check, "the command has not run; see `wardenctl node ls`")
 	})
 }
 
-// execution is one call of Exec or Attach.
+// execution is one call of Exec, Attach, Copy or Top.
 type execution struct {
 	target
 	start    *api.ExecStart // what the node gets
@@ -101,13 +108,19 @@ func (e *execution) checkExec(v *store.View) error {
 	if v.ApplyVersion() < e.call.Rule.Since || e.call.OpenExec == nil {
 		return needs.Exec.Refusal("")
 	}
+	return e.checkRun(v, warden.ExecVersion, "exec")
+}
+
+// checkRun finds the task, and returns why the caller cannot start a process in it according to v.
+// See checkAlive for version and feature.
+func (e *execution) checkRun(v *store.View, version uint32, feature string) error {
 	if err := e.locate(v); err != nil {
 		return err
 	}
 	if err := e.mayAct(v); err != nil {
 		return err
 	}
-	return e.checkAlive(warden.ExecVersion, "exec")
+	return e.checkAlive(version, feature)
 }
 
 // mayAct returns a denial unless both the caller's grants and the task's zone allow exec.

@@ -20,7 +20,7 @@ const (
 	hintTasks = "`wardenctl service ps SERVICE` lists the tasks, and `wardenctl service exec` chooses a running one"
 )
 
-// target is the task that a call of Exec, Attach or SignalTask is about.
+// target is the task that an execution or a call of SignalTask is about.
 type target struct {
 	call      *core.Call
 	reference string    // the task's full ID once the task is found

@@ -87,7 +87,8 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 			c.Warnings = []string{fmt.Sprintf("node %s takes no tasks at present: its availability is %s",
 				node.Hostname, node.Availability.Word())}
 		}
-		next := &api.Volume{Id: c.ID, Name: r.Name, NodeId: node.Id, Labels: r.Labels}
+		next := &api.Volume{Id: c.ID, Name: r.Name, NodeId: node.Id, Labels: r.Labels,
+			NodeImplied: r.NodeImplied && v.ApplyVersion() >= warden.ComposeVersion}
 		if r.Owner != "" {
 			if next, err = ownedBy(v, node, cmp.Or(was, next), r.Owner); err != nil {
 				return c, warden.Wrap(op, err)

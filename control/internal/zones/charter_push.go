@@ -67,6 +67,9 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 		if err := needs.LogForward.CheckIf(zone.TaskPolicy.HasLogDestinations(), op, v.ApplyVersion()); err != nil {
 			return nil, err
 		}
+		if err := needs.HostMounts.CheckIf(zone.TaskPolicy.AllowsHostMounts(), op, v.ApplyVersion()); err != nil {
+			return nil, err
+		}
 		if err := needs.Shares.CheckIf(len(zone.TaskPolicy.GetShareServers()) > 0, op, v.ApplyVersion()); err != nil {
 			return nil, err
 		}

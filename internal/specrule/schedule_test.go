@@ -1,4 +1,4 @@
-package renewal
+package specrule
 
 import (
 	"strings"
@@ -35,9 +35,9 @@ func TestNextRun(t *testing.T) {
 		{"nor does it east of Greenwich", "30 2 * * *", "Europe/Berlin", "2027-10-31T01:30:00Z", "2027-11-01T01:30:00Z"},
 		{"an hourly job runs in both hours", "30 * * * *", "Europe/Berlin", "2027-10-31T00:30:00Z", "2027-10-31T01:30:00Z"},
 	} {
-		got, err := nextRun(&api.Schedule{Cron: c.cron, TimeZone: c.zone}, at(t, c.after))
+		got, err := NextRun(&api.Schedule{Cron: c.cron, TimeZone: c.zone}, at(t, c.after))
 		if err != nil || !got.Equal(at(t, c.want)) {
-			t.Errorf("%s: nextRun(%q, %q, %s) = %s, %v, want %s", c.why, c.cron, c.zone, c.after, got.UTC(), err, c.want)
+			t.Errorf("%s: NextRun(%q, %q, %s) = %s, %v, want %s", c.why, c.cron, c.zone, c.after, got.UTC(), err, c.want)
 		}
 	}
 }
@@ -69,40 +69,8 @@ func TestEveryScheduleMovesForward(t *testing.T) {
 		s := &api.Schedule{Cron: strings.Join(rapid.SliceOfN(field, 5, 5).Draw(t, "fields"), " "),
 			TimeZone: rapid.SampledFrom([]string{"", "Europe/Berlin", "America/Santiago", "Australia/Lord_Howe"}).Draw(t, "zone")}
 		after := time.Unix(rapid.Int64Range(1.8e9, 1.9e9).Draw(t, "time"), 5)
-		if next, err := nextRun(s, after); err == nil && !next.After(after) {
-			t.Fatalf("nextRun(%v, %s) = %s, want a later time", s, after, next)
+		if next, err := NextRun(s, after); err == nil && !next.After(after) {
+			t.Fatalf("NextRun(%v, %s) = %s, want a later time", s, after, next)
 		}
 	})
-}
-
-func TestJobDue(t *testing.T) {
-	const hour = int64(time.Hour)
-	hourly, every := &api.Schedule{Cron: "@hourly"}, &api.Schedule{EveryNs: 5 * hour}
-	for _, c := range []struct {
-		why      string
-		schedule *api.Schedule
-		rounds   *api.Rounds
-		want     int64
-	}{
-		{"a period begins at once", every, &api.Rounds{ScheduledNs: hour}, hour},
-		{"a period counts from the last beginning", every, &api.Rounds{BegunNs: 2 * hour, EndedNs: 3 * hour}, 7 * hour},
-		{"cron waits for its first time", hourly, &api.Rounds{ScheduledNs: hour + 1}, 2 * hour},
-		{"a new schedule has missed nothing", hourly, &api.Rounds{BegunNs: hour, ScheduledNs: 9*hour + 1}, 10 * hour},
-		{"a time that a long round has missed is due", hourly, &api.Rounds{BegunNs: hour, EndedNs: 9 * hour}, 2 * hour},
-		{"all missed times give one round", hourly, &api.Rounds{BegunNs: 9*hour + 1}, 10 * hour},
-		{"a maker without a schedule waits for a request", nil, &api.Rounds{EndedNs: hour}, 0},
-		{"the first failure", every, &api.Rounds{Owed: 1, Failures: 1, EndedNs: hour}, hour + int64(10*time.Second)},
-		{"the third failure", every, &api.Rounds{Owed: 1, Failures: 3, EndedNs: hour}, hour + int64(40*time.Second)},
-		{"the delay ends at an hour", every, &api.Rounds{Owed: 1, Failures: 1 << 31, EndedNs: hour}, 2 * hour},
-		{"a request skips the delay", every, &api.Rounds{Owed: 1, Failures: 9, Prompt: true, EndedNs: hour}, hour},
-	} {
-		s := &api.Service{Spec: &api.ServiceSpec{Replicas: 1, Schedule: c.schedule, Task: &api.TaskSpec{}}, Rounds: c.rounds}
-		if got, err := jobDue(s); got != c.want || err != nil {
-			t.Errorf("%s: jobDue(%v) = %v, %v, want %v", c.why, c.rounds, time.Duration(got), err, time.Duration(c.want))
-		}
-		s.Spec.Replicas = 0
-		if got, _ := jobDue(s); got != 0 {
-			t.Errorf("%s: a job that is scaled to 0 is due at %d, want never", c.why, got)
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package renewal
+package specrule
 
 import (
 	"cmp"
@@ -22,13 +22,13 @@ func CheckSchedule(s *api.Schedule, now time.Time) error {
 	if s.GetCron() == "" {
 		return api.CheckPeriod(s.GetEveryNs())
 	}
-	_, err := nextRun(s, now)
+	_, err := NextRun(s, now)
 	return err
 }
 
-// nextRun returns the earliest time of a cron schedule that is later than after. If the clocks go
+// NextRun returns the earliest time of a cron schedule that is later than after. If the clocks go
 // back, a schedule that covers all 24 hours also runs in the repeated hour.
-func nextRun(s *api.Schedule, after time.Time) (time.Time, error) {
+func NextRun(s *api.Schedule, after time.Time) (time.Time, error) {
 	const syntax = `write minute, hour, day, month and weekday, such as "30 4 * * mon-fri", or a word such as @daily`
 	refuse := func(hint, format string, args ...any) (time.Time, error) {
 		return time.Time{}, warden.Hint(warden.Errorf(warden.CodeInvalid, "", format, args...), hint)
