@@ -57,6 +57,8 @@ var attemptsByRoute = map[string][]attempt{
 	"GET /distribution/{name...}": namesNothing,
 	"GET /images/json":            namesNothing,
 	"GET /images/{id}/json":       {{"GET /images/hidden/json", ""}},
+	"POST /images/create":         namesNothing,
+	"DELETE /images/{id}":         {{"DELETE /images/hidden", ""}},
 	"POST /session":               namesNothing,
 	"GET /metrics":                namesNothing,
 
@@ -147,14 +149,14 @@ var attemptsByRoute = map[string][]attempt{
 	"GET /exec/{id}/json":    namesNothing,
 
 	"GET /containers/{id}/stats": onContainers("GET /containers/{id}/stats", "read usage"),
+	"GET /containers/{id}/top":   onContainers("GET /containers/{id}/top", "list processes"),
+	"GET /containers/{id}/archive": append(onContainers("GET /containers/{id}/archive?path=/", "copy files"),
+		onHidden("HEAD /containers/hidden/hidden.1/archive?path=/", "copy files", "service")),
+	"PUT /containers/{id}/archive": onContainers("PUT /containers/{id}/archive?path=/", "copy files"),
 
 	// The next routes are unsupported, whatever they name.
-	"GET /containers/{id}/archive": append(onContainers("GET /containers/{id}/archive", "exec"),
-		onHidden("HEAD /containers/hidden/hidden.1/archive?path=/", "exec", "service"), attempt{"GET /containers/own.1/archive", ""}),
-	"PUT /containers/{id}/archive":      onContainers("PUT /containers/{id}/archive", "exec"),
 	"GET /containers/{id}/export":       onContainers("GET /containers/{id}/export", "exec"),
 	"GET /containers/{id}/changes":      onContainers("GET /containers/{id}/changes", "exec"),
-	"GET /containers/{id}/top":          onContainers("GET /containers/{id}/top", "exec"),
 	"GET /containers/{id}/attach/ws":    onContainers("GET /containers/{id}/attach/ws", "attach"),
 	"POST /containers/{id}/pause":       onContainers("POST /containers/{id}/pause", "signal task"),
 	"POST /containers/{id}/unpause":     onContainers("POST /containers/{id}/unpause", "signal task"),
@@ -167,12 +169,12 @@ var attemptsByRoute = map[string][]attempt{
 	"POST /commit": onContainers("POST /commit?container={id}", "exec"),
 	"POST /build": append(onContainers("POST /build?networkmode=container:{id}", "inspect"),
 		onHidden("POST /build?networkmode=hidden", "inspect", "network")),
-	"POST /volumes/create": {onHidden(`POST /volumes/create {"Driver":"local","Name":"hidden"}`, "create volume", "volume")},
+	"POST /volumes/create": {onHidden(`POST /volumes/create {"Driver":"local","Name":"hidden/new"}`, "create volume", "node")},
 	"PUT /volumes/{id}":    {onHidden("PUT /volumes/hidden {}", "inspect", "volume")},
 	"DELETE /volumes/{id}": {
 		onHidden("DELETE /volumes/hidden", "remove volume", "volume"),
 		onHidden("DELETE /volumes/hidden/hidden?force=1", "remove volume", "volume"),
-		{"DELETE /volumes/own", ""},
+		{"DELETE /volumes/missing", ""},
 	},
 	"POST /networks/{id}/connect": append(onContainers(`POST /networks/own/connect {"Container":"{id}"}`, "update service"),
 		onHidden(`POST /networks/hidden/connect {"Container":"ownbox"}`, "update service", "network")),

@@ -26,11 +26,19 @@ var containerRoutes = []route{
 	{pattern: "GET /containers/{id}/json", handle: onEngine(inspectContainer)},
 	{pattern: "GET /containers/{id}/logs", handle: onEngine(containerLogs), call: api.Control_Logs_FullMethodName},
 	{pattern: "GET /containers/{id}/stats", handle: onEngine(containerStats), call: api.Control_Usage_FullMethodName},
+	{pattern: "GET /containers/{id}/top", handle: onEngine(containerTop), call: api.Control_Top_FullMethodName},
+	// This route also serves HEAD.
+	{pattern: "GET /containers/{id}/archive", handle: onEngine(copyOut), call: api.Control_Copy_FullMethodName},
+	{pattern: "PUT /containers/{id}/archive", handle: onEngine(copyIn), call: api.Control_Copy_FullMethodName},
 	{pattern: "GET /images/json", handle: onEngine(listImages)},
 	{pattern: "GET /images/{id}/json", handle: onEngine(inspectImage)},
+	{pattern: "POST /images/create", handle: onEngine(pullImage)},
+	{pattern: "DELETE /images/{id}", handle: onEngine(unpinImage)},
 	{pattern: "POST /session", handle: refuseSession},
 	{pattern: "GET /volumes", handle: listVolumes},
 	{pattern: "GET /volumes/{id}", handle: inspectVolume},
+	{pattern: "POST /volumes/create", handle: createVolume, call: api.Control_CreateVolume_FullMethodName},
+	{pattern: "DELETE /volumes/{id}", handle: removeVolume, call: api.Control_RemoveVolume_FullMethodName},
 }
 
 func listContainers(r engineRequest) error {
@@ -48,12 +56,14 @@ func listContainers(r engineRequest) error {
 	}
 	all = slices.DeleteFunc(all, func(c dockerspec.Container) bool { return !filter.admits(c) })
 	slices.SortFunc(all, newestFirst)
-	list, now, listed, plainNames := r.list(), time.Now(), 0, hidesNamesWithSlashes(r.http.UserAgent())
+	list, now, listed, plainNames := r.list(), time.Now(), 0, needsPlainNames(r.http.UserAgent())
+	hide := newZoneHider(r.request)
 	for _, c := range all {
 		shown := c.Summary(now)
 		if !filter.matches(&shown) {
 			continue
 		}
+		hide.inContainer(shown.Labels, c)
 		if plainNames && c.Node != nil {
 			shown.Names = append(shown.Names, "/"+dockerspec.ContainerName(c.Service, c.Task))
 		}
@@ -67,13 +77,14 @@ func listContainers(r engineRequest) error {
 	return list.end()
 }
 
-// hidesNamesWithSlashes reports whether the client is a docker command that would leave the column
-// NAMES empty for NODE/NAME. Older ones would show only the plain name if they got both.
-func hidesNamesWithSlashes(userAgent string) bool {
+// needsPlainNames reports whether the client is Compose, or a docker command that would leave
+// the column NAMES empty for NODE/NAME. Older docker commands would show only the plain name if
+// they got both names.
+func needsPlainNames(userAgent string) bool {
 	version, isDocker := strings.CutPrefix(userAgent, "Docker-Client/")
 	major, _, _ := strings.Cut(version, ".")
 	n, _ := strconv.Atoi(major)
-	return isDocker && n >= 29
+	return isDocker && n >= 29 || strings.HasPrefix(userAgent, "compose/")
 }
 
 func newestFirst(a, b dockerspec.Container) int {
@@ -150,6 +161,7 @@ func inspectContainer(r engineRequest) error {
 		}
 	}
 	shown := view.Inspect()
+	newZoneHider(r.request).inContainer(shown.Config.Labels, view)
 	if c.run() == nil {
 		line, service, err := r.findTask(c.task.GetId())
 		if err != nil {

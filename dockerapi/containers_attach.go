@@ -31,6 +31,10 @@ func (r engineRequest) attach() error {
 	if err != nil {
 		return err
 	}
+	keys, err := parseDetachKeys(r.query("detachKeys"))
+	if err != nil {
+		return err
+	}
 	idle := c.task == nil || c.task.GetStatus().GetState().Ended() || c.run().GetStopped()
 	if idle && c.run() == nil && r.flag("stream") {
 		return dockerError(http.StatusConflict, "container %s is not running, and a task of a service never starts again; use `docker logs`", c.id())
@@ -44,6 +48,9 @@ func (r engineRequest) attach() error {
 	defer r.server.attached.add(r.ID, c.id(), a)()
 	format := logFormat{raw: settings.GetTty(), stdout: r.flag("stdout"), stderr: r.flag("stderr")}
 	return r.hijack(format, func(to *console) {
+		if settings.GetTty() { // Other input is data, which may hold any bytes.
+			to.keys.keys = keys
+		}
 		if err := r.serveAttachment(to, c, a); err != nil {
 			to.report(frameError, err)
 		}

@@ -51,7 +51,11 @@ func (r engineRequest) createExec() error {
 	if err := start.Check(); err != nil {
 		return err
 	}
-	e := &exec{id: warden.NewID(), container: c.id(), start: start, size: newTerminal(consoleSize(asked.ConsoleSize)),
+	keys, err := parseDetachKeys(asked.DetachKeys)
+	if err != nil {
+		return err
+	}
+	e := &exec{id: warden.NewID(), container: c.id(), start: start, detachKeys: keys, size: newTerminal(consoleSize(asked.ConsoleSize)),
 		terminal: asked.Tty, stdout: asked.AttachStdout, stderr: asked.AttachStderr}
 	r.server.execs.add(r.ID, e)
 	return r.reply(http.StatusCreated, engine.ExecCreateResponse{ID: e.id})
@@ -108,6 +112,7 @@ func (r engineRequest) runExec(to *console, e *exec, size *api.TerminalSize) (*a
 	start := api.Shallow(e.start)
 	if e.terminal {
 		start.Terminal = cmp.Or(size, e.size.get(), &api.TerminalSize{Rows: 24, Columns: 80})
+		to.keys.keys = e.detachKeys // After these keys, the command runs on under this request.
 	}
 	call, err := api.OpenExec(to.ctx, r.Control.Exec, start, 0)
 	if err != nil {

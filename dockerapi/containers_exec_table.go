@@ -27,6 +27,7 @@ type exec struct {
 	start                    *api.ExecStart
 	terminal, stdout, stderr bool
 	size                     *terminal
+	detachKeys               []byte
 
 	// execs.mu guards the fields below.
 	progress execProgress

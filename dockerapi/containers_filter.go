@@ -13,6 +13,7 @@ import (
 
 	"warden"
 	"warden/dockerspec"
+	"warden/internal/imageref"
 )
 
 // containerFilter holds the filters of one list of containers.
@@ -112,8 +113,7 @@ func (f *containerFilter) matches(c *engine.Summary) bool {
 	return f.wanted.engineLabels("label", c.Labels) &&
 		f.wanted.equal("health", string(cmp.Or(c.Health, &engine.HealthSummary{Status: engine.NoHealthcheck}).Status)) &&
 		some("ancestor", func(image string) bool {
-			name, _, _ := strings.Cut(c.Image, "@")
-			return image == c.Image || image == c.ImageID || dockerspec.FamiliarImage(image) == dockerspec.FamiliarImage(name)
+			return image == c.Image || image == c.ImageID || dockerspec.FamiliarImage(image) == dockerspec.FamiliarImage(imageref.Unpinned(c.Image))
 		}) &&
 		some("volume", func(ref string) bool {
 			return slices.ContainsFunc(c.Mounts, func(m engine.MountPoint) bool {

@@ -3,6 +3,7 @@ package dockerapi
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"warden"
 	"warden/api"
@@ -101,5 +102,21 @@ func renameContainer(r engineRequest) error {
 	if c.run() == nil {
 		return errServiceTask(c, "rename", "create a service with the new name, and remove the old one")
 	}
-	return dockerError(http.StatusNotImplemented, "cannot rename container %s: it is a service, and the name of a service never changes; remove the container, and run it again with --name", c.name())
+	name := strings.TrimPrefix(r.query("name"), "/")
+	if err := warden.CheckNameAnyCase("container", name); err != nil {
+		return warden.Wrap("renaming container "+c.name(), err)
+	}
+	if name == c.name() {
+		return dockerError(http.StatusBadRequest, "Renaming a container with the same name as its current name")
+	}
+	_, err = r.changeContainer(r.ctx, c, func(_ *container, spec *api.ServiceSpec) bool {
+		spec.Name = name
+		return true
+	})
+	if r.taken(api.Kind_KIND_SERVICE, name, err) {
+		return r.errNameInUse(name)
+	} else if err != nil {
+		return err
+	}
+	return r.reply(http.StatusNoContent, nil)
 }

@@ -55,7 +55,7 @@ func (r engineRequest) containerSpec(op, name string, posted *dockercontainer.Cr
 	}
 	cluster := clusterOf{r.request}
 	spec, reasons, err := servicespec.Complete(r.ctx, spec,
-		servicespec.Options{ApplyVersion: opt.ApplyVersion, Images: cluster, Nodes: cluster})
+		servicespec.Options{ApplyVersion: opt.ApplyVersion, Images: pulledFirst{cluster}, Nodes: cluster})
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}

@@ -160,7 +160,6 @@ func TestContainerLife(t *testing.T) {
 		c.wait("idle", "")(0)
 		c.gets("POST /containers/idle/stop", http.StatusNotModified)
 		c.fails("POST /containers/idle/kill", nil, http.StatusConflict, "is not running")
-		c.fails("POST /containers/idle/rename?name=other", nil, http.StatusNotImplemented, "--name")
 		c.fails("POST /containers/idle/wait?condition=soon", nil, http.StatusBadRequest, "invalid condition")
 		c.fails("POST /containers/idle/stop?t=soon", nil, http.StatusBadRequest, "seconds")
 		c.fails("POST /containers/idle/kill?signal=SOON", nil, http.StatusBadRequest, "invalid signal")

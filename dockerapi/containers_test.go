@@ -112,8 +112,10 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 		if got := names(w.client, ""); got != "/safe/vault.1 /n1/web.1" {
 			t.Errorf("an admin's list = %q", got)
 		}
-		if got := names(vic.with("User-Agent", "Docker-Client/29.7.2 (linux)"), ""); got != "/n1/web.1 /web.1" {
-			t.Errorf("the list for docker 29 = %q, want a name without a slash, too", got)
+		for _, agent := range []string{"Docker-Client/29.7.2 (linux)", "compose/v5.6.0"} {
+			if got := names(vic.with("User-Agent", agent), ""); got != "/n1/web.1 /web.1" {
+				t.Errorf("the list for %s = %q, want a name without a slash, too", agent, got)
+			}
 		}
 		for _, filter := range []string{`{"status":["up"]}`, `{"exited":["x"]}`, `{"publish":["x"]}`, `{"is-task":["x"]}`} {
 			vic.fails("GET /containers/json"+withFilters(filter), nil, http.StatusBadRequest, "invalid filter")
@@ -165,6 +167,7 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 	t.Run("images", func(t *testing.T) {
 		for query, want := range map[string]string{
 			"": "[][] [example.test/a/web:1 web:latest][example.test/a/web@sha256:cc] ", withFilters(`{"reference":["w*"]}`): "[web:latest][] ", withFilters(`{"dangling":["true"]}`): "[][] ",
+			withFilters(`{"label":["com.docker.compose.project=shop"]}`): "",
 		} {
 			got := ""
 			for _, i := range ask[[]image.Summary](vic, "GET /images/json"+query, nil) {
@@ -202,7 +205,7 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 		info := ask[system.Info](vic, "GET /info", nil)
 		status := fmt.Sprint(info.SystemStatus)
 		for _, want := range []string{"[Strategy spread]", "[ n1 192.0.2.1]", "Status Healthy", "Reserved CPUs 0.5 / 4", "storage=ssd", "2 (0 Running, 0 Paused, 2 Stopped)"} {
-			if !strings.Contains(status, want) || strings.Contains(status, "safe") {
+			if !strings.Contains(status, want) || strings.Contains(status, " safe ") {
 				t.Errorf("SystemStatus = %s, want %q and no other zone", status, want)
 			}
 		}
@@ -225,8 +228,9 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 
 	t.Run("other endpoints say what to use", func(t *testing.T) {
 		for line, want := range map[string]string{
-			"POST /commit": "Dockerfile", "PUT /containers/n1/web.1/archive": "docker exec -i", "GET /containers/web.1/top": "ps", "POST /images/create": "docker run",
-			"POST /images/a/b/push": "Docker Engine", "POST /volumes/create": "wardenctl volume", "DELETE /volumes/n1/data": "wardenctl volume", "GET /plugins": "no plugins",
+			"POST /commit": "Dockerfile", "GET /containers/n1/web.1/export": "docker exec", "GET /containers/web.1/changes": "docker exec",
+			"POST /images/create":   "nodes pull",
+			"POST /images/a/b/push": "Docker Engine", "POST /volumes/prune": "docker volume", "GET /plugins": "no plugins",
 			"GET /containers/n1/web.1/attach/ws": "WebSocket", "DELETE /containers/n1/web.1/checkpoints/first": "docker run",
 		} {
 			w.fails(line, nil, http.StatusNotImplemented, want)

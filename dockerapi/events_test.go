@@ -45,7 +45,7 @@ func watchEvents(c *client, query string) (expect func(want string)) {
 
 func TestEventStream(t *testing.T) {
 	w := newWorld(t, workerIn("default", "w1"), operatorRecord("carol", "viewer:pci"))
-	all, carol := watchEvents(w.client, ""), watchEvents(w.operator("carol"), "")
+	all, carol := watchEvents(w.client, `filters={"scope":["swarm"]}`), watchEvents(w.operator("carol"), "")
 	networks := watchEvents(w.reader("task"), "filters="+url.QueryEscape(`{"type":{"network":true},"event":{"create":true}}`))
 	var past []string
 	step := func(want string, op *api.Operation) {
@@ -58,7 +58,7 @@ func TestEventStream(t *testing.T) {
 	current := func() *api.Service { return api.Clone(w.store.View().Service(web.Id)) }
 	step("service create map[name:web]", store.Put(web, 0))
 
-	// Neither a task nor the end of the service's creation is an event.
+	// Neither a task nor the end of the service's creation is an event of this scope.
 	storetest.Propose(t, w.store, store.Put(storetest.Task(current(), 1), 0))
 	storetest.Propose(t, w.store, storetest.Advance(current(), api.UpdateState_UPDATE_COMPLETED))
 	step("network create map[name:back]", store.Put(storetest.Network("back", "pci"), 0))
@@ -120,7 +120,8 @@ func TestCutStreamBreaksOff(t *testing.T) {
 }
 
 func TestEventFilters(t *testing.T) {
-	m := eventMessage(&api.Event{Kind: api.Kind_KIND_SERVICE, Id: "abc123", Name: "web", Action: "update", Changes: []*api.EventChange{{Name: "replicas", Before: "1", After: "2"}}})
+	m := swarmMessage(&api.Event{Kind: api.Kind_KIND_SERVICE, Id: "abc123", Name: "web", Action: "update",
+		Changes: []*api.EventChange{{Name: "replicas", Before: "1", After: "2"}}})
 	for _, c := range []struct {
 		f    filters
 		want bool

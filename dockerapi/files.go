@@ -41,7 +41,12 @@ var secretFiles = files{
 		wanted, found := dockerspec.ParseSecret(&spec, opt)
 		return wanted, spec.Labels, found, err
 	},
-	format: func(s *api.Secret, _ []byte) any { return dockerspec.FormatSecret(s) },
+	format: func(s *api.Secret, _ []byte) any {
+		return struct {
+			swarm.Secret
+			zonesField
+		}{dockerspec.FormatSecret(s), zonesField{s.GetZones()}}
+	},
 	create: api.ControlClient.CreateSecret, update: api.ControlClient.UpdateSecret, remove: api.ControlClient.RemoveSecret,
 }
 
@@ -53,7 +58,12 @@ var configFiles = files{
 		wanted, found := dockerspec.ParseConfig(&spec, opt)
 		return wanted, spec.Labels, found, err
 	},
-	format: func(c *api.Secret, data []byte) any { return dockerspec.FormatConfig(c, data) },
+	format: func(c *api.Secret, data []byte) any {
+		return struct {
+			swarm.Config
+			zonesField
+		}{dockerspec.FormatConfig(c, data), zonesField{c.GetZones()}}
+	},
 	create: api.ControlClient.CreateConfig, update: api.ControlClient.UpdateConfig, remove: api.ControlClient.RemoveConfig,
 }
 
@@ -83,7 +93,7 @@ func (f files) list(r *request) error {
 		s := f.record(line.Object)
 		missed.saw(s.Id, s.Name)
 		if s.Login == nil && wanted.prefix("id", s.Id) && wanted.prefix("name", s.Name) && wanted.equal("names", s.Name) &&
-			wanted.labels("label", dockerspec.FormatSecret(s).Spec.Labels) {
+			wanted.labels("label", dockerspec.FilterLabels(s)) {
 			shown = append(shown, f.format(s, nil))
 		}
 	}

@@ -85,7 +85,7 @@ func TestFilesObeyRoles(t *testing.T) {
 	ask[any](dana, "POST /configs/create", `{"Name":"own","Data":"eA=="}`)
 	dana.fails("GET /configs/hidden", nil, 404)
 	dana.fails("POST /configs/create", `{"Name":"x","Data":"eA==","Labels":{"warden.zones":"pci, default"}}`, 403)
-	if c := ask[swarm.Config](vic, "GET /configs/own", nil); c.Spec.Data != nil || c.Spec.Labels["warden.zones"] != "pci" {
+	if c := ask[swarm.Config](vic, "GET /configs/own", nil); c.Spec.Data != nil || zonesOf(vic, "/configs/own") != `"" [pci]` {
 		t.Errorf("a viewer reads %+v, want the zone pci and no value", c.Spec)
 	}
 	vic.fails("POST /configs/own/update?version=1", `{"Data":"eA=="}`, 403)

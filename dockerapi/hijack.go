@@ -45,6 +45,9 @@ type console struct {
 	// If feeds is true, the program needs the client's whole input. Libraries write that input and
 	// hang up at once, so the console then outlasts a client that has written anything.
 	feeds, hasWritten atomic.Bool
+	keys              keyWatch      // used by relay
+	detached          atomic.Bool   // see detach
+	lingers           time.Duration // how long the console outlasts a client that has detached
 }
 
 // hijack answers the request, and passes its connection to use as a console. It closes the
@@ -62,7 +65,7 @@ func (r *request) hijack(format logFormat, use func(*console)) error {
 	// A caller who loses access must not keep the connection by not reading from it.
 	defer context.AfterFunc(r.ctx, func() { conn.SetDeadline(time.Now().Add(probePeriod)) })()
 
-	c := &console{conn: conn, format: format, input: make(chan []byte)}
+	c := &console{conn: conn, format: format, input: make(chan []byte), lingers: r.server.timeouts.detached}
 	access := r.ctx
 	c.ctx, c.end = context.WithCancelCause(access)
 	defer c.end(nil)
@@ -111,7 +114,7 @@ func (c *console) read(from io.Reader) {
 			close(c.input)
 			return
 		} else if err != nil {
-			c.end(errClientGone)
+			c.lose()
 			return
 		}
 	}
@@ -128,7 +131,7 @@ func (c *console) probe() {
 	}
 	for warden.Sleep(c.ctx, probePeriod) {
 		if _, err := conn.Write(nil); err != nil && !(c.feeds.Load() && c.hasWritten.Load()) {
-			c.end(errClientGone)
+			c.lose()
 		}
 	}
 }
@@ -136,6 +139,9 @@ func (c *console) probe() {
 // send writes bytes as they are. It waits for a slow client without a limit, because clients take a
 // closed connection for the end of the output.
 func (c *console) send(b []byte) error {
+	if c.detached.Load() {
+		return nil
+	}
 	if c.quiet != nil {
 		<-c.quiet
 		c.quiet = nil
@@ -144,8 +150,7 @@ func (c *console) send(b []byte) error {
 		c.conn.SetWriteDeadline(time.Now().Add(probePeriod))
 	}
 	if _, err := c.conn.Write(b); err != nil {
-		c.end(errClientGone)
-		return errClientGone
+		return c.lose()
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package dockerapi
 import (
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -12,32 +13,12 @@ import (
 )
 
 // relay starts a call that the node has accepted, and passes input, terminal sizes and output on
-// until the program or command has ended. inputEnded is called when the client has no more input,
-// and reports whether the node is to close the standard input. If inputEnded is nil, the client's
-// input is dropped.
+// until the program or command has ended. inputEnded is called when the client has no more input
+// or has detached. It reports whether the node is to close the standard input, which a detach never
+// does. If inputEnded is nil, the client's input is dropped.
 func (c *console) relay(call *api.ExecCall, size *terminal, inputEnded func() bool) (*api.ExecExit, error) {
 	defer call.Close()
-	go func() { // ends with the call
-		input := c.input
-		for next := (&api.ExecInput{}); next == nil || call.Send(next); {
-			next = nil
-			select {
-			case <-call.Done():
-				return
-			case <-size.changed:
-				next = &api.ExecInput{Of: &api.ExecInput_Resize{Resize: size.get()}}
-			case data, more := <-input:
-				if !more {
-					input = nil
-				}
-				if inputEnded != nil && more {
-					next = &api.ExecInput{Of: &api.ExecInput_Stdin{Stdin: data}}
-				} else if inputEnded != nil && inputEnded() {
-					next = &api.ExecInput{Of: &api.ExecInput_StdinClosed{StdinClosed: true}}
-				}
-			}
-		}
-	}()
+	go c.feed(call, size, inputEnded) // ends with the call
 	for {
 		out, err := call.Recv()
 		if err != nil || out.GetExit() != nil {
@@ -48,6 +29,46 @@ func (c *console) relay(call *api.ExecCall, size *terminal, inputEnded func() bo
 		}
 		if err := c.write(frameStderr, out.GetStderr()); err != nil {
 			return nil, err
+		}
+	}
+}
+
+// feed is the part of relay that sends to the node.
+func (c *console) feed(call *api.ExecCall, size *terminal, inputEnded func() bool) {
+	send := func(data []byte) {
+		for chunk := range slices.Chunk(data, api.ExecChunkMax) {
+			call.Send(&api.ExecInput{Of: &api.ExecInput_Stdin{Stdin: chunk}})
+		}
+	}
+	call.Send(&api.ExecInput{})
+	for input := c.input; ; {
+		select {
+		case <-call.Done():
+			return
+		case <-size.changed:
+			call.Send(&api.ExecInput{Of: &api.ExecInput_Resize{Resize: size.get()}})
+		case data, more := <-input:
+			if !more {
+				input = nil
+			}
+			switch {
+			case inputEnded == nil:
+			case more:
+				data, detaches := c.keys.pass(data)
+				if detaches {
+					c.detach() // before the wait for the node, during which the client may hang up
+				}
+				send(data)
+				if detaches {
+					inputEnded()
+					inputEnded = nil
+				}
+			default:
+				send(c.keys.held)
+				if inputEnded() {
+					call.Send(&api.ExecInput{Of: &api.ExecInput_StdinClosed{StdinClosed: true}})
+				}
+			}
 		}
 	}
 }

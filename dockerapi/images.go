@@ -18,6 +18,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/imageref"
 )
 
 // Bounds of asking the nodes for their images.
@@ -27,17 +28,10 @@ const (
 	imageCallsFor = 20 * time.Second // for all nodes together
 )
 
-// clusterImage is an image that at least one node has.
-type clusterImage struct {
-	id            string
-	tags, digests []string
-	bytes         int64
-	nodes         []*api.Node
-}
-
-// clusterImages asks the ready nodes that the caller can see for their images. It fails only if
-// none answers. If some do not answer in time, missing is a sentence that names them.
-func (r engineRequest) clusterImages() (all []*clusterImage, missing string, err error) {
+// clusterImages returns the pinned images, and those of the ready nodes that the caller can see. It
+// fails only if no node answers. If some do not answer in time, missing is a sentence that names
+// them.
+func (r engineRequest) clusterImages(pins []string) (all []*clusterImage, missing string, err error) {
 	lines, err := r.all(api.Kind_KIND_NODE)
 	if err != nil {
 		return nil, "", err
@@ -48,7 +42,7 @@ func (r engineRequest) clusterImages() (all []*clusterImage, missing string, err
 		calls    sync.WaitGroup
 		slots    = make(chan struct{}, imageCallsMax)
 		mu       sync.Mutex // guards the variables below
-		images   = map[string]*clusterImage{}
+		images   = imageSet{}
 		answered bool
 		silent   []string
 		failure  error
@@ -74,9 +68,7 @@ func (r engineRequest) clusterImages() (all []*clusterImage, missing string, err
 					silent, failure = append(silent, dockerspec.NodeName(n.GetHostname())), cmp.Or(failure, err)
 				}
 				for _, found := range reply.GetImages() {
-					id := oneWord(found.GetId())
-					images[id] = cmp.Or(images[id], &clusterImage{id: id, tags: []string{}, digests: []string{}})
-					images[id].add(n, found)
+					images.of(oneWord(found.GetId())).add(n, found)
 				}
 			})
 		}
@@ -85,16 +77,11 @@ func (r engineRequest) clusterImages() (all []*clusterImage, missing string, err
 	if !answered && failure != nil {
 		return nil, "", failure
 	}
-	tags, err := r.pinnedTags()
-	if err != nil {
-		return nil, "", err
-	}
+	images = images.byDigest()
+	images.addPins(pins)
 	for _, i := range images {
 		slices.Sort(i.digests)
 		i.digests = slices.Compact(i.digests)
-		for _, digest := range i.digests {
-			i.tags = append(i.tags, tags[digest]...)
-		}
 		slices.Sort(i.tags)
 		i.tags = slices.Compact(i.tags)
 		slices.SortFunc(i.nodes, func(a, b *api.Node) int { return strings.Compare(a.GetHostname(), b.GetHostname()) })
@@ -113,52 +100,8 @@ func oneWord(text string) string { return blankEscapes.Replace(dockerspec.PlainT
 
 var blankEscapes = strings.NewReplacer("\n", `\n`, " ", `\x20`)
 
-// pinnedTags returns the tags that services have pinned, by REPOSITORY@DIGEST. Nodes pull such an
-// image by its digest, and do not know the tag.
-func (r engineRequest) pinnedTags() (map[string][]string, error) {
-	lines, err := r.all(api.Kind_KIND_SERVICE)
-	tags := map[string][]string{}
-	for _, line := range lines {
-		pinned := clusterImage{}
-		pinned.addName(line.GetObject().GetService().GetSpec().GetTask().GetImage())
-		for _, digest := range pinned.digests {
-			tags[digest] = append(tags[digest], pinned.tags...)
-		}
-	}
-	return tags, err
-}
-
-// add notes that a node has the image.
-func (i *clusterImage) add(n *api.Node, found *api.NodeImage) {
-	i.nodes, i.bytes = append(i.nodes, n), max(i.bytes, found.GetSizeBytes())
-	for _, name := range found.GetNames() {
-		i.addName(name)
-	}
-}
-
-// addName takes a name that may have both a tag and a digest, which Docker keeps apart.
-func (i *clusterImage) addName(name string) {
-	name, digest, pinned := strings.Cut(oneWord(name), "@")
-	tagged := dockerspec.FamiliarImage(name)
-	if !pinned || strings.Contains(path.Base(name), ":") {
-		i.tags = append(i.tags, tagged)
-	}
-	if pinned {
-		i.digests = append(i.digests, repositoryOf(tagged)+"@"+digest)
-	}
-}
-
-// repositoryOf returns the name of an image without its tag and its digest.
-func repositoryOf(name string) string {
-	name, _, _ = strings.Cut(name, "@")
-	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
-		return name[:colon]
-	}
-	return name
-}
-
 func listImages(r engineRequest) error {
-	wanted, err := r.filters("reference", "dangling", "node")
+	wanted, err := r.filters("reference", "dangling", "node", "label")
 	if err != nil {
 		return err
 	}
@@ -169,7 +112,16 @@ func listImages(r engineRequest) error {
 	if err != nil {
 		return err
 	}
-	images, missing, err := r.clusterImages()
+	// Nodes report no labels. Compose lists by label the images that it has built, and none is
+	// built here.
+	if len(wanted["label"]) > 0 {
+		return r.list().end()
+	}
+	pins, err := r.pins()
+	if err != nil {
+		return err
+	}
+	images, missing, err := r.clusterImages(pins)
 	if err != nil {
 		return err
 	}
@@ -180,13 +132,14 @@ func listImages(r engineRequest) error {
 	unwanted := func(name string) bool {
 		return len(wanted["reference"]) > 0 && !slices.ContainsFunc(wanted["reference"], func(pattern string) bool {
 			whole, _ := path.Match(pattern, name)
-			repository, _ := path.Match(pattern, repositoryOf(name))
+			repository, _ := path.Match(pattern, imageref.Repository(name))
 			return whole || repository
 		})
 	}
 	list := r.list()
 	for _, i := range images {
-		if !dangling(len(i.tags) == 0) || !slices.ContainsFunc(i.nodes, func(n *api.Node) bool { return wanted.node(n.GetId(), n.GetHostname()) }) {
+		onNode := slices.ContainsFunc(i.nodes, func(n *api.Node) bool { return wanted.node(n.GetId(), n.GetHostname()) })
+		if !dangling(len(i.tags) == 0) || len(wanted["node"]) > 0 && !onNode {
 			continue
 		}
 		// Nodes do not report when an image was built. Docker's clients show nothing for this time.
@@ -202,37 +155,44 @@ func listImages(r engineRequest) error {
 	return list.end()
 }
 
+// lookUpImage returns the image that ref names. If the nodes do not list the image, the error has
+// the status 404.
+func (r engineRequest) lookUpImage(ref string) (*clusterImage, error) {
+	pins, err := r.pins()
+	if err != nil {
+		return nil, err
+	}
+	images, missing, err := r.clusterImages(pins)
+	if err != nil { // With any other status, `docker inspect` would not try other kinds of objects.
+		missing = withHint(err)
+	}
+	if at := findImage(images, pins, ref); at >= 0 {
+		return images[at], nil
+	}
+	if missing != "" {
+		return nil, dockerError(http.StatusNotFound, "No such image: %s; %s", warden.Clip(ref), missing)
+	}
+	return nil, dockerError(http.StatusNotFound, "No such image: %s", warden.Clip(ref))
+}
+
 func inspectImage(r engineRequest) error {
 	ref := r.id()
 	if noun := r.swarmObject(ref); noun != "" {
 		return dockerError(http.StatusNotFound, "No such image: %s; a %s has this name, so name the image with its tag", warden.Clip(ref), noun)
 	}
-	images, missing, err := r.clusterImages()
-	if err != nil { // With any other status, `docker inspect` would not try other kinds of objects.
-		return dockerError(http.StatusNotFound, "No such image: %s; %s", warden.Clip(ref), withHint(err))
+	i, err := r.lookUpImage(ref)
+	if err != nil {
+		return err
 	}
-	name, digest, pinned := strings.Cut(ref, "@")
-	name = dockerspec.FamiliarImage(name)
-	prefix := strings.TrimPrefix(ref, "sha256:")
-	at := slices.IndexFunc(images, func(i *clusterImage) bool {
-		return pinned && slices.Contains(i.digests, repositoryOf(name)+"@"+digest) || !pinned && slices.Contains(i.tags, name)
-	})
-	if at < 0 && len(prefix) >= taskPrefixMin {
-		at = slices.IndexFunc(images, func(i *clusterImage) bool { return strings.HasPrefix(strings.TrimPrefix(i.id, "sha256:"), prefix) })
-	}
-	if at < 0 && missing != "" {
-		return dockerError(http.StatusNotFound, "No such image: %s; %s", warden.Clip(ref), missing)
-	} else if at < 0 {
-		return dockerError(http.StatusNotFound, "No such image: %s", warden.Clip(ref))
-	}
-	i := images[at]
 	shown := struct {
 		image.InspectResponse
-		Config struct{} // Clients expect the object, but nodes do not report its settings.
-		Nodes  []string
-	}{InspectResponse: image.InspectResponse{ID: i.id, RepoTags: i.tags, RepoDigests: i.digests, Size: i.bytes, Os: "linux", Architecture: i.nodes[0].GetDescription().GetArch()}}
+		// Clients expect these objects, but nodes do not report their settings.
+		Config, ContainerConfig struct{}
+		Nodes                   []string
+	}{InspectResponse: image.InspectResponse{ID: i.id, RepoTags: i.tags, RepoDigests: i.digests, Size: i.bytes, Os: "linux"}}
 	for _, n := range i.nodes {
 		shown.Nodes = append(shown.Nodes, dockerspec.NodeName(n.GetHostname()))
+		shown.Architecture = cmp.Or(shown.Architecture, n.GetDescription().GetArch())
 	}
 	return r.reply(http.StatusOK, shown)
 }

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 const patience = 2 * time.Minute
 
 // endless keeps a stalled machine from running into the timeouts of a server.
-var endless = timeouts{time.Hour, time.Hour, time.Hour, time.Hour, time.Hour, time.Hour}
+var endless = timeouts{time.Hour, time.Hour, time.Hour, time.Hour, time.Hour, time.Hour, time.Hour}
 
 // world is a Server in front of a leading manager's control.Server, with a real store. Its zones
 // are default and pci. No daemon runs, so cluster stands in for the nodes.
@@ -119,10 +119,12 @@ func operatorRecord(name string, grants ...string) *api.Operator {
 }
 
 // operator returns a client of the operator whose operatorRecord the world holds.
-func (w *world) operator(name string) *client {
+func (w *world) operator(name string) *client { return w.as(w.callerOf(name)) }
+
+func (w *world) callerOf(name string) *Caller {
 	conn := &inproc.Conn{}
 	api.RegisterControlServer(conn, w.control.As(&api.Actor{Kind: "operator", Name: name, Id: operatorRecord(name).Id, KeyId: "key"}))
-	return w.as(OperatorCaller("operator:"+name, conn))
+	return OperatorCaller("operator:"+name, conn)
 }
 
 // reader returns a client of the read-only API, which sees what the local user sees.
@@ -212,6 +214,8 @@ func (c *cluster) NodeStates(ids []string) (states []*api.NodeState) {
 func (c *cluster) RelayLogs(ctx context.Context, _ string, r *api.LogsRequest, send func(*api.LogChunk) error) error {
 	return c.logs(ctx, r, send)
 }
+
+func (*cluster) DeleteVolume(context.Context, string, string) error { return nil }
 
 func (*cluster) AwaitManagers(context.Context, uint64) []string { return nil }
 func (*cluster) CanRemoveManager(string) error                  { return nil }

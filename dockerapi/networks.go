@@ -22,6 +22,8 @@ var networkRoutes = []route{
 	{pattern: "POST /networks/create", handle: createNetwork},
 	{pattern: "DELETE /networks/{id}", handle: removeNetwork, call: api.Control_RemoveNetwork_FullMethodName},
 	{pattern: "POST /networks/prune", handle: pruneNetworks},
+	{pattern: "POST /networks/{id}/connect", handle: onEngine(connectContainer), call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /networks/{id}/disconnect", handle: onEngine(disconnectContainer), call: api.Control_UpdateService_FullMethodName},
 }
 
 func listNetworks(r *request) error {
@@ -37,15 +39,15 @@ func listNetworks(r *request) error {
 	if err != nil {
 		return err
 	}
-	shown := []network.Network{dockerspec.HostNetwork()}
+	shown := []shownNetwork{{Network: dockerspec.HostNetwork()}}
 	for _, line := range lines {
-		shown = append(shown, dockerspec.FormatNetwork(line.Object.GetNetwork()))
+		shown = append(shown, showNetwork(line.Object.GetNetwork()))
 	}
-	return r.reply(http.StatusOK, slices.DeleteFunc(shown, func(n network.Network) bool { return !fits(n) }))
+	return r.reply(http.StatusOK, slices.DeleteFunc(shown, func(n shownNetwork) bool { return !fits(n) }))
 }
 
 // networkFilter returns a function that reports whether a network matches the filters.
-func networkFilter(r *request, wanted filters) (func(network.Network) bool, error) {
+func networkFilter(r *request, wanted filters) (func(shownNetwork) bool, error) {
 	for _, kind := range wanted["type"] {
 		if kind != "builtin" && kind != "custom" {
 			return nil, dockerError(http.StatusBadRequest, "invalid filter: 'type'='%s'", warden.Clip(kind))
@@ -67,13 +69,13 @@ func networkFilter(r *request, wanted filters) (func(network.Network) bool, erro
 		return nil, err
 	}
 	name, err := patterns(wanted["name"])
-	return func(n network.Network) bool {
+	return func(n shownNetwork) bool {
 		kind := "custom"
 		if n.ID == dockerspec.HostNetworkID {
 			kind = "builtin"
 		}
 		return id(n.ID) && name(n.Name) && wanted.equal("driver", n.Driver) && wanted.equal("scope", n.Scope) && wanted.equal("type", kind) &&
-			wanted.engineLabels("label", n.Labels) && (used == nil || used[n.ID] != dangling)
+			wanted.engineLabels("label", n.filterLabels) && (used == nil || used[n.ID] != dangling)
 	}, err
 }
 
@@ -91,15 +93,15 @@ func usedNetworks(r *request) (map[string]bool, error) {
 }
 
 // findNetwork returns the network that the request's path names.
-func findNetwork(r *request) (network.Network, error) {
-	host := dockerspec.HostNetwork()
+func findNetwork(r *request) (shownNetwork, error) {
+	host := shownNetwork{Network: dockerspec.HostNetwork()}
 	line, err := r.find(api.Kind_KIND_NETWORK, r.id())
 	// The host's network has no record. Its ID begins with its name, so one test covers both.
 	if e, ok := errors.AsType[*exactError](err); r.id() == host.Name && err == nil ||
 		ok && e.status == http.StatusNotFound && len(r.id()) >= len(host.Name) && strings.HasPrefix(host.ID, r.id()) {
 		return host, nil
 	}
-	return dockerspec.FormatNetwork(line.GetObject().GetNetwork()), err
+	return showNetwork(line.GetObject().GetNetwork()), err
 }
 
 func inspectNetwork(r *request) error {
@@ -114,7 +116,10 @@ func inspectNetwork(r *request) error {
 	default:
 		return errNotFound(api.Kind_KIND_NETWORK, r.id())
 	}
-	shown := network.Inspect{Network: n, Containers: map[string]network.EndpointResource{}}
+	shown := struct {
+		network.Inspect
+		zonesField
+	}{network.Inspect{Network: n.Network, Containers: map[string]network.EndpointResource{}}, n.zonesField}
 	if r.flag("verbose") {
 		if shown.Services, err = networkMembers(r, n.ID); err != nil {
 			return err

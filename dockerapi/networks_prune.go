@@ -9,7 +9,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/dockerspec"
 )
 
 // pruneNetworks removes the matching networks that no service uses. It skips the networks
@@ -30,8 +29,8 @@ func pruneNetworks(r *request) error {
 	report := network.PruneReport{NetworksDeleted: []string{}}
 	var denied error
 	for _, line := range lines {
-		n := dockerspec.FormatNetwork(line.Object.GetNetwork())
-		if used[n.ID] || !selects(n.Created, n.Labels) {
+		n := showNetwork(line.Object.GetNetwork())
+		if used[n.ID] || !selects(n.Created, n.filterLabels) {
 			continue
 		}
 		_, err := r.Control.RemoveNetwork(r.ctx, &api.ReferenceRequest{Reference: n.ID})

@@ -77,7 +77,7 @@ func TestNetworks(t *testing.T) {
 
 func TestNetworksThatAreRefused(t *testing.T) {
 	w := newWorld(t)
-	w.fails("POST /networks/create", `{"Name":"n","Driver":"bridge","Scope":"local","EnableIPv4":false,"EnableIPv6":true,"Ingress":true,"ConfigOnly":true,
+	w.fails("POST /networks/create", `{"Name":"n","Driver":"macvlan","Scope":"local","EnableIPv4":false,"EnableIPv6":true,"Ingress":true,"ConfigOnly":true,
 		"ConfigFrom":{"Network":"x"},"Options":{"parent":"eth0"},"IPAM":{"Driver":"dhcp","Options":{"a":"b"},"Config":[{"Subnet":"10.9.0.0/24"},
 		{"Subnet":"10.8.0.0/24","Gateway":"10.8.0.1","IPRange":"10.8.0.0/25","AuxiliaryAddresses":{"a":"10.8.0.2"}}]}}`, 400,
 		"Driver: ", "Scope: ", "EnableIPv4: ", "EnableIPv6: ", "Ingress: ", "ConfigOnly: ", "ConfigFrom: ", `option "parent"`, "IPAM.Driver: ", "IPAM.Options: ",

@@ -128,7 +128,7 @@ func checkBodyShape(body []byte) error {
 }
 
 // unknownFields appends the paths of the fields that a decoded value has and the type t lacks. It
-// skips empty fields, and stops after a few.
+// skips empty and stray fields, and stops after a few.
 func unknownFields(found []string, path string, value any, t reflect.Type) []string {
 	const shownMax = 8
 	for t.Kind() == reflect.Pointer {
@@ -151,7 +151,7 @@ func unknownFields(found []string, path string, value any, t reflect.Type) []str
 			case reflect.Struct:
 				if field := fieldsOf(t)[strings.ToLower(key)]; field != nil {
 					found = unknownFields(found, at, value[key], field)
-				} else if !isEmptyJSON(value[key]) && len(found) < shownMax {
+				} else if !isEmptyJSON(value[key]) && len(found) < shownMax && !isStray(t, key) {
 					found = append(found, at)
 				}
 			}

@@ -21,19 +21,15 @@ var engineAdvice = map[string]string{
 	"build": adviceBuilds, "session": adviceBuilds, "grpc": adviceBuilds,
 	"commit":             "describe the image in a Dockerfile, and " + adviceBuilds,
 	"containers":         "use `docker run`, `ps`, `inspect`, `logs`, `exec`, `stop`, `kill`, `wait` or `rm`",
-	"containers/archive": "copy files with `docker exec -i NAME tar`, or pass them as configs, secrets or volumes",
 	"containers/export":  "read the files with `docker exec NAME tar -c PATH`",
 	"containers/changes": "look at the files with `docker exec`",
-	"containers/top":     "use `docker exec NAME ps`",
 	"containers/pause":   "use `docker stop`, or `docker kill --signal STOP`",
 	"containers/unpause": "use `docker start`, or `docker kill --signal CONT`",
-	"containers/rename":  "remove the container, and run it again with another --name",
 	"containers/update":  "remove the container, and run it again with the new settings",
 	"containers/ws":      "attach without a WebSocket, as `docker attach` does",
 	"exec":               "use `docker exec`",
 	"images":             "nodes pull images themselves, and `wardenctl image prune` removes them; " + adviceBuilds,
-	"images/create":      "each node pulls an image when a task needs it, so use `docker run` or `docker service create`",
-	"volumes":            "a volume is created when a container first names it; otherwise use `wardenctl volume create` and `wardenctl volume rm`",
+	"volumes":            "use `docker volume create`, `ls`, `inspect` or `rm`",
 	"plugins":            "Warden has no plugins; the driver local mounts NFS and CIFS, and the log drivers are journald and syslog",
 	"system":             "see `docker images` and `docker volume ls`",
 }
@@ -43,11 +39,8 @@ var engineAdvice = map[string]string{
 // a call, it is the most similar one that a cluster offers. The other unsupported endpoints need no
 // route.
 var unsupportedRoutes = []route{
-	{pattern: "GET /containers/{id}/archive", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
-	{pattern: "PUT /containers/{id}/archive", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
 	{pattern: "GET /containers/{id}/export", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
 	{pattern: "GET /containers/{id}/changes", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
-	{pattern: "GET /containers/{id}/top", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
 	{pattern: "GET /containers/{id}/attach/ws", handle: refuseOnContainer, call: api.Control_Attach_FullMethodName},
 	{pattern: "POST /containers/{id}/pause", handle: refuseOnContainer, call: api.Control_SignalTask_FullMethodName},
 	{pattern: "POST /containers/{id}/unpause", handle: refuseOnContainer, call: api.Control_SignalTask_FullMethodName},
@@ -57,11 +50,7 @@ var unsupportedRoutes = []route{
 	{pattern: "DELETE /containers/{id}/checkpoints/{name}", handle: refuseOnContainer, call: api.Control_UpdateService_FullMethodName},
 	{pattern: "POST /commit", handle: refuseCommit, call: api.Control_Exec_FullMethodName},
 	{pattern: "POST /build", handle: refuseBuild},
-	{pattern: "POST /volumes/create", handle: refuseNewVolume, call: api.Control_CreateVolume_FullMethodName},
 	{pattern: "PUT /volumes/{id}", handle: refuseOnVolume},
-	{pattern: "DELETE /volumes/{id}", handle: refuseOnVolume, call: api.Control_RemoveVolume_FullMethodName},
-	{pattern: "POST /networks/{id}/connect", handle: refuseConnect, call: api.Control_UpdateService_FullMethodName},
-	{pattern: "POST /networks/{id}/disconnect", handle: refuseConnect, call: api.Control_UpdateService_FullMethodName},
 }
 
 func refuseOnContainer(r *request) error {
@@ -86,24 +75,6 @@ func refuseBuild(r *request) error {
 func refuseOnVolume(r *request) error {
 	r.reportMisses(api.Kind_KIND_VOLUME, []string{r.id()})
 	return r.unsupported()
-}
-
-// refuseNewVolume looks the name up for the audit log. On an engine, this request returns an
-// existing volume of that name, so it counts as an attempt on that volume.
-func refuseNewVolume(r *request) error {
-	var body struct{ Name string }
-	_ = r.decode(&body) // Unknown fields cause an error, but the name is still decoded.
-	r.reportMisses(api.Kind_KIND_VOLUME, []string{body.Name})
-	return r.unsupported()
-}
-
-func refuseConnect(r *request) error {
-	var body struct{ Container string }
-	_ = r.decode(&body) // as in refuseNewVolume
-	r.reportMisses(api.Kind_KIND_NETWORK, []string{r.id()})
-	r.reportContainer(body.Container)
-	return dockerError(http.StatusNotImplemented,
-		"only the tasks of services join networks; use `docker service update --network-add` or `--network-rm`")
 }
 
 // refuseSession accepts the session of a build with BuildKit, and ends it at once. The docker

@@ -39,6 +39,7 @@ type Server struct {
 
 	kept  keptSecrets // new join tokens and unlock keys
 	shown shownSpecs  // for updates of nodes and the cluster
+	pulls pulls
 
 	attached attachments
 	execs    execs

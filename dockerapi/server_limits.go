@@ -32,9 +32,11 @@ type timeouts struct {
 	stream       time.Duration // the same for logs and events, which may go to a pager
 	idle         time.Duration // between two requests
 	queue        time.Duration // to end one of its requests or connections when a new one waits
+	detached     time.Duration // for a command to end after its client has detached
 }
 
-var defaultTimeouts = timeouts{header: 10 * time.Second, body: 30 * time.Second, write: 30 * time.Second, stream: 5 * time.Minute, idle: 2 * time.Minute, queue: 30 * time.Second}
+var defaultTimeouts = timeouts{header: 10 * time.Second, body: 30 * time.Second, write: 30 * time.Second, stream: 5 * time.Minute,
+	idle: 2 * time.Minute, queue: 30 * time.Second, detached: time.Hour}
 
 // holding is a kind of resource that a caller occupies for a while.
 type holding int

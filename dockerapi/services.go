@@ -26,7 +26,7 @@ func listServices(r *request) error {
 		return err
 	}
 	status := r.version >= listsHaveStatus && r.flag("status")
-	list, missed := r.list(), missesOf(wanted)
+	list, missed, hide := r.list(), missesOf(wanted), newZoneHider(r)
 	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE}) {
 		if err != nil {
 			return err
@@ -41,6 +41,7 @@ func listServices(r *request) error {
 		if err != nil {
 			return err
 		}
+		hide.inService(&shown, s)
 		if status {
 			shown.ServiceStatus = dockerspec.FormatServiceStatus(line)
 		}
@@ -52,7 +53,7 @@ func listServices(r *request) error {
 	return list.end()
 }
 
-// shownLabels returns the labels that a client sees on a service, among them the one for its zone.
+// shownLabels returns the labels that a filter sees on a service, among them the one for its zone.
 func shownLabels(s *api.Service) map[string]string {
 	return dockerspec.FormatServiceSpec(s.GetSpec(), false).Labels
 }
@@ -66,6 +67,7 @@ func inspectService(r *request) error {
 	if err != nil {
 		return err
 	}
+	newZoneHider(r).inService(&shown, line.GetObject().GetService())
 	return r.reply(http.StatusOK, forVersion(shown, r.version))
 }
 
@@ -73,7 +75,11 @@ func inspectService(r *request) error {
 // the state of its update. The read-only API skips that step, as its clients wait for no update.
 func (r *request) formatService(line *api.Line, defaults bool) (swarm.Service, error) {
 	shown := dockerspec.FormatService(line, defaults)
-	if r.Control == nil || !dockerspec.MayFailUnnoticed(line, shown.UpdateStatus) {
+	if r.Control == nil { // A task's view has no earlier specs, and nothing may stand in for them.
+		shown.PreviousSpec = nil
+		return shown, nil
+	}
+	if !dockerspec.MayFailUnnoticed(line, shown.UpdateStatus) {
 		return shown, nil
 	}
 	tasks, err := r.serviceTasks(shown.ID)

@@ -13,7 +13,7 @@ import (
 // to whoever has taken the stack's name. The call only warns if the service's author is unknown.
 func (r *request) checkAuthor(current *api.Service, posted *wireSpec) (warnings []string, err error) {
 	name, zone := current.GetSpec().GetName(), current.GetSpec().GetTask().GetZone()
-	// A spec that the client has read from this API has the label, unless its zone is the default.
+	// A spec that was read has the label, unless its zone is the default or the caller's own.
 	if r.zone() != "" || posted.Labels[dockerspec.ZoneLabel] != "" || zone == warden.DefaultZone || current.GetAuthor() == api.LocalAuthor {
 		return nil, nil
 	}

@@ -95,8 +95,8 @@ func (r *request) replaceSpec(current *api.Service, version uint64, posted *wire
 	case current.GetSpec().GetRun().GetStopped():
 		return nil, dockerError(http.StatusConflict, "service %[1]s is a container that is stopped; run `docker start %[1]s`, or change its settings with `wardenctl service update %[1]s`", name)
 	}
-	// A spec that was read has the label, unless its zone is the default. A spec without the label
-	// comes from a file, and its environment must not reach a zone that the client has not meant.
+	// A spec that was read has the label, unless its zone is the default or the caller's own. Any
+	// other spec comes from a file, and its environment must not reach a zone that was not meant.
 	if zone := current.GetSpec().GetTask().GetZone(); r.zone() != "" && r.zone() != zone && zone != warden.DefaultZone && posted.Labels[dockerspec.ZoneLabel] == "" {
 		return nil, warden.Hint(warden.Errorf(warden.CodeWrongZone, "updating service "+name, "the header %s names zone %s, but the service is in zone %s", zoneHeader, warden.Clip(r.zone()), zone),
 			"set the label "+dockerspec.ZoneLabel+"="+zone+" to keep the service there, or set that label to another zone to move the service")
@@ -109,7 +109,8 @@ func (r *request) replaceSpec(current *api.Service, version uint64, posted *wire
 	if err != nil {
 		return nil, err
 	}
-	reply, err := r.Control.UpdateService(r.ctx, &api.UpdateServiceRequest{Reference: current.GetId(), Version: version, Spec: spec})
+	reply, err := r.Control.UpdateService(r.ctx,
+		&api.UpdateServiceRequest{Reference: current.GetId(), Version: version, Spec: spec, NoteRepost: true})
 	return plainTexts(doubts, warnings, reply.GetWarnings()), err
 }
 
@@ -158,11 +159,15 @@ func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceS
 	if err != nil {
 		return nil, nil, err
 	}
-	spec, found := dockerspec.ParseService(posted.fromVersion(r.version, current), current, opt)
+	asked := posted.fromVersion(r.version, current)
+	if c := asked.TaskTemplate.ContainerSpec; c != nil && c.Image == sentHostImage {
+		c.Image = warden.HostImage
+	}
+	spec, found := dockerspec.ParseService(asked, current, opt)
 	if err := r.refuseSettings(found, op, posted.Name, spec, opt); err != nil {
 		return nil, nil, err
 	}
-	complete := servicespec.Options{ApplyVersion: opt.ApplyVersion, Current: current, Nodes: clusterOf{r}}
+	complete := servicespec.Options{ApplyVersion: opt.ApplyVersion, Current: current, Nodes: clusterOf{r}, EarlyPeers: true}
 	// Later clients pin the image themselves, unless their user has turned that off.
 	if r.version < clientsPinImages && spec.GetTask().GetImage() != current.GetTask().GetImage() {
 		complete.Images = clusterOf{r}

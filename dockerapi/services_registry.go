@@ -1,7 +1,6 @@
 package dockerapi
 
 import (
-	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/imageref"
 	"warden/taskspec"
 )
 
@@ -23,24 +23,13 @@ func inspectDistribution(r *request) error {
 	if !ok {
 		return errNoPage
 	}
-	if taskspec.Registry(image) == "" || image == warden.HostImage+":latest" || !warden.Printable(image) {
-		return dockerError(http.StatusBadRequest, "invalid reference format: %s is not an image of a registry", warden.Clip(image))
-	}
-	opt, err := r.options()
-	if err != nil {
-		return err
-	}
-	opt.Zone = cmp.Or(opt.Zone, warden.DefaultZone)
-	reply, err := r.Control.ResolveImage(r.ctx, &api.ResolveImageRequest{Image: image, Zone: opt.Zone})
-	if err != nil {
-		return err
-	}
-	_, digest, pinned := strings.Cut(reply.Image, "@")
-	switch {
-	case reply.Warning != "":
-		return dockerError(http.StatusInternalServerError, "looking up image %s: %s", warden.Clip(image), reply.Warning)
-	case !pinned:
-		return dockerError(http.StatusForbidden, "looking up image %s: zone %s does not exist or does not allow the image; name another zone in the header %s", warden.Clip(image), opt.Zone, zoneHeader)
+	reply := &api.ResolveImageReply{}
+	// After an error, clients would warn that nodes may run different versions of the image.
+	if image != sentHostImage {
+		var err error
+		if reply, err = r.resolveImage(image); err != nil {
+			return err
+		}
 	}
 	platforms := []ocispec.Platform{}
 	for _, name := range reply.Platforms {
@@ -50,7 +39,33 @@ func inspectDistribution(r *request) error {
 		platforms = append(platforms, p)
 	}
 	// The manager does not report the manifest's media type and size.
-	return r.reply(http.StatusOK, map[string]any{"Descriptor": map[string]string{"digest": digest}, "Platforms": platforms})
+	return r.reply(http.StatusOK, map[string]any{"Descriptor": map[string]string{"digest": imageref.Digest(reply.Image)}, "Platforms": platforms})
+}
+
+// sentHostImage is warden.HostImage as Docker's clients send it for a service.
+const sentHostImage = warden.HostImage + ":latest"
+
+// resolveImage pins an image to the digest that its tag has now, if the request's zone allows the
+// image.
+func (r *request) resolveImage(image string) (*api.ResolveImageReply, error) {
+	if taskspec.Registry(image) == "" || image == sentHostImage || !warden.Printable(image) {
+		return nil, dockerError(http.StatusBadRequest, "invalid reference format: %s is not an image of a registry", warden.Clip(image))
+	}
+	zone, err := r.ownZone()
+	if err != nil {
+		return nil, err
+	}
+	reply, err := r.Control.ResolveImage(r.ctx, &api.ResolveImageRequest{Image: image, Zone: zone})
+	switch {
+	case err != nil:
+		return nil, err
+	case reply.Warning != "":
+		return nil, dockerError(http.StatusInternalServerError, "looking up image %s: %s", warden.Clip(image), reply.Warning)
+	case imageref.Digest(reply.Image) == "":
+		return nil, dockerError(http.StatusForbidden, "looking up image %s: zone %s does not exist or does not allow the image; "+
+			"name another zone in the header %s", warden.Clip(image), zone, zoneHeader)
+	}
+	return reply, nil
 }
 
 // declineLogin answers `docker login`. It succeeds, because scripts log in before they deploy, and

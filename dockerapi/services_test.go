@@ -329,7 +329,7 @@ func TestRegistriesGetOnlyTheClustersLogin(t *testing.T) {
 		t.Errorf("GET /distribution = %+v, want the digest and two platforms", got)
 	}
 	w.fails("GET /distribution/127.0.0.1:5999/lost/json", nil, http.StatusInternalServerError, "no such image")
-	w.fails("GET /distribution/host:latest/json", nil, http.StatusBadRequest, "not an image of a registry")
+	w.fails("GET /distribution/host/json", nil, http.StatusBadRequest, "not an image of a registry")
 
 	warns := func(c *client) bool {
 		warnings := ask[swarm.ServiceCreateResponse](c, "POST /services/create", webSpec("")).Warnings

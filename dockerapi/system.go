@@ -100,19 +100,19 @@ func showVersion(r *request) error {
 	if err != nil {
 		return err
 	}
-	arch := h.GetDescription().GetArch()
-	if arch == "" && h.control { // runtime.GOARCH may be that of an operator's own machine.
-		arch = r.ownNode(ctx, h).GetDescription().GetArch()
+	d := h.GetDescription()
+	if d.GetArch() == "" && h.control { // runtime.GOARCH may be that of an operator's own machine.
+		d = r.ownNode(ctx, h).GetDescription()
 	}
 	v := system.VersionResponse{
 		Platform: system.PlatformInfo{Name: "Warden"}, Version: cmp.Or(h.GetVersion(), r.server.cfg.Version),
 		APIVersion: "1." + strconv.Itoa(versionMax), MinAPIVersion: "1." + strconv.Itoa(versionMin),
-		Os: "linux", Arch: cmp.Or(arch, runtime.GOARCH), GoVersion: runtime.Version(),
+		Os: "linux", Arch: cmp.Or(d.GetArch(), runtime.GOARCH), GoVersion: runtime.Version(), KernelVersion: r.kernelVersion(d),
 	}
 	// Clients look for the component by this name.
 	v.Components = []system.ComponentVersion{{Name: "Engine", Version: v.Version, Details: map[string]string{
 		"ApiVersion": v.APIVersion, "MinAPIVersion": v.MinAPIVersion, "GoVersion": v.GoVersion, "Os": v.Os, "Arch": v.Arch, "Experimental": "false",
-		"GitCommit": "", "BuildTime": "", "KernelVersion": "",
+		"GitCommit": "", "BuildTime": "", "KernelVersion": v.KernelVersion,
 	}}}
 	return r.reply(http.StatusOK, v)
 }

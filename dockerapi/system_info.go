@@ -45,6 +45,7 @@ func showInfo(r *request) error {
 		LoggingDriver: "local", DefaultRuntime: cmp.Or(h.GetExecutor(), d.GetExecutor()),
 		Labels: []string{}, DriverStatus: [][2]string{}, SecurityOptions: []string{}, CDISpecDirs: []string{},
 	}
+	info.KernelVersion = r.kernelVersion(d)
 	for _, name := range slices.Sorted(maps.Keys(d.GetEngineLabels())) {
 		info.Labels = append(info.Labels, name+"="+d.GetEngineLabels()[name])
 	}
@@ -74,6 +75,15 @@ func showInfo(r *request) error {
 		info.Warnings = []string{"NOTE: this is a Warden cluster, and not a single Docker Engine"}
 	}
 	return r.reply(http.StatusOK, info)
+}
+
+// kernelVersion returns the release of a node's kernel. A task does not get it, because the release
+// tells an intruder which flaws the node has.
+func (r *request) kernelVersion(d *api.NodeDescription) string {
+	if r.Control == nil {
+		return ""
+	}
+	return d.GetKernelVersion()
 }
 
 // withHint returns the text of an error together with its hint.

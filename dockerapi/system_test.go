@@ -39,6 +39,7 @@ func TestInfoOfOperators(t *testing.T) {
 
 func TestInfoOfATask(t *testing.T) {
 	web := workerIn("default", "web")
+	web.Description.KernelVersion = "6.1-private"
 	w := newWorld(t, web)
 	c := w.as(&Caller{ID: "task", Source: OperatorCaller("", w.conn).Source, Self: func() *api.InfoReply {
 		return &api.InfoReply{NodeId: web.Id, ClusterId: "c1", Role: api.Role_ROLE_WORKER, Hostname: "web", Description: web.Description,
@@ -48,8 +49,10 @@ func TestInfoOfATask(t *testing.T) {
 	if s := info.Swarm; s.NodeID != web.Id || s.NodeAddr != web.Ip || !s.ControlAvailable || s.Cluster.ID != "c1" || info.Name != "web" || info.NCPU != 4 || info.Containers != 0 {
 		t.Errorf("info = %+v", info)
 	}
-	if _, body := c.call("GET /info", nil); strings.Contains(string(body), "private") {
-		t.Errorf("info shows more of the node than a task may know: %s", body)
+	for _, line := range []string{"GET /info", "GET /version"} {
+		if _, body := c.call(line, nil); strings.Contains(string(body), "private") {
+			t.Errorf("%s shows more of the node than a task may know: %s", line, body)
+		}
 	}
 	for _, c := range []*client{c, w.reader("a task without Self")} {
 		if v := ask[system.VersionResponse](c, "GET /version", nil); v.APIVersion != "1.51" || v.MinAPIVersion != "1.24" || v.Version != "test" || v.Arch == "" {

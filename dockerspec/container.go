@@ -35,7 +35,7 @@ const (
 	consolePath       = "HostConfig.ConsoleSize"
 	attachPath        = "Config.Attach" // the letters i, o and e for the three streams
 	exposedPath       = "Config.ExposedPorts"
-	unpinnedPath      = "Config.Image" // The client has named no digest.
+	unpinnedPath      = "Config.Image" // the image as it was typed, if it had no digest
 	unlessStoppedPath = "HostConfig.RestartPolicy.Name"
 )
 
@@ -47,7 +47,7 @@ const (
 // `docker run` and for `docker service create`. The findings name the flags of `docker run`.
 func ParseContainer(name string, req *container.CreateRequest, opt ContainerOptions) (*api.ServiceSpec, Findings) {
 	c, h := cmp.Or(req.Config, &container.Config{}), cmp.Or(req.HostConfig, &container.HostConfig{})
-	p := &containerParser{serviceParser: serviceParser{spec: &api.ServiceSpec{}}, asked: opt, config: c, host: h}
+	p := &containerParser{serviceParser: serviceParser{opt: opt.Options, spec: &api.ServiceSpec{}}, asked: opt, config: c, host: h}
 	p.service.TaskTemplate = swarm.TaskSpec{Placement: &swarm.Placement{}, ContainerSpec: &swarm.ContainerSpec{
 		Image: c.Image, Hostname: c.Hostname, Dir: c.WorkingDir, User: c.User, Groups: h.GroupAdd, Init: h.Init, StopSignal: c.StopSignal, TTY: c.Tty,
 		ReadOnly: h.ReadonlyRootfs, Healthcheck: c.Healthcheck, Isolation: h.Isolation, Sysctls: h.Sysctls, CapabilityAdd: h.CapAdd, CapabilityDrop: h.CapDrop,
@@ -80,6 +80,9 @@ func ParseContainer(name string, req *container.CreateRequest, opt ContainerOpti
 		f.Field = p.flagOf(f.Field)
 		p.findings = append(p.findings, f)
 	}
+	for i, port := range spec.Ports {
+		port.ChooseFrom, port.ChooseTo = p.ranges[i].GetChooseFrom(), p.ranges[i].GetChooseTo()
+	}
 	spec.Run = &api.Run{Stopped: true, AutoRemove: h.AutoRemove}
 	spec.Task.Container.ReportExposed = p.publishesAll()
 	if c.OpenStdin {
@@ -109,6 +112,8 @@ type containerParser struct {
 	program                    *swarm.ContainerSpec // of service
 	variables                  []string             // without constraints and affinities
 	affinities, antiAffinities []string
+
+	ranges map[int]*api.PortConfig // by the index of a port; Docker's service has no field for them
 }
 
 // containerLabels gives the service the label that chooses the zone, and the task all others.
@@ -121,6 +126,8 @@ func (p *containerParser) containerLabels() {
 			p.program.Labels[key] = value
 		}
 	}
+	// Without this entry, a container shows ZoneLabel even in the default zone. A service does not.
+	p.storeIf(p.service.Labels[ZoneLabel] == "", zoneImpliedPath, blank)
 }
 
 func (p *containerParser) commandLine() {
@@ -218,7 +225,9 @@ func (p *containerParser) storeHints() {
 		}
 	}
 	p.store(attachPath, streams)
-	p.storeIf(!strings.Contains(p.config.Image, "@"), unpinnedPath, stated)
+	if image := p.config.Image; !strings.Contains(image, "@") && warden.CheckText("", image, spellingMax) == nil {
+		p.store(unpinnedPath, image)
+	}
 	if size := p.host.ConsoleSize; size[0] > 0 && size[1] > 0 {
 		p.store(consolePath, fmt.Sprint(min(size[0], math.MaxUint16), min(size[1], math.MaxUint16)))
 	}

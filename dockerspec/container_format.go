@@ -17,6 +17,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/imageref"
 )
 
 // Container holds the records that Docker's clients see as one container: a service that has an
@@ -77,9 +78,9 @@ func (c Container) Summary(now time.Time) container.Summary {
 	id, created := c.Identity()
 	spec, name, phase := c.Spec(), ContainerName(c.Service, c.Task), ContainerPhase(c.Service, c.Task)
 	s := container.Summary{
-		ID: id, Names: []string{"/" + name}, Image: c.image(), ImageID: imageDigest(spec.GetImage()), Created: timeOf(created).Unix(),
-		Command: commandText(spec), Ports: c.ports(phase), Labels: c.labels(name), State: phase, Status: c.statusText(phase, now),
-		NetworkSettings: &container.NetworkSettingsSummary{Networks: c.networks(phase)}, Mounts: mountPoints(spec),
+		ID: id, Names: []string{"/" + name}, Image: c.image(), ImageID: imageref.Digest(spec.GetImage()), Created: timeOf(created).Unix(),
+		Command: commandText(c.commandLine()), Ports: c.ports(phase), Labels: c.labels(name), State: phase, Status: c.statusText(phase, now),
+		NetworkSettings: &container.NetworkSettingsSummary{Networks: c.networks(phase)}, Mounts: c.mountPoints(),
 	}
 	if c.Node != nil {
 		s.Names[0] = "/" + NodeName(c.Node.GetHostname()) + "/" + name
@@ -87,28 +88,39 @@ func (c Container) Summary(now time.Time) container.Summary {
 	if health := healthOf(c.Task); health != container.NoHealthcheck && phase == container.StateRunning {
 		s.Health = &container.HealthSummary{Status: health}
 	}
-	s.HostConfig.NetworkMode = networkModeOf(spec)
+	s.HostConfig.NetworkMode = networkModeOf(c.connected())
 	return s
 }
 
 // image returns the image as the client has named it. Tools compare the two.
 func (c Container) image() string {
 	image := c.Spec().GetImage()
-	if c.Service.GetSpec().GetDockerFields()[unpinnedPath] != "" {
-		image, _, _ = strings.Cut(image, "@")
+	if typed := c.Service.GetSpec().GetDockerFields()[unpinnedPath]; typed != "" {
+		// The entry does not always name this image: older containers hold the word "stated" there,
+		// and an update can replace the image.
+		if image = imageref.Unpinned(image); FamiliarImage(typed) == FamiliarImage(image) {
+			return typed
+		}
 	}
 	return image
 }
 
-// imageDigest returns the digest to which an image is pinned, or "".
-func imageDigest(image string) string {
-	_, digest, _ := strings.Cut(image, "@")
-	return digest
+// commandLine returns what the container runs. The words of its image are missing until a node has
+// started the container.
+func (c Container) commandLine() []string {
+	spec, fromImage := c.Spec(), c.Task.GetStatus().GetImageCommand()
+	if len(fromImage) == 0 && !c.IsTask() {
+		fromImage = c.Previous.GetStatus().GetImageCommand()
+	}
+	if own := spec.GetContainer().GetEntrypoint(); len(own) > 0 {
+		return slices.Concat(own, spec.GetCommand())
+	}
+	return slices.Concat(fromImage, spec.GetCommand())
 }
 
-// commandText joins the words of the command line. It is empty if the image supplies them all.
-func commandText(spec *api.TaskSpec) string {
-	words := slices.Concat(spec.GetContainer().GetEntrypoint(), spec.GetCommand())
+// commandText joins the words of a command line, and quotes those with blanks. It modifies its
+// argument.
+func commandText(words []string) string {
 	for i, word := range words {
 		if strings.Contains(word, " ") {
 			words[i] = "'" + word + "'"
@@ -172,14 +184,23 @@ func networkModeOf(spec *api.TaskSpec) string {
 	return network.NetworkBridge
 }
 
+// connected returns the spec that has the container's networks. A stopped container shows those of
+// its next start, because clients connect it to networks before they start it.
+func (c Container) connected() *api.TaskSpec {
+	if c.Service.GetSpec().GetRun().GetStopped() && ContainerPhase(c.Service, c.Task) != container.StateRunning {
+		return c.Service.Spec.Task
+	}
+	return c.Spec()
+}
+
 func (c Container) networks(phase container.ContainerState) map[string]*network.EndpointSettings {
 	var own network.EndpointSettings
 	if p := AddressPrefix(c.Task.GetAddress()); p.IsValid() && phase == container.StateRunning {
 		own.IPAddress, own.IPPrefixLen = p.Addr(), p.Bits()
 	}
-	attached := c.Spec().GetNetwork().GetNetworks()
+	attached := c.connected().GetNetwork().GetNetworks()
 	if len(attached) == 0 {
-		return map[string]*network.EndpointSettings{networkModeOf(c.Spec()): &own}
+		return map[string]*network.EndpointSettings{networkModeOf(c.connected()): &own}
 	}
 	all := make(map[string]*network.EndpointSettings, len(attached))
 	for _, a := range attached {
@@ -189,13 +210,17 @@ func (c Container) networks(phase container.ContainerState) map[string]*network.
 	return all
 }
 
-func mountPoints(spec *api.TaskSpec) []container.MountPoint {
+// mountPoints leaves out the mounts of --tmpfs and --shm-size, as an engine does.
+func (c Container) mountPoints() []container.MountPoint {
 	points := []container.MountPoint{}
-	for _, m := range spec.GetMounts() {
+	for _, m := range c.Spec().GetMounts() {
+		if field, _ := c.origin(m.GetTarget()); m.GetType() == api.MountType_MOUNT_TYPE_TMPFS && (field == fromTmpfs || field == fromShmSize) {
+			continue
+		}
 		p := container.MountPoint{Type: mount.Type(m.GetType().Word()), Destination: m.GetTarget(), RW: !m.GetReadOnly()}
 		switch p.Type {
 		case mount.TypeVolume:
-			p.Name, p.Driver = m.GetSource(), localDriver
+			p.Name, p.Driver = m.GetSource(), api.VolumeDriver
 		case mount.TypeBind:
 			p.Source, p.Propagation = m.GetSource(), mount.Propagation(cmp.Or(m.GetPropagation(), string(mount.PropagationRPrivate)))
 		}

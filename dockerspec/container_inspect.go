@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"warden/api"
+	"warden/internal/imageref"
 )
 
 // shownLogDriver is Docker's default. With any other driver, libraries read no logs.
@@ -50,7 +50,7 @@ func NodeLabels(n *api.Node) map[string]string {
 	return labels
 }
 
-// Inspect shows all settings of the container. Settings that come from its image are missing,
+// Inspect shows all settings of the container. Config lacks those that come from its image,
 // because only nodes read images. The result shares lists and maps with the records.
 func (c Container) Inspect() InspectedContainer {
 	id, created := c.Identity()
@@ -58,9 +58,10 @@ func (c Container) Inspect() InspectedContainer {
 	state.ExitCode = c.ExitCode()
 	shown := InspectedContainer{InspectResponse: container.InspectResponse{
 		ID: id, Created: timeOf(created).Format(time.RFC3339Nano), Name: "/" + name, State: &state, Args: []string{}, Platform: "linux",
-		Image: cmp.Or(imageDigest(spec.GetImage()), spec.GetImage()), RestartCount: int(max(c.Task.GetRestarts(), c.Task.GetAttempts())), Mounts: mountPoints(spec),
+		Image: cmp.Or(imageref.Digest(spec.GetImage()), spec.GetImage()), RestartCount: int(max(c.Task.GetRestarts(), c.Task.GetAttempts())),
+		Mounts: c.mountPoints(),
 	}}
-	if words := slices.Concat(spec.GetContainer().GetEntrypoint(), spec.GetCommand()); len(words) > 0 {
+	if words := c.commandLine(); len(words) > 0 {
 		shown.Path, shown.Args = words[0], words[1:]
 	}
 	task := serviceFormat{stored: c.Service.GetSpec().GetDockerFields()}.task(spec, nil)
@@ -69,7 +70,7 @@ func (c Container) Inspect() InspectedContainer {
 
 	net := &shown.NetworkSettings
 	net.Networks, net.Ports = c.networks(state.Status), network.PortMap{}
-	net.IPAddress = net.Networks[networkModeOf(spec)].IPAddress
+	net.IPAddress = net.Networks[networkModeOf(c.connected())].IPAddress
 	for _, p := range c.ports(state.Status) {
 		port := portOf(uint32(p.PrivatePort), p.Type)
 		bindings := net.Ports[port]
@@ -108,12 +109,14 @@ func (c Container) config(k *swarm.ContainerSpec) *container.Config {
 func (c Container) hostConfig(task *swarm.TaskSpec) *container.HostConfig {
 	spec, k, r := c.Spec(), task.ContainerSpec, c.Spec().GetResources()
 	h := &container.HostConfig{
-		NetworkMode: container.NetworkMode(networkModeOf(spec)), PortBindings: network.PortMap{}, PublishAllPorts: spec.GetContainer().GetReportExposed(),
-		RestartPolicy: c.restartPolicy(), AutoRemove: c.Service.GetSpec().GetRun().GetAutoRemove(), LogConfig: container.LogConfig{Type: shownLogDriver},
-		CapAdd: k.CapabilityAdd, CapDrop: k.CapabilityDrop, GroupAdd: k.Groups, ReadonlyRootfs: k.ReadOnly, Sysctls: k.Sysctls, Mounts: k.Mounts, Init: k.Init,
+		NetworkMode: container.NetworkMode(networkModeOf(c.connected())), PortBindings: network.PortMap{},
+		PublishAllPorts: spec.GetContainer().GetReportExposed(),
+		RestartPolicy:   c.restartPolicy(), AutoRemove: c.Service.GetSpec().GetRun().GetAutoRemove(), LogConfig: container.LogConfig{Type: shownLogDriver},
+		CapAdd: k.CapabilityAdd, CapDrop: k.CapabilityDrop, GroupAdd: k.Groups, ReadonlyRootfs: k.ReadOnly, Sysctls: k.Sysctls, Init: k.Init,
 		Resources: container.Resources{NanoCPUs: r.GetLimitNanoCpus(), Memory: r.GetLimitMemoryBytes(), MemorySwap: r.GetLimitMemoryBytes(),
 			MemoryReservation: r.GetReserveMemoryBytes(), Ulimits: k.Ulimits},
 	}
+	c.showMounts(h, k.Mounts)
 	if r.GetLimitPids() != 0 {
 		h.PidsLimit = new(r.GetLimitPids())
 	}
@@ -134,7 +137,7 @@ func (c Container) hostConfig(task *swarm.TaskSpec) *container.HostConfig {
 	}
 	for _, p := range c.Service.GetSpec().GetPorts() {
 		port := portOf(p.GetTarget(), p.GetProtocol().Word())
-		h.PortBindings[port] = append(h.PortBindings[port], network.PortBinding{HostPort: hostPort(p.GetPublished())})
+		h.PortBindings[port] = append(h.PortBindings[port], network.PortBinding{HostPort: cmp.Or(p.RangeText(), hostPort(p.GetPublished()))})
 	}
 	return h
 }

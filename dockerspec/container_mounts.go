@@ -9,6 +9,8 @@ import (
 
 	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/mount"
+
+	"warden/api"
 )
 
 // shmBytes is the size of /dev/shm in every task.
@@ -17,7 +19,7 @@ const shmBytes = 64 << 20
 // volumes turns all ways to ask for a mount into the mounts of a service.
 func (p *containerParser) volumes() {
 	h := p.host
-	if h.VolumeDriver != "" && h.VolumeDriver != localDriver {
+	if h.VolumeDriver != "" && h.VolumeDriver != api.VolumeDriver {
 		p.refuse("--volume-driver", "there is no volume driver "+quote(h.VolumeDriver), useShare)
 	}
 	if !p.fits("--volume", len(h.Mounts)+len(h.Binds)+len(h.Tmpfs)+len(p.config.Volumes), listMax) {
@@ -26,12 +28,15 @@ func (p *containerParser) volumes() {
 	mounts := slices.Clone(h.Mounts)
 	for _, bind := range h.Binds {
 		mounts = append(mounts, p.bind(bind))
+		p.storeOrigin(mounts[len(mounts)-1].Target, fromBinds, bind)
 	}
 	for _, target := range slices.Sorted(maps.Keys(h.Tmpfs)) {
 		mounts = append(mounts, p.tmpfs(target, h.Tmpfs[target]))
+		p.storeOrigin(target, fromTmpfs, h.Tmpfs[target])
 	}
 	if h.ShmSize != 0 && h.ShmSize != shmBytes {
 		mounts = append(mounts, mount.Mount{Type: mount.TypeTmpfs, Target: "/dev/shm", TmpfsOptions: &mount.TmpfsOptions{SizeBytes: h.ShmSize}})
+		p.storeOrigin("/dev/shm", fromShmSize, "")
 	}
 	// Libraries also list the targets of the other mounts here.
 	for _, target := range slices.Sorted(maps.Keys(p.config.Volumes)) {
@@ -86,9 +91,11 @@ func (p *containerParser) tmpfs(target, options string) mount.Mount {
 	if slices.Contains(slices.Concat(m.TmpfsOptions.Options...), "exec") {
 		unknown = append(unknown, "exec")
 	}
-	m.TmpfsOptions.Options = nil // Every tmpfs is noexec.
+	// Every tmpfs is noexec.
+	m.TmpfsOptions.Options = slices.DeleteFunc(m.TmpfsOptions.Options, func(o []string) bool { return len(o) == 1 })
 	for _, option := range unknown {
-		p.refuse("--tmpfs "+quote(target), "the option "+quote(option)+" is not supported", "use ro, rw, size=64m or mode=1777; programs can run from a volume")
+		p.refuse("--tmpfs "+quote(target), "the option "+quote(option)+" is not supported",
+			"use ro, rw, size=64m, mode=1777, uid=1000 or gid=1000; programs can run from a volume")
 	}
 	return m
 }
@@ -101,6 +108,7 @@ func ParseTmpfs(target, options string) (m mount.Mount, unknown []string) {
 		key, value, _ := strings.Cut(option, "=")
 		size, sizeErr := units.RAMInBytes(value)
 		mode, modeErr := strconv.ParseUint(value, 8, 12)
+		_, idErr := strconv.ParseUint(value, 10, 32)
 		switch {
 		case option == "", option == "nosuid", option == "nodev":
 			// Every tmpfs has these options.
@@ -108,6 +116,8 @@ func ParseTmpfs(target, options string) (m mount.Mount, unknown []string) {
 			m.ReadOnly = option == "ro"
 		case option == "exec", option == "noexec":
 			m.TmpfsOptions.Options = append(m.TmpfsOptions.Options, []string{option})
+		case (key == "uid" || key == "gid") && idErr == nil:
+			m.TmpfsOptions.Options = append(m.TmpfsOptions.Options, []string{key, value})
 		case key == "size" && sizeErr == nil:
 			m.TmpfsOptions.SizeBytes = size
 		case key == "mode" && modeErr == nil && mode != 0: // 0 would select the default mode.

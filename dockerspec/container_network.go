@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"warden"
+	"warden/api"
 )
 
 // exposedBytesMax bounds the stored list of the ports that are exposed and not published.
@@ -48,6 +50,26 @@ func (p *containerParser) connections(networking *network.NetworkingConfig) {
 	}
 }
 
+// ParseEndpoint returns the connection of a container to the network that `docker network connect`
+// asks for. The endpoint may be nil.
+func ParseEndpoint(id, name string, endpoint *network.EndpointSettings) (*api.NetworkAttachment, Findings) {
+	e := *cmp.Or(endpoint, &network.EndpointSettings{})
+	p := &containerParser{serviceParser: serviceParser{task: &api.TaskSpec{}}}
+	if e.NetworkID == id { // Libraries repeat it.
+		e.NetworkID = ""
+	}
+	p.refuseFields("EndpointConfig.", reflect.ValueOf(e), unsupportedEndpoint)
+	p.networks([]swarm.NetworkAttachmentConfig{{Target: id, Aliases: e.Aliases, DriverOpts: e.DriverOpts}})
+	for i, f := range p.findings {
+		p.findings[i].Field = strings.Replace(f.Field, indexed(inTask+"Networks", 0), "EndpointConfig", 1)
+	}
+	a := &api.NetworkAttachment{NetworkId: id, NetworkName: name}
+	for _, parsed := range p.task.GetNetwork().GetNetworks() {
+		a.Aliases = parsed.Aliases
+	}
+	return a, p.findings
+}
+
 // publishesAll reports whether the container publishes all exposed ports.
 func (p *containerParser) publishesAll() bool {
 	return p.host.PublishAllPorts && !slices.ContainsFunc(p.service.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool {
@@ -65,6 +87,7 @@ func (p *containerParser) publish() {
 		return
 	}
 	var ports []swarm.PortConfig
+	p.ranges = map[int]*api.PortConfig{}
 	add := func(port network.Port, published uint64) {
 		ports = append(ports, swarm.PortConfig{Protocol: port.Proto(), TargetPort: uint32(port.Num()), PublishedPort: uint32(published), PublishMode: swarm.PortConfigPublishModeHost})
 	}
@@ -75,12 +98,18 @@ func (p *containerParser) publish() {
 		}
 		for _, b := range bindings {
 			published, err := strconv.ParseUint(cmp.Or(b.HostPort, "0"), 10, 16)
+			first, last := parsePortRange(b.HostPort)
 			switch {
 			case b.HostIP.IsValid() && b.HostIP != netip.IPv4Unspecified():
 				p.refuse(flag+" "+port.String(), "a port is published on all addresses of its node, and cannot be limited to "+quote(b.HostIP.String()),
 					"leave out the address, or reach the container through a network without publishing the port")
+			case first != 0:
+				choice := &api.PortConfig{ChooseFrom: first, ChooseTo: last}
+				p.refuseNewer(flag+" "+port.String(), "the range of published ports", choice)
+				p.ranges[len(ports)] = choice
+				add(port, 0)
 			case err != nil:
-				p.refuse(flag+" "+port.String(), quote(b.HostPort)+" is not the number of a port", "name one port, or none to let the cluster choose")
+				p.refuse(flag+" "+port.String(), quote(b.HostPort)+" is not a port or a range of ports", "name one port, or none to let the cluster choose")
 			default:
 				add(port, published)
 			}
@@ -102,6 +131,17 @@ func (p *containerParser) publish() {
 	if len(ports) > 0 {
 		p.service.EndpointSpec = &swarm.EndpointSpec{Ports: ports}
 	}
+}
+
+// parsePortRange reads FIRST-LAST. It returns zeros for any other text.
+func parsePortRange(text string) (first, last uint32) {
+	from, to, _ := strings.Cut(text, "-")
+	a, errA := strconv.ParseUint(from, 10, 16)
+	b, errB := strconv.ParseUint(to, 10, 16)
+	if errA != nil || errB != nil || a == 0 || b < a {
+		return 0, 0
+	}
+	return uint32(a), uint32(b)
 }
 
 func comparePorts(a, b network.Port) int {

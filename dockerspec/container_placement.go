@@ -122,7 +122,8 @@ func (p *containerParser) constraint(e filterExpr, nodes []*api.Node) {
 	case !labelled && standard != "":
 		p.require(standard, e)
 	case !labelled && !reported && isStandard:
-		p.refuse(e.flag, "nodes do not report their distribution, kernel or drivers", "give the nodes such a label with `docker node update --label-add`")
+		p.refuse(e.flag, "nodes do not report their distribution, kernel or drivers for placement",
+			"give the nodes such a label with `docker node update --label-add`")
 	case e.op == "!=": // A node that joins later may have either kind of label.
 		p.require("node.labels."+e.key, e)
 		p.require("engine.labels."+e.key, e)

@@ -159,6 +159,10 @@ func TestContainerSettings(t *testing.T) {
 		`"HostConfig":{"SecurityOpt":["no-new-privileges:true"]}`:                    `task{container{no_new_privileges:true}}`,
 		`"HostConfig":{"ShmSize":1073741824}`:                                        `task{mounts{type:MOUNT_TYPE_TMPFS target:"/dev/shm" tmpfs_size_bytes:1073741824}}`,
 		`"HostConfig":{"Tmpfs":{"/t":"ro,noexec,size=1m,mode=700"}}`:                 `task{mounts{type:MOUNT_TYPE_TMPFS target:"/t" read_only:true tmpfs_size_bytes:1048576 tmpfs_mode:448}}`,
+		`"HostConfig":{"Tmpfs":{"/t":"uid=1009,gid=1010"}}`: `
+			task{mounts{type:MOUNT_TYPE_TMPFS target:"/t" tmpfs_uid:1009 tmpfs_gid:1010}}`,
+		`"HostConfig":{"PortBindings":{"80/tcp":[{"HostPort":"8000-8010"}]}}`: `
+			ports{protocol:PROTOCOL_TCP target:80 mode:PUBLISH_HOST choose_from:8000 choose_to:8010}`,
 		`"Volumes":{"/a":{},"/b/":{}},"HostConfig":{"Binds":["/srv:/b:ro","vol:/c:nocopy"]}`: `task{mounts{type:MOUNT_TYPE_BIND source:"/srv" target:"/b" read_only:true}
 			mounts{type:MOUNT_TYPE_VOLUME source:"vol" target:"/c" no_copy:true} mounts{type:MOUNT_TYPE_VOLUME target:"/a"}}`,
 		`"ExposedPorts":{"53/udp":{},"80/tcp":{}},"HostConfig":{"PublishAllPorts":true,"PortBindings":{"80/tcp":[{"HostIp":"0.0.0.0","HostPort":"8080"}]}}`: `task{container{report_exposed:true}}
@@ -210,7 +214,7 @@ func TestContainerRefusalsNameTheFlag(t *testing.T) {
 		`"HostConfig":{"NetworkMode":"container:db"}`:                         "--network: ",
 		`"HostConfig":{"PortBindings":{"80/tcp":[{"HostIp":"127.0.0.1"}]}}`:   `cannot be limited to "127.0.0.1"`,
 		`"HostConfig":{"PortBindings":{"80/tcp":[{"HostIp":"::"}]}}`:          `cannot be limited to "::"`,
-		`"HostConfig":{"PortBindings":{"80/tcp":[{"HostPort":"80-90"}]}}`:     "name one port",
+		`"HostConfig":{"PortBindings":{"80/tcp":[{"HostPort":"90-80"}]}}`:     "name one port",
 		`"HostConfig":{"PortBindings":{"80/sctp":[{}]}}`:                      "--publish: ",
 		`"HostConfig":{"Binds":["/a:/b:rshared"]}`:                            `the mount at "/b": `,
 		`"HostConfig":{"Binds":["/a:/b:ro,rw"]}`:                              "contradict",
@@ -241,6 +245,19 @@ func TestContainerRefusalsNameTheFlag(t *testing.T) {
 	}
 }
 
+func TestSettingsThatOlderManagersWouldIgnore(t *testing.T) {
+	older := dockerspec.ContainerOptions{Options: dockerspec.Options{ApplyVersion: warden.PortRangesVersion - 1}}
+	for setting, host := range map[string]*container.HostConfig{
+		"the owner of a tmpfs":         {Tmpfs: map[string]string{"/t": "uid=7"}},
+		"the range of published ports": {PortBindings: network.PortMap{network.MustParsePort("80/tcp"): {{HostPort: "8000-8010"}}}},
+	} {
+		_, found := dockerspec.ParseContainer("", &container.CreateRequest{Config: &container.Config{Image: "app"}, HostConfig: host}, older)
+		if err := found.Err(""); err == nil || !strings.Contains(err.Error(), "older managers would ignore "+setting) {
+			t.Errorf("ParseContainer(%s) = %v, want a refusal", setting, err)
+		}
+	}
+}
+
 // A tool that copies a container posts what it has inspected.
 func TestAnInspectedContainerCanBeCreatedAgain(t *testing.T) {
 	spec, found := parseContainer(t, `"Tty":true,"OpenStdin":true,"AttachStdout":true,"Cmd":["sh"],"Env":["A=1"],"StopTimeout":3,"Labels":{"warden.zone":"pci"},
@@ -255,6 +272,27 @@ func TestAnInspectedContainerCanBeCreatedAgain(t *testing.T) {
 	}
 	if size := dockerspec.ConsoleSize(spec); size.GetRows() != 24 || size.GetColumns() != 80 {
 		t.Errorf("ConsoleSize = %v, want 24 by 80", size)
+	}
+}
+
+// A client that does not know docker_fields can change a mount and leave its stored text.
+func TestAChangedMountIsNotShownAsItWasTyped(t *testing.T) {
+	const tmpfs, bind = `"Tmpfs":{"/t":"gid=8,uid=7"}`, `"Binds":["/srv:/a:rslave"]`
+	for _, c := range []struct {
+		posted string
+		change func(*api.Mount)
+	}{
+		{tmpfs, func(m *api.Mount) { m.TmpfsUid++ }},
+		{tmpfs, func(m *api.Mount) { m.TmpfsGid++ }},
+		{bind, func(m *api.Mount) { m.Propagation = "" }},
+	} {
+		spec, _ := parseContainer(t, `"HostConfig":{`+c.posted+`}`)
+		shown := dockerspec.Container{Service: &api.Service{Spec: spec}}
+		before := shown.Inspect().HostConfig.Mounts
+		c.change(spec.Task.Mounts[0])
+		if after := shown.Inspect().HostConfig.Mounts; len(before) != 0 || len(after) != 1 {
+			t.Errorf("Mounts of %s = %v, and %v after a change, want only the changed mount there", c.posted, before, after)
+		}
 	}
 }
 

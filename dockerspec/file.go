@@ -27,7 +27,7 @@ func ParseConfig(spec *swarm.ConfigSpec, opt Options) (*api.CreateSecretRequest,
 
 func parseFile(a swarm.Annotations, data []byte, templating *swarm.Driver, opt Options) (*api.CreateSecretRequest, Findings) {
 	labels, zones, found := splitZones(a.Labels, opt)
-	r := &api.CreateSecretRequest{Name: a.Name, Labels: labels, Zones: zones, Data: data}
+	r := &api.CreateSecretRequest{Name: a.Name, Labels: labels, Zones: zones, ZonesImplied: a.Labels[ZonesLabel] == "", Data: data}
 	if templating == nil {
 		return r, found
 	}
@@ -62,7 +62,7 @@ func UpdateFile(stored *api.Secret, wanted *api.CreateSecretRequest, namesZones 
 		}
 		fixed("Labels", "the zones of "+stored.Name+" ("+zones+")")
 	}
-	return &api.UpdateSecretRequest{Reference: stored.Id, Labels: wanted.Labels, Data: wanted.Data}, found
+	return &api.UpdateSecretRequest{Reference: stored.Id, Labels: wanted.Labels, Data: wanted.Data, ZonesStated: namesZones}, found
 }
 
 // FormatSecret shows a secret, which never includes its value.
@@ -73,7 +73,7 @@ func FormatSecret(s *api.Secret) swarm.Secret {
 
 // FormatConfig shows a config with the given value, which may be nil.
 func FormatConfig(c *api.Secret, data []byte) swarm.Config {
-	spec := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: c.GetName(), Labels: joinZones(c.GetLabels(), c.GetZones())}, Data: data}
+	spec := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: c.GetName(), Labels: shownLabels(c)}, Data: data}
 	if driver := c.GetTemplateDriver(); driver != "" {
 		spec.Templating = &swarm.Driver{Name: driver}
 	}

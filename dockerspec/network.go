@@ -17,6 +17,10 @@ const (
 	networkScope  = "swarm"
 )
 
+// postedDriver is the stored option of a network that was posted with Docker's default driver,
+// bridge. Such a network is an overlay too, but Compose refuses it unless it shows that driver.
+const postedDriver = "warden.posted-driver"
+
 // HostNetworkID is the ID of HostNetwork.
 const HostNetworkID = "host000000000000000000000"
 
@@ -24,13 +28,15 @@ const HostNetworkID = "host000000000000000000000"
 func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkRequest, Findings) {
 	labels, zones, found := splitZones(spec.Labels, opt)
 	r := &api.CreateNetworkRequest{Name: spec.Name, Labels: labels, Zones: zones, Internal: spec.Internal, Attachable: spec.Attachable}
+	r.ZonesImplied = spec.Labels[ZonesLabel] == ""
 	refuse := func(asked bool, field, text, hint string) {
 		if asked {
 			found.refuse(field, text, hint)
 		}
 	}
-	refuse(spec.Driver != "" && spec.Driver != networkDriver, "Driver", "all networks use the driver overlay, not "+quote(spec.Driver),
-		"use `--driver overlay`, or `driver: overlay` in a stack file. A service that needs its node's network joins the network `host`")
+	refuse(spec.Driver != "" && spec.Driver != networkDriver && spec.Driver != network.NetworkBridge, "Driver",
+		"all networks use the driver overlay, not "+quote(spec.Driver),
+		"leave the driver out. A service that needs its node's network joins the network `host`")
 	refuse(spec.Scope != "" && spec.Scope != networkScope, "Scope", "all networks have the scope swarm", leaveItOut)
 	refuse(spec.EnableIPv4 != nil && !*spec.EnableIPv4, "EnableIPv4", "tasks have IPv4 addresses", leaveItOut)
 	refuse(spec.EnableIPv6 != nil && *spec.EnableIPv6, "EnableIPv6", "tasks have IPv4 addresses only",
@@ -66,6 +72,10 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 	}
 	if opt.ApplyVersion >= warden.DockerFieldsVersion {
 		r.Options = spec.Options
+		if spec.Driver == network.NetworkBridge {
+			r.Options = map[string]string{postedDriver: spec.Driver}
+			maps.Copy(r.Options, spec.Options)
+		}
 	}
 	return r, found
 }
@@ -75,9 +85,12 @@ func FormatNetwork(n *api.Network) network.Network {
 	shown := network.Network{
 		Name: n.GetName(), ID: n.GetId(), Created: timeOf(n.GetMeta().GetCreatedNs()), Scope: networkScope, Driver: networkDriver, EnableIPv4: true,
 		IPAM: network.IPAM{Driver: "default", Config: []network.IPAMConfig{}}, Internal: n.GetInternal(), Attachable: n.GetAttachable(),
-		Options: map[string]string{}, Labels: joinZones(n.GetLabels(), n.GetZones()),
+		Options: map[string]string{}, Labels: shownLabels(n),
 	}
 	maps.Copy(shown.Options, n.GetOptions())
+	if delete(shown.Options, postedDriver); n.GetOptions()[postedDriver] == network.NetworkBridge {
+		shown.Driver = network.NetworkBridge
+	}
 	if subnet, err := netip.ParsePrefix(n.GetSubnet()); err == nil {
 		shown.IPAM.Config = []network.IPAMConfig{{Subnet: subnet}}
 	}

@@ -8,9 +8,11 @@ import (
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
+	"warden/internal/fieldrule"
 	"warden/taskspec"
 )
 
@@ -88,6 +90,7 @@ func (p *serviceParser) labels(labels map[string]string) {
 		p.report(zonePath, warden.CheckName("zone", zone))
 		p.storeIf(zone == warden.DefaultZone, zonePath, stated)
 	}
+	p.storeIf(zone == "" && p.current == nil && cmp.Or(p.opt.Zone, warden.DefaultZone) != warden.DefaultZone, zoneImpliedPath, blank)
 	p.task.Zone = cmp.Or(zone, p.current.GetZone(), p.opt.Zone)
 	p.spec.Labels = maps.Clone(labels)
 	delete(p.spec.Labels, ZoneLabel)
@@ -152,6 +155,14 @@ func (p *serviceParser) report(path string, err error) bool {
 		p.refuse(path, err.Error(), warden.HintOf(err))
 	}
 	return err == nil
+}
+
+// refuseNewer refuses a setting that older managers would store and silently ignore. part has only
+// the fields of that setting.
+func (p *serviceParser) refuseNewer(path, setting string, part proto.Message) {
+	if len(fieldrule.Newer(part, p.opt.ApplyVersion)) > 0 {
+		p.refuse(path, "older managers would ignore "+setting, "upgrade all managers first: `wardenctl status` names the others")
+	}
 }
 
 // fits refuses a list with more than most entries, so that no later step has to read it.

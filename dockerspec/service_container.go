@@ -55,6 +55,8 @@ func (p *serviceParser) container(c *swarm.ContainerSpec) {
 	}
 	p.healthcheck(c.Healthcheck)
 	p.hosts(c.Hosts)
+	hostsSpelling.respell(p, c.Hosts)
+	groupsSpelling.respell(p, c.Groups)
 	p.dns(c.DNSConfig)
 	p.files(c.Secrets, c.Configs)
 	if c.Isolation != "" && !strings.EqualFold(string(c.Isolation), string(container.IsolationDefault)) {
@@ -184,10 +186,25 @@ func (p *serviceParser) hosts(lines []string) {
 		}
 		from := len(k.Hosts)
 		for _, name := range words[1:] {
-			k.Hosts = append(k.Hosts, &api.HostEntry{Name: name, Address: strings.TrimSuffix(strings.TrimPrefix(words[0], "["), "]")})
+			k.Hosts = append(k.Hosts, &api.HostEntry{Name: name, Address: withoutBrackets(words[0])})
 		}
 		p.checkContainer(indexed(path, i), &api.Container{Hosts: k.Hosts[from:]})
 	}
+}
+
+func withoutBrackets(address string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
+}
+
+// canonicalHosts returns one line for each name.
+func canonicalHosts(lines []string) (all []string) {
+	for _, line := range lines {
+		words := strings.Fields(line)
+		for i := 1; i < len(words); i++ {
+			all = append(all, withoutBrackets(words[0])+" "+words[i])
+		}
+	}
+	return all
 }
 
 func (p *serviceParser) dns(d *swarm.DNSConfig) {
@@ -229,7 +246,7 @@ func (f serviceFormat) container(t *api.TaskSpec) *swarm.ContainerSpec {
 	k := t.GetContainer()
 	c := &swarm.ContainerSpec{
 		Image: t.GetImage(), Labels: t.GetLabels(), Command: k.GetEntrypoint(), Args: t.GetCommand(), Hostname: k.GetHostname(), Env: t.GetEnv(),
-		Dir: k.GetWorkdir(), User: k.GetUser(), Groups: k.GetGroups(), Privileges: f.privileges(k), StopSignal: f.spell(signalSpelling, k.GetStopSignal()), TTY: k.GetTty(),
+		Dir: k.GetWorkdir(), User: k.GetUser(), Privileges: f.privileges(k), StopSignal: f.spell(signalSpelling, k.GetStopSignal()), TTY: k.GetTty(),
 		ReadOnly: k.GetReadOnly(), Mounts: f.mounts(t.GetMounts()), Secrets: f.secrets(t), Configs: f.configs(t), Isolation: container.IsolationDefault,
 		Sysctls: k.GetSysctls(), CapabilityAdd: f.capabilities(addedSpelling, k.GetCapabilityAdd()), CapabilityDrop: f.capabilities(droppedSpelling, k.GetCapabilityDrop()),
 	}
@@ -246,6 +263,7 @@ func (f serviceFormat) container(t *api.TaskSpec) *swarm.ContainerSpec {
 	for _, h := range k.GetHosts() {
 		c.Hosts = append(c.Hosts, h.GetAddress()+" "+h.GetName())
 	}
+	c.Hosts, c.Groups = hostsSpelling.spell(f, c.Hosts), groupsSpelling.spell(f, k.GetGroups())
 	if len(k.GetDnsServers())+len(k.GetDnsSearches())+len(k.GetDnsOptions()) > 0 || f.defaults || f.has(dnsPath) {
 		c.DNSConfig = &swarm.DNSConfig{Search: k.GetDnsSearches(), Options: k.GetDnsOptions()}
 		for _, server := range k.GetDnsServers() {

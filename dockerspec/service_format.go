@@ -15,9 +15,9 @@ import (
 // and maps with spec, so the caller must not change those.
 //
 // The result can differ in form from the spec that a client has posted. Resources, Placement and
-// EndpointSpec are always present. A line of Hosts with several names becomes one line for each
-// name, and repeated variables and aliases appear once. A task's spec lacks the fields that are
-// only stored, and the placement preferences.
+// EndpointSpec are always present. Repeated variables, capabilities and ulimits appear once, and a
+// variable without a value is missing. A task's spec lacks the fields that are only stored, the
+// client's spellings, and the placement preferences.
 func FormatServiceSpec(spec *api.ServiceSpec, defaults bool) swarm.ServiceSpec {
 	f := serviceFormat{stored: spec.GetDockerFields(), defaults: defaults, job: spec.GetMode().Job()}
 	labels := make(map[string]string, len(spec.GetLabels())+1)
@@ -59,7 +59,7 @@ func (f serviceFormat) task(t *api.TaskSpec, placement *api.Placement) swarm.Tas
 		Resources:     f.resources(t.GetResources()),
 		RestartPolicy: f.restartPolicy(t),
 		Placement:     f.placement(t, placement),
-		Networks:      formatNetworks(t),
+		Networks:      f.networks(t),
 		LogDriver:     f.logDriver(t.GetLogs(), t.GetLogForward()),
 		ForceUpdate:   t.GetForce(),
 		Runtime:       swarm.RuntimeContainer,

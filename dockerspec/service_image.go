@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/imageref"
 	"warden/taskspec"
 )
 
@@ -17,11 +18,10 @@ func (p *serviceParser) image(image string) {
 		return
 	}
 	p.task.Image = image
-	name, _, _ := strings.Cut(image, "@")
 	switch {
 	case image == "":
 		p.refuse(path, "the service has no image", "name the image that its tasks run")
-	case name == warden.HostImage+":latest":
+	case imageref.Unpinned(image) == warden.HostImage+":latest":
 		p.refuse(path, `Docker's clients send the image "host" as "host:latest", which is an image of Docker Hub and not a program of the node`,
 			"create a service that runs a program of the node with `wardenctl service create host PROGRAM`, "+
 				"or add `x-warden: {host_program: true}` to the service in a file for `wardenctl stack deploy`")

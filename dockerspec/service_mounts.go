@@ -6,6 +6,7 @@ import (
 	"path"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/moby/moby/api/types/mount"
@@ -14,8 +15,12 @@ import (
 	"warden/taskspec"
 )
 
-// localDriver is the name of Docker's driver for volumes that are folders of their node.
-const localDriver = "local"
+// sizeOption is the local driver's limit of a volume's size, which Docker enforces only on XFS with
+// project quotas. It has no effect here, and is stored at storedSize.
+const (
+	sizeOption = "size"
+	storedSize = "VolumeOptions.DriverConfig.Options.size"
+)
 
 const useShare = "to use a network share, give the driver local the options type (nfs or cifs), device and o"
 
@@ -101,8 +106,7 @@ func (p *serviceParser) bindOptions(at string, m *api.Mount, o *mount.BindOption
 	const leaveOut = "leave out the propagation: a task sees what is mounted on its node when the task starts"
 	switch mount.Propagation(m.Propagation) {
 	case "", mount.PropagationRPrivate, mount.PropagationPrivate:
-	case mount.PropagationRSlave, mount.PropagationSlave:
-		p.refuse(at+".Propagation", m.Propagation+" is not supported: "+taskspec.WhyNoSlave, leaveOut)
+	case mount.PropagationRSlave, mount.PropagationSlave: // The zone decides.
 	case mount.PropagationRShared, mount.PropagationShared:
 		p.refuse(at+".Propagation", m.Propagation+" is not supported: the task could create mounts on its node", leaveOut)
 	default:
@@ -122,13 +126,16 @@ func (p *serviceParser) bindOptions(at string, m *api.Mount, o *mount.BindOption
 }
 
 func (p *serviceParser) volumeOptions(at string, m *api.Mount, o *mount.VolumeOptions) {
-	m.NoCopy, m.Labels, m.Subpath = o.NoCopy, maps.Clone(o.Labels), cleanPath(o.Subpath)
+	m.NoCopy, m.Labels, m.Subpath = o.NoCopy, maps.Clone(o.Labels), p.respell(subpathSpelling, o.Subpath)
 	switch d := o.DriverConfig; {
 	case d == nil:
-	case d.Name != "" && d.Name != localDriver:
+	case d.Name != "" && d.Name != api.VolumeDriver:
 		p.refuse(at+".DriverConfig.Name", "there is no volume driver "+quote(d.Name)+", and a folder of the node in its place would lose the data", useShare)
 	default:
-		if len(d.Options) > 0 {
+		if size := d.Options[sizeOption]; size != "" && len(d.Options) == 1 {
+			p.store(storedMount(m.Target)+storedSize, size)
+			p.warn(at+".DriverConfig.Options", "nodes do not limit the size of a volume", "leave out the option size")
+		} else if len(d.Options) > 0 {
 			m.DriverOptions = maps.Clone(d.Options)
 			// The sample always has the password's secret. The check of the whole service finds out
 			// later whether the service really has it.
@@ -143,12 +150,32 @@ func (p *serviceParser) volumeOptions(at string, m *api.Mount, o *mount.VolumeOp
 func (p *serviceParser) tmpfsOptions(at string, m *api.Mount, o *mount.TmpfsOptions) {
 	m.TmpfsSizeBytes, m.TmpfsMode = o.SizeBytes, uint32(o.Mode)
 	for _, option := range o.Options {
-		if !slices.Equal(option, []string{"noexec"}) {
-			p.refuse(at+".Options", "every tmpfs has the option noexec, and a service cannot set others", "leave out the options; programs can run from a volume")
+		key, value, _ := strings.Cut(strings.Join(option, "="), "=")
+		switch id, err := strconv.ParseUint(value, 10, 32); {
+		case slices.Equal(option, []string{"noexec"}):
+			p.store(storedMount(m.Target)+"TmpfsOptions.Options", "noexec")
+		case key != "uid" && key != "gid" || err != nil:
+			p.refuse(at+".Options", "every tmpfs has the option noexec, and a service can set only uid and gid",
+				"leave out the other options; programs can run from a volume")
 			return
+		case key == "uid":
+			m.TmpfsUid = uint32(id)
+		default:
+			m.TmpfsGid = uint32(id)
 		}
-		p.store(storedMount(m.Target)+"TmpfsOptions.Options", "noexec")
 	}
+	p.refuseNewer(at+".Options", "the owner of a tmpfs", &api.Mount{TmpfsUid: m.TmpfsUid, TmpfsGid: m.TmpfsGid})
+}
+
+// tmpfsOwner returns the options uid and gid of a tmpfs that has them.
+func tmpfsOwner(m *api.Mount) (options [][]string) {
+	if m.GetTmpfsUid() != 0 {
+		options = append(options, []string{"uid", strconv.Itoa(int(m.TmpfsUid))})
+	}
+	if m.GetTmpfsGid() != 0 {
+		options = append(options, []string{"gid", strconv.Itoa(int(m.TmpfsGid))})
+	}
+	return options
 }
 
 func (f serviceFormat) mounts(mounts []*api.Mount) (all []mount.Mount) {
@@ -171,23 +198,27 @@ func (f serviceFormat) mounts(mounts []*api.Mount) (all []mount.Mount) {
 			}
 		case api.MountType_MOUNT_TYPE_VOLUME:
 			local := stored("VolumeOptions.DriverConfig.Name") != ""
-			hasDriver := local || len(m.DriverOptions) > 0
+			options := m.DriverOptions
+			if size := stored(storedSize); size != "" && len(options) == 0 {
+				options = map[string]string{sizeOption: size}
+			}
+			hasDriver := local || len(options) > 0
 			if m.NoCopy || len(m.Labels) > 0 || m.Subpath != "" || hasDriver {
-				d.VolumeOptions = &mount.VolumeOptions{NoCopy: m.NoCopy, Labels: m.Labels, Subpath: m.Subpath}
+				d.VolumeOptions = &mount.VolumeOptions{NoCopy: m.NoCopy, Labels: m.Labels, Subpath: f.spell(subpathSpelling, m.Subpath)}
 			}
 			if hasDriver {
-				d.VolumeOptions.DriverConfig = &mount.Driver{Options: m.DriverOptions}
+				d.VolumeOptions.DriverConfig = &mount.Driver{Options: options}
 			}
 			if local {
-				d.VolumeOptions.DriverConfig.Name = localDriver
+				d.VolumeOptions.DriverConfig.Name = api.VolumeDriver
 			}
 		case api.MountType_MOUNT_TYPE_TMPFS:
-			noexec := stored("TmpfsOptions.Options") != ""
-			if m.TmpfsSizeBytes != 0 || m.TmpfsMode != 0 || noexec {
-				d.TmpfsOptions = &mount.TmpfsOptions{SizeBytes: m.TmpfsSizeBytes, Mode: os.FileMode(m.TmpfsMode)}
+			options := tmpfsOwner(m)
+			if stored("TmpfsOptions.Options") != "" {
+				options = append(options, []string{"noexec"})
 			}
-			if noexec {
-				d.TmpfsOptions.Options = [][]string{{"noexec"}}
+			if m.TmpfsSizeBytes != 0 || m.TmpfsMode != 0 || options != nil {
+				d.TmpfsOptions = &mount.TmpfsOptions{SizeBytes: m.TmpfsSizeBytes, Mode: os.FileMode(m.TmpfsMode), Options: options}
 			}
 		}
 		all = append(all, d)

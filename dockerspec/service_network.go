@@ -67,14 +67,21 @@ func (p *serviceParser) attach(at string, n swarm.NetworkAttachmentConfig) {
 	if !p.fits(at+".Aliases", len(n.Aliases), listMax) {
 		return
 	}
-	// A stack adds the name of the service to the aliases, even if it is among them.
+	a.Aliases = canonicalAliases(n.Aliases)
+	aliasesSpelling(a.Aliases).respell(p, n.Aliases)
+	p.check(at+".Aliases", &api.TaskSpec{Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{a}}})
+}
+
+// canonicalAliases keeps the first spelling of each alias. A stack adds the name of the service to
+// the aliases, even if it is among them.
+func canonicalAliases(aliases []string) (all []string) {
 	seen := map[string]bool{}
-	for _, alias := range n.Aliases {
+	for _, alias := range aliases {
 		if lower := strings.ToLower(alias); !seen[lower] {
-			seen[lower], a.Aliases = true, append(a.Aliases, alias)
+			seen[lower], all = true, append(all, alias)
 		}
 	}
-	p.check(at+".Aliases", &api.TaskSpec{Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{a}}})
+	return all
 }
 
 // networkMode returns the mode that the checks assume. If the spec names no network, that is the
@@ -86,14 +93,14 @@ func (p *serviceParser) networkMode() api.NetworkMode {
 	return p.task.Network.Mode
 }
 
-func formatNetworks(t *api.TaskSpec) (all []swarm.NetworkAttachmentConfig) {
+func (f serviceFormat) networks(t *api.TaskSpec) (all []swarm.NetworkAttachmentConfig) {
 	if t.SharesHostNetwork() {
 		return []swarm.NetworkAttachmentConfig{{Target: HostNetworkID}}
 	}
 	for _, a := range t.GetNetwork().GetNetworks() {
 		// The ID is missing until a manager has seen the spec.
 		target := cmp.Or(a.GetNetworkId(), a.GetNetworkName())
-		all = append(all, swarm.NetworkAttachmentConfig{Target: target, Aliases: a.GetAliases()})
+		all = append(all, swarm.NetworkAttachmentConfig{Target: target, Aliases: aliasesSpelling(a.GetAliases()).spell(f, a.GetAliases())})
 	}
 	return all
 }

@@ -72,6 +72,15 @@ func (p *serviceParser) platforms(all []swarm.Platform) {
 	if !p.fits(path, len(all), listMax) {
 		return
 	}
+	platformsSpelling.respell(p, all)
+	if names := platformNames(all); len(names) > 0 {
+		p.task.Platforms = &api.ImagePlatforms{Image: p.task.Image, Names: names}
+		p.check(path, &api.TaskSpec{Platforms: p.task.Platforms})
+	}
+}
+
+// platformNames returns Warden's names of the platforms, or nil if every node fits.
+func platformNames(all []swarm.Platform) []string {
 	named := slices.ContainsFunc(all, func(d swarm.Platform) bool { return d.Architecture != "" && d.Architecture != "unknown" })
 	var names []string
 	for _, d := range all {
@@ -83,15 +92,12 @@ func (p *serviceParser) platforms(all []swarm.Platform) {
 		case named: // The docker command leaves out the architecture arm, because of its variants.
 			names = append(names, scheduler.Platform(system, "arm"))
 		case strings.EqualFold(system, "linux"):
-			return // Every node fits.
+			return nil
 		default:
 			names = append(names, scheduler.Platform(system, "amd64"))
 		}
 	}
-	if len(names) > 0 {
-		p.task.Platforms = &api.ImagePlatforms{Image: p.task.Image, Names: unique(names, asIs)}
-		p.check(path, &api.TaskSpec{Platforms: p.task.Platforms})
-	}
+	return unique(names, asIs)
 }
 
 func (f serviceFormat) placement(t *api.TaskSpec, place *api.Placement) *swarm.Placement {
@@ -102,17 +108,22 @@ func (f serviceFormat) placement(t *api.TaskSpec, place *api.Placement) *swarm.P
 	for _, key := range place.GetSpreads() {
 		d.Preferences = append(d.Preferences, swarm.PlacementPreference{Spread: &swarm.SpreadOver{SpreadDescriptor: f.spell(spreadSpelling, key)}})
 	}
-	if t.GetPlatforms().GetImage() != t.GetImage() {
-		return d
+	if t.GetPlatforms().GetImage() == t.GetImage() {
+		d.Platforms = formatPlatforms(t.GetPlatforms().GetNames())
 	}
-	for _, name := range t.GetPlatforms().GetNames() {
+	d.Platforms = platformsSpelling.spell(f, d.Platforms)
+	return d
+}
+
+func formatPlatforms(names []string) (all []swarm.Platform) {
+	for _, name := range names {
 		system, architecture, _ := strings.Cut(name, "/")
 		architecture, _, _ = strings.Cut(architecture, "/") // Docker's API has no variant here.
-		if platform := (swarm.Platform{OS: system, Architecture: architecture}); !slices.Contains(d.Platforms, platform) {
-			d.Platforms = append(d.Platforms, platform)
+		if platform := (swarm.Platform{OS: system, Architecture: architecture}); !slices.Contains(all, platform) {
+			all = append(all, platform)
 		}
 	}
-	return d
+	return all
 }
 
 func (p *serviceParser) resources(d *swarm.ResourceRequirements) {

@@ -32,6 +32,7 @@ const (
 // The paths that both directions use.
 const (
 	zonePath           = "Labels." + ZoneLabel
+	zoneImpliedPath    = zonePath + ".implied" // The client posted no label for the zone.
 	updateConfigPath   = "UpdateConfig"
 	rollbackConfigPath = "RollbackConfig"
 	portsPath          = "EndpointSpec.Ports"
@@ -78,6 +79,7 @@ var (
 	spreadSpelling     = spelling{placementPath + ".Preferences", lowerKey}
 	mountSpelling      = spelling{mountsPath, cleanPath}
 	sourceSpelling     = spelling{mountsPath + ".Source", cleanPath}
+	subpathSpelling    = spelling{mountsPath + ".VolumeOptions.Subpath", cleanPath}
 	secretSpelling     = spelling{secretsPath, taskspec.SecretTarget}
 	configSpelling     = spelling{configsPath, configTarget}
 	signalSpelling     = spelling{inContainer + "StopSignal", taskspec.SignalName}

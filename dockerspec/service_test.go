@@ -175,7 +175,7 @@ func TestFindings(t *testing.T) {
 		{webJSON(`"User":"a b","Dir":"srv","StopSignal":"SIGFOO","CapabilityAdd":["FLY"],"Sysctls":{"vm.max_map_count":"1"},"Hosts":["db:10.0.0.1"]`, "", ""),
 			[]string{"Dir: ", "User: ", "StopSignal: ", "Hosts[0]: ", "Sysctls.vm.max_map_count: ", "CapabilityAdd: "}},
 		{webJSON(`"Mounts":[{"Type":"tmpfs","Target":"/t"},{"Source":"/sys","Target":"/sys","BindOptions":{"Propagation":"rslave"}},{"Type":"npipe","Source":"/a","Target":"/b"}]`, "", ""),
-			[]string{"Mounts[1].BindOptions.Propagation: rslave", "Mounts[1]: a mount cannot have the target /sys", `Mounts[2].Type: "npipe" is not supported; use bind, volume or tmpfs`}},
+			[]string{"Mounts[1]: a mount cannot have the target /sys", `Mounts[2].Type: "npipe" is not supported; use bind, volume or tmpfs`}},
 		{webJSON(`"Mounts":[{"Type":"tmpfs","Target":"/t","VolumeOptions":{},"BindOptions":{"CreateMountpoint":true}}]`, "", ""), []string{"Mounts[0].BindOptions: these options"}},
 		{webJSON(`"Mounts":[{"Type":"tmpfs","Target":"/t"},{"Type":"tmpfs","Target":"/t/"}]`, "", ""), []string{"Mounts: two mounts"}},
 		{webJSON(`"Mounts":[{"Type":"volume","Source":"data","Target":"/t"}]`, "", `"UpdateConfig":{"Order":"start-first","Delay":-1}`), []string{"UpdateConfig.Order: ", "UpdateConfig.Delay: "}},
@@ -414,5 +414,29 @@ func BenchmarkParseServiceUpdate(b *testing.B) {
 	posted, current := fromJSON(b, clientSpecs["stack deploy"]), accept(b, clientSpecs["stack deploy"], nil)
 	for b.Loop() {
 		dockerspec.ParseService(posted, current, newest)
+	}
+}
+
+// The size of a local volume has no effect. The client gets a warning, and gets the option back.
+func TestSizeOfAVolume(t *testing.T) {
+	text := webJSON(`"Mounts":[{"Type":"volume","Source":"data","Target":"/t",`+
+		`"VolumeOptions":{"DriverConfig":{"Options":{"size":"1"}}}}]`, "", "")
+	spec, found := dockerspec.ParseService(fromJSON(t, text), nil, newest)
+	if warnings := found.Warnings(); found.Err("") != nil || len(warnings) != 1 || !strings.Contains(warnings[0], "do not limit the size") {
+		t.Fatalf("ParseService(%s) finds %v, want one warning", text, found)
+	}
+	shown := dockerspec.FormatServiceSpec(spec, false).TaskTemplate.ContainerSpec.Mounts[0].VolumeOptions
+	if len(spec.Task.Mounts[0].DriverOptions) > 0 || shown.DriverConfig.Options["size"] != "1" {
+		t.Errorf("ParseService(%s) = %v, shown with %+v, want a plain volume that is shown with its size", text, spec, shown.DriverConfig)
+	}
+}
+
+// Docker's spec has no field for the range from which a published port is chosen.
+func TestAnUpdateKeepsTheRangeOfAPort(t *testing.T) {
+	current := accept(t, webJSON("", "", `"EndpointSpec":{"Ports":[{"TargetPort":80}]}`), nil)
+	current.Ports[0].ChooseFrom, current.Ports[0].ChooseTo = 8000, 8010
+	next := accept(t, webJSON("", "", `"EndpointSpec":{"Ports":[{"TargetPort":81},{"TargetPort":80}]}`), current)
+	if added, kept := next.Ports[0].RangeText(), next.Ports[1].RangeText(); added != "" || kept != "8000-8010" {
+		t.Errorf("the ports after an update = %v, want the range only for the target 80", next.Ports)
 	}
 }

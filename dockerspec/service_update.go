@@ -27,8 +27,12 @@ func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSp
 	shown := parseService(&seen, current, p.opt)
 	p.excuse(shown.findings)
 	asked, next := p.spec, api.Clone(current)
-	keepPortZones(asked.Ports, current.Ports)
-	keepPortZones(shown.spec.Ports, current.Ports)
+	keepPortSettings(asked.Ports, current.Ports)
+	keepPortSettings(shown.spec.Ports, current.Ports)
+	// A spec without platforms keeps those of an unchanged image, and so their spelling, too.
+	if place := posted.TaskTemplate.Placement; (place == nil || len(place.Platforms) == 0) && asked.Task.Image == current.Task.Image {
+		p.store(platformsSpelling.path, shown.spec.DockerFields[platformsSpelling.path])
+	}
 	askedFields, shownFields := asked.DockerFields, shown.spec.DockerFields
 	asked.DockerFields, shown.spec.DockerFields = nil, nil
 	next.Update, next.Rollback = cmp.Or(next.Update, servicespec.DefaultPolicy()), cmp.Or(next.Rollback, servicespec.DefaultPolicy())
@@ -57,6 +61,13 @@ func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSp
 		t.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}
 	}
 	p.spec, p.task = next, t
+	// A posted label counts as the client's own, unless Warden may have added it to the spec that
+	// the client read.
+	if zone := posted.Labels[ZoneLabel]; zone != "" && (zone == p.opt.Zone || zone == warden.DefaultZone || zone != current.Task.Zone) {
+		delete(next.DockerFields, zoneImpliedPath)
+	} else {
+		p.storeIf(zoneImplied(current), zoneImpliedPath, blank)
+	}
 }
 
 var listIndex = regexp.MustCompile(`\[\d+\]`)
@@ -92,8 +103,8 @@ func withoutBlanks(stored map[string]string) map[string]string {
 	return stored
 }
 
-// keepPortZones gives each port the further zones in which the service publishes it already.
-func keepPortZones(ports, current []*api.PortConfig) {
+// keepPortSettings gives each port the further zones and the range that it has in current.
+func keepPortSettings(ports, current []*api.PortConfig) {
 	type identity struct {
 		protocol          api.Protocol
 		mode              api.PublishMode
@@ -105,14 +116,15 @@ func keepPortZones(ports, current []*api.PortConfig) {
 		}
 		return identity{p.Protocol, p.Mode, 0, p.Target}
 	}
-	zones := map[identity][]string{}
+	had := map[identity][]*api.PortConfig{} // Several entries may have one target and no number.
 	for _, p := range current {
-		if len(p.Zones) > 0 {
-			zones[identify(p)] = p.Zones
-		}
+		had[identify(p)] = append(had[identify(p)], p)
 	}
 	for _, p := range ports {
-		p.Zones = slices.Clone(zones[identify(p)])
+		if same := had[identify(p)]; len(same) > 0 {
+			p.Zones, p.ChooseFrom, p.ChooseTo = slices.Clone(same[0].Zones), same[0].ChooseFrom, same[0].ChooseTo
+			had[identify(p)] = same[1:]
+		}
 	}
 }
 

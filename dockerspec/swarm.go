@@ -31,7 +31,7 @@ func FormatSwarm(c *api.Cluster) swarm.ClusterInfo {
 }
 
 // FormatSwarmSpec shows the cluster's settings, including those that are fixed in Warden.
-// ForceRotate is the number of root keys that the cluster has replaced.
+// ForceRotate starts at the number that a client has posted, and counts the replaced root keys.
 func FormatSwarmSpec(c *api.Cluster) swarm.Spec {
 	return swarm.Spec{
 		Annotations:   swarm.Annotations{Name: "default", Labels: map[string]string{}},
@@ -42,10 +42,12 @@ func FormatSwarmSpec(c *api.Cluster) swarm.Spec {
 			ElectionTick: 10, HeartbeatTick: 1,
 		},
 		Dispatcher:       swarm.DispatcherConfig{HeartbeatPeriod: c.Heartbeat()},
-		CAConfig:         swarm.CAConfig{NodeCertExpiry: time.Duration(c.GetLeafTtlNs()), ForceRotate: uint64(len(c.GetOldRootKeys()) / sha256.Size)},
+		CAConfig:         swarm.CAConfig{NodeCertExpiry: time.Duration(c.GetLeafTtlNs()), ForceRotate: c.GetForceRotateBase() + replacedRoots(c)},
 		EncryptionConfig: swarm.EncryptionConfig{AutoLockManagers: c.GetAutolock()},
 	}
 }
+
+func replacedRoots(c *api.Cluster) uint64 { return uint64(len(c.GetOldRootKeys()) / sha256.Size) }
 
 // SwarmSpec is the body of an update of the cluster. Some clients post only the fields that they
 // change, so a missing AutoLockManagers must not turn autolock off.
@@ -71,7 +73,12 @@ func ParseSwarm(spec *SwarmSpec, c *api.Cluster) (update *api.UpdateClusterReque
 	if period := spec.Dispatcher.HeartbeatPeriod; period != shown.Dispatcher.HeartbeatPeriod {
 		update.HeartbeatNs = int64(period)
 	}
-	if update.LeafTtlNs == 0 && update.Autolock == nil && update.HeartbeatNs == 0 {
+	// A client rotates again unless it reads back the number that it has posted. The rotation
+	// raises ForceRotate by 1, so the base makes up the rest of a larger step.
+	if asked := spec.CAConfig.ForceRotate; asked > 0 && asked-1 > shown.CAConfig.ForceRotate {
+		update.ForceRotateBase = asked - 1 - replacedRoots(c)
+	}
+	if update.LeafTtlNs == 0 && update.Autolock == nil && update.HeartbeatNs == 0 && update.ForceRotateBase == 0 {
 		update = nil
 	}
 	if spec.CAConfig.ForceRotate > shown.CAConfig.ForceRotate {
@@ -140,7 +147,7 @@ func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
 	request := &api.InitRequest{
 		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: found.availability(r.Availability), DataPathPort: r.DataPathPort,
 		Autolock: r.AutoLockManagers || r.Spec.EncryptionConfig.AutoLockManagers, LeafTtlNs: int64(r.Spec.CAConfig.NodeCertExpiry),
-		HeartbeatNs: int64(r.Spec.Dispatcher.HeartbeatPeriod),
+		HeartbeatNs: int64(r.Spec.Dispatcher.HeartbeatPeriod), ForceRotateBase: r.Spec.CAConfig.ForceRotate,
 	}
 	for i, pool := range r.DefaultAddrPool {
 		if !pool.IsValid() {
@@ -165,7 +172,10 @@ func ParseJoin(r *swarm.JoinRequest) (*api.LocalJoinRequest, Findings) {
 		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: found.availability(r.Availability),
 	}
 	// The refusal does not quote NoToken, because Ansible masks the token's text in errors.
-	if request.Token == "" || request.Token == NoToken {
+	switch request.Token {
+	case NoToken:
+		found.refuse("JoinToken", NoTokenReason, NoTokenHint)
+	case "":
 		found.refuse("JoinToken", "the request has no valid token: Warden stores no join tokens, and shows a new one only for a minute",
 			"run `docker swarm join-token --rotate worker` on a manager (with Ansible, set rotate_worker_token), or `wardenctl swarm join-token worker`")
 	}
@@ -181,6 +191,13 @@ func ParseJoin(r *swarm.JoinRequest) (*api.LocalJoinRequest, Findings) {
 // NoToken stands where Docker shows a join token that Warden does not have. The docker command
 // prints it as part of a command line, so it is one word without a meaning for a shell.
 const NoToken = "not-stored:repeat-join-token-with--rotate"
+
+// NoTokenReason and NoTokenHint refuse a join with NoToken.
+const (
+	NoTokenReason = "the token is only the placeholder that `docker swarm join-token` prints without --rotate: Warden stores no join tokens"
+	NoTokenHint   = "run `TOKEN=$(docker swarm join-token --rotate -q worker)` on a manager (with Ansible, set rotate_worker_token), " +
+		"or `wardenctl swarm join-token worker`"
+)
 
 func (all *Findings) dataPathAddr(address string) {
 	if address != "" {

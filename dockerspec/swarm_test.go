@@ -60,7 +60,8 @@ func TestParseJoin(t *testing.T) {
 		t.Errorf("ParseJoin = %v, %v; want %v", got, findings, want)
 	}
 	_, findings = ParseJoin(&swarm.JoinRequest{JoinToken: NoToken, RemoteAddrs: []string{"WDNTKN-1-misplaced"}})
-	if text := findings.Err("").Error(); refusedNames(findings) != "JoinToken RemoteAddrs[0]" || strings.Contains(text, "misplaced") {
+	if text := findings.Err("").Error(); refusedNames(findings) != "JoinToken RemoteAddrs[0]" || strings.Contains(text, "misplaced") ||
+		!strings.Contains(text, "TOKEN=$(docker swarm join-token --rotate -q worker)") {
 		t.Errorf("ParseJoin(no token) = %s", text)
 	}
 }

@@ -14,7 +14,7 @@ import (
 func FormatService(line *api.Line, defaults bool) swarm.Service {
 	s := line.GetObject().GetService()
 	shown := swarm.Service{ID: s.GetId(), Meta: FormatMeta(s.GetMeta()), Spec: FormatServiceSpec(s.GetSpec(), defaults)}
-	if previous := s.GetPrevious().GetSpec(); previous != nil {
+	if previous := previousSpec(s); previous != nil {
 		shown.PreviousSpec = new(FormatServiceSpec(previous, false))
 	}
 	shown.Endpoint.Spec = *shown.Spec.EndpointSpec
@@ -33,6 +33,18 @@ func FormatService(line *api.Line, defaults bool) swarm.Service {
 		shown.UpdateStatus = updateStatus(s, line.GetRollout())
 	}
 	return shown
+}
+
+// previousSpec returns the spec that Docker's clients see as the previous one. In Swarm, that is
+// the spec before the last update, even if the update has changed nothing. Shepherd compares the
+// two specs to learn whether there was a change, and fails if an updated service has only one. The
+// current spec therefore also stands in where Warden knows no earlier spec that worked.
+func previousSpec(s *api.Service) *api.ServiceSpec {
+	writes := s.GetMeta().GetVersion()
+	if writes != 0 && s.GetRepostedVersion() == writes || writes > 1 && s.GetPrevious() == nil {
+		return s.GetSpec()
+	}
+	return s.GetPrevious().GetSpec()
 }
 
 // FormatServiceStatus counts the tasks of a line's service, as Swarm does.

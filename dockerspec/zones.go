@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/api"
 )
 
 // splitZones takes the labels of a new network, secret or config. It returns the labels without
@@ -33,15 +34,46 @@ func splitZones(labels map[string]string, opt Options) (rest map[string]string, 
 	return rest, slices.Compact(slices.Sorted(slices.Values(zones))), found
 }
 
-// joinZones is the inverse of splitZones. The result is never nil.
-func joinZones(labels map[string]string, zones []string) map[string]string {
-	all := make(map[string]string, len(labels)+1)
-	maps.Copy(all, labels)
+// zoneImplied reports whether a container, or a service outside the default zone, was posted
+// without ZoneLabel.
+func zoneImplied(spec *api.ServiceSpec) bool { return spec.GetDockerFields()[zoneImpliedPath] != "" }
+
+// HideImpliedZone removes ZoneLabel from the labels of a service or container that was posted
+// without that label, if the caller's requests go to that zone anyway. Every other caller needs the
+// label in order to post the object back. ownZone is called only if its answer matters.
+func HideImpliedZone(labels map[string]string, spec *api.ServiceSpec, ownZone func() string) {
+	if zone := labels[ZoneLabel]; zone != "" && zoneImplied(spec) && zone == ownZone() {
+		delete(labels, ZoneLabel)
+	}
+}
+
+// Zoned is the record of a network, secret or config.
+type Zoned interface {
+	GetLabels() map[string]string
+	GetZones() []string
+	GetZonesImplied() bool
+}
+
+// FilterLabels returns the labels that a filter sees. They name the record's zones even if the
+// record was posted without ZonesLabel. The result is never nil.
+func FilterLabels(record Zoned) map[string]string {
+	all := make(map[string]string, len(record.GetLabels())+1)
+	maps.Copy(all, record.GetLabels())
 	// wardenctl can store labels with these names, which a client would mistake for the zones.
 	delete(all, ZoneLabel)
 	delete(all, ZonesLabel)
-	if len(zones) > 0 {
+	if zones := record.GetZones(); len(zones) > 0 {
 		all[ZonesLabel] = strings.Join(zones, ",")
+	}
+	return all
+}
+
+// shownLabels is the inverse of splitZones. It adds no label that the client has not posted,
+// because Terraform would replace the object at every apply.
+func shownLabels(record Zoned) map[string]string {
+	all := FilterLabels(record)
+	if record.GetZonesImplied() {
+		delete(all, ZonesLabel)
 	}
 	return all
 }

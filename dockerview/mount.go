@@ -25,8 +25,13 @@ func mounts(all []*api.Mount) []Object {
 			o = append(o, Member{"BindOptions", Object{{"Propagation", cmp.Or(m.GetPropagation(), "rprivate")}, {"NonRecursive", m.GetNonRecursive()},
 				{"ReadOnlyNonRecursive", m.GetWritableBelow()}}})
 		}
-		if size, mode := m.GetTmpfsSizeBytes(), m.GetTmpfsMode(); m.GetType() == api.MountType_MOUNT_TYPE_TMPFS || size != 0 || mode != 0 {
-			o = append(o, Member{"TmpfsOptions", Object{{"SizeBytes", size}, {"Mode", cmp.Or(mode, defaultTmpfsMode)}}})
+		size, mode, owned := m.GetTmpfsSizeBytes(), m.GetTmpfsMode(), m.GetTmpfsUid() != 0 || m.GetTmpfsGid() != 0
+		if m.GetType() == api.MountType_MOUNT_TYPE_TMPFS || size != 0 || mode != 0 || owned {
+			options := Object{{"SizeBytes", size}, {"Mode", cmp.Or(mode, defaultTmpfsMode)}}
+			if owned {
+				options = append(options, Member{"UID", m.GetTmpfsUid()}, Member{"GID", m.GetTmpfsGid()})
+			}
+			o = append(o, Member{"TmpfsOptions", options})
 		}
 		shown = append(shown, o)
 	}

@@ -67,6 +67,9 @@ func portViews(ports []*api.PortConfig) []Object {
 	for _, p := range ports {
 		views = append(views, Object{{"Protocol", p.GetProtocol().Word()}, {"TargetPort", p.GetTarget()}, {"PublishedPort", p.GetPublished()}, {"PublishMode", p.GetMode().Word()},
 			{"Zones", List(p.GetZones())}})
+		if text := p.RangeText(); text != "" {
+			views[len(views)-1] = append(views[len(views)-1], Member{"PublishedRange", text})
+		}
 	}
 	return views
 }

@@ -68,6 +68,9 @@ func ServiceSpec(spec *api.ServiceSpec) Object {
 		{"RollbackConfig", updatePolicy(spec.GetRollback())},
 		{"EndpointSpec", endpointSpec(spec)},
 	}
+	if spec.GetEarlyPeers() {
+		view = append(view, Member{"EarlyPeers", true})
+	}
 	if at := spec.GetSchedule(); at != nil {
 		view = append(view, Member{"Schedule", Object{{"Every", length(at.GetEveryNs())}, {"Cron", at.GetCron()}, {"TimeZone", at.GetTimeZone()}}})
 	}

@@ -31,6 +31,7 @@ func Zone(z *api.Zone) Object {
 		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
 		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)}, Member{"Setuid", Setuid(z)}, Member{"DockerAPI", DockerAPI(z)}, Member{"IdentityDNS", List(policy.IdentityDNS)})
 	view = append(view, Member{"LostVolume", LostVolume(z)}, Member{"SecretEnv", SecretEnv(z)})
+	view = append(view, Member{"HostSys", allows(policy.HostSys)}, Member{"MountPropagation", allows(policy.Propagation)})
 	if len(policy.Audiences) > 0 {
 		view = append(view, Member{"Audiences", List(policy.Audiences)})
 	}
@@ -58,8 +59,10 @@ func DockerAPI(z *api.Zone) string {
 }
 
 // Setuid says whether set-uid programs work in the zone's tasks.
-func Setuid(z *api.Zone) string {
-	if z.GetTaskPolicy().GetSetuidAllowed() {
+func Setuid(z *api.Zone) string { return allows(z.GetTaskPolicy().GetSetuidAllowed()) }
+
+func allows(isAllowed bool) string {
+	if isAllowed {
 		return "allow"
 	}
 	return "forbid"

@@ -1,0 +1,70 @@
+package dockerapi
+
+import (
+	"cmp"
+	"sync"
+
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+// This file shows the zones of objects without adding a label that the client has not posted.
+
+// zonesField is part of the answer about a network, secret or config. Docker's clients ignore it.
+// It is absent for a secret or config that is open to all zones.
+type zonesField struct {
+	WardenZones []string `json:",omitempty"`
+}
+
+// shownNetwork is a network as a list shows it.
+type shownNetwork struct {
+	network.Network
+	zonesField
+	filterLabels map[string]string
+}
+
+func showNetwork(n *api.Network) shownNetwork {
+	return shownNetwork{dockerspec.FormatNetwork(n), zonesField{n.GetZones()}, dockerspec.FilterLabels(n)}
+}
+
+// ownZone returns the zone of the objects that the request would create without a label.
+func (r *request) ownZone() (string, error) {
+	opt, err := r.options()
+	if err != nil {
+		return "", err
+	}
+	return cmp.Or(opt.Zone, warden.DefaultZone), nil
+}
+
+// zoneHider applies dockerspec.HideImpliedZone to an answer, after the filters have seen the label.
+type zoneHider struct{ ownZone func() string }
+
+// newZoneHider returns a zoneHider that looks the caller's zone up at most once. The label stays if
+// the lookup fails. It also stays in the read-only API.
+func newZoneHider(r *request) zoneHider {
+	return zoneHider{sync.OnceValue(func() (zone string) {
+		if r.Control != nil {
+			zone, _ = r.ownZone()
+		}
+		return zone
+	})}
+}
+
+func (h zoneHider) inService(shown *swarm.Service, s *api.Service) {
+	dockerspec.HideImpliedZone(shown.Spec.Labels, s.GetSpec(), h.ownZone)
+	if p := shown.PreviousSpec; p != nil {
+		dockerspec.HideImpliedZone(p.Labels, s.GetSpec(), h.ownZone)
+	}
+}
+
+// inContainer hides the label of a container. A service's task keeps the label, because no client
+// has posted that task.
+func (h zoneHider) inContainer(labels map[string]string, c dockerspec.Container) {
+	if !c.IsTask() {
+		dockerspec.HideImpliedZone(labels, c.Service.Spec, h.ownZone)
+	}
+}
