@@ -33,6 +33,8 @@ var flagsAsKeys = strings.NewReplacer(
 	"--identity-dns", "x-warden.identity_dns", "--audience", "x-warden.identity_audiences",
 	"--makes-timeout", "makes_timeout", "--makes", "makes", "--every", "every",
 	"--schedule", "schedule", "--time-zone", "time_zone", "--rotate-every", "rotate_every",
+	"give the service --secret source=NAME,target=TARGET", "list it in the service's secrets, with this target",
+	"give the service --config source=NAME,target=TARGET", "list it in the service's configs, with this target",
 	"name a secret that does not exist yet, and Warden creates it", "declare another secret for the job, without further keys")
 
 // advice returns a manager's hint in the words of a stack file. Quoted commands stay as they are.
@@ -95,4 +97,15 @@ func (s *serviceChange) dockerField(f *api.StepFinding) (field string, uses key)
 		}
 	}
 	return dockerFields[f.Field], key{}
+}
+
+// withHostHint rewords, in place, the refusal of `image: host` for the author of a stack file.
+func withHostHint(found dockerspec.Findings, v *compose.Service) dockerspec.Findings {
+	for i, f := range found {
+		if f.Refusal && f.Field == imageField && v.Spec.TaskTemplate.ContainerSpec.Image == warden.HostImage+":latest" {
+			found[i].Text = `the image "host" would be an image of Docker Hub, and not a program of the node`
+			found[i].Hint = "to run a program of the node, set x-warden.host_program: add `x-warden: {host_program: true}` to the service"
+		}
+	}
+	return found
 }

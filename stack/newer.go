@@ -27,6 +27,15 @@ func (p *planner) refuseNewer(s *serviceChange) bool {
 		case "driver_options":
 			what, at = "the network share and use a local volume", "task.mounts"
 			index = slices.IndexFunc(t.Mounts, func(m *api.Mount) bool { return len(m.DriverOptions) > 0 })
+		case "choose_from", "choose_to":
+			what, at = "the range of published ports", "ports"
+			index = slices.IndexFunc(s.spec.Ports, func(p *api.PortConfig) bool { return p.ChooseTo != 0 })
+		case "tmpfs_uid", "tmpfs_gid":
+			if p.opt.Guarded == nil { // Package dockerspec has refused them.
+				continue
+			}
+			what, at = "the owner of a tmpfs", "task.mounts"
+			index = slices.IndexFunc(t.Mounts, func(m *api.Mount) bool { return m.TmpfsUid != 0 || m.TmpfsGid != 0 })
 		case "env":
 			what, at = "the secret's environment variable", "task.secrets"
 			index = slices.IndexFunc(t.Secrets, func(r *api.SecretReference) bool { return r.Env != "" })

@@ -1,10 +1,13 @@
 package stack
 
 import (
+	"strings"
 	"testing"
 
 	"warden"
 	"warden/api"
+	"warden/guard/deploy"
+	"warden/test/guardtest"
 )
 
 // A manager of an older release finds nothing wrong with fields that it does not know, so the plan
@@ -35,4 +38,45 @@ secrets:
 3 services.b.volumes[1] [unsupported] older managers would ignore the network share and use a local volume
 4 services.c.secrets[0] [unsupported] older managers would ignore the secret's environment variable
 5 services.d.x-warden [unsupported] older managers would ignore the audiences of the identity`)
+}
+
+func TestTheManagersVersionOnlyRefusesSettingsOfAGuardedStack(t *testing.T) {
+	file := "name: app\nservices: {a: {image: registry.test/a@sha256:" + strings.Repeat("a", 64) + ", tmpfs: '/t:uid=7'}}"
+	for version, refused := range map[uint32]bool{warden.GuardVersion: true, warden.ApplyVersion: false} {
+		edit := deploy.New(signedZone{guardtest.New(t, "pci").Charter}, "")
+		p := newWorldAt(t, version).plan(file, Options{Guarded: edit, Resolve: ResolveNever})
+		if got := problemsOf(p); strings.Contains(got, "older managers would ignore the owner") != refused || (got != "") != refused {
+			t.Errorf("the problems at apply version %d =\n%s\nwant the owner refused: %t", version, got, refused)
+		}
+		if spec := p.services[0].spec; spec.EarlyPeers || spec.Task.Mounts[0].TmpfsUid != 7 {
+			t.Errorf("the spec at apply version %d = %v, want the owner 7 and no early peers", version, spec)
+		}
+	}
+}
+
+func TestEarlyPeers(t *testing.T) {
+	for _, c := range []struct {
+		key           string
+		version       uint32
+		guarded       bool
+		want, refused bool
+	}{
+		{"", warden.ApplyVersion, false, true, false},
+		{"", warden.EarlyPeersVersion - 1, false, false, false},
+		{"early_peers: false", warden.ApplyVersion, false, false, false},
+		{"early_peers: true", warden.ApplyVersion, true, true, false},
+		{"early_peers: true", warden.EarlyPeersVersion - 1, true, true, true},
+		{"early_peers: true", warden.EarlyPeersVersion - 1, false, true, true},
+	} {
+		opt := Options{Resolve: ResolveNever}
+		if c.guarded {
+			opt.Guarded = deploy.New(signedZone{guardtest.New(t, "pci").Charter}, "")
+		}
+		p := newWorldAt(t, c.version).plan("name: app\nservices: {a: {image: registry.test/a@sha256:"+strings.Repeat("a", 64)+
+			", x-warden: {"+c.key+"}}}", opt)
+		got := problemsOf(p)
+		if p.services[0].spec.EarlyPeers != c.want || strings.Contains(got, "older managers would ignore early peers") != c.refused {
+			t.Errorf("the plan for %+v has the spec %v and the problems\n%s", c, p.services[0].spec, got)
+		}
+	}
 }

@@ -75,6 +75,7 @@ type planner struct {
 	*Plan
 	stack   *compose.Stack
 	now     *cluster
+	alone   bool // There is no cluster; see Check.
 	ownZone func() (string, error)
 	// me and operators are nil until byAnother and byTeam need them.
 	me        *api.WhoAmIReply
@@ -86,6 +87,17 @@ type planner struct {
 	usable map[key]bool
 
 	mu sync.Mutex // guards Problems
+}
+
+func newPlanner(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles []compose.Problem, opt Options) *planner {
+	p := &planner{Plan: &Plan{client: c, opt: opt, Problems: Problems(ofFiles)}, stack: s, users: map[key][]string{}, usable: map[key]bool{}}
+	p.ownZone = sync.OnceValues(func() (string, error) {
+		if opt.Zone != "" || opt.OwnZone == nil {
+			return opt.Zone, nil
+		}
+		return opt.OwnZone(ctx)
+	})
+	return p
 }
 
 // NewPlan plans the deploy of a stack, and changes nothing. ofFiles holds the problems that
@@ -102,13 +114,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 		}
 		opt.Zone, opt.Nodes = opt.Guarded.Charter().Zone(), nil
 	}
-	p := &planner{Plan: &Plan{client: c, opt: opt, Problems: Problems(ofFiles)}, stack: s, users: map[key][]string{}, usable: map[key]bool{}}
-	p.ownZone = sync.OnceValues(func() (string, error) {
-		if opt.Zone != "" || opt.OwnZone == nil {
-			return opt.Zone, nil
-		}
-		return opt.OwnZone(ctx)
-	})
+	p := newPlanner(ctx, c, s, ofFiles, opt)
 	names := map[api.Kind][]string{}
 	for _, v := range s.Services {
 		names[api.Kind_KIND_SERVICE] = append(names[api.Kind_KIND_SERVICE], v.Spec.Name)
@@ -154,6 +160,9 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	p.planRounds()
 	orderServices(p.services)
 	if err := p.check(ctx); err != nil {
+		return nil, err
+	}
+	if err := p.warnOfStrangers(ctx); err != nil {
 		return nil, err
 	}
 	p.followFiles()
@@ -221,7 +230,7 @@ func (p *planner) found(at *compose.Origin, all dockerspec.Findings) {
 		if f.Refusal {
 			code = warden.CodeInvalid
 		}
-		p.report(at, f.Field, code, f.Text, f.Hint)
+		p.report(at, f.Field, code, f.Text, advice(f.Hint))
 	}
 }
 
@@ -255,7 +264,7 @@ func (p *planner) claim(at *compose.Origin, k key) (record, bool) {
 func (p *planner) external(at *compose.Origin, k key) {
 	_, exists := p.now.records[k]
 	zones := p.users[k]
-	if p.usable[k] = p.usable[k] || exists; exists || len(zones) == 0 {
+	if p.usable[k] = p.usable[k] || exists; exists || len(zones) == 0 || p.alone {
 		return
 	}
 	command := "wardenctl " + noun(k.kind) + " create --zone " + strings.Join(zones, " --zone ") + " " + k.name

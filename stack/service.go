@@ -40,6 +40,10 @@ func (p *planner) parseServices(files []*fileChange) {
 	for _, name := range p.now.owned(p.stack.Name, api.Kind_KIND_SERVICE) {
 		zones = withZone(zones, p.now.records[key{api.Kind_KIND_SERVICE, name}].object.GetService().GetSpec().GetTask().GetZone())
 	}
+	version := p.now.version
+	if p.opt.Guarded != nil { // Only the second pass knows the managers' version; see refuseNewer.
+		version = warden.ApplyVersion
+	}
 	for _, v := range p.stack.Services {
 		stored, ours := p.claim(&v.Origin, key{api.Kind_KIND_SERVICE, v.Spec.Name})
 		s := &serviceChange{Change: Change{Kind: api.Kind_KIND_SERVICE, Name: v.Spec.Name}, declared: v}
@@ -47,8 +51,8 @@ func (p *planner) parseServices(files []*fileChange) {
 			s.ID, s.stored = stored.id, stored.object.GetService()
 		}
 		zone, placed := p.zoneOf(s, zones)
-		spec, found := dockerspec.ParseService(&v.Spec, s.stored.GetSpec(), dockerspec.Options{Zone: zone, ApplyVersion: p.now.version})
-		s.found = found
+		spec, found := dockerspec.ParseService(&v.Spec, s.stored.GetSpec(), dockerspec.Options{Zone: zone, ApplyVersion: version})
+		s.found = withHostHint(found, v)
 		p.found(&v.Origin, found)
 		if !ours || !placed || spec.GetTask() == nil {
 			continue
@@ -60,6 +64,11 @@ func (p *planner) parseServices(files []*fileChange) {
 			if own[k] {
 				r.Version = 0
 			}
+		}
+		// In a guarded zone, only the file can ask for early peers. Older nodes refuse an order
+		// that has them, and the version that the managers report must not change what is signed.
+		if s.stored == nil && p.opt.Guarded == nil {
+			spec.EarlyPeers = p.now.version >= warden.EarlyPeersVersion
 		}
 		v.Extend(spec)
 		p.warnOfPins(v, spec)
@@ -153,7 +162,8 @@ func (p *planner) completeServices(ctx context.Context) error {
 			case warning != "":
 				p.report(at, imageField, "", warning, "")
 			}
-			spec, warnings, err := servicespec.Complete(ctx, s.spec, servicespec.Options{ApplyVersion: p.now.version, Current: s.stored.GetSpec(), Nodes: nodes})
+			complete := servicespec.Options{ApplyVersion: p.now.version, Current: s.stored.GetSpec(), Nodes: nodes}
+			spec, warnings, err := servicespec.Complete(ctx, s.spec, complete)
 			if err != nil {
 				p.refuse(at, "", err)
 				spec = s.spec
@@ -215,10 +225,10 @@ func (p *planner) compareService(s *serviceChange) {
 }
 
 // orderServices sorts the services into waves, which are applied one after the other. A service
-// comes in a later wave than a service whose port it takes over. It also comes later than a job
-// whose first values it needs. A job that begins to make secrets follows all services that do not
-// wait for such a job. Services that wait for each other share the last wave, and the managers
-// refuse one of them.
+// comes in a later wave than a service whose port it takes over, or could choose from a range. It
+// also comes later than a job whose first values it needs. A job that begins to make secrets
+// follows all services that do not wait for such a job. Services that wait for each other share the
+// last wave, and the managers refuse one of them.
 func orderServices(all []*serviceChange) {
 	frees := map[string][]*serviceChange{}
 	wants := map[*serviceChange][]string{}
@@ -230,13 +240,22 @@ func orderServices(all []*serviceChange) {
 			}
 		}
 	}
+	// rivals holds, for a service with ranges, the other services that publish a port in them.
+	rivals := map[*serviceChange][]*serviceChange{}
+	for _, s := range all {
+		if slices.ContainsFunc(s.spec.Ports, func(p *api.PortConfig) bool { return p.ChooseTo != 0 }) {
+			rivals[s] = slices.DeleteFunc(slices.Clone(all), func(o *serviceChange) bool {
+				return o == s || !mayChoose(s.spec.Ports, o.spec.Ports)
+			})
+		}
+	}
 	waiting := slices.Clone(all)
 	for wave := 1; len(waiting) > 0; wave++ {
 		n := len(waiting)
 		later := func(o *serviceChange) bool { return o.wave == 0 || o.wave == wave }
 		for _, begins := range []bool{false, true} {
 			waiting = slices.DeleteFunc(waiting, func(s *serviceChange) bool {
-				if s.begins != begins || slices.ContainsFunc(s.awaits, later) ||
+				if s.begins != begins || slices.ContainsFunc(s.awaits, later) || slices.ContainsFunc(rivals[s], later) ||
 					slices.ContainsFunc(wants[s], func(c string) bool { return slices.ContainsFunc(frees[c], later) }) {
 					return false
 				}
@@ -255,6 +274,13 @@ func orderServices(all []*serviceChange) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b *serviceChange) int { return a.wave - b.wave })
+}
+
+// mayChoose reports whether a range among ports contains the published port of an entry of named.
+func mayChoose(ports, named []*api.PortConfig) bool {
+	return slices.ContainsFunc(ports, func(p *api.PortConfig) bool {
+		return p.ChooseTo != 0 && slices.ContainsFunc(named, func(o *api.PortConfig) bool { return o.Protocol == p.Protocol && p.MayGet(o.Published) })
+	})
 }
 
 // published returns the names of the ports that have a number.

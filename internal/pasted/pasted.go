@@ -1,6 +1,9 @@
 // Package pasted finds keys and shares in text as people paste or save it: wrapped, indented,
 // quoted, in another case, in UTF-16, or in the middle of a mail. It only restores the spelling.
 // The parser of each key checks the result, and the key's checksum catches a wrong guess.
+//
+// The package also finds what editors and word processors put into other values. It never changes
+// these values, and its warnings never quote them.
 package pasted
 
 import (

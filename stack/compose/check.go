@@ -33,6 +33,7 @@ type checker struct {
 // check returns n in its long form and without the parts that have errors, or nil if nothing is
 // left. It may change n.
 func (c *checker) check(s *shape, n *node) *node {
+	c.proofreadKeys(s, n)
 	if n = c.lengthen(s, n); n == nil {
 		return nil
 	}
@@ -105,6 +106,9 @@ func (c *checker) checkMap(s *shape, n *node) *node {
 	for key, v := range n.entries() {
 		child := s.child(key)
 		switch {
+		case (s.named || child == nil && !strings.HasPrefix(key, "x-")) && variableInKey.MatchString(key):
+			c.fail(v, "variables are not replaced in a key",
+				"write the key without a variable; to put one into the name of a network, volume, secret or config, set name:")
 		case s.named && !isName(key):
 			c.fail(v, "is not a valid name", "use letters, digits, and the signs . _ -")
 		case key == "":
@@ -283,6 +287,8 @@ func (c *checker) checkScalar(s *shape, n *node) bool {
 		if size, err := units.RAMInBytes(n.text); err != nil || size < 0 || size == math.MaxInt64 {
 			return wrong("a size", "write bytes, or a number with the unit k, m or g, such as 512m")
 		}
+	case publishedForm:
+		return c.checkPublished(n)
 	case modeForm:
 		return c.checkMode(n)
 	}

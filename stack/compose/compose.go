@@ -41,6 +41,10 @@ type Options struct {
 	Profiles []string
 	// SkipInterpolation leaves variables as they are written. The stack is then good only for YAML.
 	SkipInterpolation bool
+	// StandIn is an optional name for the stack. It is used if Name is empty and the files give no
+	// valid name. It lets a caller check the objects of such files, and does not appear in
+	// Stack.YAML.
+	StandIn string
 }
 
 // Position is a place in a file. Line is 0 if the whole file is meant.
@@ -56,6 +60,9 @@ type Problem struct {
 	Text    string
 	Hint    string // what to do
 	Warning bool
+	// Confirm marks a warning about a loss that is hard to notice later. A deploy at a terminal
+	// asks before it goes on.
+	Confirm bool
 }
 
 // Origin says where an object was declared.

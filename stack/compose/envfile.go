@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,10 +17,10 @@ import (
 // withDefaults returns vars with the variables of files, which apply where vars has none. A later
 // file overrides an earlier one. A nil file could not be read.
 func (l *loader) withDefaults(vars *variables, files []*text) *variables {
-	all := &variables{outer: vars, own: map[string]string{}}
+	all := &variables{outer: vars, own: map[string]string{}, cut: map[string]*node{}}
 	for _, t := range files {
 		for key, v := range l.parseDotEnv(t, all, false) {
-			all.own[key] = v.text
+			all.own[key], all.cut[key] = v.text, v.cut
 		}
 	}
 	return all
@@ -133,7 +134,9 @@ func envValue(t *text, line int, name, value string) *node {
 // parseRawEnv reads an env file as the docker command does: the value is the rest of the line.
 func (l *loader) parseRawEnv(t *text, vars *variables) map[string]*node {
 	found := map[string]*node{}
-	for i, line := range l.envLines(t) {
+	lines := l.envLines(t)
+	l.proofreadLines(t, lines, vars, func(int) bool { return true })
+	for i, line := range lines {
 		line = strings.TrimLeftFunc(strings.TrimSuffix(line, "\r"), unicode.IsSpace)
 		if line == "" || line[0] == '#' {
 			continue
@@ -162,6 +165,7 @@ func (l *loader) parseRawEnv(t *text, vars *variables) map[string]*node {
 		}
 		found[name] = envValue(t, i+1, name, value)
 		found[name].variable = value != ""
+		l.proofreadValue(found[name], false)
 	}
 	return found
 }
@@ -172,7 +176,7 @@ func (l *loader) parseRawEnv(t *text, vars *variables) map[string]*node {
 func (l *loader) parseDotEnv(t *text, vars *variables, compare bool) map[string]*node {
 	quiet()
 	found := map[string]*node{}
-	lines := l.envLines(t)
+	lines, starts := l.envLines(t), map[int]bool{}
 	for i := 0; i < len(lines) && !l.stopped; i++ {
 		at, first := t.line(i+1), strings.TrimSpace(lines[i])
 		if first == "" || first[0] == '#' {
@@ -184,6 +188,7 @@ func (l *loader) parseDotEnv(t *text, vars *variables, compare bool) map[string]
 			break
 		}
 		statement := strings.Join(lines[i:i+length], "\n") + "\n"
+		starts[i] = true
 		i += length - 1
 		nested := strings.Count(statement, "${")
 		if nested > nestedMax {
@@ -194,15 +199,17 @@ func (l *loader) parseDotEnv(t *text, vars *variables, compare bool) map[string]
 			break
 		}
 		_, value, _ := strings.Cut(statement, "=")
+		var cut *node
 		parsed, err := dotenv.UnmarshalWithLookup(statement, l.counted(at, func(name string) (string, bool) {
-			v, ok := vars.outer.lookup(name)
-			if !ok && found[name] != nil {
-				v, ok = found[name].text, true
-			} else if !ok {
-				v, ok = vars.own[name]
+			v, ok := vars.lookup(name)
+			if _, outside := vars.outer.lookup(name); !outside && found[name] != nil {
+				v, ok, cut = found[name].text, true, cmp.Or(cut, found[name].cut)
+			} else {
+				cut = cmp.Or(cut, vars.cutAt(name))
 			}
 			// The name is left out, because it may be a part of a password with a dollar sign.
 			if !ok && (strings.Contains(value, "$"+name) || strings.Contains(value, "${"+name+"}")) {
+				cut = at
 				l.warn(at, "the value refers to a variable that is not set, so that part is empty", "set the variable, or put a value with a dollar sign into single quotes")
 			}
 			return v, ok
@@ -215,11 +222,14 @@ func (l *loader) parseDotEnv(t *text, vars *variables, compare bool) map[string]
 		}
 		for name, v := range parsed {
 			found[name] = envValue(t, at.at.Line, name, v)
+			found[name].cut = cut
+			l.proofreadValue(found[name], false)
 			if compare && value != "" && value != v+"\n" {
 				l.differs(found[name], "quotes, comments and $ in the line work as in a shell")
 			}
 		}
 	}
+	l.proofreadLines(t, lines, vars, func(i int) bool { return starts[i] })
 	return found
 }
 

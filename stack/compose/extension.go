@@ -30,6 +30,7 @@ func serviceExtensionShape() *shape {
 		"placement_strategy": oneOf("default", "spread", "binpack", "random"),
 		"port_zones":         mapOf(setOfTexts()),
 		"host_program":       aBool.merged(mergeAlways),
+		"early_peers":        aBool.merged(mergeAlways),
 		"identity":           aBool.merged(mergeAlways),
 		"identity_files":     identityFilesShape(),
 		"identity_dns":       setOfTexts(),
@@ -153,6 +154,9 @@ func (b *builder) extensionKeys() {
 	if n := x.get("placement_strategy"); n != nil {
 		strategy := api.PlacementStrategy(api.PlacementStrategy_value["PLACEMENT_STRATEGY_"+strings.ToUpper(n.text)])
 		b.extendPlacement(func(p *api.Placement) { p.Strategy = strategy })
+	}
+	if n := x.get("early_peers"); n != nil {
+		b.extend(func(spec *api.ServiceSpec) { spec.EarlyPeers = n.bool() })
 	}
 	b.portZones(x.get("port_zones"))
 	b.identity(x)

@@ -24,6 +24,7 @@ type document struct {
 
 // resolve returns the checked tree of a file, with what it includes and extends.
 func (l *loader) resolve(root *node, s *scope) *node {
+	l.proofread(root, false)
 	l.interpolate(root, s)
 	l.checkExtensionVersion(root)
 	c := &checker{l, s}
@@ -166,6 +167,7 @@ func (l *loader) extend(doc *document, key string, depth int) *node {
 	}
 	service := doc.services.get(key)
 	if !doc.checked {
+		l.proofread(service, false)
 		l.interpolate(service, doc.scope)
 		service = (&checker{l, doc.scope}).check(fileShape().keys["services"].each, service)
 	}

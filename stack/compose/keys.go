@@ -19,6 +19,7 @@ const (
 	durationForm
 	periodForm // a duration that is not negative, or whole days
 	bytesForm
+	publishedForm // a port, or a range FIRST-LAST from which the cluster chooses one
 	modeForm
 	pathForm // of a file that Load reads
 	listForm
@@ -325,7 +326,7 @@ func attachmentShape() *shape {
 
 func portShape() *shape {
 	return object(keys{
-		"target": between(1, 65535), "published": between(0, 65535), "protocol": aText, "mode": aText,
+		"target": between(1, 65535), "published": plain(publishedForm), "protocol": aText, "mode": aText,
 		"host_ip": refused("the port would be open on all addresses of the nodes, not only on this one",
 			"remove the address to accept that; other services reach the port without publishing it", "0.0.0.0", "::").compose(),
 		"name":         ignored("ports have no names", removeHint).compose(),

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"warden"
 )
 
 // The limits of one call of Load. docs/reference/stack-files.md lists them.
@@ -130,6 +132,9 @@ func (l *loader) load() *Stack {
 	}
 	if l.compose {
 		l.readEnvFiles(tree.get("services"), top)
+	}
+	if l.opt.StandIn != "" && l.opt.Name == "" && warden.CheckNameAnyCase("stack", name+"_x") != nil {
+		name = l.opt.StandIn
 	}
 	return l.convert(name, tree)
 }

@@ -255,7 +255,7 @@ func mergePorts(l *loader, _ *shape, base, over *node) *node {
 	protocol := func(n *node) string { return cmp.Or(n.get("protocol").str(), "tcp") }
 	key := func(n *node) string {
 		// With six digits each, the texts sort like the numbers.
-		published := strconv.FormatInt(100_000+n.get("published").int(), 10)
+		published := strconv.FormatInt(100_000+n.get("published").int(), 10) + rangeText(n)
 		if l.compose {
 			return published + ":" + n.get("target").str() + "/" + protocol(n) + "@" + n.get("host_ip").str()
 		}

@@ -203,7 +203,7 @@ func (b *builder) tmpfs(n *node) mount.Mount {
 	target, options, _ := strings.Cut(n.text, ":")
 	m, unknown := dockerspec.ParseTmpfs(target, options)
 	if len(unknown) > 0 {
-		b.fail(n, n.shown()+" has an option that is not valid for the tmpfs of a service", "write TARGET[:size=64m,mode=1777,ro]")
+		b.fail(n, n.shown()+" has an option that is not valid for the tmpfs of a service", "write TARGET[:size=64m,mode=1777,uid=1000,gid=1000,ro]")
 	}
 	return m
 }

@@ -40,6 +40,7 @@ type node struct {
 	written string // the scalar as the file spells it
 	items   []*node
 	keys    map[string]*node
+	cut     *node // of a variable of an env file: the line that has lost a part of the value
 
 	// The parent and the name say where the node was written, not where a merge has put it. The
 	// name is empty for a part of a short form.

@@ -215,7 +215,7 @@ func (c *converter) secret(key string, n *node) *Secret {
 		c.warn(options, "has no effect without a driver", removeHint)
 	}
 	if !s.Made || n.get("file") != nil || n.get("environment") != nil {
-		s.Spec.Data = c.data(s.Origin, n, warden.SecretBytesMax, "file", "environment")
+		s.Spec.Data = c.data("secret", s.Origin, n, warden.SecretBytesMax, "file", "environment")
 	}
 	return s
 }
@@ -223,7 +223,7 @@ func (c *converter) secret(key string, n *node) *Secret {
 func (c *converter) config(key string, n *node) *Config {
 	s := &Config{Origin: originOf(key, n)}
 	if s.Spec.Annotations, s.Spec.Templating, s.External = c.fileObject("configs", s.Origin, n); !s.External {
-		s.Spec.Data = c.data(s.Origin, n, warden.ConfigBytesMax, "file", "environment", "content")
+		s.Spec.Data = c.data("config", s.Origin, n, warden.ConfigBytesMax, "file", "environment", "content")
 	}
 	return s
 }
@@ -245,7 +245,7 @@ func (c *converter) fileObject(section string, o Origin, n *node) (a swarm.Annot
 
 // data returns the value of a secret or config, byte for byte. After an error it returns a
 // stand-in, so that the caller's checks do not report an empty value as well.
-func (c *converter) data(o Origin, n *node, limit int, sources ...string) []byte {
+func (c *converter) data(noun string, o Origin, n *node, limit int, sources ...string) []byte {
 	standIn := []byte("unread")
 	given := slices.DeleteFunc(slices.Clone(sources), func(key string) bool { return n.get(key) == nil })
 	if slices.ContainsFunc(sources, func(key string) bool { return c.failedAt(n, key) }) || c.failedAt(n, "external") {
@@ -259,13 +259,14 @@ func (c *converter) data(o Origin, n *node, limit int, sources ...string) []byte
 	switch given[0] {
 	case "file":
 		if data, ok := c.readNamed(source, limit); ok {
-			return data
+			return c.proofreadData(source, data)
 		}
 	case "environment":
 		if value, set := c.scopes[source].vars.lookup(source.text); !set {
 			c.fail(source, source.shown()+" names no variable that is set", "set the variable; this key takes the name of the variable, without $")
 		} else if c.spend(source, 0, len(value)) {
-			return []byte(value)
+			c.warnOfCut(source, noun)
+			return c.proofreadData(source, []byte(value))
 		}
 	default:
 		return []byte(source.text)

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"warden"
+	"warden/api"
 )
 
 // longPort expands [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL], where each port may be a range.
@@ -61,6 +62,53 @@ func longPort(c *checker, n *node) *node {
 	return n.asList(ports...)
 }
 
+// checkPublished checks the published port of the long form. A range remains a text.
+func (c *checker) checkPublished(n *node) bool {
+	if n.kind != textNode || !strings.Contains(n.text, "-") {
+		return c.checkScalar(between(0, 65535), n)
+	}
+	switch first, count := parseRange(n.text); {
+	case first == 0:
+		c.fail(n, n.shown()+" is not a range of ports from 1 to 65535", "write FIRST-LAST, such as \"8000-8010\"")
+		return false
+	case count == 1:
+		n.kind, n.text = intNode, strconv.Itoa(first)
+	default:
+		n.text = fmt.Sprintf("%d-%d", first, first+count-1)
+	}
+	return true
+}
+
+// rangeText returns the range from which a port of the long form gets its number, or "".
+func rangeText(port *node) string {
+	if n := port.get("published"); n != nil && n.kind == textNode && !n.opaque {
+		return n.text
+	}
+	return ""
+}
+
+// portRanges gives the ports their ranges, which Docker's spec has no field for. A port without a
+// range in the files loses the one that it has in the cluster.
+func (b *builder) portRanges(ports []*node) {
+	b.extend(func(spec *api.ServiceSpec) {
+		open := slices.DeleteFunc(slices.Clone(ports), func(n *node) bool { return n.get("published").int() != 0 })
+		for _, p := range spec.Ports {
+			p.ChooseFrom, p.ChooseTo = 0, 0
+			i := slices.IndexFunc(open, func(n *node) bool {
+				return uint32(n.get("target").int()) == p.Target && strings.EqualFold(cmp.Or(n.get("protocol").str(), "tcp"), p.Protocol.Word()) &&
+					strings.EqualFold(cmp.Or(n.get("mode").str(), "ingress"), p.Mode.Word())
+			})
+			if p.Published != 0 || i < 0 {
+				continue
+			}
+			if first, count := parseRange(rangeText(open[i])); count > 0 {
+				p.ChooseFrom, p.ChooseTo = uint32(first), uint32(first+count-1)
+			}
+			open = slices.Delete(open, i, i+1)
+		}
+	})
+}
+
 // cutLast cuts s at its last colon. Without a colon, all of s is after.
 func cutLast(s string) (before, after string) {
 	i := strings.LastIndexByte(s, ':')
@@ -86,6 +134,7 @@ func (b *builder) endpoint() *swarm.EndpointSpec {
 	spec := &swarm.EndpointSpec{Mode: swarm.ResolutionMode(strings.ToLower(b.field("EndpointSpec.Mode", "deploy", "endpoint_mode").str()))}
 	ports := slices.Clone(b.field("EndpointSpec.Ports", "ports").list())
 	slices.SortFunc(ports, func(x, y *node) int { return cmp.Compare(x.get("published").int(), y.get("published").int()) })
+	b.portRanges(ports)
 	for i, n := range ports {
 		at := b.item("EndpointSpec.Ports", i, n)
 		spec.Ports = append(spec.Ports, swarm.PortConfig{

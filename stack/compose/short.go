@@ -195,9 +195,6 @@ func longCommand(c *checker, n *node) *node {
 	if _, comment, _ := splitWords(n.text, true); comment && c.compose {
 		c.differs(n, "a word that starts with # is an argument")
 	}
-	if strings.Contains(n.written, "\u00a0") {
-		c.warn(n, "the command has a no-break space, which does not separate words", "type an ordinary space, or write the command as a list")
-	}
 	if !c.spend(n, len(words), 0) {
 		return nil
 	}

@@ -24,6 +24,19 @@ var quiet = sync.OnceFunc(func() { logrus.SetOutput(io.Discard) })
 type variables struct {
 	outer *variables
 	own   map[string]string
+	// cut maps a variable in own to the line of an env file at which its value lost a part.
+	cut map[string]*node
+}
+
+// cutAt returns the line at which the variable has lost a part of its value, or nil.
+func (v *variables) cutAt(name string) *node {
+	if v == nil {
+		return nil
+	}
+	if _, set := v.outer.lookup(name); set {
+		return v.outer.cutAt(name)
+	}
+	return v.cut[name]
 }
 
 func (v *variables) lookup(name string) (string, bool) {
