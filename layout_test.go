@@ -41,6 +41,7 @@ var may = map[string]string{
 	"internal/releases":  "",
 	"internal/browse":    ". api",
 	"internal/namelist":  "",
+	"internal/imageref":  "",
 	"internal/logplace":  "api",
 	"internal/thread":    "",
 	"internal/netdump":   "",
@@ -52,12 +53,14 @@ var may = map[string]string{
 	"internal/cgroups":   ". internal/systemd",
 	"dockerview":         ". api secrets/recipe taskspec internal/servicehost internal/safejson",
 	"internal/inproc":    "",
-	"dockerspec":         ". api taskspec scheduler servicespec",
+	"dockerspec":         ". api taskspec scheduler servicespec internal/fieldrule internal/imageref",
 	"dockerapi": ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted" +
-		" internal/safejson shares internal/quota",
-	"stack/compose": ". api dockerspec taskspec secrets/recipe",
+		" internal/safejson shares internal/quota internal/imageref",
+	"stack/compose": ". api dockerspec taskspec secrets/recipe internal/pasted",
 	"stack": ". api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy " +
-		"internal/browse internal/fieldrule internal/namelist",
+		"internal/browse internal/fieldrule internal/namelist internal/specrule internal/netrule internal/portchoice",
+	"internal/specrule": ". api taskspec internal/servicehost",
+
 	"autolock":            ". internal/sensitive internal/durable internal/keyset",
 	"secrets/recipe":      ". api",
 	"secrets":             ". internal/sensitive internal/keyset",
@@ -82,7 +85,11 @@ var may = map[string]string{
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
 	"store/state": ". api audit policy taskspec secrets/recipe internal/fieldrule internal/releases internal/shellword " +
 		"store/state/internal/describe store/state/internal/check store/state/internal/intern store/state/internal/veil " +
-		"store/state/internal/rewind store/state/internal/indexkey internal/oidcrule internal/outlast internal/quota",
+		"store/state/internal/rewind store/state/internal/indexkey internal/oidcrule internal/outlast internal/quota" +
+		" internal/portchoice internal/netrule",
+	"internal/netrule":    ".",
+	"internal/portchoice": ". api",
+
 	"store/state/internal/rewind":   "api",
 	"store/state/internal/indexkey": "api",
 	"store/state/internal/intern":   ". api",
@@ -129,11 +136,11 @@ var may = map[string]string{
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". internal/egress executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
-		"executor/internal/netshare executor/internal/meter " +
+		"executor/internal/netshare executor/internal/meter executor/internal/copier executor/internal/proclist " +
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
 	"executor/docker": ". internal/egress executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
-		"executor/internal/netshare executor/internal/meter internal/cgroups " +
+		"executor/internal/netshare executor/internal/meter executor/internal/proclist internal/cgroups " +
 		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host internal/unixsocket",
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel internal/unixsocket",
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
@@ -154,15 +161,15 @@ var may = map[string]string{
 	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
 		"internal/browse internal/outlast policy store" + belowControl("report needs lookup guarded"),
-	"control/internal/secrets":  handlers + " internal/quota internal/sensitive secrets secrets/recipe",
-	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth",
+	"control/internal/secrets":  handlers + " internal/quota internal/sensitive internal/specrule secrets secrets/recipe",
+	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth internal/specrule",
 	"control/internal/networks": handlers + " internal/egress internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
 	"control/internal/tasks":    handlers + " internal/logplace",
 	"control/internal/usage":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",
 	"control/internal/nodes":    handlers + " internal/namelist internal/outlast clusterhealth identity tokens" + belowControl("secrets networks volumes"),
-	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/servicehost scheduler servicespec" +
+	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/specrule scheduler servicespec" +
 		belowControl("renewal secrets networks volumes"),
 	"control/internal/access": handlers + " ca/subject tokens internal/oidcrule" + belowControl("nodes"),
 	"control/internal/reads":  handlers + " audit store/auditlog" + belowControl("renewal secrets networks volumes audits nodes"),
@@ -214,18 +221,20 @@ var may = map[string]string{
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
 	"cmd/wardenctl": ". internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
-		" internal/idtoken internal/oidcrule" +
+		" internal/idtoken internal/oidcrule internal/specrule" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",
 
-	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain internal/unixsocket",
+	"executor/internal/runner":  ". executor executor/confine executor/health executor/internal/copier internal/drain internal/unixsocket",
 	"executor/process/helper":   "executor/process executor/internal/gate",
 	"executor/internal/nextdir": ". executor tmpfsmount internal/sensitive",
 	"executor/internal/meter":   "executor internal/cgroups",
 	"executor/internal/etcfile": "executor taskspec",
-	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner internal/hosttasks",
+	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner executor/internal/copier internal/hosttasks",
 
+	"executor/internal/copier":   "",
+	"executor/internal/proclist": ". executor",
 	"executor/internal/netshare": ". internal/egress executor executor/mounts taskspec internal/sensitive internal/thread",
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -23,6 +24,7 @@ import (
 	"warden/secrets"
 	"warden/store"
 	"warden/store/storetest"
+	"warden/test/ptytest"
 )
 
 // noSessions is a cluster to which no node is connected.
@@ -106,6 +108,27 @@ func TestStackAtATerminal(t *testing.T) {
 	shows(exit, ui.ExitDone, screen, "<app_b.1>")
 	exit, screen = screenOf(t, t.Context(), func(string) {}, "--host", host, "stack", "rm", "app")
 	shows(exit, ui.ExitDone, screen, "removed network app_default", "all tasks have stopped")
+}
+
+func TestADeployAsksBeforeItStoresACutSecret(t *testing.T) {
+	t.Parallel()
+	host, dir := serveManager(t), t.TempDir()
+	file, env := filepath.Join(dir, "stack.yml"), filepath.Join(dir, "dollar.env")
+	if err := errors.Join(os.WriteFile(file, []byte("secrets: {s: {environment: CUT}}"), 0o600),
+		os.WriteFile(env, []byte("CUT=pa$word99\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, answer := range []string{"n", "y"} {
+		user, program := ptytest.Open(t)
+		io.WriteString(user, answer+"\n")
+		var out strings.Builder
+		exit := run(t.Context(), []string{"--host", host, "stack", "deploy", "-c", file, "--env-file", env, "app"}, program, &out, &out)
+		got, yes := out.String(), answer == "y"
+		if !strings.Contains(got, "the secret is cut") || !strings.Contains(got, "[y/N]") || strings.Contains(got, "word99") ||
+			strings.Contains(got, "created secret") != yes || (exit == ui.ExitDone) != yes {
+			t.Errorf("after the answer %s, the command ends with %d and shows\n%s", answer, exit, got)
+		}
+	}
 }
 
 func TestStackHasTheFlagsOfDocker(t *testing.T) {

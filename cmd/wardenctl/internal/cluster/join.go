@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/discovery"
+	"warden/dockerspec"
 )
 
 func swarmJoinCommand(c *cli.Run) *cobra.Command {
@@ -57,6 +59,8 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A
 			switch {
 			case token == "":
 				return opt.Usage(cmd, "the join token is empty")
+			case strings.TrimSpace(token) == dockerspec.NoToken:
+				return warden.Hint(warden.Errorf(warden.CodeInvalid, "joining", "%s", dockerspec.NoTokenReason), dockerspec.NoTokenHint)
 			case !utf8.ValidString(token):
 				return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the join token has characters that cannot be in a token"),
 					"copy the whole token as `wardenctl swarm join-token` printed it")

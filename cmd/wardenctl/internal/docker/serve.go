@@ -57,7 +57,7 @@ this. With a folder of guarded zones (--guard-dir), the command forwards no valu
 			if _, err := d.Info(ctx); err != nil {
 				return err
 			}
-			l, err := listenDocker(strings.TrimPrefix(path, "unix://"), d.Context)
+			l, host, err := listenDocker(strings.TrimPrefix(path, "unix://"), d.Context)
 			if err != nil {
 				return err
 			}
@@ -65,7 +65,11 @@ this. With a folder of guarded zones (--guard-dir), the command forwards no valu
 			// A closed terminal leaves no socket behind.
 			ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 			defer stop()
-			if err := c.Printf("export DOCKER_HOST=%s\n", ui.ShellValue("unix://"+l.Addr().String())); err != nil {
+			line := "export DOCKER_HOST=" + ui.ShellValue(host)
+			if isPipe(path) { // for PowerShell
+				line = "$env:DOCKER_HOST = '" + host + "'"
+			}
+			if err := c.Println(line); err != nil {
 				return err
 			}
 			fmt.Fprintf(c.Stderr, "Forwarding Docker's API to %s. Run the line above in another shell. Ctrl-C ends the forwarding.\n",
@@ -77,17 +81,25 @@ this. With a folder of guarded zones (--guard-dir), the command forwards no valu
 			return dockerapi.NewServer(dockerapi.Config{
 				Version: version, Logger: slog.New(slog.NewTextHandler(c.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 				Accept: func(ctx context.Context, conn net.Conn) (context.Context, *dockerapi.Caller, error) {
+					if isPipe(path) { // Windows has checked the user.
+						return ctx, caller, nil
+					}
 					return ctx, caller, checkPeer(conn)
 				},
 			}).Serve(ctx, l)
 		}),
 	}
-	cmd.Flags().StringVar(&path, "socket", "", "`PATH` of the socket (default: sockets/CONTEXT.sock in the folder of the contexts)")
+	cmd.Flags().StringVar(&path, "socket", "",
+		"`PATH` of the socket, or on Windows npipe:////./pipe/NAME (default: sockets/CONTEXT.sock in the folder of the contexts)")
 	return cmd
 }
 
-// listenDocker opens the socket at path, or at the default path for the context.
-func listenDocker(path, context string) (l net.Listener, err error) {
+// listenDocker opens the socket or the named pipe at path, or the socket at the default path for
+// the context. host is the address for DOCKER_HOST.
+func listenDocker(path, context string) (l net.Listener, host string, err error) {
+	if isPipe(path) {
+		return listenPipe(path, createPipe)
+	}
 	if path != "" {
 		path, err = filepath.Abs(path)
 	} else {
@@ -98,11 +110,11 @@ func listenDocker(path, context string) (l net.Listener, err error) {
 	}
 	switch {
 	case warden.CodeOf(err) == warden.CodeInUse:
-		return nil, warden.Hint(err, "another `wardenctl docker serve` may be running: use its socket, or choose another path with --socket")
-	case err != nil && warden.HintOf(err) == "":
-		return nil, warden.Hint(err, "choose another path with --socket")
+		return nil, "", warden.Hint(err, "another `wardenctl docker serve` may be running: use its socket, or choose another path with --socket")
+	case err != nil:
+		return nil, "", warden.Hint(err, cmp.Or(warden.HintOf(err), "choose another path with --socket"))
 	}
-	return l, err
+	return l, "unix://" + l.Addr().String(), nil
 }
 
 // checkPeer refuses other users, even if somebody has widened the socket's mode. Root could read

@@ -185,6 +185,12 @@ func privileges(f facts, add report) {
 		if p.GetSetuidAllowed() {
 			allows("set-uid programs", "--setuid", "forbid")
 		}
+		if p.GetHostSysAllowed() {
+			allows("the node's /sys at /sys", "--host-sys", "forbid")
+		}
+		if p.GetPropagationAllowed() {
+			allows("mounts that propagate", "--mount-propagation", "forbid")
+		}
 		for _, path := range p.GetBindMounts() {
 			if path == "/" || taskspec.GivesRoot(path) {
 				allows("a mount of "+path, "--bind-mount-rm", path)

@@ -65,6 +65,9 @@ func TestEachDifferenceHasItsCommand(t *testing.T) {
 			p := f.zones[0].TaskPolicy
 			p.CapabilityAdd, p.SetuidAllowed, p.BindMounts = []string{"SYS_ADMIN"}, true, []string{"/", "/var/lib/warden/a b"}
 		}, "privileges/prod: zone update --cap-drop SYS_ADMIN --setuid forbid --bind-mount-rm / --bind-mount-rm '/var/lib/warden/a b' prod"},
+		"the node's mounts": {func(f *facts) {
+			f.zones[0].TaskPolicy.HostSysAllowed, f.zones[0].TaskPolicy.PropagationAllowed = true, true
+		}, "privileges/prod: zone update --host-sys forbid --mount-propagation forbid prod"},
 		"no admin":               {func(f *facts) { f.operators[0].Grants[0].Role = "auditor" }, "admin: operator invite NAME --role admin"},
 		"a static key":           {static(&api.OperatorKey{ExpiresNs: in(1)}), "static-admin/alice: operator update alice --key-rm k"},
 		"an expired key":         {static(&api.OperatorKey{ExpiresNs: in(0)}), ""},

@@ -36,11 +36,12 @@ const mountHelp = `
                                or //SERVER/SHARE, o=OPTIONS, and password_secret=TARGET of a --secret.
                                Put a field with commas in double quotes: '"volume-opt=o=soft,vers=4"'
   bind-propagation=MODE        rprivate (default) or private: what the node mounts later does not
-                               appear in the task
+                               appear in the task. rslave or slave: it appears, if the zone allows that
   bind-recursive=MODE          what is mounted below the source: enabled (default), disabled, or
                                with readonly: writable, readonly
   tmpfs-size=BYTES             such as 64m; it counts towards the task's memory
   tmpfs-mode=MODE              octal (default 1777)
+  tmpfs-uid=N, tmpfs-gid=N     the owner of the tmpfs
 An operator must allow bind mounts: wardenctl zone update --bind-mount-add /PATH ZONE
 and the servers of shares: wardenctl zone update --share-server-add SERVER ZONE
 
@@ -167,6 +168,16 @@ func setMountField(m *api.Mount, key, value string) (err error) {
 		mode, badMode := strconv.ParseUint(value, 8, 12)
 		if m.TmpfsMode = uint32(mode); badMode != nil {
 			err = errors.New("want an octal mode such as 1777")
+		}
+	case "tmpfs-uid", "tmpfs-gid":
+		id, badID := strconv.ParseUint(value, 10, 32)
+		if badID != nil {
+			return errors.New("want a number")
+		}
+		if key == "tmpfs-uid" {
+			m.TmpfsUid = uint32(id)
+		} else {
+			m.TmpfsGid = uint32(id)
 		}
 	default:
 		err = errors.New("there is no such key")

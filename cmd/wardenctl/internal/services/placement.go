@@ -14,6 +14,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/specrule"
 	"warden/taskspec"
 )
 
@@ -113,10 +114,10 @@ func (u *serviceChange) place(spec *api.ServiceSpec) (missing []string) {
 // strangers warns if an affinity names a service that does not exist. The name may be a typo, but
 // the service may also be created later.
 func (u *serviceChange) strangers(c *cli.Run, ctx context.Context, d *cli.Daemon, name string) {
-	for _, a := range slices.Concat(u.placement.affinities.add, u.placement.antiAffinities.add) {
-		if other, ok := strings.CutPrefix(a, "service=="); ok && other != name {
+	for _, other := range specrule.NamedServices(slices.Concat(u.placement.affinities.add, u.placement.antiAffinities.add)) {
+		if other != name {
 			if _, err := d.Service(ctx, other, false); cli.Code(err) == warden.CodeNotFound {
-				c.Warn("there is no service %s yet, which the affinities of service %s name", other, name)
+				c.Warn("%s", specrule.StrangerWarning(other, name))
 			}
 		}
 	}

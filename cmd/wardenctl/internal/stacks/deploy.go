@@ -70,6 +70,7 @@ is created after the job's first round. The command waits for both, even with --
 	c.SignFlags(cmd)
 	c.UnguardedFlag(cmd)
 	flags := cmd.Flags()
+	flags.Lookup("yes").Usage = "do not ask before signing in a guarded zone, or before storing a secret that an unset variable has shortened"
 	flags.BoolVar(&u.opt.Prune, "prune", false, "remove the stack's services that the files do not name")
 	flags.StringVar(&u.opt.Zone, "zone", "", "`ZONE` of new services whose file names none (default: your only zone, or else default)")
 	flags.BoolVar(&u.dry, "dry-run", false, "check the stack and show what would change, but change nothing")
@@ -83,12 +84,6 @@ is created after the job's first round. The command waits for both, even with --
 			return "", errors.New("want always, changed or never")
 		})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// The name is the prefix of all objects, so a bad one would cause an error for each.
-		if err := warden.CheckNameAnyCase("stack", args[0]+"_x"); err != nil {
-			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q cannot be the name of a stack", warden.Clip(args[0])),
-				fmt.Sprintf("begin with a letter or a digit, and use a-z, A-Z, 0-9, '.', '_' and '-'; STACK_SERVICE may have %d characters",
-					warden.NameMax))
-		}
 		s, problems, err := u.files.load(c, cmd, args[0])
 		if err != nil {
 			return err
@@ -104,7 +99,7 @@ is created after the job's first round. The command waits for both, even with --
 			})(cmd, args)
 		}
 		if !planned { // The problems of the files are worth knowing without a cluster.
-			err = ui.Join(err, reportProblems(c, cmd, stack.Problems(problems), "deploying stack "+args[0], nothingChanged))
+			err = ui.Join(err, reportProblems(c, cmd, stack.Check(cmd.Context(), s, problems), "deploying stack "+args[0], nothingChanged))
 		}
 		return err
 	}
@@ -137,6 +132,13 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 	c, op := u.c, "deploying stack "+s.Name
 	if err := reportProblems(c, u.cmd, plan.Problems, op, nothingChanged); err != nil {
 		return err
+	}
+	if !u.dry && slices.ContainsFunc(plan.Problems, func(p stack.Problem) bool { return p.Confirm }) {
+		resume := c.Signing.Deadline.Pause()
+		err := c.Confirm(ctx, "A secret or config has lost a part of its value. Deploy anyway?")
+		if resume(); err != nil {
+			return err
+		}
 	}
 	if zones := plan.Zones(); len(zones) == 1 {
 		c.Note("the services of stack %s go to zone %s", s.Name, zones[0])

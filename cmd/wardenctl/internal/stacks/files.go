@@ -66,6 +66,12 @@ func (f *stackFiles) load(c *cli.Run, cmd *cobra.Command, name string) (*compose
 		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "no stack file is given"),
 			"name it with -c, as in `"+cmd.CommandPath()+" -c stack.yml`")
 	}
+	// The name is the prefix of all objects, so a bad one would cause an error for each.
+	if name != "" && warden.CheckNameAnyCase("stack", name+"_x") != nil {
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q cannot be the name of a stack", warden.Clip(name)),
+			fmt.Sprintf("begin with a letter or a digit, and use a-z, A-Z, 0-9, '.', '_' and '-'; STACK_SERVICE may have %d characters",
+				warden.NameMax))
+	}
 	opt := f.Options
 	opt.Name, opt.Stdin, opt.Environ = name, c.Stdin, os.Environ()
 	s, problems := compose.Load(cmd.Context(), opt)
@@ -102,8 +108,8 @@ func stackConfigCommand(c *cli.Run) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config -c FILE [flags] [STACK]",
 		Short: "Print stack files as one, with their variables replaced",
-		Long: `Print stack files as one, with their variables replaced. The command needs no cluster. It reports the problems of
-the files themselves; "stack deploy --dry-run" also reports what the cluster would refuse.
+		Long: `Print stack files as one, with their variables replaced. The command needs no cluster. It reports the problems
+that do not depend on a cluster; "stack deploy --dry-run" also reports what your cluster would refuse.
 
 The output has the values of environment variables, but no value of a secret.`,
 		Example: `  wardenctl stack config -c stack.yml -c production.yml
@@ -111,11 +117,14 @@ The output has the values of environment variables, but no value of a secret.`,
 		Args:              opt.Takes(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			// A longer name could exceed a limit, and a letter could clash with a name such as
+			// s_db.
+			files.StandIn = "0"
 			s, problems, err := files.load(c, cmd, append(args, "")[0])
 			if err != nil {
 				return err
 			}
-			if err := reportProblems(c, cmd, stack.Problems(problems), "reading the stack files", ""); err != nil {
+			if err := reportProblems(c, cmd, stack.Check(cmd.Context(), s, problems), "reading the stack files", ""); err != nil {
 				return err
 			}
 			text, err := s.YAML()

@@ -3,13 +3,12 @@ package tasks
 import (
 	"fmt"
 	"os"
-	"regexp"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"warden"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/pasted"
 )
 
 // environment returns the variables as KEY=VALUE. A bare KEY takes its value from wardenctl's
@@ -73,7 +72,7 @@ func readEnvFile(c *ui.Console, path string) (env []string, err error) {
 	for i, line := range lines {
 		lines[i] = strings.TrimLeft(strings.TrimRight(line, "\r"), " \t")
 	}
-	continued := continuations(lines)
+	continued := pasted.Continuations(lines)
 	for i, line := range lines {
 		if line == "" || line[0] == '#' {
 			continue
@@ -108,37 +107,4 @@ func readEnvFile(c *ui.Console, path string) (env []string, err error) {
 		env = append(env, line)
 	}
 	return env, nil
-}
-
-var (
-	// base64Line matches a full line of wrapped base64, which may start a variable's value.
-	base64Line = regexp.MustCompile(`^([^=]+=["']?)?[A-Za-z0-9+/]{60,}$`)
-	// base64End matches the padded last line of base64.
-	base64End = regexp.MustCompile(`^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)["']?$`)
-)
-
-// continuations reports for each line whether it continues a PEM block or wrapped base64. Because
-// of its padding, the last line of base64 would otherwise become a variable, with a part of the key
-// as its name. Pure.
-func continuations(lines []string) []bool {
-	continued := make([]bool, len(lines))
-	for i := 0; i < len(lines); i++ {
-		line := lines[i]
-		if strings.Contains(line, "-----BEGIN ") && !strings.Contains(line, "-----END ") {
-			rest := lines[i+1:]
-			end := slices.IndexFunc(rest, func(l string) bool { return strings.Contains(l, "-----BEGIN ") || strings.Contains(l, "-----END ") })
-			if end >= 0 && strings.HasPrefix(rest[end], "-----END ") {
-				for range end + 1 {
-					i++
-					continued[i] = true
-				}
-				continue
-			}
-		}
-		// After KEY=VALUE, a line such as "ABC=" is more likely an empty variable.
-		if i > 0 && base64End.MatchString(line) && base64Line.MatchString(lines[i-1]) {
-			continued[i] = !strings.Contains(lines[i-1], "=") || strings.Contains(line, "==") || strings.ContainsAny(line, `+/"'`)
-		}
-	}
-	return continued
 }

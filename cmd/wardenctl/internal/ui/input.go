@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"warden"
+	"warden/internal/pasted"
 )
 
 // readSecret reads at most limit bytes of secret data from the file at path, or from standard input
@@ -49,7 +50,7 @@ func ReadFile(op, path string, limit int) ([]byte, error) {
 // ReadValue reads the value of a secret, which stays as it is, byte for byte.
 func (c *Console) ReadValue(ctx context.Context, what, path string) ([]byte, error) {
 	value, err := c.readSecret(ctx, what, path, warden.SecretBytesMax)
-	c.warnOfMark(value)
+	c.WarnAll(pasted.ValueWarnings(value))
 	return value, err
 }
 
@@ -57,17 +58,8 @@ func (c *Console) ReadValue(ctx context.Context, what, path string) ([]byte, err
 // ends at end of file.
 func (c *Console) ReadConfig(_ context.Context, what, path string) ([]byte, error) {
 	value, err := c.ReadInput("reading the "+what, path, warden.ConfigBytesMax)
-	c.warnOfMark(value)
+	c.WarnAll(pasted.ValueWarnings(value))
 	return value, err
-}
-
-func (c *Console) warnOfMark(value []byte) {
-	for mark, encoding := range map[string]string{"\xff\xfe": "UTF-16", "\xfe\xff": "UTF-16", "\xef\xbb\xbf": "UTF-8"} {
-		if bytes.HasPrefix(value, []byte(mark)) {
-			c.Warn("the value starts with a %s byte order mark, which Windows programs write; tasks receive the value unchanged, "+
-				"including the mark", encoding)
-		}
-	}
 }
 
 // ReadText reads a one-line key or token with readSecret, and cleans it with PlainText. The caller

@@ -30,6 +30,12 @@ func lostVolumeFlag(flags *pflag.FlagSet, wait **bool, more string) {
 	switchFlag(flags, wait, "lost-volume", "empty|wait", "wait", help)
 }
 
+const (
+	hostSysHelp         = "whether a task can mount its node's /sys read-only at /sys"
+	propagationHelp     = "whether a bind mount can have the propagation rslave, and so receive what the node mounts later"
+	hostMountsFlagsText = "--host-sys or --mount-propagation"
+)
+
 const shareServerHelp = "allow tasks to mount the NFS and CIFS shares of `SERVER`, a host name or an IP address"
 
 // newZoneFlags are the flags that create and guard have in common.
@@ -43,6 +49,9 @@ func newZoneFlags(flags *pflag.FlagSet, forbid *bool, ports *[]*api.HostPort, po
 	opt.Var(flags, &policy.SecretEnvForbidden, "secret-env", "allow|forbid", secretEnvHelp+" (default allow)", either("allow|forbid", "forbid"))
 	flags.StringArrayVar(&policy.BindMounts, "bind-mount", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
+	opt.Var(flags, &policy.HostSysAllowed, "host-sys", "allow|forbid", hostSysHelp+" (default forbid)", either("allow|forbid", "allow"))
+	opt.Var(flags, &policy.PropagationAllowed, "mount-propagation", "allow|forbid", propagationHelp+" (default forbid)",
+		either("allow|forbid", "allow"))
 	newLogFlags(flags, policy)
 	newEgressFlags(flags, policy)
 	flags.StringSliceVar(&policy.ShareServers, "share-server", nil, shareServerHelp+" (repeatable; default none)")

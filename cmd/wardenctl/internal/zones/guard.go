@@ -116,6 +116,9 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	if err := d.NeedsIf(ctx, len(f.policy.ShareServers) > 0, warden.NetworkSharesVersion, "--share-server"); err != nil {
 		return err
 	}
+	if err := d.NeedsIf(ctx, f.policy.AllowsHostMounts(), warden.HostMountsVersion, hostMountsFlagsText); err != nil {
+		return err
+	}
 	if err := d.NeedsIf(ctx, f.policy.HasEgress(), warden.EgressVersion, egressFlagsText); err != nil {
 		return err
 	}

@@ -16,7 +16,8 @@ const protectHelp = `
 --protect SERVICE leaves a service of the zone to admins, together with its secrets, configs, networks, volumes and registry login. The
 service need not exist yet. The other flags of the same command then change only the service's allowance, which is what it may do
 beyond the zone's rules. These flags can do that: --bind-mount-add, --cap-add, --image-add, --share-server-add,
---log-destination-add and their opposites, --confinement, --host-network, --secret-env and --setuid.`
+--log-destination-add and their opposites, --confinement, --host-network, --host-sys, --mount-propagation,
+--secret-env and --setuid.`
 
 // protectFlags declares --protect and --unprotect.
 func protectFlags(cmd *cobra.Command, r *api.UpdateZoneRequest) {
@@ -32,7 +33,8 @@ func protectFlags(cmd *cobra.Command, r *api.UpdateZoneRequest) {
 
 // allowanceFlags lists the flags whose values confine moves into an allowance.
 var allowanceFlags = []string{"host-network", "confinement", "setuid", "secret-env", "cap-add", "cap-drop", "image-add", "image-rm",
-	"bind-mount-add", "bind-mount-rm", "share-server-add", "share-server-rm", "log-destination-add", "log-destination-rm"}
+	"bind-mount-add", "bind-mount-rm", "share-server-add", "share-server-rm", "log-destination-add", "log-destination-rm",
+	"host-sys", "mount-propagation"}
 
 // confine turns the request's changes of the zone's rules into changes of one allowance, if the
 // request protects a service. It refuses a flag that would still apply to the whole zone.
@@ -45,6 +47,9 @@ func confine(r *api.UpdateZoneRequest) error {
 	add.HostNetwork, remove.HostNetwork = is(r.HostNetworkForbidden, false), is(r.HostNetworkForbidden, true)
 	add.Setuid, remove.Setuid = is(r.SetuidAllowed, true), is(r.SetuidAllowed, false)
 	add.SecretEnv, remove.SecretEnv = is(r.SecretEnvForbidden, false), is(r.SecretEnvForbidden, true)
+	add.HostSys, remove.HostSys = is(r.HostSysAllowed, true), is(r.HostSysAllowed, false)
+	add.Propagation, remove.Propagation = is(r.PropagationAllowed, true), is(r.PropagationAllowed, false)
+	r.HostSysAllowed, r.PropagationAllowed = nil, nil
 	add.OrdinaryConfinement = r.Confinement == api.Confinement_CONFINEMENT_ORDINARY
 	remove.OrdinaryConfinement = r.Confinement == api.Confinement_CONFINEMENT_STRICT
 	r.HostNetworkForbidden, r.SetuidAllowed, r.SecretEnvForbidden, r.Confinement = nil, nil, nil, 0

@@ -205,6 +205,8 @@ func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *
 		rule, since = "a destination of logs", warden.LogForwardVersion
 	case len(is.GetShareServers()) > 0 && len(was.GetShareServers()) == 0:
 		rule, since = "a server of shares", warden.NetworkSharesVersion
+	case is.AllowsHostMounts() && !was.AllowsHostMounts():
+		rule, since = hostMountsFlagsText, warden.HostMountsVersion
 	case is.HasEgress() && !was.HasEgress():
 		rule, since = "an egress list", warden.EgressVersion
 	default:

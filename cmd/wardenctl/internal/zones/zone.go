@@ -74,6 +74,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 				{len(policy.Audiences) > 0, warden.AudiencesVersion, "--audience"},
 				{len(policy.ShareServers) > 0, warden.NetworkSharesVersion, "--share-server"},
 				{policy.HasEgress(), warden.EgressVersion, egressFlagsText},
+				{policy.AllowsHostMounts(), warden.HostMountsVersion, hostMountsFlagsText},
 				{request.TaskPolicy != nil, warden.ContainersVersion, "a zone's choice of what may run there"},
 				{policy.SetuidAllowed, warden.PrivilegesVersion, "--setuid"},
 				{offline != 0, warden.OfflineVersion, "--offline-limit"},
@@ -150,6 +151,10 @@ a share that the egress list forbids is stopped.` + protectHelp + ownedHelp +
 		if err := d.NeedsIf(ctx, request.ChangesEgress(), warden.EgressVersion, egressFlagsText); err != nil {
 			return err
 		}
+		hostMounts := request.HostSysAllowed != nil || request.PropagationAllowed != nil
+		if err := d.NeedsIf(ctx, hostMounts, warden.HostMountsVersion, hostMountsFlagsText); err != nil {
+			return err
+		}
 		servers := len(request.ShareServersAdd) + len(request.ShareServersRemove)
 		if err := d.NeedsIf(ctx, servers > 0, warden.NetworkSharesVersion, "--share-server-add or --share-server-rm"); err != nil {
 			return err
@@ -198,6 +203,8 @@ a share that the egress list forbids is stopped.` + protectHelp + ownedHelp +
 	updateLogFlags(cmd.Flags(), &request)
 	updateEgressFlags(cmd.Flags(), &request)
 	switchFlag(cmd.Flags(), &request.SecretEnvForbidden, "secret-env", "allow|forbid", "forbid", secretEnvHelp)
+	switchFlag(cmd.Flags(), &request.HostSysAllowed, "host-sys", "allow|forbid", "allow", hostSysHelp)
+	switchFlag(cmd.Flags(), &request.PropagationAllowed, "mount-propagation", "allow|forbid", "allow", propagationHelp)
 	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")
 	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")
