@@ -16,6 +16,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 )
 
 // devNode is one daemon of `warden dev`.
@@ -100,17 +101,42 @@ func lastLine(path string) (last string) {
 func (n *devNode) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if n.cmd.Process.Signal(syscall.SIGCONT) != nil {
-		_ = n.start()
+	_ = n.cmd.Process.Signal(syscall.SIGCONT)
+	// A daemon that is dying still accepts signals, so only the call shows whether it is alive.
+	if isGone := n.leave(ctx); isGone {
+		if n.end(ctx); n.start() == nil {
+			n.leave(ctx)
+		}
 	}
-	if n.awaitSocket(ctx) == nil { // The daemon is stopped even if it cannot leave.
-		_, _ = api.NewLocalClient(n.conn).Leave(ctx, &api.LeaveRequest{Force: true}, grpc.WaitForReady(true))
+	n.end(ctx) // The daemon is stopped even if it cannot leave.
+	n.conn.Close()
+}
+
+// leave asks the daemon to leave the cluster. It reports whether the daemon has exited or is about
+// to exit.
+func (n *devNode) leave(ctx context.Context) (isGone bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func(exited <-chan struct{}) { // ends with ctx
+		select {
+		case <-exited:
+			cancel()
+		case <-ctx.Done():
+		}
+	}(n.exited)
+	err := n.awaitSocket(ctx)
+	if err == nil {
+		_, err = api.NewLocalClient(n.conn).Leave(ctx, &api.LeaveRequest{Force: true}, grpc.WaitForReady(true))
 	}
+	return err != nil && (chans.IsClosed(n.exited) || warden.CodeOf(api.FromError(err)) == warden.CodeUnavailable)
+}
+
+// end stops the daemon, and kills it when ctx ends.
+func (n *devNode) end(ctx context.Context) {
 	_ = n.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-n.exited:
 	case <-ctx.Done():
 		_ = n.cmd.Process.Kill()
 	}
-	n.conn.Close()
 }

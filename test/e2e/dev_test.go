@@ -111,6 +111,9 @@ func TestDev(t *testing.T) {
 	s.await(regexp.MustCompile("curl .*").FindString(said)+" --noproxy '*' -sI -m 5", "200 OK")
 	s.deployExample(regexp.MustCompile(`worker-2 .* address (.*)`).FindStringSubmatch(said)[1])
 	s.run("kill -KILL " + regexp.MustCompile(`worker-1 +pid (\d+)`).FindStringSubmatch(said)[1])
+	// The second worker dies only when `warden dev` resumes it.
+	s.run(fmt.Sprintf("kill -STOP %s; until grep -q 'State:.T' /proc/%[1]s/status; do sleep 0.01; done; kill -ABRT %[1]s",
+		regexp.MustCompile(`worker-2 +pid (\d+)`).FindStringSubmatch(said)[1]))
 	end("KILL", pid)
 
 	pid, _ = start("--loopback --managers 1 --workers 1 --dir " + scratch)
