@@ -82,7 +82,7 @@ func BenchmarkMachine(b *testing.B) {
 		go func() {
 			if c, err := l.Accept(); err == nil {
 				defer c.Close()
-				// With bare connections, io.Copy would use splice, and leave a pipe open.
+				// The wrappers make io.Copy use read and write, as the daemon does, and not splice.
 				io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c})
 			}
 		}()

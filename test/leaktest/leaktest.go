@@ -12,12 +12,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
+	"golang.org/x/sys/unix"
 )
 
 // patience is how long what ends has to be gone: closing is often asked for and not awaited, and
@@ -125,8 +127,8 @@ func (before state) left() error {
 	return nil
 }
 
-// files returns what each open file of this process is. The runtime's own (its poller, its wake-up)
-// are not among them.
+// files returns what each open file of this process is. The runtime's own (its poller, its wake-up,
+// its pipes for splice) are not among them.
 func files() (map[string]string, error) {
 	const dir = "/proc/self/fd"
 	list, err := os.ReadDir(dir)
@@ -137,10 +139,18 @@ func files() (map[string]string, error) {
 	for _, e := range list {
 		target, err := os.Readlink(filepath.Join(dir, e.Name()))
 		// the directory itself is closed by now
-		if err != nil || strings.HasPrefix(target, "anon_inode:[event") {
+		if err != nil || strings.HasPrefix(target, "anon_inode:[event") || isSplicePipe(e.Name()) {
 			continue
 		}
 		all[e.Name()] = target
 	}
 	return all, nil
+}
+
+// isSplicePipe reports whether a descriptor is a pipe of io.Copy between two sockets. Go keeps such
+// pipes in a pool until some later garbage collection, and gives only them a size of 1 MiB.
+func isSplicePipe(fd string) bool {
+	n, _ := strconv.Atoi(fd)
+	size, err := unix.FcntlInt(uintptr(n), unix.F_GETPIPE_SZ, 0)
+	return err == nil && size == 1<<20
 }

@@ -1,7 +1,10 @@
 package leaktest
 
 import (
+	"io"
+	"net"
 	"os"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -60,4 +63,38 @@ func TestRun(t *testing.T) {
 		t.Error("a run that leaves a file open = 0")
 	}
 	left.Close()
+}
+
+// TestPipes: a pipe that a test leaves is a leak, and a pipe that Go keeps for splice is not.
+func TestPipes(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A collection would empty Go's pool.
+	relay := func() {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		client, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		client.Close()
+		server, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Close()
+		if _, err := io.Copy(server, server); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if code := run(runner(relay), time.Millisecond, nil); code != 0 {
+		t.Errorf("a run that copies between sockets = %d, want 0", code)
+	}
+	var r, w *os.File
+	if code := run(runner(func() { r, w, _ = os.Pipe() }), time.Millisecond, nil); code == 0 {
+		t.Error("a run that leaves a pipe open = 0, want 1")
+	}
+	r.Close()
+	w.Close()
 }

@@ -2,6 +2,9 @@
 // state directory, socket and loopback address, driven through the real wardenctl. Nothing in it is
 // faked, but one process of wardenctl runs many commands (see Tool).
 //
+// All hosts share this machine's network, and tools/testreport keeps them from changing it. A test
+// that publishes a port, or gives a task its own network, needs package bed instead.
+//
 // The binaries come from WARDEN_TEST_BIN, which `make test` sets to the test build; without it they
 // are built once.
 //

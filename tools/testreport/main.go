@@ -13,7 +13,8 @@
 // It exits 1 if a command or a test failed, if no test ran, if a test of the tiers did not run or
 // called a program of another tier, or if the tests left something on the machine. For root, it
 // also exits 1 if a test skipped itself without an entry in test/skips.txt. The tests get a
-// temporary folder of their own as TMPDIR, which is kept after a failure.
+// temporary folder of their own as TMPDIR, which is kept after a failure. While they run, no Warden
+// daemon can take charge of the machine's network.
 package main
 
 import (
@@ -139,6 +140,7 @@ func run(o options, out io.Writer) error {
 	if r.tmp, err = tempDir("wt-", 0o777|os.ModeSticky); err != nil {
 		return err
 	}
+	defer holdNetwork()()
 	m := look(r.tmp)
 	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH"), hiddenVar + "=" + hidden})
 	isGood := r.read(events)
