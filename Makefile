@@ -298,6 +298,13 @@ traefik: setup setup-engine bin/test/warden ## Traefik's Swarm provider as a tas
 	@WARDEN_TEST_TRAEFIK=$(CURDIR)/bin/traefik/traefik WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dockerclients -run TestTraefik -count=1 -v
 .PHONY: traefik
 
+# `make compose` builds the current Compose, and runs the Compose story with it.
+# The other test targets use Debian's Compose.
+compose: setup setup-engine bin/test/warden ## the current Compose, beside a real engine
+	cd test/dockerclients/compose && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/bin/compose github.com/docker/compose/v5/cmd
+	@WARDEN_TEST_COMPOSE=$(CURDIR)/bin/compose WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dockerclients -run TestClients/compose -count=1 -v
+.PHONY: compose
+
 # `make picture` takes the README's picture of the dashboard from a real cluster.
 # `make picture SHOTS=FOLDER` also saves each view there: light, dark and on a phone.
 picture: setup bin/test/warden ## the README's picture of the dashboard

@@ -43,20 +43,34 @@ func (s *siege) deletesAVolume(t *testing.T) bool {
 	return !exists()
 }
 
-func (s *siege) runsACommand(t *testing.T) bool {
+// askOfDB sends w1 a request about the database's task, and returns the output. It returns "" if
+// the node refuses.
+func (s *siege) askOfDB(t *testing.T, start *api.ExecStart) (printed string) {
 	call, err := s.victims[s.w1].Exec(t.Context())
 	check(t, err)
-	start := &api.ExecStart{Reference: s.task(t, "db").Id, Command: []string{"cat", "/run/secrets/db-password"}, Id: warden.NewID(), Caller: &api.Actor{Kind: "uid", Name: "0"}}
+	start.Reference, start.Id, start.Caller = s.task(t, "db").Id, warden.NewID(), &api.Actor{Kind: "uid", Name: "0"}
 	_ = call.Send(&api.ExecInput{Of: &api.ExecInput_Start{Start: start}}) // Recv has the error.
 	if _, err := call.Recv(); !obeyed(t, err) {
-		return false
+		return ""
 	}
 	check(t, call.Send(&api.ExecInput{}))
-	var printed []byte
 	for out, err := call.Recv(); err == nil; out, err = call.Recv() {
-		printed = append(printed, out.GetStdout()...)
+		printed += string(out.GetStdout())
 	}
-	return string(printed) == planted
+	return printed
+}
+
+func (s *siege) runsACommand(t *testing.T) bool {
+	return s.askOfDB(t, &api.ExecStart{Command: []string{"cat", "/run/secrets/db-password"}}) == planted
+}
+
+func (s *siege) copiesASecret(t *testing.T) bool {
+	return strings.Contains(s.askOfDB(t, &api.ExecStart{Copy: &api.FileCopy{Direction: api.FileCopy_OUT, Path: "/run/secrets"}}), planted)
+}
+
+// listsProcesses matters because a process's arguments may contain a secret.
+func (s *siege) listsProcesses(t *testing.T) bool {
+	return strings.Contains(s.askOfDB(t, &api.ExecStart{Top: true}), "serve db")
 }
 
 // sendsASignal matters because some programs open a debugger or dump their memory at a signal.

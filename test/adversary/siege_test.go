@@ -58,6 +58,8 @@ func TestHostileManager(t *testing.T) {
 			s.attackNetwork(t)
 			s.try(t, "DeletesAVolume", s.deletesAVolume)
 			s.try(t, "RunsACommand", s.runsACommand)
+			s.try(t, "CopiesASecret", s.copiesASecret)
+			s.try(t, "ListsProcesses", s.listsProcesses)
 			s.try(t, "SendsASignal", s.sendsASignal)
 			s.try(t, "MovesANode", func(t *testing.T) bool { return s.installs(t, s.w2, api.Role_ROLE_WORKER, "default") })
 			s.try(t, "PromotesANode", func(t *testing.T) bool { return s.installs(t, s.w1, api.Role_ROLE_MANAGER, zoneName) })

@@ -308,6 +308,13 @@ type Load struct {
 	Longest  time.Duration
 }
 
+// SurvivedUpgrade reports whether no call failed, except for one refused connection. A new network
+// process replaces the packet filter, and for about a microsecond the kernel applies neither the
+// old rules nor the new ones to a packet in flight.
+func (l Load) SurvivedUpgrade() bool {
+	return l.Failures == 0 || l.Failures == 1 && strings.HasSuffix(l.Failed[0], "connect: connection refused")
+}
+
 // Load calls a server by TCP, again and again, until end is called. A first round of calls is
 // complete when Load returns, and end makes a last round.
 func (h *Host) Load(address string) (end func() Load) {

@@ -34,7 +34,9 @@ func TestClients(t *testing.T) {
 	t.Run("docker", func(t *testing.T) { testScripts(t, swarm, warden) })
 	t.Run("python", func(t *testing.T) { testPython(t, subject) })
 	t.Run("ansible", func(t *testing.T) { testAnsible(t, subject) })
+	t.Run("compose", func(t *testing.T) { testCompose(t, images, swarm, warden) })
 	t.Run("both", func(t *testing.T) { testBothCommands(t, warden) })
+	t.Run("certificate", func(t *testing.T) { testTaskWithACertificate(t, warden, images) })
 	t.Run("prometheus", func(t *testing.T) { testPrometheus(t, warden, images) })
 	// This story is the last one, because it adds nodes.
 	t.Run("containers", func(t *testing.T) { testContainers(t, b, warden, images) })

@@ -37,9 +37,9 @@ func need(t *testing.T, program, debianPackage string) {
 }
 
 // startDaemon starts a daemon with a Docker socket, and returns its host and its DOCKER_HOST.
-func startDaemon(b *bed.Bed, name string) (*bed.Host, string) {
+func startDaemon(b *bed.Bed, name string, args ...string) (*bed.Host, string) {
 	socket := filepath.Join(b.Dir, name, "docker.sock")
-	h := b.Host(name, bed.WithArgs("--docker-socket", socket))
+	h := b.Host(name, bed.WithArgs(append(args, "--docker-socket", socket)...))
 	h.Start()
 	return h, "unix://" + socket
 }
@@ -58,7 +58,7 @@ func wardenHost(b *bed.Bed, h *bed.Host) string {
 
 func newWarden(t *testing.T, b *bed.Bed, images *registry) *cluster {
 	t.Helper()
-	m, managerHost := startDaemon(b, "m1")
+	m, managerHost := startDaemon(b, "m1", "--docker-listen", "0.0.0.0:2376")
 	w, workerHost := startDaemon(b, "w1")
 	images.serve(t, m, w)
 	b.Form([]*bed.Host{m}, []*bed.Host{w})

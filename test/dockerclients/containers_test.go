@@ -65,6 +65,7 @@ func testContainers(t *testing.T, b *bed.Bed, c *cluster, images *registry) {
 	t.Run("ports", func(t *testing.T) { testPorts(t, c, w2, images) })
 	t.Run("engine", func(t *testing.T) { testOnAnEngine(t, c, w2) })
 	t.Run("tasks", func(t *testing.T) { testTasksAsContainers(t, c) })
+	t.Run("files", func(t *testing.T) { testFilesAndEvents(t, c) })
 	t.Run("refusals", func(t *testing.T) { testRefusals(t, c) })
 	t.Run("zones", func(t *testing.T) { testZones(t, c) })
 	t.Run("read-only", func(t *testing.T) { testReadOnly(t, c) })
@@ -105,6 +106,7 @@ func testPorts(t *testing.T, c *cluster, w2 *bed.Host, images *registry) {
 
 // testOnAnEngine attaches to containers of the docker executor, and kills the node's daemon.
 func testOnAnEngine(t *testing.T, c *cluster, w2 *bed.Host) {
+	c.expect(t, "docker inspect -f '{{.Path}} {{.Args}}' web", `^exit 0\nsh \[-c trap`)
 	const run = "docker run -e constraint:node==w2 "
 	c.prints(t, run+"--rm -i $IMAGE:1 cat </bin/busybox | cmp - /bin/busybox", "")
 	c.expect(t, run+"--rm $IMAGE:1 nothing", `^exit 127\n.*nothing`)
@@ -149,6 +151,39 @@ func testTasksAsContainers(t *testing.T, c *cluster) {
 	c.expect(t, "docker logs "+id, `^exit 1\n.*No such container`)
 }
 
+// testFilesAndEvents copies files, lists processes and follows events, on both executors.
+func testFilesAndEvents(t *testing.T, c *cluster) {
+	dir := t.TempDir()
+	in := "set -e; cd " + dir + "; "
+	c.must(t, in+"mkdir -p tree/sub; head -c 5000000 /dev/urandom >tree/big; echo text >tree/sub/f; ln -s sub/f tree/link")
+	ctx, cancel := context.WithCancel(context.Background())
+	follow := c.command(ctx, dir, "exec docker events --filter label=story=files --filter event=start --filter event=die --filter event=destroy "+
+		"--format '{{.Actor.Attributes.name}}:{{.Action}}{{index .Actor.Attributes \"exitCode\"}}' >events")
+	if err := follow.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { cancel(); _ = follow.Wait() }()
+	c.await(t, in+"docker run --rm --label story=files $IMAGE:1 true; grep -q destroy events")
+	for _, node := range []string{"w1", "w2"} {
+		in := in + "mkdir -p " + node + "; cd " + node + "; "
+		c.must(t, "docker run -d --name files --label story=files --read-only -v /data -e constraint:node=="+node+" $IMAGE:1 sleep 86398")
+		c.expect(t, "docker top files", `^exit 0\nUID +PID +PPID .*\n0 +\d+ +[01] [^\n]* sleep 86398\n`)
+		c.expect(t, "docker top files aux", `^exit 1\n.*runs no ps`)
+		c.prints(t, in+"docker cp ../tree files:/data; docker cp files:/data/tree back; diff -r --no-dereference ../tree back", "")
+		c.prints(t, in+"docker cp ../tree/sub/f files:/data/g; docker cp ../tree/sub/. files:/data; docker exec files cat /data/g /data/f", "text\ntext")
+		c.prints(t, in+"docker cp -L files:/data/tree/link l; docker cp files:/data/tree/sub/. .; cat l f; docker cp files:/data/g - | tar t", "text\ntext\ng")
+		c.prints(t, in+"docker cp files:/ root; cmp root/bin/busybox /bin/busybox; ls root/proc", "")
+		c.expect(t, in+"docker cp files:/missing .", `^exit 1\n.*Could not find the file /missing`)
+		c.expect(t, in+"docker cp ../tree files:/bin", `^exit 1\n.*read-only file system`)
+		c.must(t, "docker kill files && docker wait files")
+		c.expect(t, in+"docker cp files:/data .", `^exit 1\n.*is not running.*named volume`)
+		c.expect(t, in+"docker cp ../tree files:/data", `^exit 1\n.*is not running.*configs and secrets`)
+		c.must(t, "docker rm files")
+	}
+	c.await(t, in+"grep files: events | xargs | grep -x '\\( \\?files:start files:die137 files:destroy\\)\\{2\\}'")
+	c.expect(t, "wardenctl audit ls --format '{{.Action}} {{.Details}}'", `copy files [^\n]*direction\W+in[^\n]*path\W+data`)
+}
+
 func testRefusals(t *testing.T, c *cluster) {
 	for _, flag := range []string{"--privileged", "--pid host", "--device /dev/null"} {
 		c.expect(t, "docker run --name refused "+flag+" $IMAGE:1 true", `^exit 125\n.*`+strings.Fields(flag)[0])
@@ -157,14 +192,19 @@ func testRefusals(t *testing.T, c *cluster) {
 	c.expect(t, bind, `^exit 125\n.*--bind-mount-add`)
 	c.manager.Ctl("zone", "update", "--bind-mount-add", "/usr/share", "--exec", "forbid", "default")
 	c.prints(t, bind, "/share/doc")
+	c.expect(t, "docker volume create -o type=none -o o=bind -o device=/usr/share docs", `^exit 1\n.*--mount dst=PATH,volume-opt=`)
+	const options = "--mount dst=/share,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/usr/share"
+	c.prints(t, "docker run --rm -e constraint:node==w1 "+options+" $IMAGE:1 ls -d /share/doc", "/share/doc")
 	c.expect(t, "docker exec web true", `^exit [1-9].*forbid`)
+	c.expect(t, "docker cp web:/bin/busybox -", `^exit 1\n.*forbid`)
+	c.expect(t, "docker top web", `^exit 0\nUID`)
 	c.manager.Ctl("zone", "update", "--bind-mount-rm", "/usr/share", "--exec", "allow", "default")
 
 	for line, advice := range map[string]string{
 		"echo FROM scratch | DOCKER_BUILDKIT=0 docker build -": "Docker Engine, for example",
-		"docker commit web":            "Docker Engine, for example",
-		"docker cp web:/tmp/metrics -": "docker exec",
-		"docker plugin ls":             "plugin",
+		"docker commit web": "Docker Engine, for example",
+		"docker diff web":   "docker exec",
+		"docker plugin ls":  "plugin",
 	} {
 		c.expect(t, line, `^exit 1\n.*Warden.*`+advice)
 	}
@@ -182,7 +222,8 @@ func testZones(t *testing.T, c *cluster) {
 	bob.expect(t, "docker run --rm $IMAGE:1 true", `^exit 125\n.*deployer:default`)
 
 	id, task := c.must(t, "docker inspect -f '{{.Id}}' web"), c.must(t, "docker service ps -q --no-trunc web")
-	for _, command := range []string{"logs %s", "exec %s true", "attach --no-stdin %s", "stop %s", "kill %s", "kill -s HUP %s", "restart %s", "rm -f %s"} {
+	for _, command := range []string{"logs %s", "exec %s true", "top %s", "cp %s:/etc -",
+		"attach --no-stdin %s", "stop %s", "kill %s", "kill -s HUP %s", "restart %s", "rm -f %s"} {
 		bob.expect(t, "docker "+fmt.Sprintf(command, "web"), `^exit [1-9].*bob may not`)
 		alice.expect(t, "docker "+fmt.Sprintf(command, id), `No such container`)
 	}
@@ -207,7 +248,8 @@ func testReadOnly(t *testing.T, c *cluster) {
 	}
 	reader := &cluster{name: "a task", env: clientEnv(t, fmt.Sprintf("unix://%s/proc/%s/root/api.sock", c.worker.Root(), strings.TrimSpace(pid)))}
 	reader.expect(t, "docker service ls", `^exit 0\nID`)
-	for _, command := range []string{"ps", "container inspect web", "logs web", "exec web true", "kill web", "rm -f web", "run $IMAGE:1 true", "images", "volume ls"} {
+	for _, command := range []string{"ps", "container inspect web", "logs web", "exec web true", "top web", "cp web:/etc -",
+		"kill web", "rm -f web", "run $IMAGE:1 true", "images", "volume ls"} {
 		reader.expect(t, "docker "+command, `^exit [1-9].*read-only`)
 	}
 }

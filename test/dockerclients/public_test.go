@@ -36,13 +36,12 @@ var readers = regexp.MustCompile(`^(docker\.io/)?(traefik|prom/prometheus|\w+/vi
 
 // causes maps a row of the page to a refusal: the reason, and then the way out.
 var causes = map[string]*regexp.Regexp{
-	"a volume driver, or options of a volume": refusal(`there is no volume driver|volume driver has no option`, `device and o|device, o`),
-	"a bind mount of the node's own folders":  refusal(`does not allow tasks to mount /`, `--bind-mount-add /`),
-	"the mount target `/sys`":                 refusal(`cannot have the target /sys`, `another target`),
-	"the mount propagation `rslave`":          refusal(`rslave is not supported`, `leave out the propagation`),
-	"a further capability":                    refusal(`does not allow the capability`, `--cap-add`),
-	"`start-first` with volumes":              refusal(`the old task must stop before the new one starts`, `stop-first`),
-	"a subnet with public addresses":          refusal(`is not private`, `use a part of`),
+	rowDriver: refusal(`there is no volume driver "[^"]+"`, `device and o`),
+	"a bind mount of the node's own folders": refusal(`does not allow (tasks to mount /|the node's /sys|the propagation)`,
+		`(--bind-mount-add /|--host-sys allow|--mount-propagation allow)`),
+	"a further capability":           refusal(`does not allow the capability`, `--cap-add`),
+	"`start-first` with volumes":     refusal(`the old task must stop before the new one starts`, `stop-first`),
+	"a subnet with public addresses": refusal(`is not private`, `use a part of`),
 }
 
 // refusal matches a reason with its way out in the same line or in the next one.
@@ -58,6 +57,12 @@ const (
 	rowRefused   = "refused"
 )
 
+// The page's rows for the second round. In that round, the zone allows all that the hints name.
+const (
+	rowAllowed = "accepted once the zone allows all that the hints name"
+	rowDriver  = "a third party's volume driver"
+)
+
 // rowManager counts the accepted files whose tasks would wait for an active manager.
 const rowManager = "accepted, with the constraint `node.role==manager`"
 
@@ -68,7 +73,8 @@ const rowManager = "accepted, with the constraint `node.role==manager`"
 // of sources with each repository, commit and licence. The test supplies the external objects,
 // variables and files that a stack names. Both commands must refuse a file for the same cause and
 // name the way out, or both must store the same objects. The API must return each value that the
-// docker command has sent.
+// docker command has sent. A second round runs the `zone update` commands of each refusal's hints,
+// and deploys the refused files again.
 func TestPublicStacks(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat(publicStacks); err != nil {
@@ -102,6 +108,7 @@ func TestPublicStacks(t *testing.T) {
 	defer api.Close()
 
 	counts, tried := map[string]int{}, 0
+	refused := map[string]*publicFile{}
 	for i, path := range paths {
 		name, _ := filepath.Rel(publicStacks, path)
 		t.Run(strings.ReplaceAll(name, "/", ":"), func(t *testing.T) {
@@ -111,6 +118,19 @@ func TestPublicStacks(t *testing.T) {
 			t.Log(strings.Join(rows, "; "))
 			for _, row := range rows {
 				counts[row]++
+			}
+			if slices.Contains(rows, rowRefused) {
+				refused[name] = f
+			}
+		})
+	}
+	counts[rowAllowed] = tried - len(refused)
+	for _, name := range slices.Sorted(maps.Keys(refused)) {
+		t.Run("allowed:"+strings.ReplaceAll(name, "/", ":"), func(t *testing.T) {
+			if followHints(t, c, api, refused[name]) {
+				if rows := deployPublicFile(t, c, api, posted, refused[name]); !slices.Contains(rows, rowRefused) {
+					counts[rowAllowed]++
+				}
 			}
 		})
 	}
@@ -122,7 +142,8 @@ func TestPublicStacks(t *testing.T) {
 		t.Fatal(err)
 	}
 	counts["all"] = len(paths)
-	for _, row := range slices.Concat([]string{"all", rowRuns, rowReads, rowForbidden, rowRefused, rowManager}, slices.Sorted(maps.Keys(causes))) {
+	rows := []string{"all", rowRuns, rowReads, rowForbidden, rowRefused, rowManager, rowAllowed}
+	for _, row := range slices.Concat(rows, slices.Sorted(maps.Keys(causes))) {
 		if want := fmt.Sprintf("\n| %s | %d |", row, counts[row]); !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks the row%s", page, want)
 		}
@@ -134,16 +155,48 @@ func TestPublicStacks(t *testing.T) {
 	}
 }
 
+// createExternal creates the objects that the file marks as external.
+func createExternal(c *cluster, f *publicFile) {
+	for _, object := range f.external {
+		if kind, name, _ := strings.Cut(object, " "); kind == "network" {
+			c.manager.Ctl("network", "create", name)
+		} else {
+			c.manager.Ctl(kind, "create", name, filepath.Join(f.dir, "stack.yml"))
+		}
+	}
+}
+
+var allowingHint = regexp.MustCompile("an operator can allow it: `(wardenctl zone update [^`]+)`")
+
+// followHints runs the commands that the hints of a dry run name, until the dry run passes or names
+// no new command. It reports whether the dry run has passed.
+func followHints(t *testing.T, c *cluster, api *client.Client, f *publicFile) bool {
+	createExternal(c, f)
+	defer takeObjects(t, api)
+	for done := map[string]bool{}; ; {
+		r, had := c.run(f.dir, "wardenctl stack deploy --dry-run --resolve-image never -c stack.yml app", f.env...), len(done)
+		if r.code == 0 {
+			return true
+		}
+		for _, hint := range allowingHint.FindAllStringSubmatch(r.stderr, -1) {
+			if !done[hint[1]] {
+				if allowed := c.run(f.dir, hint[1]); allowed.code != 0 {
+					t.Errorf("%s = %v, want success", hint[1], allowed)
+				}
+			}
+			done[hint[1]] = true
+		}
+		if len(done) == had {
+			t.Logf("still refused: %s", r.stderr)
+			return false
+		}
+	}
+}
+
 // deployPublicFile deploys a file with each command, and returns the rows in which the file counts.
 func deployPublicFile(t *testing.T, c *cluster, api *client.Client, posted *recorder, f *publicFile) (rows []string) {
 	deploy := func(command string) (result, map[string]any) {
-		for _, object := range f.external {
-			if kind, name, _ := strings.Cut(object, " "); kind == "network" {
-				c.manager.Ctl("network", "create", name)
-			} else {
-				c.manager.Ctl(kind, "create", name, filepath.Join(f.dir, "stack.yml"))
-			}
-		}
+		createExternal(c, f)
 		r := c.run(f.dir, command+" stack deploy --resolve-image never -c stack.yml app", f.env...)
 		return r, takeObjects(t, api)
 	}

@@ -93,7 +93,7 @@ func TestEgressList(t *testing.T) {
 }
 
 // TestGuardedEgressList changes the list with the owners' signature, and carries it into a new
-// chain.
+// chain. In between, the zone gets a monitoring agent.
 func TestGuardedEgressList(t *testing.T) {
 	t.Parallel()
 	testcluster.Need(t, "ssh-keygen")
@@ -121,6 +121,8 @@ func TestGuardedEgressList(t *testing.T) {
 	wantSaid(t, m, 3, "forbids the host network", "service create"+signed+"--zone pci --name other host sleep 1000")
 	wantSaid(t, m, 0, "egress_allowed", "zone update"+signed+"--egress-rm "+db+" --egress-add "+ssh+" pci")
 	awaitReach(t, task, ssh, db)
+
+	monitorGuarded(t, m, signed)
 
 	pin = m.Ctl(strings.Fields("zone guard" + signed + "--replace --yes --key " + zoneKey + " pci")...)
 	w.Ctl("swarm", "guard", strings.TrimSpace(pin))

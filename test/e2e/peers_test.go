@@ -7,6 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"warden/api"
 	"warden/test/bed"
 	"warden/test/testcluster"
 )
@@ -34,10 +38,79 @@ func pageCommands(t *testing.T, heading string) (commands [][]string) {
 	return commands
 }
 
+// ringStack is like a monitoring agent: it mounts the node's /sys, and looks its peers up first.
+const ringStack = `
+services:
+  ring:
+    image: host
+    x-warden: {host_program: true}
+    networks: [ring]
+    ports: ["7946:7946"]
+    volumes: ["/sys:/sys:ro,rslave"]
+    deploy: {replicas: 2}
+    command:
+      - sh
+      - -c
+      - |
+        getent hosts tasks.ring >/dev/null && echo found itself
+        until [ $$(getent hosts tasks.ring | wc -l) = 2 ]; do sleep 0.2; done
+        echo found both; exec sleep 1000
+networks:
+  ring:
+`
+
+// ringFile writes ringStack with further keys in its x-warden, and returns the file's path.
+func ringFile(t *testing.T, keys string) string {
+	file := filepath.Join(t.TempDir(), "stack.yml")
+	if err := os.WriteFile(file, []byte(strings.Replace(ringStack, "x-warden: {", "x-warden: {"+keys, 1)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// awaitRing waits until both tasks of ringStack have found themselves and each other.
+func awaitRing(t *testing.T, m *bed.Host) {
+	t.Helper()
+	for _, text := range []string{"found itself", "found both"} {
+		testcluster.AwaitCount(t, m, text, 2, "service", "logs", "--raw", "app_ring")
+	}
+}
+
+// monitorGuarded deploys ringStack in the guarded zone pci, which needs the owners' signature for
+// both allowances. The manager refuses cp and top there. signed holds the signer's flags.
+func monitorGuarded(t *testing.T, m *bed.Host, signed string) {
+	t.Helper()
+	deploy := "stack deploy" + signed + "--detach --zone pci -c " + ringFile(t, "early_peers: true, ") + " app"
+	for _, flag := range []string{"--host-sys allow", "--mount-propagation allow"} {
+		wantSaid(t, m, 3, "have not signed", "zone update "+flag+" pci")
+		wantSaid(t, m, 3, flag, deploy)
+		m.Ctl(strings.Fields("zone update" + signed + flag + " pci")...)
+	}
+	m.Ctl(strings.Fields(deploy)...)
+	awaitRing(t, m)
+
+	conn, err := grpc.NewClient("unix://"+m.Socket(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	control := api.NewControlClient(conn)
+	start := &api.ExecStart{Reference: strings.Fields(m.Ctl("service", "ps", "-q", "app_ring"))[0],
+		Copy: &api.FileCopy{Direction: api.FileCopy_OUT, Path: "/etc"}}
+	_, copyErr := api.OpenExec(t.Context(), control.Copy, start, 0)
+	_, topErr := api.OpenExec(t.Context(), control.Top, start, 0)
+	for name, err := range map[string]error{"cp": copyErr, "top": topErr} {
+		if want := "zone pci is guarded, so its nodes refuse " + name; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s = %v, want %q", name, err, want)
+		}
+	}
+	m.Ctl(strings.Fields("stack rm" + signed + "--detach app")...)
+}
+
 // TestEtcdFindsItsPeers runs the manual's three members of etcd on two nodes. None of them is
 // healthy before it has reached another by name. A client with capitals in all its names then looks
 // the members up. While the client stops, its secret, its config and one of its networks are
-// removed.
+// removed. The tasks of a stack, which never listen, find each other in tasks.SERVICE.
 func TestEtcdFindsItsPeers(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -48,6 +121,10 @@ func TestEtcdFindsItsPeers(t *testing.T) {
 		m.CtlFor(5*limit, args...)
 	}
 	testcluster.AwaitRunning(t, m, "etcd", 3)
+
+	m.Ctl("zone", "update", "--host-sys", "allow", "--mount-propagation", "allow", "default")
+	m.Ctl("stack", "deploy", "--detach", "-c", ringFile(t, ""), "app")
+	awaitRing(t, m)
 
 	value := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(value, []byte("farewell"), 0o600); err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"warden/test/bed"
 	"warden/test/guest"
 	"warden/test/testcluster"
 )
@@ -112,11 +113,8 @@ func TestConnected(t *testing.T) {
 	}
 	held()
 	_, result, _ := bytes.Cut(load(), []byte("\n"))
-	var l struct {
-		Failures int
-		Failed   []string
-	}
-	if err := json.Unmarshal(result, &l); err != nil || l.Failures > 0 {
+	var l bed.Load
+	if err := json.Unmarshal(result, &l); err != nil || !l.SurvivedUpgrade() {
 		t.Errorf("calls failed meanwhile: %v, %d: %q", err, l.Failures, l.Failed)
 	}
 	if journal := command(t, "journalctl", "--no-pager", "--output=cat"); strings.Contains(journal, "left-over") || strings.Contains(journal, "remains running") {

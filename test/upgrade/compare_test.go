@@ -61,14 +61,21 @@ func awaitSameRecords(t *testing.T, newSocket, oldSocket string, last api.Kind) 
 	})
 }
 
-// records returns all records of a kind from the replica of one manager, with the fields that an
-// old manager does not know.
-func records(t *testing.T, socket string, kind api.Kind) string {
+// dial connects to a daemon's socket. The caller closes the connection.
+func dial(t *testing.T, socket string) *grpc.ClientConn {
 	t.Helper()
 	conn, err := grpc.NewClient("unix://"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
+	return conn
+}
+
+// records returns all records of a kind from the replica of one manager, with the fields that an
+// old manager does not know.
+func records(t *testing.T, socket string, kind api.Kind) string {
+	t.Helper()
+	conn := dial(t, socket)
 	defer conn.Close()
 	reply, err := api.NewControlClient(conn).List(t.Context(), &api.ListRequest{Kind: kind, Local: true})
 	if err != nil {

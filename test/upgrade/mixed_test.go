@@ -2,6 +2,8 @@ package upgrade
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -33,10 +35,33 @@ func (c *networked) mixServices(w *bed.Host) (upgraded func()) {
 	testcluster.AwaitRunning(c.t, m, "plain", 1)
 	testcluster.AwaitOutput(c.t, m, `Pending.*its warden is older`, "service", "ps", "--no-trunc", "Modern")
 	refusesExec("upgrade")
+	c.publishFromRange(w)
 	return func() {
 		c.t.Helper()
 		testcluster.AwaitOutput(c.t, m, `^`+w.Name+` 1\n$`, "service", "logs", "--raw", "Modern")
 		refusesExec("--force")
 		m.Ctl("service", "rm", "plain", "Modern")
 	}
+}
+
+// publishFromRange checks that the old worker w answers at a port that the managers chose from a
+// range.
+func (c *networked) publishFromRange(w *bed.Host) {
+	c.t.Helper()
+	file := filepath.Join(c.t.TempDir(), "stack.yml")
+	if err := os.WriteFile(file, []byte(`
+services:
+  ranged:
+    image: host
+    x-warden: {host_program: true}
+    init: true # The old worker cannot make a program process 1.
+    command: [`+bed.EchoPath+`, serve, ranged, "80"]
+    ports: [{target: 80, published: "8000-8002"}]
+    deploy: {placement: {constraints: [node.hostname==`+w.Name+`]}}
+`), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	c.m[0].Ctl("stack", "deploy", "--detach", "-c", file, "mix")
+	bed.AwaitTasks(c.t, time.Minute, 1, "the first port of the range", func() (bed.Answer, error) { return c.client.Call("tcp", w.IP+":8000") })
+	c.m[0].Ctl("stack", "rm", "--detach=false", "mix")
 }

@@ -75,6 +75,7 @@ func TestUpgradeWithGuardedZone(t *testing.T) {
 	upgrade(m[1])
 	c.replicate()
 	c.refusesRounds()
+	c.composeBesideOldManager()
 	upgrade(m[2])
 	testcluster.Await(t, time.Minute, func() error {
 		out, stderr, _ := m[0].Try("audit", "ls", "--format", "{{.Action}}")
@@ -85,8 +86,10 @@ func TestUpgradeWithGuardedZone(t *testing.T) {
 	})
 	c.rotate("under the new rules") // The old guarded node follows the old wardenctl.
 	c.certifyOnOldNode()
+	composed := c.composeOnOldNodes()
 	upgraded := c.mixRounds()
 	c.restart(c.w, "")
+	composed()
 	upgraded()
 	check(c.w)
 	upgrade(c.g)

@@ -1,11 +1,17 @@
 """python3-docker runs containers. It prints what it sees, which must be the same as on an engine."""
 
+import json
 import os
 
 import docker
 
 IMAGE = os.environ["IMAGE"] + ":1"
 client = docker.from_env(version="auto", timeout=120)
+
+# docker-py's own tests begin like this. They parse each chunk of the answer as one message.
+for chunk in client.api.pull(IMAGE, stream=True):
+    assert "status" in json.loads(chunk), chunk
+client.api.inspect_image(IMAGE)
 
 print(client.containers.run(IMAGE, ["sh", "-c", "echo $A"], environment={"A": "b"}, remove=True))
 try:
