@@ -113,7 +113,7 @@ func serveFile(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) openSession(w http.ResponseWriter, r *http.Request) {
-	session := s.keys.exchange(bearer(r), time.Now())
+	session := s.keys.exchange(bearer(r), r.Header.Get("Warden-Tab-Secret"), time.Now())
 	if session == "" {
 		answer(w, http.StatusUnauthorized, refusal{"this address was used before or has expired", newAddressHint})
 		return

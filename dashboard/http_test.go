@@ -36,22 +36,38 @@ func TestKeys(t *testing.T) {
 	var k keys
 	now := time.Now()
 	code, late := k.mint(now), k.mint(now)
-	if k.admits(code) || k.admits("") || k.exchange("", now) != "" || k.exchange(code[:len(code)-1], now) != "" {
+	if k.admits(code) || k.admits("") || k.exchange("", "", now) != "" || k.exchange(code[:len(code)-1], "", now) != "" {
 		t.Error("a code is a session, or a part of a code works")
 	}
-	session := k.exchange(code, now.Add(AddressLife))
-	if !k.admits(session) || k.exchange(code, now) != "" || k.exchange(session, now) != "" {
+	session := k.exchange(code, "", now.Add(AddressLife))
+	if !k.admits(session) || k.exchange(code, "", now) != "" || k.exchange(session, "", now) != "" {
 		t.Error("a code does not work exactly once, or a session works as a code")
 	}
-	if k.exchange(late, now.Add(AddressLife+1)) != "" {
+	if k.exchange(late, "", now.Add(AddressLife+1)) != "" {
 		t.Error("an expired code works")
 	}
 	first, second := k.mint(now), k.mint(now)
 	for range keysMax - 1 {
 		k.mint(now)
 	}
-	if k.exchange(first, now) != "" || k.exchange(second, now) == "" {
+	if k.exchange(first, "", now) != "" || k.exchange(second, "", now) == "" {
 		t.Errorf("not exactly the newest %d codes work", keysMax)
+	}
+}
+
+// A tab that has not got the answer can ask again. Nobody else can.
+func TestKeysAnswerTheSameTabAgain(t *testing.T) {
+	var k keys
+	now := time.Now()
+	code := k.mint(now)
+	session := k.exchange(code, "mine", now)
+	if again := k.exchange(code, "mine", now.Add(2*AddressLife)); !k.admits(session) || again != session {
+		t.Errorf("the tab got the session %q, and then %q", session, again)
+	}
+	for _, c := range [][2]string{{code, ""}, {code, "other"}, {code, "min"}, {"", "mine"}, {"", ""}, {session, "mine"}} {
+		if got := k.exchange(c[0], c[1], now); got != "" {
+			t.Errorf("exchange(%q, %q) = %q, want no session", c[0], c[1], got)
+		}
 	}
 }
 

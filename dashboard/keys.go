@@ -26,22 +26,33 @@ type keys struct {
 }
 
 type key struct {
-	text string // 130 random bits
-	made time.Time
+	text  string // 130 random bits
+	made  time.Time
+	proof string // the code and the tab's secret that opened a session; empty without a secret
 }
 
 // mint returns the code of a new address.
 func (k *keys) mint(now time.Time) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return addKey(&k.codes, now)
+	return addKey(&k.codes, now, "")
 }
 
 // exchange uses up a code and returns a new session. It returns "" if the code is unknown, used or
 // expired.
-func (k *keys) exchange(code string, now time.Time) string {
+//
+// tabSecret is a random value that the browser's tab has chosen, or "". The answer can get lost, so
+// the same code and secret return the same session again, even after AddressLife.
+func (k *keys) exchange(code, tabSecret string, now time.Time) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	var proof string
+	if tabSecret != "" {
+		proof = code + " " + tabSecret
+		if i := slices.IndexFunc(k.sessions, func(s key) bool { return isSame(s.proof, proof) }); i >= 0 {
+			return k.sessions[i].text
+		}
+	}
 	i := findKey(k.codes, code)
 	if i < 0 {
 		return ""
@@ -52,7 +63,7 @@ func (k *keys) exchange(code string, now time.Time) string {
 	if max(now.Sub(made), now.Round(0).Sub(made)) > AddressLife {
 		return ""
 	}
-	return addKey(&k.sessions, now)
+	return addKey(&k.sessions, now, proof)
 }
 
 // admits reports whether exchange has returned the session.
@@ -62,14 +73,19 @@ func (k *keys) admits(session string) bool {
 	return findKey(k.sessions, session) >= 0
 }
 
-func addKey(list *[]key, now time.Time) string {
+func addKey(list *[]key, now time.Time, proof string) string {
 	text := rand.Text()
-	*list = append((*list)[max(0, len(*list)+1-keysMax):], key{text, now})
+	*list = append((*list)[max(0, len(*list)+1-keysMax):], key{text, now, proof})
 	return text
 }
 
-// findKey returns the index of the text, or -1. Its time does not depend on how much of a guess is
-// right.
+// findKey returns the index of the text, or -1.
 func findKey(list []key, text string) int {
-	return slices.IndexFunc(list, func(k key) bool { return subtle.ConstantTimeCompare([]byte(k.text), []byte(text)) == 1 })
+	return slices.IndexFunc(list, func(k key) bool { return isSame(k.text, text) })
+}
+
+// isSame compares a secret with a guess. Its time does not depend on how much of the guess is
+// right.
+func isSame(secret, guess string) bool {
+	return subtle.ConstantTimeCompare([]byte(secret), []byte(guess)) == 1
 }

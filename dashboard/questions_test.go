@@ -38,7 +38,7 @@ func (b *tab) ask(request string, body any) (status int) {
 	s.board = b.board
 	method, path, _ := strings.Cut(request, " ")
 	r, w := httptest.NewRequest(method, "http://localhost"+path, nil), httptest.NewRecorder()
-	r.Header.Set("Authorization", "Bearer "+s.keys.exchange(s.keys.mint(time.Now()), time.Now()))
+	r.Header.Set("Authorization", "Bearer "+s.keys.exchange(s.keys.mint(time.Now()), "", time.Now()))
 	s.handler().ServeHTTP(w, r)
 	json.NewDecoder(w.Body).Decode(body)
 	return w.Code

@@ -14,6 +14,10 @@ const LONGEST_PAUSE = 5_000;
 // tab has no valid session).
 export let link = { state: 'connecting' };
 
+// The page sends tabSecret with the code. If the answer is lost, the page sends both again, and
+// wardenctl returns the same session.
+const tabSecret = storage((s) => s.getItem('tabSecret')) ?? crypto.randomUUID();
+
 let session = null;
 let attempts = new AbortController();
 
@@ -22,9 +26,9 @@ export async function connect(code) {
   attempts.abort();
   const { signal } = (attempts = new AbortController());
   session ??= storage((s) => s.getItem('session'));
-  // The page may load itself again before it has used the code.
+  // The page may load itself again before it has got a session for the code.
   code ??= storage((s) => s.getItem('code'));
-  if (code) storage((s) => s.setItem('code', code));
+  if (code) storage((s) => Object.assign(s, { code, tabSecret }));
 
   for (let pause = 250; !signal.aborted; pause = Math.min(2 * pause, LONGEST_PAUSE)) {
     try {
@@ -54,10 +58,10 @@ async function answer(method, path) {
 
 async function redeem(code, signal) {
   try {
-    ({ session } = await (await request('POST', 'api/session', code, signal)).json());
+    ({ session } = await (await request('POST', 'api/session', code, signal, { 'Warden-Tab-Secret': tabSecret })).json());
     storage((s) => s.setItem('session', session));
   } catch (error) {
-    // The tab that has used the address may open the address again.
+    // A tab that has a session keeps it when it opens a used or expired address.
     if (error.status !== 401 || !session) throw error;
   }
 }
@@ -94,8 +98,8 @@ async function* lines(body) {
   }
 }
 
-async function request(method, path, bearer, signal) {
-  const response = await fetch(path, { method, signal, headers: { Authorization: `Bearer ${bearer}` } });
+async function request(method, path, bearer, signal, headers) {
+  const response = await fetch(path, { method, signal, headers: { ...headers, Authorization: `Bearer ${bearer}` } });
   if (response.ok) return response;
   const refusal = await response.json().catch(() => ({}));
   const error = new Error(refusal.error ?? `wardenctl answered with the status ${response.status}`);

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -40,15 +41,21 @@ volumes:
   data:
 `
 
-// proxy stands between a tab and the dashboard, as a port forward does. It drops each request for
-// which passes returns false. It returns the proxy's origin, and a new sign-in address at that
-// origin.
-func (c *command) proxy(t *testing.T, passes func(*http.Request) bool) (origin, address string) {
+// forwarder returns a handler that passes requests on to the dashboard.
+func (c *command) forwarder(t *testing.T) http.Handler {
 	target, err := url.Parse(c.origin)
 	check(t, err)
 	forward := httputil.NewSingleHostReverseProxy(target)
 	forward.Transport = &http.Transport{DisableKeepAlives: true}
-	forward.ErrorHandler = func(http.ResponseWriter, *http.Request, error) {} // The tab has gone.
+	forward.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
+	return forward
+}
+
+// proxy stands between a tab and the dashboard, as a port forward does. It drops each request for
+// which passes returns false. It returns the proxy's origin, and a new sign-in address at that
+// origin.
+func (c *command) proxy(t *testing.T, passes func(*http.Request) bool) (origin, address string) {
+	forward := c.forwarder(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !passes(r) {
 			panic(http.ErrAbortHandler)
@@ -59,16 +66,30 @@ func (c *command) proxy(t *testing.T, passes func(*http.Request) bool) (origin, 
 	return server.URL, server.URL + strings.TrimPrefix(c.address(t), c.origin)
 }
 
-// loadsAgain loses the connection while the page loads.
+// loadsAgain loses the connection while the page loads. wardenctl gets the code of the address, but
+// the tab does not get the answer.
 func (s *story) loadsAgain(t *testing.T) {
-	var back atomic.Bool
+	var back, isCodeUsed atomic.Bool
+	forward := s.dashboard.forwarder(t)
 	origin, address := s.dashboard.proxy(t, func(r *http.Request) bool {
+		if r.URL.Path == "/api/session" && !back.Load() {
+			forward.ServeHTTP(httptest.NewRecorder(), r)
+			isCodeUsed.Store(true)
+			return false
+		}
 		return back.Load() || !regexp.MustCompile(`^/(api/|main|views)`).MatchString(r.URL.Path)
 	})
 	p := newTab(t, origin)
 	p.expect("net::ERR_")
 	p.do(chromedp.Navigate(address))
 	p.see("#unloaded:not([hidden])", "keeps trying")
+	testcluster.Await(t, patience, func() error {
+		if !isCodeUsed.Load() {
+			return errors.New("the tab has not sent the code")
+		}
+		return nil
+	})
+	p.settle() // RunResponse would mistake a late change of the fragment for the reload.
 	// The connection comes back, and the test waits until the page has reloaded itself.
 	run(p, func(ctx context.Context, _ *chromedp.Target) (*network.Response, error) {
 		return chromedp.RunResponse(ctx, chromedp.Func(func(context.Context, *chromedp.Target) error { back.Store(true); return nil }))
