@@ -121,7 +121,7 @@ var may = map[string]string{
 	"network/rules":        ". internal/egress api network internal/netdump internal/thread",
 	"network/tunnel":       ". api network internal/cgroups internal/systemd internal/unixsocket",
 	"network/names":        ". internal/egress api network internal/fairshare internal/netns internal/servicehost",
-	"internal/fairshare":   "",
+	"internal/fairshare":   ".",
 	"internal/servicehost": "",
 	"internal/keystore":    ". executor internal/sensitive",
 	"identity/workloadapi": ". executor executor/confine internal/fairshare internal/jwtsvid internal/sensitive",

@@ -186,6 +186,11 @@ func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // Sleep waits for d and returns true. It returns false early if ctx ends.
 func Sleep(ctx context.Context, d time.Duration) bool {
+	// Under testing/synctest, the race detector can crash if two goroutines start timers that are
+	// already due (go.dev/issue/78156).
+	if d <= 0 {
+		return ctx.Err() == nil
+	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

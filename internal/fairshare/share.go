@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
+
+	"warden"
 )
 
 // Share limits how many units of a resource each caller holds at a time. A caller that wants more
@@ -100,13 +102,10 @@ type Pace struct {
 // Spend takes n units, and waits until the caller is within its pace again. It fails only if ctx
 // ends. n must not exceed Burst.
 func (p *Pace) Spend(ctx context.Context, caller string, n int) error {
-	r := p.reserve(caller, n)
-	select {
-	case <-time.After(r.Delay()):
-		return nil
-	case <-ctx.Done():
+	if !warden.Sleep(ctx, p.reserve(caller, n).Delay()) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 func (p *Pace) reserve(caller string, n int) *rate.Reservation {

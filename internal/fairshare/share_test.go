@@ -2,6 +2,7 @@ package fairshare
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -54,4 +55,17 @@ func TestPace(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A caller within its pace gets no timer. With one, the result would be random if the context has
+// ended, and many callers at once would crash the race detector.
+func TestPaceStartsNoTimerWithoutAWait(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	p := &Pace{Burst: 100, PerSecond: 1}
+	for range p.Burst {
+		if err := p.Spend(ctx, "a", 1); !errors.Is(err, context.Canceled) {
+			t.Fatalf("Spend() = %v after the context has ended, want %v", err, context.Canceled)
+		}
+	}
 }
