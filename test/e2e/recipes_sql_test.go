@@ -26,7 +26,8 @@ type sqlRecipe struct {
 	// that log, or is empty if the log is the task's output.
 	logAll, readLog string
 	// lock blocks the job, but no login, for as long as its session lasts. blocked returns a row
-	// while the job waits for that lock.
+	// while the job waits for that lock. It must ignore other sessions, which can wait for other
+	// locks.
 	lock, blocked string
 	// sleep keeps a session busy. sleepers returns the IDs of such sessions, including that of
 	// lock. kill is a format that ends a session.
@@ -43,7 +44,7 @@ var sqlRecipes = []sqlRecipe{{
 	login:     `export PGPASSWORD=$2; psql -h db -U app_a -c "$1" app || psql -h db -U app_b -c "$1" app`,
 	logAll:    "ALTER ROLE postgres SET log_statement = 'all'",
 	lock:      "BEGIN; LOCK pg_authid IN SHARE MODE; SELECT pg_sleep(600)",
-	blocked:   "SELECT pid FROM pg_locks WHERE NOT granted",
+	blocked:   "SELECT pid FROM pg_locks WHERE NOT granted AND mode = 'RowExclusiveLock'",
 	sleep:     "SELECT pg_sleep(600)",
 	sleepers:  "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'",
 	kill:      "SELECT pg_terminate_backend(%s)",
@@ -56,7 +57,7 @@ var sqlRecipes = []sqlRecipe{{
 	logAll:    "SET GLOBAL log_output = 'TABLE', general_log = 1",
 	readLog:   "SELECT argument FROM mysql.general_log",
 	lock:      "LOCK TABLES mysql.global_priv READ; SELECT SLEEP(600)",
-	blocked:   "SELECT id FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'",
+	blocked:   "SELECT id FROM information_schema.processlist WHERE state LIKE 'Waiting for table%' AND info LIKE 'CREATE USER%'",
 	sleep:     "SELECT SLEEP(600)",
 	sleepers:  "SELECT id FROM information_schema.processlist WHERE info = 'SELECT SLEEP(600)'",
 	kill:      "KILL %s",
