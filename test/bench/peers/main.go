@@ -69,6 +69,7 @@ func run(ctx context.Context) error {
 	flag.DurationVar(&o.within, "within", 0, "begin no run that would not end within this time from the start (default: no bound)")
 	flag.DurationVar(&o.timeout, "timeout", 10*time.Minute, "for one measurement")
 	scale := flag.Int("scale", 0, "measure clusters of this many nodes, and smaller ones, instead of the usual rows")
+	skip := flag.String("skip", "", "with -scale, comma-separated steps to leave out: stop, restart, kill, evict, rotate, silence")
 	alone := flag.Bool("alone", false, "measure only Warden")
 	commit := flag.String("against", "", "compare with Warden at this commit instead of SwarmKit and Docker")
 	flag.Func("profile", "existing `folder` for profiles of managers and nodes; Warden's managers then also print warnings", func(dir string) error { return os.Setenv(profileEnv, dir) })
@@ -94,6 +95,7 @@ func run(ctx context.Context) error {
 	all := works(s, &k)
 	switch {
 	case *scale > 0:
+		s.skip = strings.Split(*skip, ",")
 		all = scaleWorks(s, *scale)
 	case *commit == "":
 		all = append(all, auditWorks(s)...)

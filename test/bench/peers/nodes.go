@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -156,12 +157,13 @@ type Victim struct {
 	Tasks int
 }
 
-// Victim picks a node that runs tasks.
+// Victim picks a node that runs tasks, and stops counting it.
 func (n *Nodes) Victim(_ int, v *Victim) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, m := range n.all {
+	for i, m := range n.all {
 		if *v = (Victim{m.state().id, int(m.state().tasks.Load())}); v.Tasks > 0 {
+			n.all = slices.Delete(n.all, i, i+1)
 			return nil
 		}
 	}
@@ -187,8 +189,12 @@ func (n *Nodes) Memory(_ int, bytes *float64) (err error) {
 }
 
 // Collect collects the garbage of all nodes. They share one heap of gigabytes, whose collection
-// would add seconds to a short step if it happened to fall into that step.
+// would add seconds to a short step if it happened to fall into that step. For the same
+// reason, it first computes the checksums for the nodes' next greetings.
 func (n *Nodes) Collect(int, *int) error {
+	for _, node := range n.networked() {
+		node.network.greeting()
+	}
 	runtime.GC()
 	return nil
 }
@@ -234,3 +240,5 @@ func (n *nodesProcess) counts() (c Counts, err error) {
 	err = n.client.Call("Nodes.Counts", 0, &c)
 	return c, err
 }
+
+func (n *nodesProcess) collect() error { return n.client.Call("Nodes.Collect", 0, new(int)) }

@@ -20,25 +20,32 @@ import (
 //   - A node is removed, until its tasks have started on other nodes.
 //   - The root is replaced, until the old root is distrusted and all nodes are ready. This step
 //     fails if a task is replaced.
+//   - With networks or ports, 1,000 nodes fall silent, but at most a sixth. A new service gives all
+//     nodes a large update. Then a node is removed, until all others have acknowledged that.
+//
+// With networks or ports, the join and the start of the tasks each wait until all nodes have their
+// network state.
 //
 // Each manager is a daemon in a process of its own. A fourth process holds all nodes, which make at
 // most 128 handshakes at once. It collects its garbage before a leader is stopped or killed,
-// because real nodes share no heap. These nodes do not keep the network state, so each new session
-// gets all of it. The full size needs a limit of 20,000 open files.
+// because real nodes share no heap. The full size needs a limit of 20,000 open files.
 //
 //	make scale NODES=9997 PEERS='-alone -only large'
-//	make scale NODES=13500 PEERS='-only networks,ports'      # 4,500 nodes
-//	make scale NODES=18000 PEERS='-only ports -timeout 8m'   # 6,000 nodes
+//	make scale NODES=13500 PEERS='-only ports'   # 9,000 nodes
 type fleet struct {
 	nodes     int
 	namesakes bool // all nodes report the same host name
-	// networks is the number of services that each have a network of their own. If it is 0, there
-	// is one service without a network.
-	networks int
-	publish  bool // each of these services publishes a port on every node
+	// If one of these is set, there are connectedServices services. Otherwise there is one.
+	networks bool // each service has a network of its own
+	publish  bool // each service publishes a port on every node
 }
 
-const tasksPerNode = 10
+func (f fleet) connected() bool { return f.networks || f.publish }
+
+const (
+	tasksPerNode      = 10
+	connectedServices = 10
+)
 
 // The rows of a fleet.
 const (
@@ -55,6 +62,12 @@ const (
 	rowEvict
 	rowPeak
 	rowRotate
+	// Only connected fleets have the remaining rows.
+	rowPeers
+	rowState
+	rowBytes
+	rowAgain
+	rowRemoval
 )
 
 var fleetRows = []row{
@@ -71,23 +84,32 @@ var fleetRows = []row{
 	rowEvict:    {what: "node removed: its tasks run on others", unit: "s"},
 	rowPeak:     {what: "most memory of one manager so far", unit: "MiB"},
 	rowRotate:   {what: "the root is replaced", unit: "s"},
+	rowPeers:    {what: "all nodes join and know their peers", unit: "s"},
+	rowState:    {what: "all tasks run and all nodes have their network state", unit: "s"},
+	rowBytes:    {what: "sent to each node for that", unit: "kB"},
+	rowAgain:    {what: "sent to each node in the three failovers", unit: "kB"},
+	rowRemoval:  {what: "node removed beside silent nodes: all others have acknowledged", unit: "s"},
 }
 
 // scaleWorks returns the measurements of `make scale`. The large fleets have the given number of
-// nodes, those with networks a third as many, and the small fleet a tenth.
+// nodes, those with networks two thirds as many, and the small fleet a tenth.
 func scaleWorks(s sizes, nodes int) []work {
-	small, connected := max(2, nodes/10), max(2, nodes/3)
+	small, connected := max(2, nodes/10), max(3, nodes*2/3)
 	return []work{
 		fleet{nodes: small}.work(s, "small", ""),
 		fleet{nodes: nodes}.work(s, "large", ""),
 		fleet{nodes: nodes, namesakes: true}.work(s, "namesakes", " of one name"),
-		fleet{nodes: connected, networks: 10}.work(s, "networks", ", 10 networks"),
-		fleet{nodes: connected, networks: 10, publish: true}.work(s, "ports", ", 10 published ports"),
+		fleet{nodes: nodes, publish: true}.work(s, "ports-alone", ", 10 published ports"),
+		fleet{nodes: connected, networks: true}.work(s, "networks", ", 10 networks"),
+		fleet{nodes: connected, networks: true, publish: true}.work(s, "ports", ", 10 networks and ports"),
 	}
 }
 
 func (f fleet) work(s sizes, name, kind string) work {
 	w := work{name: name, long: true, by: []string{first}, rows: slices.Clone(fleetRows)}
+	if !f.connected() {
+		w.rows = w.rows[:rowPeers]
+	}
 	for i := range w.rows {
 		w.rows[i].what = fmt.Sprintf("%s nodes%s: %s", commas(f.nodes), kind, w.rows[i].what)
 	}
@@ -104,7 +126,7 @@ func (f fleet) work(s sizes, name, kind string) work {
 			return err
 		}
 		defer c.close()
-		return (&fleetRun{fleet: f, c: c, add: add, settle: s.settle}).run(ctx)
+		return (&fleetRun{fleet: f, c: c, add: add, settle: s.settle, skip: s.skip}).run(ctx)
 	}
 	return w
 }
@@ -116,7 +138,9 @@ type fleetRun struct {
 	add    func(row int, value float64)
 	settle time.Duration
 	leader *managerProcess
-	peak   float64 // in bytes
+	peak   float64  // in bytes
+	skip   []string // names of steps
+	sent   int      // bytes of network state, up to the last call of awaitState
 }
 
 // fleetPeriod is how often a manager is asked during a step. Each answer counts all tasks.
@@ -133,8 +157,11 @@ func (r *fleetRun) run(ctx context.Context) error {
 		// This step gives the stopped manager its share of the nodes again.
 		{"restart", r.restartAll},
 		{"kill", func(ctx context.Context) error { return r.lose(ctx, rowKill, (*managerProcess).kill) }},
-		{"count", r.countReplaced}, {"evict", r.evict}, {"rotate", r.rotate},
+		{"count", r.countReplaced}, {"evict", r.evict}, {"rotate", r.rotate}, {"silence", r.evictBesideSilence},
 	} {
+		if slices.Contains(r.skip, step.name) {
+			continue
+		}
 		err := step.do(ctx)
 		r.c.saveProfiles(step.name)
 		if err != nil {
@@ -152,7 +179,7 @@ func (r *fleetRun) run(ctx context.Context) error {
 }
 
 func (r *fleetRun) join(ctx context.Context) error {
-	args := JoinArgs{Nodes: r.nodes, Clients: 128, Open: true, Namesakes: r.namesakes, Networks: r.networks > 0}
+	args := JoinArgs{Nodes: r.nodes, Clients: 128, Open: true, Namesakes: r.namesakes, Networks: r.connected()}
 	for _, m := range r.c.managers {
 		args.Addresses = append(args.Addresses, m.cfg.Listen)
 	}
@@ -160,7 +187,14 @@ func (r *fleetRun) join(ctx context.Context) error {
 	if _, err := r.c.joinWith(ctx, args); err != nil {
 		return err
 	}
-	return r.timeReady(ctx, rowJoin, start)
+	if err := r.timeReady(ctx, rowJoin, start); err != nil || !r.connected() {
+		return err
+	}
+	done, _, err := r.awaitState(ctx, Wanted{Peers: r.nodes})
+	if err == nil {
+		r.add(rowPeers, done.Sub(start).Seconds())
+	}
+	return err
 }
 
 // timeReady waits until every node has a session and the leader knows of it. It adds the time since
@@ -194,11 +228,11 @@ func (r *fleetRun) start(ctx context.Context) (err error) {
 	tasks, nodesPID := r.nodes*tasksPerNode, r.c.nodes.cmd.Process.Pid
 	start, managers, nodes := time.Now(), r.managersCPU(), processCPU(nodesPID)
 	var id string
-	if r.networks == 0 {
+	if !r.connected() {
 		id, err = r.leader.op.create(ctx, "fleet", tasks, "")
 	}
-	for i := 0; i < r.networks && err == nil; i++ {
-		err = r.leader.op.(wardenOp).createConnected(ctx, i, tasks/r.networks, r.publish)
+	for i := 0; r.connected() && i < connectedServices && err == nil; i++ {
+		err = r.leader.op.(wardenOp).createConnected(ctx, i, tasks/connectedServices, r.networks, r.publish)
 	}
 	if err != nil {
 		return err
@@ -218,7 +252,15 @@ func (r *fleetRun) start(ctx context.Context) (err error) {
 		memory += resident
 	}
 	r.add(rowMemory, memory/(1<<20))
-	return nil
+	if !r.connected() {
+		return nil
+	}
+	done, kB, err := r.awaitState(ctx, r.wanted())
+	if err == nil {
+		r.add(rowState, done.Sub(start).Seconds())
+		r.add(rowBytes, kB)
+	}
+	return err
 }
 
 func (r *fleetRun) idle(ctx context.Context) error {
@@ -233,7 +275,7 @@ func (r *fleetRun) idle(ctx context.Context) error {
 // lose ends the leader, and starts it again once all nodes are ready without it.
 func (r *fleetRun) lose(ctx context.Context, row int, end func(*managerProcess)) error {
 	i := slices.Index(r.c.managers, r.leader)
-	if err := r.c.nodes.client.Call("Nodes.Collect", 0, new(int)); err != nil {
+	if err := r.c.nodes.collect(); err != nil {
 		return err
 	}
 	start := time.Now()
@@ -283,6 +325,9 @@ func awaitWrite(ctx context.Context, m *managerProcess) error {
 }
 
 func (r *fleetRun) restartAll(ctx context.Context) error {
+	if err := r.c.nodes.collect(); err != nil {
+		return err
+	}
 	start := time.Now()
 	for _, m := range r.c.managers {
 		m.cmd.Process.Kill()
@@ -307,8 +352,16 @@ func (r *fleetRun) countReplaced(ctx context.Context) error {
 		return err
 	}
 	n, err := r.c.nodes.counts()
+	if err != nil {
+		return err
+	}
+	r.add(rowReplaced, float64(n.Starts-r.nodes*tasksPerNode))
+	if !r.connected() {
+		return nil
+	}
+	_, kB, err := r.awaitState(ctx, r.wanted())
 	if err == nil {
-		r.add(rowReplaced, float64(n.Starts-r.nodes*tasksPerNode))
+		r.add(rowAgain, kB)
 	}
 	return err
 }

@@ -122,13 +122,16 @@ func sleeper() *api.TaskSpec {
 	return &api.TaskSpec{Image: "busybox", Command: []string{"/bin/sleep", "1000"}, Env: []string{"A=b"}}
 }
 
-// createConnected creates a network with one service, which may publish a port on every node.
-func (o wardenOp) createConnected(ctx context.Context, number, replicas int, publish bool) error {
+// createConnected creates a service that may have a network of its own, and a port on every node.
+func (o wardenOp) createConnected(ctx context.Context, number, replicas int, network, publish bool) error {
 	name, task := fmt.Sprint("connected-", number), sleeper()
-	if _, err := o.ctl.CreateNetwork(ctx, &api.CreateNetworkRequest{Name: name}); err != nil {
-		return err
+	task.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}
+	if network {
+		if _, err := o.ctl.CreateNetwork(ctx, &api.CreateNetworkRequest{Name: name}); err != nil {
+			return err
+		}
+		task.Network.Networks = []*api.NetworkAttachment{{NetworkName: name}}
 	}
-	task.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{{NetworkName: name}}}
 	var ports []*api.PortConfig
 	if publish {
 		ports = append(ports, &api.PortConfig{Target: 80, Published: uint32(8000 + number)})

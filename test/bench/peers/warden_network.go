@@ -3,66 +3,107 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"sync"
+	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/runtime/protoiface"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"warden/api"
 )
 
-// wardenNetwork is the network process of a simulated node. It acknowledges what managers send,
-// but decodes and keeps none of it, because all nodes share the processors. Each task is ready at
-// once.
-type wardenNetwork struct{ ready chan string }
+// wardenNetwork is the network process of a simulated node. Like a real one, it keeps the network
+// state, greets each manager with checksums, and lets a task wait for the state. It sets nothing
+// up, and each task is ready at once.
+type wardenNetwork struct {
+	ready chan string
 
-func newWardenNetwork() wardenNetwork { return wardenNetwork{make(chan string, tasksPerNode)} }
+	mu      sync.Mutex // guards the fields below
+	manager string     // the manager that the node has dialled last
+	index   uint64
+	scopes  map[string]*scopeCopy
+	news    chan struct{} // closed at the next update
+	changed time.Time     // when a scope last changed
+	bytes   int           // of all sets
+	removal awaitedRemoval
+}
 
-func (wardenNetwork) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
-	for ack := (&api.NetworkAck{}); ; {
-		if err := manager.Send(ack); err != nil {
+func newWardenNetwork() *wardenNetwork {
+	return &wardenNetwork{ready: make(chan string, tasksPerNode), scopes: map[string]*scopeCopy{}, news: make(chan struct{})}
+}
+
+func (n *wardenNetwork) dialled(manager string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.manager = manager
+}
+
+func (n *wardenNetwork) greeting() (ack *api.NetworkAck, manager string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	ack = &api.NetworkAck{Have: map[string]uint64{}}
+	for id, c := range n.scopes {
+		proto.Merge(ack, c.read().greeting)
+		ack.Have[id] = n.index
+	}
+	return ack, n.manager
+}
+
+func (n *wardenNetwork) Feed(stream grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
+	ack, manager := n.greeting()
+	var batch []piece
+	for {
+		if err := stream.Send(ack); err != nil {
 			return err
 		}
-		set := &indexOnly{Message: new(emptypb.Empty).ProtoReflect()}
-		if err := manager.RecvMsg(set); err != nil {
+		set := &skimmedSet{Message: new(emptypb.Empty).ProtoReflect()}
+		if err := stream.RecvMsg(set); err != nil {
 			return err
 		}
+		n.mu.Lock()
+		n.bytes += set.size
+		n.removal.lookIn(set.pieces)
+		if batch = append(batch, set.pieces...); set.index != 0 {
+			n.apply(batch, set.index, manager)
+			batch = nil
+		}
+		n.mu.Unlock()
 		ack = &api.NetworkAck{Index: set.index}
 	}
 }
 
-// indexOnly takes the place of an api.NetworkSet in RecvMsg. It decodes only the index.
-type indexOnly struct {
-	protoreflect.Message
-	index uint64
-}
-
-func (m *indexOnly) ProtoReflect() protoreflect.Message { return m }
-
-func (m *indexOnly) ProtoMethods() *protoiface.Methods {
-	return &protoiface.Methods{Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
-		m.index = setIndex(in.Buf)
-		return protoiface.UnmarshalOutput{Flags: protoiface.UnmarshalInitialized}, nil
-	}}
-}
-
-var indexField = new(api.NetworkSet).ProtoReflect().Descriptor().Fields().ByName("index").Number()
-
-// setIndex returns the index in a well-formed api.NetworkSet.
-func setIndex(set []byte) (index uint64) {
-	for len(set) > 0 {
-		number, _, n := protowire.ConsumeField(set)
-		if number == indexField {
-			index, _ = protowire.ConsumeVarint(set[protowire.SizeTag(number):])
+// apply takes a complete update. The caller holds n.mu.
+func (n *wardenNetwork) apply(batch []piece, index uint64, manager string) {
+	for _, p := range batch {
+		if n.changed = time.Now(); p.dropped {
+			delete(n.scopes, p.scope)
+		} else {
+			n.scopes[p.scope] = n.scopes[p.scope].with(p, manager)
 		}
-		set = set[n:]
 	}
-	return index
+	close(n.news)
+	n.index, n.news = index, make(chan struct{})
 }
 
-func (n wardenNetwork) Attach(ctx context.Context, t *api.Task, _ string) error {
+// newsTime is how long a task waits for the network state, as in package plane.
+const newsTime = 5 * time.Second
+
+func (n *wardenNetwork) Attach(ctx context.Context, t *api.Task, _ string) error {
+	wait, cancel := context.WithTimeout(ctx, newsTime)
+	defer cancel()
+	for wait.Err() == nil {
+		n.mu.Lock()
+		index, news := n.index, n.news
+		n.mu.Unlock()
+		if index >= t.GetMeta().GetIndex() {
+			break
+		}
+		select {
+		case <-news:
+		case <-wait.Done():
+		}
+	}
 	select {
 	case n.ready <- t.Id:
 	case <-ctx.Done():
@@ -70,7 +111,7 @@ func (n wardenNetwork) Attach(ctx context.Context, t *api.Task, _ string) error 
 	return ctx.Err()
 }
 
-func (n wardenNetwork) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
+func (n *wardenNetwork) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 	key := make([]byte, 32)
 	rand.Read(key)
 	f(&api.PlaneStatus{Version: "peers", Report: &api.NetworkReport{Keys: []*api.TunnelKey{{PublicKey: key, Port: 51820}}}})
@@ -84,8 +125,8 @@ func (n wardenNetwork) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 	}
 }
 
-func (wardenNetwork) Detach(context.Context, string) error { return nil }
-func (wardenNetwork) Drain(context.Context, string) error  { return nil }
-func (wardenNetwork) Check(context.Context, *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
+func (*wardenNetwork) Detach(context.Context, string) error { return nil }
+func (*wardenNetwork) Drain(context.Context, string) error  { return nil }
+func (*wardenNetwork) Check(context.Context, *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
 	return &api.CheckNetworkReply{}, nil
 }

@@ -28,7 +28,8 @@ import (
 type wardenNode struct {
 	nodeState
 	zone, hostname string
-	network        agent.Network // nil for a node without networks
+	network        *wardenNetwork // nil for a node without networks
+	silent         atomic.Bool    // see Nodes.Silence
 	agent          *agent.Agent
 	managers       atomic.Pointer[api.ManagerList]
 
@@ -69,8 +70,12 @@ func (n *wardenNode) open() (err error) {
 	if n.root, err = x509.ParseCertificate(chain[len(chain)-1]); err != nil {
 		return err
 	}
+	var network agent.Network
+	if n.network != nil {
+		network = n.network
+	}
 	n.agent = agent.New(agent.Config{
-		NodeID: n.id, Zone: func() string { return n.zone }, Executor: &wardenNoop{&n.nodeState}, Network: n.network, Dial: n.dial,
+		NodeID: n.id, Zone: func() string { return n.zone }, Executor: &wardenNoop{&n.nodeState}, Network: network, Dial: n.dial,
 		Describe: func() *api.NodeDescription {
 			return &api.NodeDescription{Hostname: n.hostname, Os: "linux", Arch: "amd64", NanoCpus: 1000e9, MemoryBytes: 1 << 40, Version: "peers", Executor: "noop", SecretMounts: "detached",
 				ApplyVersion: warden.ApplyVersion}
@@ -101,10 +106,26 @@ func (n *wardenNode) dial(ctx context.Context, _ string) (conn net.Conn, manager
 	for _, i := range rand.Perm(len(l.Managers)) {
 		info := l.Managers[i]
 		if conn, err = door.Dial(ctx, info.Address, warden.DoorNode, cert, peers.Expect(peers.Trust("", root, l), info, false)); err == nil {
-			return conn, info.NodeId, nil
+			if n.network != nil {
+				n.network.dialled(info.NodeId)
+			}
+			return mutedConn{conn, &n.silent}, info.NodeId, nil
 		}
 	}
 	return nil, "", err
+}
+
+// mutedConn is a connection that discards all writes once silent is set.
+type mutedConn struct {
+	net.Conn
+	silent *atomic.Bool
+}
+
+func (c mutedConn) Write(b []byte) (int, error) {
+	if c.silent.Load() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
 }
 
 // renew makes the next key and returns its CSR.

@@ -36,6 +36,7 @@ type sizes struct {
 	joins  [3]int
 	writes [2]int // by one client, by many
 	settle time.Duration
+	skip   []string // the steps that a fleet leaves out
 }
 
 var (
