@@ -199,6 +199,8 @@ const (
 	QuotasVersion = 13
 	// CountsVersion counts the restarts and the memory kills of each service.
 	CountsVersion = 13
+	// SubsetsVersion gives each node a subset of the tasks behind the ports of a large service.
+	SubsetsVersion = 13
 	// PortRangesVersion lets a service name the range from which the cluster chooses a port.
 	PortRangesVersion = 13
 	// NetworkSharesVersion adds volumes on NFS and CIFS servers, and the servers that a zone

@@ -1566,6 +1566,7 @@ func (*EvictReply) Descriptor() ([]byte, []int) {
 type NetworkSet struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// After this set, the node has all changes up to this raft index. 0 means that more sets follow.
+	// The node waits for them, unless this set only removes peers.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// Absent if the settings are unchanged.
 	Settings      *NetworkSettings `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
@@ -2006,7 +2007,11 @@ type ServiceEndpoint struct {
 	Ports []*PortConfig `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`
 	// See ServiceSpec.early_peers. Set only in the table of a network.
 	// Requires apply version 13.
-	EarlyPeers    bool `protobuf:"varint,150,opt,name=early_peers,json=earlyPeers,proto3" json:"early_peers,omitempty"`
+	EarlyPeers bool `protobuf:"varint,150,opt,name=early_peers,json=earlyPeers,proto3" json:"early_peers,omitempty"`
+	// If not 0, the service's tasks are divided into this many subsets, and the table "ports/ZONE"
+	// may list only the node's subset. A task that leaves the table may then still run.
+	// Requires apply version 13.
+	Subsets       uint32 `protobuf:"varint,151,opt,name=subsets,proto3" json:"subsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2083,6 +2088,13 @@ func (x *ServiceEndpoint) GetEarlyPeers() bool {
 	return false
 }
 
+func (x *ServiceEndpoint) GetSubsets() uint32 {
+	if x != nil {
+		return x.Subsets
+	}
+	return 0
+}
+
 // TaskEndpoint is the entry for a task with an IP address in one table of the network state.
 type TaskEndpoint struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2107,7 +2119,11 @@ type TaskEndpoint struct {
 	Edition uint32 `protobuf:"varint,10,opt,name=edition,proto3" json:"edition,omitempty"`
 	// True if the task is not ready and has a health check, so that early_peers does not apply to it.
 	// Requires apply version 13.
-	AwaitsHealth  bool `protobuf:"varint,150,opt,name=awaits_health,json=awaitsHealth,proto3" json:"awaits_health,omitempty"`
+	AwaitsHealth bool `protobuf:"varint,150,opt,name=awaits_health,json=awaitsHealth,proto3" json:"awaits_health,omitempty"`
+	// The target ports for which the task is not in the node's subset. The node sends no connections
+	// to them. Set only in the table "ports/ZONE".
+	// Requires apply version 13.
+	Spared        []*HostPort `protobuf:"bytes,151,rep,name=spared,proto3" json:"spared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2219,6 +2235,13 @@ func (x *TaskEndpoint) GetAwaitsHealth() bool {
 	return false
 }
 
+func (x *TaskEndpoint) GetSpared() []*HostPort {
+	if x != nil {
+		return x.Spared
+	}
+	return nil
+}
+
 type NetworkAck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the acknowledged set, or 0 in the first message of the stream.
@@ -2227,7 +2250,9 @@ type NetworkAck struct {
 	Have map[string]uint64 `protobuf:"bytes,2,rep,name=have,proto3" json:"have,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The checksum of each table that the node has (see network.Sum). Set only in the first message.
 	// The manager sends a table in full if its checksum is missing.
-	Sums          map[string][]byte `protobuf:"bytes,3,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Sums map[string][]byte `protobuf:"bytes,3,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The digest of each large table (see network.Fingerprints). Set only in the first message.
+	Digests       map[string][]byte `protobuf:"bytes,4,rep,name=digests,proto3" json:"digests,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2279,6 +2304,13 @@ func (x *NetworkAck) GetHave() map[string]uint64 {
 func (x *NetworkAck) GetSums() map[string][]byte {
 	if x != nil {
 		return x.Sums
+	}
+	return nil
+}
+
+func (x *NetworkAck) GetDigests() map[string][]byte {
+	if x != nil {
+		return x.Digests
 	}
 	return nil
 }
@@ -2800,7 +2832,7 @@ const file_node_proto_rawDesc = "" +
 	"\x03ips\x18\x05 \x03(\tR\x03ips\x12(\n" +
 	"\x04keys\x18\x06 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\x12\x19\n" +
 	"\bsaid_ips\x18\a \x03(\tR\asaidIps\x12\x12\n" +
-	"\x04zone\x18\b \x01(\tR\x04zone\"\xcc\x01\n" +
+	"\x04zone\x18\b \x01(\tR\x04zone\"\xe7\x01\n" +
 	"\x0fServiceEndpoint\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x12\n" +
@@ -2810,7 +2842,8 @@ const file_node_proto_rawDesc = "" +
 	"virtual_ip\x18\x04 \x01(\tR\tvirtualIp\x12+\n" +
 	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12 \n" +
 	"\vearly_peers\x18\x96\x01 \x01(\bR\n" +
-	"earlyPeers\"\xc9\x02\n" +
+	"earlyPeers\x12\x19\n" +
+	"\asubsets\x18\x97\x01 \x01(\rR\asubsets\"\xf7\x02\n" +
 	"\fTaskEndpoint\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1d\n" +
 	"\n" +
@@ -2824,16 +2857,21 @@ const file_node_proto_rawDesc = "" +
 	"\bstopping\x18\t \x01(\bR\bstopping\x12\x18\n" +
 	"\aedition\x18\n" +
 	" \x01(\rR\aedition\x12$\n" +
-	"\rawaits_health\x18\x96\x01 \x01(\bR\fawaitsHealth\"\xfe\x01\n" +
+	"\rawaits_health\x18\x96\x01 \x01(\bR\fawaitsHealth\x12,\n" +
+	"\x06spared\x18\x97\x01 \x03(\v2\x13.warden.v1.HostPortR\x06spared\"\xf8\x02\n" +
 	"\n" +
 	"NetworkAck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x123\n" +
 	"\x04have\x18\x02 \x03(\v2\x1f.warden.v1.NetworkAck.HaveEntryR\x04have\x123\n" +
-	"\x04sums\x18\x03 \x03(\v2\x1f.warden.v1.NetworkAck.SumsEntryR\x04sums\x1a7\n" +
+	"\x04sums\x18\x03 \x03(\v2\x1f.warden.v1.NetworkAck.SumsEntryR\x04sums\x12<\n" +
+	"\adigests\x18\x04 \x03(\v2\".warden.v1.NetworkAck.DigestsEntryR\adigests\x1a7\n" +
 	"\tHaveEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a7\n" +
 	"\tSumsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\x1a:\n" +
+	"\fDigestsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"H\n" +
 	"\x13CheckNetworkRequest\x12\x17\n" +
@@ -2903,7 +2941,7 @@ func file_node_proto_rawDescGZIP() []byte {
 }
 
 var file_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_node_proto_goTypes = []any{
 	(LineEnd)(0),                // 0: warden.v1.LineEnd
 	(*ManagerInfo)(nil),         // 1: warden.v1.ManagerInfo
@@ -2945,112 +2983,115 @@ var file_node_proto_goTypes = []any{
 	(*NodeImage)(nil),           // 37: warden.v1.NodeImage
 	nil,                         // 38: warden.v1.NetworkAck.HaveEntry
 	nil,                         // 39: warden.v1.NetworkAck.SumsEntry
-	(*OldRoot)(nil),             // 40: warden.v1.OldRoot
-	(*NodeDescription)(nil),     // 41: warden.v1.NodeDescription
-	(*Task)(nil),                // 42: warden.v1.Task
-	(*TaskPolicy)(nil),          // 43: warden.v1.TaskPolicy
-	(*TaskStatus)(nil),          // 44: warden.v1.TaskStatus
-	(Role)(0),                   // 45: warden.v1.Role
-	(*HostPort)(nil),            // 46: warden.v1.HostPort
-	(*Network)(nil),             // 47: warden.v1.Network
-	(*TunnelKey)(nil),           // 48: warden.v1.TunnelKey
-	(*PortConfig)(nil),          // 49: warden.v1.PortConfig
-	(*IdentifyRequest)(nil),     // 50: warden.v1.IdentifyRequest
-	(*CollectRequest)(nil),      // 51: warden.v1.CollectRequest
-	(*NodeUsageRequest)(nil),    // 52: warden.v1.NodeUsageRequest
-	(*ListTasksRequest)(nil),    // 53: warden.v1.ListTasksRequest
-	(*ExecInput)(nil),           // 54: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 55: warden.v1.SignalRequest
-	(*TransferInput)(nil),       // 56: warden.v1.TransferInput
-	(*CharterPart)(nil),         // 57: warden.v1.CharterPart
-	(*AttestRequest)(nil),       // 58: warden.v1.AttestRequest
-	(*IdentifyReply)(nil),       // 59: warden.v1.IdentifyReply
-	(*CollectReply)(nil),        // 60: warden.v1.CollectReply
-	(*NodeUsage)(nil),           // 61: warden.v1.NodeUsage
-	(*ListTasksReply)(nil),      // 62: warden.v1.ListTasksReply
-	(*ExecOutput)(nil),          // 63: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 64: warden.v1.SignalReply
-	(*TransferOutput)(nil),      // 65: warden.v1.TransferOutput
-	(*CharterProgress)(nil),     // 66: warden.v1.CharterProgress
-	(*SignedStatement)(nil),     // 67: warden.v1.SignedStatement
+	nil,                         // 40: warden.v1.NetworkAck.DigestsEntry
+	(*OldRoot)(nil),             // 41: warden.v1.OldRoot
+	(*NodeDescription)(nil),     // 42: warden.v1.NodeDescription
+	(*Task)(nil),                // 43: warden.v1.Task
+	(*TaskPolicy)(nil),          // 44: warden.v1.TaskPolicy
+	(*TaskStatus)(nil),          // 45: warden.v1.TaskStatus
+	(Role)(0),                   // 46: warden.v1.Role
+	(*HostPort)(nil),            // 47: warden.v1.HostPort
+	(*Network)(nil),             // 48: warden.v1.Network
+	(*TunnelKey)(nil),           // 49: warden.v1.TunnelKey
+	(*PortConfig)(nil),          // 50: warden.v1.PortConfig
+	(*IdentifyRequest)(nil),     // 51: warden.v1.IdentifyRequest
+	(*CollectRequest)(nil),      // 52: warden.v1.CollectRequest
+	(*NodeUsageRequest)(nil),    // 53: warden.v1.NodeUsageRequest
+	(*ListTasksRequest)(nil),    // 54: warden.v1.ListTasksRequest
+	(*ExecInput)(nil),           // 55: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 56: warden.v1.SignalRequest
+	(*TransferInput)(nil),       // 57: warden.v1.TransferInput
+	(*CharterPart)(nil),         // 58: warden.v1.CharterPart
+	(*AttestRequest)(nil),       // 59: warden.v1.AttestRequest
+	(*IdentifyReply)(nil),       // 60: warden.v1.IdentifyReply
+	(*CollectReply)(nil),        // 61: warden.v1.CollectReply
+	(*NodeUsage)(nil),           // 62: warden.v1.NodeUsage
+	(*ListTasksReply)(nil),      // 63: warden.v1.ListTasksReply
+	(*ExecOutput)(nil),          // 64: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 65: warden.v1.SignalReply
+	(*TransferOutput)(nil),      // 66: warden.v1.TransferOutput
+	(*CharterProgress)(nil),     // 67: warden.v1.CharterProgress
+	(*SignedStatement)(nil),     // 68: warden.v1.SignedStatement
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
-	40, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
-	41, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
-	42, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
+	41, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
+	42, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
+	43, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
 	5,  // 4: warden.v1.AssignmentSet.put_secrets:type_name -> warden.v1.SecretMaterial
 	2,  // 5: warden.v1.AssignmentSet.managers:type_name -> warden.v1.ManagerList
-	43, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
-	41, // 7: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
+	44, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
+	42, // 7: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
 	10, // 8: warden.v1.WatchReply.reports:type_name -> warden.v1.TaskReport
-	44, // 9: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
-	45, // 10: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
+	45, // 9: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
+	46, // 10: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
 	15, // 11: warden.v1.InstallRequest.lock:type_name -> warden.v1.LockState
 	2,  // 12: warden.v1.InstallRequest.managers:type_name -> warden.v1.ManagerList
 	0,  // 13: warden.v1.LogChunk.end:type_name -> warden.v1.LineEnd
 	26, // 14: warden.v1.NetworkSet.settings:type_name -> warden.v1.NetworkSettings
 	27, // 15: warden.v1.NetworkSet.scopes:type_name -> warden.v1.NetworkScope
-	46, // 16: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
-	47, // 17: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
+	47, // 16: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
+	48, // 17: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
 	28, // 18: warden.v1.NetworkScope.put_peers:type_name -> warden.v1.NetworkPeer
 	29, // 19: warden.v1.NetworkScope.put_services:type_name -> warden.v1.ServiceEndpoint
 	30, // 20: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
-	48, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
-	49, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
-	46, // 23: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
-	38, // 24: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
-	39, // 25: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
-	34, // 26: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
-	34, // 27: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
-	37, // 28: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
-	3,  // 29: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
-	6,  // 30: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
-	8,  // 31: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
-	13, // 32: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
-	17, // 33: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
-	25, // 34: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
-	50, // 35: warden.v1.Session.Identify:input_type -> warden.v1.IdentifyRequest
-	51, // 36: warden.v1.Session.Collect:input_type -> warden.v1.CollectRequest
-	32, // 37: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
-	35, // 38: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
-	52, // 39: warden.v1.Session.Usage:input_type -> warden.v1.NodeUsageRequest
-	53, // 40: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
-	19, // 41: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	54, // 42: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
-	55, // 43: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
-	21, // 44: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	56, // 45: warden.v1.Session.TransferVolume:input_type -> warden.v1.TransferInput
-	11, // 46: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	23, // 47: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	57, // 48: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
-	58, // 49: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
-	4,  // 50: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 51: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 52: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 53: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	18, // 54: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	31, // 55: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	59, // 56: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
-	60, // 57: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
-	33, // 58: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	36, // 59: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	61, // 60: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
-	62, // 61: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
-	20, // 62: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	63, // 63: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	64, // 64: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
-	22, // 65: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	65, // 66: warden.v1.Session.TransferVolume:output_type -> warden.v1.TransferOutput
-	12, // 67: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	24, // 68: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	66, // 69: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
-	67, // 70: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
-	50, // [50:71] is the sub-list for method output_type
-	29, // [29:50] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	49, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
+	50, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
+	47, // 23: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
+	47, // 24: warden.v1.TaskEndpoint.spared:type_name -> warden.v1.HostPort
+	38, // 25: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
+	39, // 26: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
+	40, // 27: warden.v1.NetworkAck.digests:type_name -> warden.v1.NetworkAck.DigestsEntry
+	34, // 28: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
+	34, // 29: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
+	37, // 30: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
+	3,  // 31: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
+	6,  // 32: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
+	8,  // 33: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
+	13, // 34: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
+	17, // 35: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
+	25, // 36: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
+	51, // 37: warden.v1.Session.Identify:input_type -> warden.v1.IdentifyRequest
+	52, // 38: warden.v1.Session.Collect:input_type -> warden.v1.CollectRequest
+	32, // 39: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
+	35, // 40: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
+	53, // 41: warden.v1.Session.Usage:input_type -> warden.v1.NodeUsageRequest
+	54, // 42: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
+	19, // 43: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	55, // 44: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
+	56, // 45: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
+	21, // 46: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	57, // 47: warden.v1.Session.TransferVolume:input_type -> warden.v1.TransferInput
+	11, // 48: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	23, // 49: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	58, // 50: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
+	59, // 51: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
+	4,  // 52: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 53: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 54: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 55: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	18, // 56: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	31, // 57: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	60, // 58: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
+	61, // 59: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
+	33, // 60: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	36, // 61: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	62, // 62: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
+	63, // 63: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
+	20, // 64: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	64, // 65: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	65, // 66: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	22, // 67: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	66, // 68: warden.v1.Session.TransferVolume:output_type -> warden.v1.TransferOutput
+	12, // 69: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	24, // 70: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	67, // 71: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
+	68, // 72: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
+	52, // [52:73] is the sub-list for method output_type
+	31, // [31:52] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_node_proto_init() }
@@ -3072,7 +3113,7 @@ func file_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_proto_rawDesc), len(file_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

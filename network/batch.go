@@ -15,7 +15,7 @@ type Batch struct {
 }
 
 // These are the upper bounds of a batch. The largest valid batch removes all entries and adds as
-// many new ones. It needs one set for each MiB, plus one set for each scope.
+// many new ones. It needs four sets for each MiB, plus one set for each scope.
 const (
 	batchBytesMax = 2 * sizeMax
 	batchSetsMax  = scopesMax + 1<<10
@@ -35,4 +35,17 @@ func (b *Batch) Add(set *api.NetworkSet) ([]*api.NetworkSet, error) {
 	}
 	b.sets, b.size = sets, size
 	return nil, nil
+}
+
+// Ahead returns a complete update for a set that must not wait for the rest of its batch, and nil
+// for any other set. Such a set only removes peers. The caller still adds the set to the batch.
+func (s *State) Ahead(set *api.NetworkSet) *api.NetworkSet {
+	if set.GetIndex() != 0 || len(set.GetScopes()) != 1 || s.Peers().Index == 0 {
+		return nil
+	}
+	removal := &api.NetworkScope{Id: PeersScope(s.Settings.GetZone()), RemovePeers: set.Scopes[0].GetRemovePeers()}
+	if len(removal.RemovePeers) == 0 || !proto.Equal(removal, set.Scopes[0]) {
+		return nil
+	}
+	return &api.NetworkSet{Index: s.Index, Scopes: set.Scopes}
 }

@@ -300,6 +300,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Checked}
 	case "warden.v1.ServiceEndpoint.early_peers":
 		return Rule{words: Obeyed, Since: 13}
+	case "warden.v1.ServiceEndpoint.subsets":
+		return Rule{words: Obeyed, Since: 13}
 	case "warden.v1.TaskEndpoint.task_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.TaskEndpoint.service_id":
@@ -321,6 +323,8 @@ func ruleOf(field string) Rule {
 	case "warden.v1.TaskEndpoint.edition":
 		return Rule{words: Obeyed}
 	case "warden.v1.TaskEndpoint.awaits_health":
+		return Rule{words: Obeyed, Since: 13}
+	case "warden.v1.TaskEndpoint.spared":
 		return Rule{words: Obeyed, Since: 13}
 	case "warden.v1.CheckNetworkRequest.task_id":
 		return Rule{words: Obeyed}

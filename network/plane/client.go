@@ -190,6 +190,7 @@ func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.Netwo
 			}
 			sets, _ := batch.Add(set) // the process rejects the same batch and reports the error
 			c.memory.take(sets...)
+			c.memory.takeAhead(set)
 			if stream.Send(set) != nil {
 				return // stream.Recv below returns the error
 			}

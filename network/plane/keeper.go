@@ -336,6 +336,9 @@ func (k *keeper) begin() (greeting *api.NetworkAck, take func(*api.NetworkSet) e
 			return warden.Errorf(warden.CodeUnavailable, "applying a network update", "a newer stream has replaced this one")
 		}
 		sets, err := batch.Add(set)
+		if removal := k.state.Ahead(set); removal != nil {
+			sets = append(sets, removal)
+		}
 		for i := 0; err == nil && i < len(sets); i++ {
 			err = k.take(sets[i])
 		}

@@ -227,3 +227,21 @@ func TestTheHintForABarredResolverOpensIt(t *testing.T) {
 		}
 	}
 }
+
+// TestRemovalOvertakesABatch removes a peer between the sets of an update.
+func TestRemovalOvertakesABatch(t *testing.T) {
+	k, peers := known(t), network.PeersScope(address.Zone)
+	_, take := k.begin()
+	for _, set := range []*api.NetworkSet{
+		{Index: 2, Scopes: []*api.NetworkScope{{Id: peers, Index: 2, PutPeers: []*api.NetworkPeer{{NodeId: "removed"}}}}},
+		{Scopes: []*api.NetworkScope{{Id: peers, PutPeers: []*api.NetworkPeer{{NodeId: "new"}}}}},
+		{Scopes: []*api.NetworkScope{{Id: peers, RemovePeers: []string{"removed"}}}},
+	} {
+		if err := take(set); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := k.state.Peers().Peers; len(got) != 0 || k.state.Index != 2 || len(k.delta.Peers) > 0 {
+		t.Errorf("the node has the peers %v at index %d, and has not applied %v; want only the removal", got, k.state.Index, k.delta)
+	}
+}

@@ -32,6 +32,15 @@ func (m *memory) take(sets ...*api.NetworkSet) {
 	}
 }
 
+// takeAhead merges a set into the copy if the set must not wait for the rest of its batch.
+func (m *memory) takeAhead(set *api.NetworkSet) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if removal := m.state.Ahead(set); removal != nil {
+		_, _ = m.state.Take(removal)
+	}
+}
+
 // fits reports whether the copy has the same scopes and indexes as have. If it does not, fits
 // clears the copy, because a partial copy could be mistaken for a complete one.
 func (m *memory) fits(have map[string]uint64) bool {

@@ -274,7 +274,8 @@ func prefixes(all []string) []netip.Prefix {
 // whenever the kernel's state turns out to be wrong.
 func (h *Host) commit() error {
 	var err error
-	redirects := h.elements.redirects()
+	redirects := h.elements.redirects() || h.cluster.recheck
+	h.cluster.recheck = false
 	if !h.isLoaded {
 		err = h.load()
 	} else {

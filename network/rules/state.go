@@ -30,6 +30,7 @@ type cluster struct {
 	locals    map[string]*local // tasks of this node, by ID
 	ports     string            // the ID of the scope of published ports
 	isSigned  bool              // see Config.Signed
+	subsetState
 }
 
 // task is the entry of a local or remote task in one scope.
@@ -37,8 +38,8 @@ type task struct {
 	service string
 	address uint32
 	ready   bool
-	// silent lists the target ports on which the task does not listen. Published ports do not lead
-	// to them.
+	// silent lists the target ports on which the task does not listen, or is spared. Published
+	// ports do not lead to them.
 	silent []key
 }
 
@@ -68,6 +69,7 @@ func newCluster(e *elements, r *routes) *cluster {
 		e: e, routes: r, numbers: map[string]uint32{}, internal: map[string]bool{}, services: map[network.Entry]*backends{},
 		tasks: map[string]map[string]task{}, known: map[uint32]knownTask{}, gone: map[uint32]bool{}, parting: map[uint32]bool{}, locals: map[string]*local{},
 		answering: map[key]*port{}, virtuals: map[uint32]string{}, nodes: newNodeCalls(e),
+		subsetState: subsetState{subsets: map[string]uint32{}, unlisted: map[uint32]bool{}},
 	}
 }
 
@@ -75,12 +77,21 @@ func newCluster(e *elements, r *routes) *cluster {
 // additions, so that a new entry can reuse the key of a removed one.
 func (c *cluster) apply(s *network.State, d network.Delta) {
 	c.nodes.apply(s, d.Peers)
+	c.cutUnlisted(s, d.Peers)
+	left, ended := map[uint32]bool{}, []uint32(nil)
 	for _, e := range d.Tasks {
 		old, had := c.tasks[e.Scope][e.ID]
 		if next, is := taskOf(s, e); had && (!is || !next.equal(old)) {
 			c.removeTask(e, old)
+			if !is && c.mayStillRun(s, e, old) {
+				left[old.address] = true
+			} else if !is {
+				ended = append(ended, old.address)
+			}
 		}
 	}
+	c.unlist(left, ended)
+	c.noteSubsets(s, d.Services)
 	for _, e := range d.Services {
 		if b := c.services[e]; b != nil && !b.same(callsOf(s, e)) {
 			c.call(e, b, 0, nil)
@@ -114,8 +125,11 @@ func taskOf(s *network.State, e network.Entry) (task, bool) {
 	in := scope.Tasks[e.ID]
 	a, ok := parse4(in.GetAddress())
 	t := task{service: in.GetServiceId(), address: a, ready: in.GetReady()}
-	if !in.GetChecked() && !isNetwork(e.Scope) {
-		for _, p := range in.GetSilent() {
+	if closed := in.GetSpared(); !isNetwork(e.Scope) {
+		if !in.GetChecked() {
+			closed = slices.Concat(closed, in.GetSilent())
+		}
+		for _, p := range closed {
 			t.silent = append(t.silent, key{protocolNumber(p.GetProtocol()), p.GetPort()})
 		}
 	}

@@ -45,6 +45,7 @@ func (c *Charter) service(scope string, sent *api.ServiceEndpoint) *api.ServiceE
 		if scope != network.PortsScope(c.zone) || len(e.Ports) == 0 {
 			return nil
 		}
+		e.Subsets = sent.GetSubsets()
 		return e
 	}
 	aliases, isMember := n.aliases[e.Name]
@@ -67,7 +68,7 @@ func (c *Charter) task(scope string, sent *api.TaskEndpoint) *api.TaskEndpoint {
 	}
 	e := &api.TaskEndpoint{TaskId: sent.GetTaskId(), ServiceId: sent.GetServiceId(), Address: sent.GetAddress(), Ready: sent.GetReady(),
 		Silent: sent.GetSilent(), Checked: sent.GetChecked(), Stopping: sent.GetStopping(), Edition: sent.GetEdition(),
-		AwaitsHealth: sent.GetAwaitsHealth()}
+		AwaitsHealth: sent.GetAwaitsHealth(), Spared: sent.GetSpared()}
 	if isSlot(sent.GetSlot()) {
 		e.Slot = sent.GetSlot()
 	}

@@ -49,9 +49,9 @@ func honest() *tables {
 			Keys: []*api.TunnelKey{{Epoch: 2}}, Zone: "vault"},
 		&api.Network{Id: networkID("back"), Name: "back", Internal: true},
 		&api.ServiceEndpoint{ServiceId: "s", Name: "DB", Aliases: []string{"DB-alias"}, VirtualIp: "172.20.0.5", EarlyPeers: true},
-		&api.ServiceEndpoint{ServiceId: "s", Name: "web", Ports: signed().Orders[1].Ports},
+		&api.ServiceEndpoint{ServiceId: "s", Name: "web", Ports: signed().Orders[1].Ports, Subsets: 4},
 		&api.TaskEndpoint{TaskId: id("t"), ServiceId: "s", Address: "10.192.1.2", Ready: true, Silent: []*api.HostPort{{Port: 1}}, Checked: true,
-			Hostname: "pg-3", Slot: "3", Stopping: true, Edition: 6, AwaitsHealth: true},
+			Hostname: "pg-3", Slot: "3", Stopping: true, Edition: 6, AwaitsHealth: true, Spared: []*api.HostPort{{Port: 2}}},
 	}
 }
 
@@ -126,7 +126,7 @@ func TestView(t *testing.T) {
 // then fails until entries.go has a rule for the field.
 func TestEveryFieldHasARule(t *testing.T) {
 	x := honest()
-	x.service.Ports = x.published.Ports
+	x.service.Ports, x.service.Subsets = x.published.Ports, x.published.Subsets
 	for _, m := range []proto.Message{x.settings, x.peer, x.service, x.task} {
 		fields := m.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {
