@@ -1,6 +1,8 @@
 package feed
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -8,11 +10,14 @@ import (
 )
 
 const (
-	// pieceBytes is the target size of a piece, far below warden.MessageMax. The last entry of a
-	// piece may exceed it.
-	pieceBytes = 1 << 20
-	// madeMax is the maximum number of cached encodings per scope.
-	madeMax = 64
+	// pieceBytes is the target size of a piece. The last entry of a piece may exceed it. Pieces are
+	// small because a removal cannot overtake the set that is on its way.
+	pieceBytes = 256 << 10
+	// A scope's log is encoded in chunks of chunkChanges changes. Nodes at different places share
+	// all chunks but their first, and a change outdates at most two chunks.
+	chunkChanges = 256
+	// madeMax is the maximum number of cached encodings per chunk.
+	madeMax = 16
 )
 
 // pieces are consecutive parts of an encoded NetworkSet. Each piece is one NetworkScope. The last
@@ -21,31 +26,50 @@ type pieces [][]byte
 
 // since returns the encoded changes from place p on, or nil if there are none. complete is the raft
 // index up to which the scope has all changes.
-func (s *scope) since(p place, complete uint64) pieces {
+func (s *scope) since(p place, complete uint64) (out pieces) {
 	if p < s.first {
-		p = nowhere
+		// A recent copy with the changes since then is cheaper than a new copy.
+		if s.whole == nil || s.wholeAt < s.first || int(s.end()-s.wholeAt) > len(s.entries)/8 {
+			s.whole, s.wholeAt = piecesOf(&api.NetworkScope{Id: s.id, Whole: true}, s.allFields(), complete), s.end()
+		}
+		out, p = slices.Clip(s.whole), s.wholeAt
 	}
-	if made, ok := s.made[p]; ok {
+	for ; p < s.end(); p = p.chunk() + chunkChanges {
+		out = append(out, s.restOfChunk(p, complete)...)
+	}
+	return out
+}
+
+// chunk returns the first place of the chunk that has p.
+func (p place) chunk() place { return p - p%chunkChanges }
+
+// restOfChunk returns the encoded changes from p to the end of its chunk.
+func (s *scope) restOfChunk(p place, complete uint64) pieces {
+	made, ok := s.made[p.chunk()][p]
+	if ok {
 		return made
 	}
-	made := s.make(p, complete)
-	if s.made == nil || len(s.made) >= madeMax {
-		s.made = map[place]pieces{}
+	end := min(p.chunk()+chunkChanges, s.end())
+	if end < s.end() {
+		complete = 0
 	}
-	s.made[p] = made
+	if fields := s.changedFields(p, end); len(fields) > 0 {
+		made = piecesOf(&api.NetworkScope{Id: s.id}, fields, complete)
+	}
+	if cached := s.made[p.chunk()]; cached == nil || len(cached) >= madeMax {
+		s.made[p.chunk()] = map[place]pieces{}
+	}
+	s.made[p.chunk()][p] = made
 	return made
 }
 
-func (s *scope) make(p place, complete uint64) (out pieces) {
-	if p == s.end() {
-		return nil
-	}
-	head, fields := &api.NetworkScope{Id: s.id, Whole: p == nowhere}, s.fieldsSince(p)
+// piecesOf spreads encoded fields of a scope over pieces. The first piece begins with head.
+func piecesOf(head *api.NetworkScope, fields [][]byte, complete uint64) (out pieces) {
 	from, size := 0, 0
 	for i, f := range fields {
 		if size > pieceBytes {
 			out = append(out, field(setScopes, head, fields[from:i]...))
-			head, from, size = &api.NetworkScope{Id: s.id}, i, 0
+			head, from, size = &api.NetworkScope{Id: head.Id}, i, 0
 		}
 		size += len(f)
 	}
@@ -53,16 +77,18 @@ func (s *scope) make(p place, complete uint64) (out pieces) {
 	return append(out, field(setScopes, head, fields[from:]...))
 }
 
-// fieldsSince returns each entry that a node at place p lacks, as a field of api.NetworkScope.
-func (s *scope) fieldsSince(p place) [][]byte {
-	if p == nowhere {
-		fields := make([][]byte, 0, len(s.entries))
-		for n, m := range s.entries {
-			fields = append(fields, entryField(n, m))
-		}
-		return fields
+// allFields returns each entry as a field of api.NetworkScope.
+func (s *scope) allFields() [][]byte {
+	fields := make([][]byte, 0, len(s.entries))
+	for n, m := range s.entries {
+		fields = append(fields, entryField(n, m))
 	}
-	changes := s.log[p-s.first:]
+	return fields
+}
+
+// changedFields is like allFields for the entries whose newest change lies between two places.
+func (s *scope) changedFields(from, to place) [][]byte {
+	changes := s.log[from-s.first : to-s.first]
 	fields := make([][]byte, 0, len(changes))
 	for i := range changes {
 		if c := &changes[i]; !c.superseded {

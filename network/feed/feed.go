@@ -11,15 +11,16 @@
 //     zone may exchange packets.
 //   - The cost of a change depends on the scopes and nodes that it affects, not on the size of the
 //     cluster. An update that goes to many nodes is encoded once.
+//   - For a published port of its own zone, a node gets a subset of the tasks of a large service.
+//     See subsets.go.
+//   - The removal of a peer can overtake all other changes. See Follower.Removals.
 package feed
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -31,14 +32,6 @@ type Source interface {
 	View() *store.View
 	Watch(kinds ...api.Kind) *store.Watcher
 }
-
-// The feed sends at most one batch of changes per batchTime on average. After an idle period, it
-// sends the first atOnce batches without delay. Two are needed because a new task causes one change
-// when it is placed, and another a moment later when it is ready.
-const (
-	batchTime = 200 * time.Millisecond
-	atOnce    = 2
-)
 
 // tidyPeriod is the interval at which the feed discards unused scopes and cached encodings.
 const tidyPeriod = 10 * time.Second
@@ -64,6 +57,10 @@ type Feed struct {
 	// ahead holds the followers whose node has a higher index than this manager. Each follower
 	// waits until the manager catches up or the timer fires.
 	ahead map[*Follower]*time.Timer
+
+	unannounced map[*scope]time.Time // since when each scope has changes that its followers were not told of
+	crowdPace   pace
+	quietUntil  time.Time // only urgent changes are announced before this time
 }
 
 // New returns an empty Feed. Run fills it.
@@ -76,6 +73,8 @@ func New(source Source) *Feed {
 func (f *Feed) Run(ctx context.Context) error {
 	w := f.watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_ZONE, api.Kind_KIND_NODE, api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_NETWORK, api.Kind_KIND_SERVICE, api.Kind_KIND_TASK)
 	defer w.Close()
+	removals := f.watch(api.Kind_KIND_TOMBSTONE)
+	defer removals.Close()
 	tidy := time.NewTicker(tidyPeriod)
 	defer tidy.Stop()
 	go func() { // ends with ctx
@@ -91,71 +90,77 @@ func (f *Feed) Run(ctx context.Context) error {
 	f.take(store.Changes{Resync: true})
 	var p pace
 	for {
-		changes, err := w.Next(ctx)
+		changes, err := f.await(ctx, w)
 		if err != nil {
-			if ctx.Err() != nil {
-				err = context.Cause(ctx)
-			}
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		if !f.take(changes) {
 			continue // no node is affected, so there is no need to pause
 		}
-		warden.Sleep(ctx, p.next(time.Now()))
+		if wait := p.next(time.Now(), batchTime); wait > 0 {
+			pause, cancel := context.WithTimeout(ctx, wait)
+			_, _ = removals.Next(pause) // The removal of a node ends the pause.
+			cancel()
+		}
 	}
 }
 
-// pace is a rate limiter. It allows one batch per batchTime on average, with a burst of atOnce
-// batches after an idle period.
-type pace struct{ due time.Time }
-
-// next records that a batch was sent, and returns how long to collect changes for the next batch.
-func (p *pace) next(now time.Time) time.Duration {
-	if p.due.Before(now) {
-		p.due = now
+// await returns the next changes of the store, or no changes when an announcement is due.
+func (f *Feed) await(ctx context.Context, w *store.Watcher) (store.Changes, error) {
+	f.mu.Lock()
+	waits, due := f.holdsBack(), f.quietUntil
+	f.mu.Unlock()
+	if !waits {
+		return w.Next(ctx)
 	}
-	p.due = p.due.Add(batchTime)
-	return max(0, p.due.Sub(now)-(atOnce-1)*batchTime)
+	quiet, cancel := context.WithDeadline(ctx, due)
+	defer cancel()
+	changes, err := w.Next(quiet)
+	if quiet.Err() != nil {
+		err = ctx.Err()
+	}
+	return changes, err
 }
 
-// take applies changes to the world and wakes the affected followers. It reports whether it woke
-// any.
+// take applies changes to the world and wakes the affected followers. It reports whether the
+// changes affect any.
 func (f *Feed) take(changes store.Changes) bool {
 	now := time.Now()
 	v := f.view()
-	f.mu.Lock()
-	f.world.take(v, changes, now)
-	woken := f.concerned(now)
-	f.mu.Unlock()
-	for fo := range woken {
-		fo.wake()
-	}
-	return len(woken) > 0
+	return f.update(now, func() { f.world.take(v, changes, now) })
 }
 
-func (f *Feed) tidy(now time.Time) {
-	f.mu.Lock()
-	f.world.tidy(now)
-	woken := f.concerned(now)
-	f.mu.Unlock()
-	for fo := range woken {
-		fo.wake()
-	}
-}
+func (f *Feed) tidy(now time.Time) { f.update(now, func() { f.world.tidy(now) }) }
 
-// concerned marks the followers that the last change of the world affects, and returns them. The
-// caller holds f.mu.
-func (f *Feed) concerned(now time.Time) map[*Follower]bool {
-	woken := map[*Follower]bool{}
-	for s := range f.world.changed {
-		for fo := range s.followers {
-			fo.behind[s] = true
-			woken[fo] = true
+func (f *Feed) update(now time.Time, changeWorld func()) (affectsAny bool) {
+	var woken []*Follower
+	f.mu.Lock()
+	changeWorld()
+	for fo, since := range f.concerned(now) {
+		// A follower that is due was woken before. It may wait for its turn, but a removal must not.
+		if affectsAny = true; !fo.due || fo.look || f.world.peerLeft {
+			woken = append(woken, fo)
+		}
+		if fo.due = true; fo.since.IsZero() {
+			fo.since = since
 		}
 	}
+	affectsAny = affectsAny || f.holdsBack()
+	f.mu.Unlock()
+	for _, fo := range woken {
+		fo.wake()
+	}
+	return affectsAny
+}
+
+// concerned returns the followers that must hear of the changes of the world now, each with the
+// time at which the feed saw the change. The caller holds f.mu.
+func (f *Feed) concerned(now time.Time) map[*Follower]time.Time {
+	all := f.announce(now)
 	look := func(fo *Follower) {
-		fo.look = true
-		woken[fo] = true
+		if fo.look = true; all[fo].IsZero() {
+			all[fo] = now
+		}
 	}
 	for id := range f.world.touched {
 		for fo := range f.followers[id] {
@@ -163,8 +168,8 @@ func (f *Feed) concerned(now time.Time) map[*Follower]bool {
 		}
 	}
 	if f.world.every || len(f.world.zones) > 0 {
-		for _, all := range f.followers {
-			for fo := range all {
+		for _, ofNode := range f.followers {
+			for fo := range ofNode {
 				if f.world.every || f.world.zones[fo.zone] {
 					look(fo)
 				}
@@ -177,236 +182,56 @@ func (f *Feed) concerned(now time.Time) map[*Follower]bool {
 			fo.endWait()
 		}
 	}
-	for fo := range woken {
-		if fo.since.IsZero() {
-			fo.since = now
+	return all
+}
+
+// announce returns the followers that lack changes of their scopes, unless these changes can wait
+// for more; see crowd. The caller holds f.mu.
+func (f *Feed) announce(now time.Time) (since map[*Follower]time.Time) {
+	if f.unannounced == nil {
+		f.unannounced = map[*scope]time.Time{}
+	}
+	for s := range f.world.changed {
+		if f.unannounced[s].IsZero() {
+			f.unannounced[s] = now
 		}
 	}
-	return woken
+	since = map[*Follower]time.Time{}
+	isQuiet := now.Before(f.quietUntil) && !f.world.urgent
+	for s, changed := range f.unannounced {
+		if isQuiet && len(s.followers) > crowd {
+			continue
+		}
+		delete(f.unannounced, s)
+		for r := range s.ungrouped {
+			f.world.regroup(r)
+		}
+		for fo := range s.followers {
+			if since[fo].IsZero() && (fo.due || fo.lacks(s) > 0) {
+				since[fo] = changed
+			}
+		}
+	}
+	if isQuiet {
+		return since
+	}
+	for id := range f.world.progressed {
+		for fo := range f.followers[id] {
+			since[fo] = cmp.Or(since[fo], now)
+		}
+	}
+	if clear(f.world.progressed); len(since) > crowd {
+		f.quietUntil = now.Add(f.crowdPace.next(now, crowdInterval(len(since))))
+	}
+	return since
 }
+
+// holdsBack reports whether changes wait for an announcement. The caller holds f.mu.
+func (f *Feed) holdsBack() bool { return len(f.unannounced)+len(f.world.progressed) > 0 }
 
 // Peers returns the number of nodes that have a tunnel key.
 func (f *Feed) Peers() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.world.peers
-}
-
-// Follower is the feed of one session. It tracks which updates the node has and which it still
-// needs. Feed.mu guards its fields.
-type Follower struct {
-	f      *Feed
-	nodeID string
-	zone   string // the node's zone when the session began
-	wake   func()
-
-	had      map[string]claim  // the node's copies according to its greeting, by scope ID
-	ahead    uint64            // the highest index in the greeting
-	has      map[string]place  // the node's place in each scope once it has applied the queue
-	follows  map[string]*scope // the scopes that the node subscribes to, by ID
-	behind   map[*scope]bool   // the scopes with changes that are not queued yet
-	look     bool              // the node's settings or subscriptions may have changed
-	settings *api.NetworkSettings
-	queue    [][]byte  // encoded pieces that Next has not returned yet
-	index    uint64    // the node's raft index once it has applied the queue
-	since    time.Time // when the node fell behind; zero if it is up to date
-}
-
-// Follow starts the feed of a node. greeting describes the scopes that the node already has.
-//
-// The feed calls wake whenever Next may have a set to return. It does so from any goroutine, with
-// no lock held, and for the first time before Follow returns. wake must not block.
-func (f *Feed) Follow(nodeID, zone string, greeting *api.NetworkAck, wake func()) *Follower {
-	fo := &Follower{f: f, nodeID: nodeID, zone: zone, wake: wake, had: map[string]claim{}, has: map[string]place{}, follows: map[string]*scope{}, behind: map[*scope]bool{},
-		look: true, since: time.Now()}
-	for id, index := range greeting.GetHave() {
-		fo.had[id], fo.ahead = claim{index, greeting.GetSums()[id]}, max(fo.ahead, index)
-	}
-	f.mu.Lock()
-	if f.followers[nodeID] == nil {
-		f.followers[nodeID] = map[*Follower]bool{}
-	}
-	f.followers[nodeID][fo] = true
-	f.mu.Unlock()
-	wake()
-	return fo
-}
-
-// Close ends the feed of the node.
-func (fo *Follower) Close() {
-	fo.f.mu.Lock()
-	defer fo.f.mu.Unlock()
-	for _, s := range fo.follows {
-		delete(s.followers, fo)
-	}
-	fo.endWait()
-	all := fo.f.followers[fo.nodeID]
-	if delete(all, fo); len(all) == 0 {
-		delete(fo.f.followers, fo.nodeID)
-	}
-}
-
-// Set is an encoded api.NetworkSet. The concatenation of Parts is the message. Sets share their
-// parts, so callers must not modify them.
-type Set struct {
-	Index uint64 // the node's raft index after this set; 0 if more sets follow
-	Parts [][]byte
-	Since time.Time // when the feed saw the set's first change
-}
-
-// Size returns the encoded size of the set in bytes.
-func (s *Set) Size() (n int) {
-	for _, p := range s.Parts {
-		n += len(p)
-	}
-	return n
-}
-
-// manyEntries is the number of entries from which an update counts as large: about 16 KiB.
-const manyEntries = 200
-
-// FarBehind reports whether the next set is likely to be large, without building that set.
-func (fo *Follower) FarBehind() bool {
-	fo.f.mu.Lock()
-	defer fo.f.mu.Unlock()
-	w, lacks := fo.f.world, 0
-	for _, id := range w.follows(fo.nodeID) {
-		if s := w.scopes[id]; s != nil {
-			lacks += s.countSince(fo.placeIn(s))
-		}
-	}
-	return len(fo.queue) > 0 || lacks >= manyEntries
-}
-
-// placeIn returns the place of the node's copy of s. The caller holds Feed.mu.
-func (fo *Follower) placeIn(s *scope) place {
-	if at, told := fo.has[s.id]; told {
-		return at
-	}
-	return s.placeOf(fo.had[s.id])
-}
-
-// Next returns the next set for the node. The node must have acknowledged all earlier sets. If Next
-// returns nil, there is nothing to send until the feed calls wake.
-func (fo *Follower) Next() *Set {
-	fo.f.mu.Lock()
-	defer fo.f.mu.Unlock()
-	w := fo.f.world
-	if w.index == 0 {
-		return nil // the feed has not read the store yet
-	}
-	set := &Set{Since: fo.since}
-	if len(fo.queue) == 0 {
-		if !fo.look && len(fo.behind) == 0 {
-			return nil
-		}
-		if !fo.fill() {
-			return nil
-		}
-	}
-	for size := 0; len(fo.queue) > 0 && size < setBytes; fo.queue = fo.queue[1:] {
-		size += len(fo.queue[0])
-		set.Parts = append(set.Parts, fo.queue[0])
-	}
-	if len(fo.queue) == 0 {
-		set.Index, fo.queue = fo.index, nil
-		if len(fo.behind) == 0 && !fo.look {
-			fo.since = time.Time{}
-		}
-		b := protowire.AppendTag(nil, setIndex, protowire.VarintType)
-		set.Parts = append(set.Parts, protowire.AppendVarint(b, set.Index))
-	}
-	return set
-}
-
-// fill queues the updates that the node lacks. It returns false if there is nothing to send: the
-// node is up to date or ahead of this manager, its record is gone, or its zone has changed since
-// the session began.
-func (fo *Follower) fill() bool {
-	w, v := fo.f.world, fo.f.view()
-	n := v.Node(fo.nodeID)
-	if n == nil || n.GetZone() != fo.zone {
-		return false // after a change of zone, the node gets a new certificate and a new session
-	}
-	if fo.ahead > w.index {
-		fo.wait()
-		return false
-	}
-	if fo.look {
-		fo.look = false
-		now := settingsOf(v.Cluster(), v.Zone(fo.zone), n, v.BlocksByNode(fo.nodeID), w.poolsOf(v.Cluster(), fo.zone))
-		if !proto.Equal(now, fo.settings) {
-			fo.settings = now
-			fo.queue = append(fo.queue, field(setSettings, now))
-		}
-		fo.choose(w.follows(fo.nodeID))
-	}
-	for s := range fo.behind {
-		fo.queue = append(fo.queue, s.since(fo.placeIn(s), w.index)...)
-		delete(fo.had, s.id)
-		fo.has[s.id] = s.end()
-	}
-	clear(fo.behind)
-	if len(fo.queue) == 0 && fo.index == w.index {
-		fo.since = time.Time{}
-		return false
-	}
-	fo.index = w.index
-	return true
-}
-
-// wait starts a timer that lets this manager send its older state to the node after aheadMax. The
-// caller holds Feed.mu.
-func (fo *Follower) wait() {
-	if fo.f.ahead[fo] != nil {
-		return
-	}
-	fo.f.ahead[fo] = time.AfterFunc(aheadMax, func() {
-		fo.f.mu.Lock()
-		fo.endWait()
-		fo.f.mu.Unlock()
-		fo.wake()
-	})
-}
-
-// endWait stops the timer of wait and allows sending to the node. The caller holds Feed.mu.
-func (fo *Follower) endWait() {
-	if timer := fo.f.ahead[fo]; timer != nil {
-		timer.Stop()
-		delete(fo.f.ahead, fo)
-	}
-	fo.ahead = 0
-}
-
-// choose subscribes the node to the given scopes, and tells it to drop all its other scopes.
-func (fo *Follower) choose(ids []string) {
-	next := map[string]*scope{}
-	for _, id := range ids {
-		s := fo.f.world.scope(id)
-		next[id] = s
-		if fo.follows[id] != s {
-			s.followers[fo] = struct{}{}
-			fo.behind[s] = true
-		}
-	}
-	for id, s := range fo.follows {
-		if next[id] != s {
-			delete(s.followers, fo)
-			delete(fo.behind, s)
-		}
-	}
-	drop := func(id string) {
-		if next[id] == nil {
-			fo.queue = append(fo.queue, field(setScopes, &api.NetworkScope{Id: id, Dropped: true}))
-			delete(fo.had, id)
-			delete(fo.has, id)
-		}
-	}
-	for id := range fo.had {
-		drop(id)
-	}
-	for id := range fo.has {
-		drop(id)
-	}
-	fo.follows = next
 }

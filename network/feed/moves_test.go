@@ -194,3 +194,22 @@ func TestALaterContentWithTheSameSumDoesNotCount(t *testing.T) {
 	ports.forget(len(ports.log))
 	c.move(t, "mover", then, m)
 }
+
+// TestRestartedManagerSendsNoLargeScopeAgain starts a manager at a later index than the node's. The
+// manager does not know how old its entries are, so only the digest can show that the node has them.
+func TestRestartedManagerSendsNoLargeScopeAgain(t *testing.T) {
+	s := newSite(t, 1200)
+	n := s.connect(nil, s.feed, "n1")
+	n.catchUp()
+	s.index += 10
+	if bytes := s.connect(n, s.newFeed(), "n1").catchUp(); bytes > 100 {
+		t.Errorf("the node got %d bytes, want no entries", bytes)
+	}
+	s.removeNode("n2")
+	s.index += 10
+	forged, peers := s.newFeed(), network.PeersScope("a")
+	forged.world.scopes[peers].sum = s.feed.world.scopes[peers].sum
+	if s.connect(n, forged, "n1").catchUp(); n.Peers().Peers["n2"] != nil {
+		t.Error("a forged checksum has hidden a removal")
+	}
+}

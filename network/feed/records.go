@@ -136,14 +136,17 @@ func answering(s *api.Service) (zones []string) {
 	return zones
 }
 
-// entriesOf returns the service's entries, by scope.
+// entriesOf returns the service's entries, by scope. The entry for the ports in the service's own zone
+// is left to its roster.
 func entriesOf(s *api.Service) map[string]proto.Message {
 	out := map[string]proto.Message{}
 	for _, a := range s.GetSpec().GetTask().GetNetwork().GetNetworks() {
 		out[a.GetNetworkId()] = serviceIn(s, a)
 	}
 	for _, z := range answering(s) {
-		out[network.PortsScope(z)] = portsFor(s, z)
+		if z != s.GetSpec().GetTask().GetZone() {
+			out[network.PortsScope(z)] = portsFor(s, z)
+		}
 	}
 	return out
 }

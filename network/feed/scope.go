@@ -2,6 +2,8 @@ package feed
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 	"sort"
 
 	"google.golang.org/protobuf/proto"
@@ -29,16 +31,27 @@ type name struct {
 // whose copy matches a version in the log receives only the later changes, even if another manager
 // sent that copy. Any other node receives the whole table.
 type scope struct {
-	id      string
-	entries map[name]proto.Message // the messages are immutable
-	log     []change               // oldest first
-	latest  map[name]place         // the place of each entry's newest change in log
-	first   place                  // the place of log[0]
-	floor   uint64                 // change.after of the last change dropped from log
-	sum     network.Sum            // checksum of entries
+	id       string
+	entries  map[name]proto.Message // the messages are immutable
+	log      []change               // oldest first
+	latest   map[name]place         // the place of each entry's newest change in log
+	first    place                  // the place of log[0]
+	floor    uint64                 // change.after of the last change dropped from log
+	sum      network.Sum            // checksum of entries
+	digest   []byte                 // caches the digest of entries until the next change
+	removals []place                // the changes in log that remove a peer
+
+	// A scope of ports also has the tasks in these subsets; see portion.go.
+	splits     map[*split]bool
+	ungrouped  map[*roster]bool // the rosters whose subsets lag behind
+	splitAfter uint64           // change.after of the last change of a subset
 
 	followers map[*Follower]struct{}
-	made      map[place]pieces // caches the results of since until the next change
+
+	// These fields cache encodings.
+	made    map[place]map[place]pieces // the results of restOfChunk, by chunk and place
+	whole   pieces                     // all entries, as they were at wholeAt
+	wholeAt place
 }
 
 // place is a position in the history of a scope: the number of changes before it.
@@ -61,7 +74,8 @@ type change struct {
 const logMin = 1 << 10
 
 func newScope(id string) *scope {
-	return &scope{id: id, entries: map[name]proto.Message{}, latest: map[name]place{}, followers: map[*Follower]struct{}{}}
+	return &scope{id: id, entries: map[name]proto.Message{}, latest: map[name]place{}, followers: map[*Follower]struct{}{},
+		splits: map[*split]bool{}, ungrouped: map[*roster]bool{}, made: map[place]map[place]pieces{}}
 }
 
 // put sets entry n to m, or removes the entry if m is nil. It reports whether the scope changed.
@@ -72,7 +86,10 @@ func (s *scope) put(after uint64, n name, m proto.Message) bool {
 	case m == nil && !had, m != nil && had && (old == m || proto.Equal(old, m)):
 		return false
 	case m == nil:
-		delete(s.entries, n)
+		s.whole = nil // A node that is new to the scope must not learn of removed entries.
+		if delete(s.entries, n); n.kind == aPeer {
+			s.removals = append(s.removals, s.end())
+		}
 	default:
 		s.entries[n] = m
 		s.sum.Toggle(m)
@@ -83,8 +100,10 @@ func (s *scope) put(after uint64, n name, m proto.Message) bool {
 	if p, logged := s.latest[n]; logged {
 		c := &s.log[p-s.first]
 		c.superseded, c.field = true, nil
+		delete(s.made, p.chunk())
 	}
-	s.made, s.latest[n] = nil, s.end()
+	delete(s.made, (s.end() - 1).chunk())
+	s.digest, s.latest[n] = nil, s.end()
 	if s.log = append(s.log, change{name: n, before: before, after: after}); len(s.log) > max(logMin, 2*len(s.entries)) {
 		s.forget(len(s.log) / 2)
 	}
@@ -93,7 +112,8 @@ func (s *scope) put(after uint64, n name, m proto.Message) bool {
 
 // dropCaches discards the encodings of the scope.
 func (s *scope) dropCaches() {
-	s.made = nil
+	clear(s.made)
+	s.whole = nil
 	for i := range s.log {
 		s.log[i].field = nil
 	}
@@ -110,6 +130,7 @@ func (s *scope) forget(n int) {
 		}
 	}
 	s.first += place(n)
+	s.removals = slices.DeleteFunc(s.removals, func(p place) bool { return p < s.first })
 	s.log = append([]change(nil), s.log[n:]...)
 }
 
@@ -119,21 +140,37 @@ func (s *scope) end() place { return s.first + place(len(s.log)) }
 // countSince returns how many entries a node at place p lacks at most.
 func (s *scope) countSince(p place) int {
 	if p < s.first {
-		return len(s.entries)
+		return max(1, len(s.entries)) // The node must also learn that a scope is empty.
 	}
 	return int(s.end() - p)
 }
 
 // claim is the index and checksum that a node reports for its copy of a scope.
 type claim struct {
-	index uint64
-	sum   []byte
+	index  uint64
+	sum    []byte
+	digest []byte // nil for a small scope, and from an older node
 }
 
-// placeOf returns the place in the log that matches a node's copy, or nowhere. It ignores versions
-// that are newer than the copy's index. Otherwise a hostile worker with many tasks could steer the
-// scope's checksum back to the checksum of a disconnected node's copy.
+// placeOf returns the place in the log that matches a node's copy, or nowhere. A version that may be
+// newer than the copy's index counts only if its digest matches. Otherwise a hostile worker with
+// many tasks could steer the scope's checksum back to the checksum of a disconnected node's copy.
 func (s *scope) placeOf(c claim) place {
+	p := s.placeBySum(c)
+	if p != nowhere || c.digest == nil || !bytes.Equal(c.sum, s.sum[:]) {
+		return p
+	}
+	// This is the usual case after the manager's start, when the age of the entries is unknown.
+	if s.digest == nil {
+		_, s.digest = network.Fingerprints(slices.Collect(maps.Values(s.entries)))
+	}
+	if bytes.Equal(c.digest, s.digest) {
+		return s.end()
+	}
+	return nowhere
+}
+
+func (s *scope) placeBySum(c claim) place {
 	if c.sum == nil || c.index <= s.floor {
 		return nowhere
 	}

@@ -17,16 +17,17 @@ import (
 // world holds all scopes, and the indexes that are needed to update them incrementally from the
 // replicated state. It does no I/O and reads no clock.
 type world struct {
-	index  uint64 // all changes up to this raft index are applied; 0 at first
-	after  uint64 // change.after for the changes of the latest take
-	scopes map[string]*scope
-	names  bool // whether tasks have names, which they have once every manager would send them
+	index   uint64 // all changes up to this raft index are applied; 0 at first
+	after   uint64 // change.after for the changes of the latest take
+	scopes  map[string]*scope
+	names   bool // whether tasks have names, which they have once every manager would send them
+	subsets bool // the same for the subsets of large services
 
 	nodes    map[string]node            // by ID
 	peers    int                        // the number of nodes that have a peer entry
 	networks map[string]*api.Network    // by ID
 	services map[string]map[string]bool // by service ID: the scopes that list the service
-	ports    map[string][]string        // by service ID: the port scopes that list its tasks
+	ports    map[string][]string        // by service ID: the port scopes of other zones that list its tasks
 	// joins holds the pairs of zones that each network or service connects, by its ID.
 	joins  map[string][][2]string
 	joined map[[2]string]int           // by zone pair: how many networks and services connect it
@@ -35,18 +36,29 @@ type world struct {
 	pools  map[string][]string         // caches the results of poolsOf, by zone
 	now    time.Time                   // the time of the latest take
 
+	rosters    map[string]*roster // by service ID
+	large      map[*roster]bool   // the rosters that depend on the census
+	unsettled  map[*roster]bool   // the rosters that the running take has changed
+	progressed map[string]bool    // the nodes whose tasks have changed since the last announcement
+	census     map[string]*census // by zone
+
 	// The fields below describe the effects of the latest take, so that the feed can wake the
 	// affected followers.
-	changed map[*scope]bool
-	touched map[string]bool // nodes whose settings, networks or tasks may have changed
-	zones   map[string]bool // zones in which all nodes count as touched
-	every   bool            // all nodes count as touched
+	changed  map[*scope]bool
+	touched  map[string]bool // nodes whose settings, networks or tasks may have changed
+	zones    map[string]bool // zones in which all nodes count as touched
+	every    bool            // all nodes count as touched
+	urgent   bool            // a change takes something away that nodes may be using
+	peerLeft bool            // a scope has lost a peer
 }
 
 // node holds the zone of a node, and the entry that its peers receive.
 type node struct {
 	zone string
 	peer *api.NetworkPeer // nil if the node has no network record
+	// takesSubsets is false for an older node, which would end its connections to a task that
+	// moves to another subset.
+	takesSubsets bool
 }
 
 // member records the node, scopes and endpoint that a task had at its last update.
@@ -69,7 +81,9 @@ const lingers = time.Minute
 
 func newWorld() *world {
 	return &world{scopes: map[string]*scope{}, nodes: map[string]node{}, networks: map[string]*api.Network{}, services: map[string]map[string]bool{},
-		ports: map[string][]string{}, joins: map[string][][2]string{}, joined: map[[2]string]int{}, tasks: map[string]member{}, uses: map[string]map[string]*uses{}}
+		ports: map[string][]string{}, joins: map[string][][2]string{}, joined: map[[2]string]int{}, tasks: map[string]member{}, uses: map[string]map[string]*uses{},
+		rosters: map[string]*roster{}, large: map[*roster]bool{}, unsettled: map[*roster]bool{},
+		census: map[string]*census{}, progressed: map[string]bool{}}
 }
 
 // take updates the world from v. changes lists the records that differ since the last call, and
@@ -83,6 +97,7 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 		w.after = max(w.after+1, w.index) - 1
 	}
 	w.changed, w.touched, w.zones, w.every = map[*scope]bool{}, map[string]bool{}, map[string]bool{}, changes.Resync
+	w.urgent, w.peerLeft = false, false
 	ids := map[api.Kind]map[string]bool{}
 	for _, k := range changes.Keys {
 		if ids[k.Kind] == nil {
@@ -117,6 +132,14 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 	for id := range ids[api.Kind_KIND_TASK] {
 		w.task(v, id)
 	}
+	if subsets := v.Cluster().GetApplyVersion() >= warden.SubsetsVersion; subsets != w.subsets {
+		w.subsets = subsets
+		maps.Copy(w.unsettled, w.large)
+	}
+	for r := range w.unsettled {
+		w.settle(r)
+	}
+	clear(w.unsettled)
 	w.every = w.every || len(ids[api.Kind_KIND_CLUSTER]) > 0 || len(ids[api.Kind_KIND_ZONE]) > 0
 	if w.every || len(w.zones) > 0 {
 		w.pools = map[string][]string{}
@@ -195,9 +218,14 @@ func (w *world) put(id string, n name, m proto.Message) {
 	if m == nil && w.scopes[id] == nil {
 		return
 	}
-	if s := w.scope(id); s.put(w.after, n, m) {
-		w.changed[s] = true
+	s := w.scope(id)
+	old := s.entries[n]
+	if !s.put(w.after, n, m) {
+		return
 	}
+	task, isTask := old.(*api.TaskEndpoint)
+	adds := old == nil || m != nil && isTask && !task.Ready
+	w.changed[s], w.urgent, w.peerLeft = true, w.urgent || !adds, w.peerLeft || m == nil && n.kind == aPeer
 }
 
 func (w *world) network(v view, id string) {
@@ -292,10 +320,13 @@ func (w *world) node(v view, id string) {
 	next := node{zone: record.GetZone()}
 	if record != nil {
 		next.peer = peerOf(record, v.BlocksByNode(id))
+		next.takesSubsets = next.peer != nil && record.GetDescription().GetApplyVersion() >= warden.SubsetsVersion
 	}
-	if old.zone == next.zone && (old.peer == nil) == (next.peer == nil) && proto.Equal(old.peer, next.peer) {
+	if old.zone == next.zone && old.takesSubsets == next.takesSubsets && proto.Equal(old.peer, next.peer) {
 		return
 	}
+	w.count(old, -1)
+	w.count(next, 1)
 	if old.peer != nil {
 		w.peers--
 	}
@@ -321,14 +352,15 @@ func (w *world) node(v view, id string) {
 
 func (w *world) service(v view, id string) {
 	s := v.Service(id)
+	hasNewRoster := w.publish(id, s)
 	entries := map[string]proto.Message{}
 	var ports []string
 	var joins [][2]string
 	if s != nil {
 		entries = entriesOf(s)
 		for i, z := range answering(s) {
-			ports = append(ports, network.PortsScope(z))
 			if i > 0 {
+				ports = append(ports, network.PortsScope(z))
 				joins = append(joins, pair(s.GetSpec().GetTask().GetZone(), z))
 			}
 		}
@@ -345,7 +377,7 @@ func (w *world) service(v view, id string) {
 		delete(w.services, id)
 	}
 	w.join(id, joins)
-	if slices.Equal(w.ports[id], ports) {
+	if slices.Equal(w.ports[id], ports) && !hasNewRoster {
 		return
 	}
 	if w.ports[id] = ports; len(ports) == 0 {
@@ -362,6 +394,7 @@ func (w *world) task(v view, id string) {
 	next := member{node: t.GetNodeId(), entry: taskOf(t)}
 	if next.entry == nil {
 		if had {
+			w.enrol(v, old.entry.ServiceId, id, t, nil)
 			w.leave(id, old, nil)
 			w.use(old, member{})
 			delete(w.tasks, id)
@@ -369,8 +402,13 @@ func (w *world) task(v view, id string) {
 		return
 	}
 	// The node must learn the new index even if no entry changes, because the task's start waits
-	// for that index.
-	w.touched[next.node] = true
+	// for that index. Later versions of the record seldom reach the node, so they can wait.
+	if !had {
+		w.touched[next.node] = true
+	} else {
+		w.progressed[next.node] = true
+	}
+	w.enrol(v, t.GetServiceId(), id, t, next.entry)
 	next.scopes = w.scopesOf(t)
 	nameless := next.entry
 	if w.names {
@@ -412,9 +450,9 @@ func (w *world) use(old, next member) {
 		}
 		if w.uses[next.node][id] == nil {
 			w.uses[next.node][id] = &uses{}
+			w.touched[next.node] = true
 		}
 		w.uses[next.node][id].tasks++
-		w.touched[next.node] = true
 	}
 	for _, id := range old.scopes {
 		if u := w.uses[old.node][id]; u != nil {
@@ -429,6 +467,7 @@ func (w *world) use(old, next member) {
 // cached encodings. It visits every entry of w.uses.
 func (w *world) tidy(now time.Time) {
 	w.changed, w.touched, w.zones, w.every = nil, map[string]bool{}, nil, false
+	w.urgent, w.peerLeft = false, false
 	for id, s := range w.scopes {
 		if s.dropCaches(); w.networks[id] == nil && !strings.Contains(id, "/") && len(s.followers) == 0 && !s.hasTasks() {
 			delete(w.scopes, id)

@@ -1,0 +1,47 @@
+package feed
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"warden"
+	"warden/store"
+)
+
+// TestCrowdHearsOfAdditionsLessOften also checks which changes do not wait.
+func TestCrowdHearsOfAdditionsLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, 2*crowd)
+		var followers []*Follower
+		for id := range s.nodes {
+			followers = append(followers, s.feed.Follow(id, "a", nil, func() {}))
+		}
+		check := func(what string, want int) {
+			t.Helper()
+			told := 0
+			for _, fo := range followers {
+				told += min(1, drain(t, fo, nil))
+			}
+			if told != want {
+				t.Errorf("%s: %d nodes got a set, want %d", what, told, want)
+			}
+		}
+		check("at first", len(followers))
+		for i := range atOnce {
+			s.scale(i + 1)
+			s.commit()
+			check("a task after an idle time", len(followers))
+		}
+		s.scale(atOnce + 1)
+		s.putNode(2*crowd, "a", warden.ApplyVersion)
+		s.commit()
+		check("one more task, and a new node", 1)
+		time.Sleep(crowdInterval(len(followers)))
+		s.feed.take(store.Changes{})
+		check("after the interval", len(followers)-1)
+		s.scale(1)
+		s.commit()
+		check("tasks end", len(followers))
+	})
+}

@@ -1,0 +1,46 @@
+package feed
+
+import (
+	"cmp"
+	"slices"
+
+	"warden/api"
+	"warden/network"
+)
+
+// Removals returns a small set that only removes peers, or nil if the node has heard of all
+// removals. The caller sends this set ahead of a large update, or between the sets of one, so that
+// a removed node loses its tunnels at once. The node must have acknowledged all earlier sets.
+//
+// Next repeats the removals, so a caller need not use Removals.
+func (fo *Follower) Removals() *Set {
+	fo.f.mu.Lock()
+	defer fo.f.mu.Unlock()
+	w := fo.f.world
+	s := w.scopes[network.PeersScope(fo.zone)]
+	if s == nil || fo.ahead > w.index || w.nodes[fo.nodeID].zone != fo.zone {
+		return nil
+	}
+	if _, hasCopy := fo.has[s.id]; !hasCopy && fo.had[s.id].index == 0 {
+		return nil
+	}
+	var gone []string
+	from, _ := slices.BinarySearch(s.removals, max(fo.warned, fo.placeIn(s)))
+	for _, p := range s.removals[from:] {
+		if c := s.log[p-s.first]; !c.superseded {
+			gone = append(gone, c.name.id)
+		}
+	}
+	if fo.warned = s.end(); len(gone) == 0 {
+		return nil
+	}
+	set := &Set{Parts: [][]byte{field(setScopes, &api.NetworkScope{Id: s.id, RemovePeers: gone})}}
+	if len(fo.queue) > 0 {
+		// The rest of the update is older than the removal, and could bring the peers back.
+		fo.queue = append(fo.queue, set.Parts...)
+	} else {
+		// The node's index stays the same, because the node still lacks other changes.
+		set.finish(cmp.Or(fo.index, fo.had[s.id].index))
+	}
+	return set
+}

@@ -1,0 +1,48 @@
+package feed
+
+import (
+	"testing"
+
+	"warden"
+)
+
+func TestRemovalOvertakes(t *testing.T) {
+	for name, before := range map[string]func(*site, *listener){
+		"before an update": func(*site, *listener) {},
+		"in an update":     func(_ *site, n *listener) { n.take(n.follower.Next()) },
+		"in a new session": func(s *site, n *listener) { s.connect(n, s.feed, "n1") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, 3)
+			n := s.connect(nil, s.feed, "n1")
+			n.catchUp()
+			index := n.Index
+			// The update needs several sets, and has a new peer that is removed too.
+			s.scale(12_000)
+			s.putNode(3, "a", warden.ApplyVersion)
+			s.commit()
+			before(s, n)
+			woken := false
+			n.follower.wake = func() { woken = true }
+			s.removeNode("n2")
+			s.removeNode("n3")
+			if s.commit(); !woken {
+				t.Error("the removal did not wake the follower")
+			}
+			if n.take(n.follower.Removals()); n.Peers().Peers["n2"] != nil || n.Index != index || len(n.Ports().Tasks) > 0 {
+				t.Fatalf("the node has the peers %v at index %d, want only the removal, at index %d", n.Peers().Peers, n.Index, index)
+			}
+			if again := n.follower.Removals(); again != nil {
+				t.Errorf("the second Removals() = %v, want nil", again)
+			}
+			for set := n.follower.Next(); set != nil; set = n.follower.Next() {
+				if n.take(set); len(n.Peers().Peers) != 2 {
+					t.Fatalf("the update has brought a removed peer back: %v", n.Peers().Peers)
+				}
+			}
+			if len(n.Ports().Tasks) != len(s.tasks) {
+				t.Errorf("the node hears of %d tasks, want %d", len(n.Ports().Tasks), len(s.tasks))
+			}
+		})
+	}
+}

@@ -1,0 +1,323 @@
+package feed
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
+
+	"warden"
+	"warden/api"
+	"warden/network"
+	"warden/store"
+)
+
+// site is a zone with the service web, which publishes the ports 80 and 81. Its state changes in
+// place.
+type site struct {
+	*state
+	t    fataler
+	feed *Feed
+	keys []store.Key
+	made int // tasks
+}
+
+func newSite(t fataler, nodes int) *site {
+	s := &site{state: newState(), t: t}
+	s.cluster.ApplyVersion = warden.SubsetsVersion
+	for i := range nodes {
+		s.putNode(i, "a", warden.SubsetsVersion)
+	}
+	s.feed = s.newFeed()
+	return s
+}
+
+func (s *site) newFeed() *Feed {
+	f := New(nil)
+	f.view = func() view { return s }
+	f.take(store.Changes{Resync: true})
+	return f
+}
+
+func (s *site) note(kind api.Kind, id string) { s.keys = append(s.keys, store.Key{Kind: kind, ID: id}) }
+
+func (s *site) putNode(number int, zone string, version uint32) {
+	id := fmt.Sprint("n", number)
+	s.nodes[id] = &api.Node{Id: id, Zone: zone, Network: &api.NodeNetwork{Number: uint32(number)},
+		Description: &api.NodeDescription{ApplyVersion: version}}
+	s.note(api.Kind_KIND_NODE, id)
+}
+
+func (s *site) removeNode(id string) {
+	delete(s.nodes, id)
+	s.note(api.Kind_KIND_NODE, id)
+}
+
+// scale gives web ready tasks in the slots from 1 to replicas.
+func (s *site) scale(replicas int) {
+	had := int(s.services["web"].GetSpec().GetReplicas())
+	s.services["web"] = &api.Service{Id: "web", Spec: &api.ServiceSpec{Replicas: uint64(replicas), Task: &api.TaskSpec{Zone: "a"}},
+		Ports: []*api.PortConfig{{Published: 80, Target: 80, Zones: []string{"edge"}}, {Published: 81, Target: 81}}}
+	s.note(api.Kind_KIND_SERVICE, "web")
+	for _, t := range s.tasks {
+		if t.Slot > uint64(replicas) {
+			s.setStatus(t, nil)
+		}
+	}
+	for slot := had + 1; slot <= replicas; slot++ {
+		s.start(uint64(slot))
+	}
+}
+
+func running(silent ...*api.HostPort) *api.TaskStatus {
+	return &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Ready: true, Silent: silent}
+}
+
+func (s *site) start(slot uint64) {
+	s.made++
+	s.setStatus(&api.Task{Id: fmt.Sprint("t", s.made), ServiceId: "web", Slot: slot, NodeId: fmt.Sprint("n", int(slot)%len(s.nodes)),
+		Spec: &api.TaskSpec{Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}}, Address: "10.192.0.1",
+		DesiredState: api.TaskState_TASK_RUNNING}, running())
+}
+
+// setStatus removes the task if status is nil.
+func (s *site) setStatus(t *api.Task, status *api.TaskStatus) {
+	t = api.Shallow(t)
+	if t.Status, s.tasks[t.Id] = status, t; status == nil {
+		delete(s.tasks, t.Id)
+	}
+	s.note(api.Kind_KIND_TASK, t.Id)
+}
+
+func (s *site) commit() {
+	s.index++
+	s.feed.take(store.Changes{Keys: s.keys, Index: s.index})
+	s.keys = nil
+}
+
+// listener is a node that takes sets as the network process does.
+type listener struct {
+	network.State
+	t        fataler
+	follower *Follower
+	batch    network.Batch
+}
+
+// connect gives the node a new follower. n is nil for a node without a state.
+func (s *site) connect(n *listener, f *Feed, id string) *listener {
+	if n == nil {
+		n = &listener{t: s.t}
+	} else {
+		n.follower.Close()
+	}
+	n.follower = f.Follow(id, s.nodes[id].Zone, n.Greeting(), func() {})
+	return n
+}
+
+func (n *listener) take(set *Set) {
+	m := new(api.NetworkSet)
+	if err := proto.Unmarshal(slices.Concat(set.Parts...), m); err != nil {
+		n.t.Fatalf("Unmarshal of a set: %v", err)
+	}
+	sets, err := n.batch.Add(m)
+	if removal := n.Ahead(m); removal != nil {
+		sets = append(sets, removal)
+	}
+	for i := 0; err == nil && i < len(sets); i++ {
+		_, err = n.Take(sets[i])
+	}
+	if err != nil {
+		n.t.Fatalf("taking a set: %v", err)
+	}
+}
+
+// catchUp takes all pending sets, and returns their size.
+func (n *listener) catchUp() (bytes int) {
+	for set := n.follower.Next(); set != nil; set = n.follower.Next() {
+		n.take(set)
+		bytes += set.Size()
+	}
+	return bytes
+}
+
+// heardBy returns the tasks of web that a node would get, without the cost of encoding them.
+func (s *site) heardBy(id string) (tasks []*api.TaskEndpoint) {
+	r := s.feed.world.rosters["web"]
+	var heard []*backend
+	if r.split == nil {
+		heard = slices.Collect(maps.Values(r.tasks))
+	} else {
+		heard = (&Follower{f: s.feed, nodeID: id}).portionOf(r.split).tasks()
+	}
+	for _, b := range heard {
+		tasks = append(tasks, b.entry)
+	}
+	return tasks
+}
+
+// checkBalance lets each node make the same number of calls to a port.
+func (s *site) checkBalance(port uint32) {
+	isUnused := func(e *api.TaskEndpoint) bool {
+		return !e.Ready || slices.ContainsFunc(slices.Concat(e.Silent, e.Spared), func(p *api.HostPort) bool { return p.Port == port })
+	}
+	open, calls := 0, map[string]float64{}
+	for _, t := range s.tasks {
+		if !isUnused(taskOf(t)) {
+			open++
+		}
+	}
+	for id := range s.nodes {
+		used := slices.DeleteFunc(s.heardBy(id), isUnused)
+		if len(used) == 0 && open > 0 {
+			s.t.Fatalf("port %d of node %s leads to none of %d tasks", port, id, open)
+		}
+		for _, e := range used {
+			calls[e.TaskId] += float64(open) / float64(len(s.nodes)*len(used))
+		}
+	}
+	if len(calls) != open {
+		s.t.Fatalf("port %d leads to %d tasks, want all %d", port, len(calls), open)
+	}
+	for id, share := range calls {
+		if share > 1.23 {
+			s.t.Fatalf("task %s gets %.2f times its share at port %d, want at most 1.23", id, share, port)
+		}
+	}
+}
+
+// TestSubsetsStayBalancedAndExact changes a large service at random. The calls must stay balanced,
+// and a node that follows the changes must know what a new manager would tell it.
+func TestSubsetsStayBalancedAndExact(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		random := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
+		s := newSite(t, 30+random.IntN(120))
+		s.scale(wholeMax + 50)
+		n := s.connect(nil, s.feed, "n1")
+		for range 5 {
+			// A change hits a share of the tasks or nodes: at random, or in one range of keys.
+			share, byKey := random.Float64(), random.IntN(2) == 0
+			hits := func(number uint64) bool {
+				return byKey && float64(keyOf(number))/(1<<32) < share || !byKey && random.Float64() < share
+			}
+			statuses := []*api.TaskStatus{nil, running(), running(&api.HostPort{Port: 81}), {State: api.TaskState_TASK_RUNNING}}
+			switch step := random.IntN(8); step {
+			case 4, 5:
+				s.scale(wholeMax - 200 + random.IntN(500))
+			case 6:
+				for _, node := range s.Nodes() {
+					if node.Id != "n1" && hits(uint64(node.Network.Number)) && random.IntN(2) == 0 {
+						s.removeNode(node.Id)
+					}
+				}
+			case 7:
+				s.putNode(1, "a", warden.SubsetsVersion-random.Uint32N(2))
+			default:
+				for _, task := range s.Tasks() {
+					if hits(task.Slot) {
+						s.setStatus(task, statuses[step])
+					}
+				}
+			}
+			if s.commit(); random.IntN(4) == 0 {
+				s.connect(n, s.feed, "n1")
+			}
+			if random.IntN(3) > 0 {
+				n.catchUp()
+			}
+		}
+		s.checkBalance(80)
+		s.checkBalance(81)
+		fresh := s.connect(nil, s.newFeed(), "n1")
+		fresh.catchUp()
+		if n.catchUp(); !maps.EqualFunc(n.Greeting().Sums, fresh.Greeting().Sums, slices.Equal) {
+			t.Fatalf("the node knows\n%s\n\nwant\n%s", text(&n.State), text(&fresh.State))
+		}
+	})
+}
+
+func TestWhoGetsASubset(t *testing.T) {
+	s := newSite(t, 2500)
+	s.putNode(2, "a", warden.SubsetsVersion-1)
+	s.putNode(2500, "edge", warden.SubsetsVersion)
+	usual, older, edge := s.connect(nil, s.feed, "n1"), s.connect(nil, s.feed, "n2"), s.connect(nil, s.feed, "n2500")
+	for _, replicas := range []int{wholeMax, wholeMax + 1, 8000, 3} {
+		s.scale(replicas)
+		s.commit()
+		for _, n := range []*listener{usual, older, edge} {
+			n.catchUp()
+			least, most := replicas, replicas
+			if n == usual && replicas > wholeMax {
+				least, most = groupTasks, 2*groupTasks
+			}
+			if got := len(n.Ports().Tasks); got < least || got > most {
+				t.Errorf("node %s hears of %d of %d tasks, want %d to %d", n.follower.nodeID, got, replicas, least, most)
+			}
+		}
+		for id, task := range s.tasks {
+			if task.NodeId == "n1" && usual.Ports().Tasks[id] == nil {
+				t.Errorf("with %d tasks, a node does not hear of its own task %s", replicas, id)
+			}
+		}
+		if bytes := s.connect(usual, s.feed, "n1").catchUp(); bytes > 100 {
+			t.Errorf("with %d tasks, a new session costs %d bytes, want no entries", replicas, bytes)
+		}
+	}
+}
+
+// TestUpdateKeepsSubsets replaces all tasks, a twentieth at a time. No running task may leave the
+// subset of a node, because that would move UDP flows.
+func TestUpdateKeepsSubsets(t *testing.T) {
+	s := newSite(t, 300)
+	s.scale(1000)
+	s.commit()
+	commit := func() {
+		before := s.heardBy("n7")
+		s.commit()
+		after := s.heardBy("n7")
+		for _, e := range before {
+			if s.tasks[e.TaskId] != nil && !slices.ContainsFunc(after, func(o *api.TaskEndpoint) bool { return o.TaskId == e.TaskId }) {
+				t.Fatalf("task %s has left the subset, although it runs", e.TaskId)
+			}
+		}
+	}
+	for tasks := range slices.Chunk(s.Tasks(), 50) {
+		for _, task := range tasks {
+			s.setStatus(task, &api.TaskStatus{State: api.TaskState_TASK_RUNNING})
+		}
+		commit()
+		for _, task := range tasks {
+			s.setStatus(task, nil)
+			s.start(task.Slot)
+		}
+		commit()
+	}
+}
+
+func TestEveryNodeReachesAnElectedLeader(t *testing.T) {
+	s := newSite(t, 300)
+	s.scale(1000)
+	for _, task := range s.Tasks()[1:] {
+		s.setStatus(task, running(&api.HostPort{Port: 81}))
+	}
+	s.commit()
+	s.checkBalance(80)
+	s.checkBalance(81)
+}
+
+func TestSubsetsEndWithTheirService(t *testing.T) {
+	s := newSite(t, 100)
+	s.scale(1000)
+	s.commit()
+	n := s.connect(nil, s.feed, "n1")
+	n.catchUp()
+	delete(s.services, "web")
+	s.note(api.Kind_KIND_SERVICE, "web")
+	s.commit()
+	if n.catchUp(); len(n.Ports().Tasks)+len(n.Ports().Services) > 0 {
+		t.Errorf("the node still hears of %d tasks and %d services", len(n.Ports().Tasks), len(n.Ports().Services))
+	}
+}
