@@ -3,6 +3,7 @@ package dispatcher
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -24,6 +25,7 @@ const (
 // follower is the part of *feed.Follower that a feeder uses.
 type follower interface {
 	FarBehind() bool
+	Removals() *feed.Set
 	Next() *feed.Set
 	Close()
 }
@@ -35,13 +37,23 @@ type feeder struct {
 	s        *session
 	follower follower
 
-	mu      sync.Mutex // guards the fields below; never held across I/O
-	stream  grpc.BidiStreamingClient[api.NetworkSet, api.NetworkAck]
-	busy    bool               // a set is on its way to the node, or waits for a turn
-	again   bool               // the feed has changed while busy was set
-	sent    *feed.Set          // the set that is not acknowledged yet
-	endTurn context.CancelFunc // ends the turn of sent
-	late    *time.Timer        // ends the stream if the acknowledgement does not come
+	// Only the goroutine that runs next uses these fields.
+	turn   *setsTurn // nil if the feeder needs none
+	isLast bool      // the set that was sent last has completed an update
+
+	mu     sync.Mutex // guards the fields below; never held across I/O
+	stream grpc.BidiStreamingClient[api.NetworkSet, api.NetworkAck]
+	busy   bool        // a set is on its way to the node
+	again  bool        // the feed has changed while busy was set
+	sent   *feed.Set   // the set that is not acknowledged yet
+	late   *time.Timer // ends the stream if the acknowledgement does not come
+
+}
+
+// setsTurn is a turn that a feeder has, or waits for.
+type setsTurn struct {
+	began atomic.Pointer[time.Time] // nil during the wait
+	end   context.CancelFunc
 }
 
 // feed sends the network state to the node until the session ends.
@@ -96,13 +108,12 @@ func (s *session) feedOnce(ctx context.Context) error {
 		}
 		f.late.Stop()
 		f.mu.Lock()
-		sent, endTurn := f.sent, f.endTurn
+		sent := f.sent
 		f.sent = nil
 		f.mu.Unlock()
 		if sent == nil || ack.GetIndex() != sent.Index {
 			return warden.Errorf(warden.CodeInvalid, "", "it acknowledged a set that it was not sent")
 		}
-		endTurn()
 		s.d.counts.fed(sent)
 		f.next()
 	}
@@ -134,33 +145,21 @@ func (f *feeder) wake() {
 }
 
 // next sends the next set, if there is one. A manager that is behind the leader first catches up.
-//
-// A large set waits for a turn, which lasts until the acknowledgement. If a manager sent large sets
-// to all its nodes at once, heartbeats would wait behind them, and healthy nodes would be taken for
-// down. The set is built after the wait, so that it has the latest changes.
 func (f *feeder) next() {
 	for {
-		turn, endTurn := context.WithCancel(f.stream.Context())
 		// Wait for the lease first. While the manager catches up, the set can become large.
-		f.s.hold(turn)
-		if f.follower.FarBehind() {
-			f.s.d.turnsOf(f.s.peer.Zone).networkSets.await(turn)
-		}
-		// The lease may have ended during the wait for a turn.
-		if f.s.hold(turn); turn.Err() != nil {
-			endTurn()
+		if f.s.hold(f.stream.Context()); f.stream.Context().Err() != nil {
 			return
 		}
-		set := f.follower.Next()
+		set := f.choose()
 		f.mu.Lock()
 		if set != nil {
-			f.sent, f.endTurn, f.again = set, endTurn, false
+			f.sent, f.again = set, false
 			f.mu.Unlock()
 			f.late.Reset(ackTimeout)
 			_ = f.stream.SendMsg(set) // If this fails, Recv reports the cause.
 			return
 		}
-		endTurn()
 		if !f.again {
 			f.busy = false
 			f.mu.Unlock()
@@ -169,6 +168,55 @@ func (f *feeder) next() {
 		f.again = false
 		f.mu.Unlock()
 	}
+}
+
+// choose returns the set to send now, or nil.
+//
+// A large update waits for a turn, which lasts until its last acknowledgement. If a manager sent
+// large updates to all its nodes at once, heartbeats would wait behind them. The update is built
+// after the wait, so that it has the latest changes. The removal of a peer needs no turn.
+func (f *feeder) choose() *feed.Set {
+	if f.isLast {
+		f.leaveTurn()
+	}
+	if f.follower.FarBehind() {
+		if set := f.follower.Removals(); set != nil || !f.hasTurn() {
+			return set
+		}
+	}
+	set := f.follower.Next()
+	if f.isLast = set != nil && set.Index != 0; set == nil {
+		f.leaveTurn()
+	}
+	return set
+}
+
+// hasTurn reports whether the feeder has a turn. If it has none, it queues for one, and is woken
+// when the turn begins.
+func (f *feeder) hasTurn() bool {
+	if f.turn != nil {
+		if began := f.turn.began.Load(); began == nil || time.Since(*began) < setTurn {
+			return began != nil
+		}
+		f.leaveTurn()
+	}
+	ctx, end := context.WithCancel(f.stream.Context())
+	turn := &setsTurn{end: end}
+	f.turn = turn
+	go func() { // ends with the stream at the latest
+		if f.s.d.turnsOf(f.s.peer.Zone).networkSets.await(ctx); ctx.Err() == nil {
+			turn.began.Store(new(time.Now()))
+			f.wake()
+		}
+	}()
+	return false
+}
+
+func (f *feeder) leaveTurn() {
+	if f.turn != nil {
+		f.turn.end()
+	}
+	f.turn, f.isLast = nil, false
 }
 
 // setCodec sends a feed.Set, which is encoded already, without encoding it again.
