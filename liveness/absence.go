@@ -3,6 +3,7 @@ package liveness
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"warden"
@@ -47,6 +48,9 @@ func (t *Table) lastHeard(n *api.Node, now time.Time) time.Time {
 // their zone's offline limit. t.mu is held.
 func (t *Table) pastOfflineLimit(v *store.View, nodes []*api.Node, now time.Time) map[string]bool {
 	past := map[string]bool{}
+	if !slices.ContainsFunc(v.Zones(), func(z *api.Zone) bool { return z.GetOfflineLimitNs() > 0 }) {
+		return past
+	}
 	for _, n := range nodes {
 		// A manager that is cut off from the leader keeps its sessions for LeaseHold.
 		if away := now.Sub(t.lastHeard(n, now)) - warden.LeaseHold; away > 0 {
@@ -60,9 +64,7 @@ func (t *Table) pastOfflineLimit(v *store.View, nodes []*api.Node, now time.Time
 
 // workers returns the nodes that count for the brake. t.mu is held.
 func (t *Table) workers(nodes []*api.Node, now time.Time) []worker {
-	// When the first of several workers that were cut off together is down, the others have been
-	// silent for at least three heartbeats.
-	late := min(t.downAfter, warden.NodeDownAfter) * 5 / 8
+	late := t.lateAfter()
 	all := make([]worker, 0, len(nodes))
 	for _, n := range nodes {
 		if c := t.claims[n.Id]; countsForBrake(n) && !c.left && !c.leaving {

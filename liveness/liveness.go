@@ -22,6 +22,8 @@ type Table struct {
 	unclaimed patience             // deadlines for nodes without a claim
 	heard     map[string]time.Time // when each manager last reported its sessions
 	claims    map[string]Claim
+	late      map[string]time.Time // by node ID: the last answer that was late
+	lateFirst map[string]time.Time // the same for the first answer in this term
 	// lost holds when each replaced session lost its claim, by session ID. A node can add one entry
 	// with each report.
 	lost      map[string]time.Time
@@ -95,6 +97,7 @@ func (t *Table) Begin(now time.Time, managers ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.begun, t.brake, t.offline = now, brake{}, nil
+	t.late, t.lateFirst = map[string]time.Time{}, map[string]time.Time{}
 	t.unclaimed, t.heard = patience{due: now.Add(t.firstPatience())}, map[string]time.Time{}
 	for _, id := range managers {
 		t.heard[id] = now
@@ -160,6 +163,7 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 	for _, c := range req.Claims {
 		delete(t.waiting, c.NodeId)
 		old, held := t.claims[c.NodeId]
+		seenBefore := old.Seen
 		switch {
 		case held && old.session == c.SessionId:
 		case !t.lost[c.SessionId].IsZero():
@@ -190,10 +194,12 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		old.leaving, old.left, old.Identity = c.Leaving, c.SeenNs == 0, c.Identity
 		old.due = later(old.due, old.Seen.Add(t.downAfter))
 		t.claims[c.NodeId] = old
+		t.noteAnswer(c.NodeId, seenBefore, old.Seen)
 		t.notice(c.NodeId, now)
 	}
 	if now.Sub(t.swept) >= warden.ReportPeriod {
 		t.swept = now
+		t.excuseOverload(now)
 		maps.DeleteFunc(t.lost, func(_ string, at time.Time) bool { return now.Sub(at) > lostKept })
 	}
 	return closes
