@@ -99,7 +99,7 @@ var may = map[string]string{
 	"store/storetest":               ". api identity secrets store internal/keyset internal/sensitive",
 	"door":                          ". ca",
 	"join":                          ". advertise api ca tokens",
-	"dispatcher": ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/fairshare " +
+	"dispatcher": ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/collector internal/fairshare " +
 		"internal/sensitive internal/tally guard internal/fieldrule internal/jwtsvid",
 	"identity/keeper":      ". api executor internal/jwtsvid internal/keystore internal/sensitive",
 	"identity":             ". api ca secrets taskspec internal/jwtsvid internal/servicehost",

@@ -36,6 +36,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/collector"
 	"warden/internal/sensitive"
 	"warden/network/feed"
 	"warden/store"
@@ -184,6 +185,7 @@ func (d *Dispatcher) spread(changes store.Changes) {
 	for _, key := range changes.Keys {
 		switch key.Kind {
 		case api.Kind_KIND_TASK:
+			collector.Hurry() // Thousands of tasks may follow.
 			task, old := v.Task(key.ID), d.placed[key.ID]
 			now := placedOf(task)
 			if now == old {

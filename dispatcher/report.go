@@ -276,6 +276,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 	v := s.d.cfg.Store.View()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.confirmed = 0
 	for _, r := range reports {
 		state, task := r.GetStatus().GetState(), v.Task(r.GetTaskId())
 		of := task.GetNodeId()
@@ -345,13 +346,17 @@ func (s *session) repeat() {
 	v := s.d.cfg.Store.View()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	clear(s.flips)
+	if clear(s.flips); s.confirmed == v.Index() {
+		return
+	}
+	s.confirmed = v.Index()
 	for id, report := range s.told {
 		switch task, report := v.Task(id), storable(v, report); {
 		case task == nil, task.GetStatus().GetState().Ended():
 			delete(s.told, id)
 		case isNews(report.GetStatus(), task.GetStatus()):
 			s.d.reports.add(s.peer.NodeID, report)
+			s.confirmed = 0
 		}
 	}
 }

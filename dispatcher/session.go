@@ -58,6 +58,7 @@ type session struct {
 	// the record is current, except for a taken host name
 	nameTaken  bool
 	told       map[string]*api.TaskReport // newest accepted report, by task ID
+	confirmed  uint64                     // a raft index at which the store showed all of told, or 0
 	flips      map[string]int             // readiness changes since repeat, by task ID
 	asked      time.Time                  // when the unanswered heartbeat was sent, or zero
 	leaving    bool                       // the node is about to leave the cluster

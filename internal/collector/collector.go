@@ -26,7 +26,7 @@ const (
 	// A large heap may grow by percentRush once Hurry has been called rushCalls times since the
 	// last collection.
 	rushCalls   = 100
-	percentRush = 70
+	percentRush = 100
 )
 
 var (

@@ -56,7 +56,7 @@ func TestTune(t *testing.T) {
 		}
 	}
 	await(30, runtime.GC)
-	await(70, collector.Hurry)
+	await(100, collector.Hurry)
 	await(30, runtime.GC)
 	runtime.KeepAlive(large)
 	await(400, runtime.GC)
