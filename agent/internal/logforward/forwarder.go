@@ -406,6 +406,9 @@ func (f *Forwarder) Troubles() (troubles []*api.LogTrouble) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.gaps, func(_ string, g gap) bool { return time.Since(g.At) > gapShown })
+	if len(f.links)+len(f.gaps) == 0 {
+		return nil // the usual case, at each heartbeat
+	}
 	all := f.all()
 	for _, destination := range slices.Concat(slices.Sorted(maps.Keys(f.links)), slices.Sorted(maps.Keys(f.gaps))) {
 		trouble := &api.LogTrouble{Destination: destination}

@@ -98,6 +98,9 @@ func (s *stateFile) load() (stored state) {
 
 // save stores the current state if it has changed. An empty state needs no file.
 func (s *stateFile) save(current func() state) {
+	if s.path == "" {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	data, err := json.Marshal(current())
@@ -106,7 +109,7 @@ func (s *stateFile) save(current func() state) {
 	}
 	switch {
 	case err != nil:
-	case s.path == "" || bytes.Equal(data, s.has):
+	case bytes.Equal(data, s.has):
 		return
 	case data == nil:
 		err = durable.RemoveAll(s.path)
