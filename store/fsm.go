@@ -28,8 +28,9 @@ type machine struct {
 }
 
 func newMachine(require func(version uint32) error, logger *slog.Logger) *machine {
-	m := &machine{state: NewState(), hub: newHub(), require: require, logger: logger}
+	m := &machine{state: NewState(), require: require, logger: logger}
 	m.view.Store(m.state.View())
+	m.hub = newHub(m.view.Load())
 	return m
 }
 
@@ -51,7 +52,7 @@ func (m *machine) Apply(l *raft.Log) any {
 		m.mark()
 	}
 	// A reset of the time invalidates every timer, so the watchers must then resync.
-	m.hub.publish(l.Index, keys, after.Time() < before.Time())
+	m.hub.publish(after, l.Index, keys, after.Time() < before.Time())
 	return outcome{result, cause}
 }
 
@@ -73,7 +74,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	m.audit.Reset(v.AuditTree(), v.AuditFirst())
 	m.view.Store(v)
 	m.mark()
-	m.hub.publish(m.view.Load().Index(), nil, true)
+	m.hub.publish(v, v.Index(), nil, true)
 	return nil
 }
 

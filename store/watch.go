@@ -72,15 +72,27 @@ func (w *Watcher) Close() {
 
 // Take returns the pending changes without waiting. The second result is false if there are none.
 func (w *Watcher) Take() (Changes, bool) {
+	_, c := w.TakeView()
+	return c, c.Resync || len(c.Keys) > 0
+}
+
+// TakeView is like Take, but also returns the view to which the changes lead. Unlike Store.View,
+// this view has no change that the watcher has yet to report. The changes may be empty.
+func (w *Watcher) TakeView() (*View, Changes) {
+	v, c := w.take()
+	slices.SortFunc(c.Keys, Key.Compare) // outside the lock, for which each command waits
+	return v, c
+}
+
+func (w *Watcher) take() (*View, Changes) {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	if !w.resync && len(w.pending) == 0 {
-		return Changes{}, false
+		return w.hub.view, Changes{}
 	}
 	c := Changes{Resync: w.resync, Index: w.index}
 	if !w.resync {
 		c.Keys = slices.AppendSeq(make([]Key, 0, len(w.pending)), maps.Keys(w.pending))
-		slices.SortFunc(c.Keys, Key.Compare)
 	}
 	// Reuse the map during a burst. Afterwards replace it, because a map never shrinks.
 	burst := len(c.Keys) >= 100
@@ -88,7 +100,7 @@ func (w *Watcher) Take() (Changes, bool) {
 		w.pending = map[Key]struct{}{}
 	}
 	w.resync, w.burst = false, burst
-	return c, true
+	return w.hub.view, c
 }
 
 // hub distributes changes to the watchers.
@@ -97,10 +109,13 @@ type hub struct {
 	mu       sync.Mutex
 	watchers map[*Watcher]struct{}
 	tick     chan struct{} // closed and replaced by each call of publish
+	view     *View         // the view of the last call of publish
 	closed   bool
 }
 
-func newHub() *hub { return &hub{watchers: map[*Watcher]struct{}{}, tick: make(chan struct{})} }
+func newHub(v *View) *hub {
+	return &hub{watchers: map[*Watcher]struct{}{}, tick: make(chan struct{}), view: v}
+}
 
 func (h *hub) watch(kinds []api.Kind) *Watcher {
 	w := &Watcher{hub: h, signal: make(chan struct{}, 1), closed: make(chan struct{}), pending: map[Key]struct{}{}}
@@ -121,12 +136,12 @@ func (h *hub) watch(kinds []api.Kind) *Watcher {
 }
 
 // publish tells the watchers which records the command at index changed. If resync is true, any
-// record may have changed.
-func (h *hub) publish(index uint64, keys []Key, resync bool) {
+// record may have changed. v is the view after the command.
+func (h *hub) publish(v *View, index uint64, keys []Key, resync bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	close(h.tick)
-	h.tick = make(chan struct{})
+	h.tick, h.view = make(chan struct{}), v
 	for w := range h.watchers {
 		woken := false
 		if resync {

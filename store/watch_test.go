@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -142,5 +144,34 @@ func TestWatchMissesNothing(t *testing.T) {
 			}
 			seen[k.ID] = true
 		}
+	}
+}
+
+// While commands are applied, each view of TakeView has exactly the records that were reported.
+func TestTakeViewMatchesItsChanges(t *testing.T) {
+	const zones = 50
+	s := storetest.New(t)
+	w := s.Watch(api.Kind_KIND_ZONE)
+	defer w.Close()
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		for i := range zones {
+			storetest.Propose(t, s, store.Put(storetest.Zone(fmt.Sprint("z", i)), 0))
+		}
+	})
+	for reported := 0; reported < zones && !t.Failed(); runtime.Gosched() {
+		v, c := w.TakeView()
+		if reported += len(c.Keys); len(v.Zones()) != reported {
+			t.Fatalf("TakeView() has %d zones, want the %d that were reported", len(v.Zones()), reported)
+		}
+	}
+}
+
+func TestViewOfSomeKinds(t *testing.T) {
+	s := storetest.New(t)
+	storetest.Propose(t, s, store.Put(storetest.Zone("a"), 0), store.Put(storetest.Token(api.Role_ROLE_WORKER), 0))
+	if v := s.View().Only(api.Kind_KIND_ZONE); v.Zone("a") == nil || len(v.Tokens()) != 0 || len(s.View().Tokens()) != 1 {
+		t.Errorf("Only(zones) has the zones %v and the tokens %v, want only the zone", v.Zones(), v.Tokens())
 	}
 }

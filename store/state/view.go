@@ -41,6 +41,21 @@ func (v *View) AsOf(now int64) *View {
 	return &later
 }
 
+// Only returns a view that has only the records of the given kinds. A watcher can keep such a view
+// without keeping outdated records of other kinds in memory.
+func (v *View) Only(kinds ...api.Kind) *View {
+	part := *v
+	part.db = emptyDB.edit()
+	for _, kind := range kinds {
+		for _, i := range schema[kind] {
+			part.db.trees[i.tree] = v.db.trees[i.tree]
+		}
+	}
+	return &part
+}
+
+var emptyDB = newDB()
+
 // Cluster returns the cluster record.
 func (v *View) Cluster() *api.Cluster {
 	c := v.db.cluster()
