@@ -30,7 +30,11 @@ import (
 // for each distinct number of tasks per node. A task costs little more. If all nodes that fit
 // already run the service, the group also costs O(n), and each task O(log n).
 func Place(nodes []Node, groups []Group) (placed []Placement, unplaced []Unplaced) {
-	p, all := newPlacer(nodes), 0
+	return newPlacer(nodes).placeAll(groups)
+}
+
+func (p *placer) placeAll(groups []Group) (placed []Placement, unplaced []Unplaced) {
+	all := 0
 	for i := range groups {
 		all += len(groups[i].TaskIDs)
 	}
@@ -135,59 +139,70 @@ type service struct {
 type share struct{ node, tasks int32 }
 
 func newPlacer(nodes []Node) *placer {
+	sorted := make([]*Node, len(nodes))
+	for i := range nodes {
+		sorted[i] = &nodes[i]
+	}
+	slices.SortFunc(sorted, func(a, b *Node) int { return cmp.Or(cmp.Compare(b.Favour, a.Favour), strings.Compare(a.ID, b.ID)) })
+	return placerOf(sorted)
+}
+
+// placerOf returns a placer for nodes that are in the order of placer.nodes.
+func placerOf(nodes []*Node) *placer {
 	p := &placer{nodes: make([]host, len(nodes)), zones: make(map[string]set), services: make(map[string]*service), values: make(map[string]map[string][]int32), meet: make(map[Constraint]set), able: make(map[Needs]set), runs: make(map[string]set), partitions: make(map[string]*partition), has: make(map[Affinity]*company), bars: make(map[Affinity]set), volumes: make(map[string]*volume),
 		ready: newSet(len(nodes)), active: newSet(len(nodes)), staying: newSet(len(nodes)), fit: newSet(len(nodes)), known: newSet(len(nodes)), open: newSet(len(nodes)), best: newSet(len(nodes)), free: newSet(len(nodes)), copies: make([]int, len(nodes))}
 	p.writable, p.short = newSet(len(nodes)), newSet(len(nodes))
-	for i := range nodes {
-		n := &nodes[i]
-		p.nodes[i] = host{Node: n, cpu: max(0, n.NanoCPUs-n.UsedNanoCPUs), memory: max(0, n.MemoryBytes-n.UsedMemoryBytes), tasks: n.Tasks, addresses: n.UsedAddresses}
-	}
-	slices.SortFunc(p.nodes, func(a, b host) int { return cmp.Or(cmp.Compare(b.Favour, a.Favour), strings.Compare(a.ID, b.ID)) })
-	for i := range p.nodes {
-		n := &p.nodes[i]
+	for i, n := range nodes {
 		if p.zones[n.Zone] == nil {
 			p.zones[n.Zone] = newSet(len(nodes))
 		}
 		p.zones[n.Zone].add(i)
-		if n.Ready {
-			p.ready.add(i)
-		}
-		if n.Active {
-			p.active.add(i)
-		}
-		if !n.Moving {
-			p.staying.add(i)
-		}
-		if !n.DiskFull {
-			p.writable.add(i)
-		}
-		if n.ShortDisk != "" {
-			p.short.add(i)
-		}
-		p.put(i, n.tasks, 1)
-		for a, stays := range n.Has {
-			p.with(a).add(i, stays)
-		}
-		for a := range n.Bars {
-			p.without(a).add(i)
-		}
-		for name, use := range n.Volumes {
-			p.volume(name).put(i, use)
-		}
-		// The map's iteration order does not matter, because each service is visited once.
-		for id, count := range n.ServiceTasks {
-			if count > 0 {
-				s := p.service(id)
-				s.tasks = append(s.tasks, share{int32(i), int32(count)})
-			}
-		}
-		for id, count := range n.RecentFailures {
-			if count >= FailuresMax {
-				p.service(id).failed(int32(i), count, n.Unfit[id])
-			}
-		}
+		p.enter(i, n)
 	}
 	return p
+}
+
+// enter records the state and the load of n, which is node i. withdraw must undo each entry.
+func (p *placer) enter(i int, n *Node) {
+	p.nodes[i] = host{Node: n, cpu: max(0, n.NanoCPUs-n.UsedNanoCPUs), memory: max(0, n.MemoryBytes-n.UsedMemoryBytes),
+		tasks: n.Tasks, addresses: n.UsedAddresses}
+	if n.Ready {
+		p.ready.add(i)
+	}
+	if n.Active {
+		p.active.add(i)
+	}
+	if !n.Moving {
+		p.staying.add(i)
+	}
+	if !n.DiskFull {
+		p.writable.add(i)
+	}
+	if n.ShortDisk != "" {
+		p.short.add(i)
+	}
+	p.put(i, n.Tasks, 1)
+	for a, stays := range n.Has {
+		p.with(a).add(i, stays)
+	}
+	for a := range n.Bars {
+		p.without(a).add(i)
+	}
+	for name, use := range n.Volumes {
+		p.volume(name).put(i, use)
+	}
+	// The map's iteration order does not matter, because each service is visited once.
+	for id, count := range n.ServiceTasks {
+		if count > 0 {
+			s := p.service(id)
+			s.tasks = append(s.tasks, share{int32(i), int32(count)})
+		}
+	}
+	for id, count := range n.RecentFailures {
+		if count >= FailuresMax {
+			p.service(id).failed(int32(i), count, n.Unfit[id])
+		}
+	}
 }
 
 func (p *placer) service(id string) *service {
