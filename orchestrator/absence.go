@@ -148,7 +148,8 @@ func (r *reconciler) noteAbsent(w *want, slots []slot) {
 		return
 	}
 	r.rolling[w.service.GetId()] = true // It matters when another task begins or ceases to serve.
-	served := slices.ContainsFunc(slots, func(x slot) bool { return x.current.Serves() || x.older.Serves() })
+	served := r.cluster.settled[w.service.GetId()].size > 0 ||
+		slices.ContainsFunc(slots, func(x slot) bool { return x.current.Serves() || x.older.Serves() })
 	for i := range slots {
 		for _, t := range slots[i].absent {
 			n, since, bypassed := r.cluster.host(t.GetNodeId()), t.GetAbsentSinceNs(), false

@@ -59,6 +59,10 @@ type cluster struct {
 	ports    map[string][]scheduler.Port // cache of portsOf, by service ID
 	company  *company                    // cache of affinities; nil until first use
 	failures failures                    // recent task failures; may be nil
+	// matches caches the results of names.
+	matches map[groupKey][]scheduler.Affinity
+	// settled holds the slots whose tasks are left out of the input, by service ID. See roster.
+	settled map[string]slotSet
 	// slots is the buffer that slotsOf reuses. It is cleared after each use.
 	slots []slot
 }
@@ -82,10 +86,6 @@ func contacts(liveness func(string) api.Liveness, absence func(string) api.Absen
 
 type host struct {
 	scheduler.Node
-	// of, zone and contact are the inputs that the host was built from. take compares them with the
-	// current values.
-	of   *api.Node
-	zone *api.Zone
 	contact
 	down, drained bool
 	leaves        bool // the node is about to move to another zone
@@ -156,7 +156,7 @@ func (c *cluster) host(id string) *host {
 	d, known := n.GetDescription(), c.live(id)
 	alive := known.liveness
 	h := &host{
-		of: n, contact: known,
+		contact: known,
 		Node: scheduler.Node{
 			ID: n.GetId(), Hostname: n.GetHostname(), Role: n.EffectiveRole().Word(), Zone: n.GetZone(), IP: n.GetIp(),
 			OS: d.GetOs(), Arch: d.GetArch(), Variant: variant(d), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
@@ -171,8 +171,7 @@ func (c *cluster) host(id string) *host {
 		h.Can |= scheduler.FollowCharter
 	}
 	h.ShortDisk, h.DiskFull = c.shortDisk(d)
-	h.zone = c.zoneOf(h)
-	if !api.ForbidsHostNetworkAt(c.version, h.zone) {
+	if !api.ForbidsHostNetworkAt(c.version, c.zoneOf(h)) {
 		h.Can |= scheduler.ShareHost
 	}
 	if c.hosts == nil {
@@ -193,17 +192,6 @@ func (c *cluster) zoneOf(h *host) *api.Zone {
 		c.zones[h.Zone] = zone
 	}
 	return zone
-}
-
-// take reuses the hosts of an earlier pass whose record, liveness and zone have not changed. A
-// host with a short disk is not reused, because it also depends on the apply version.
-func (c *cluster) take(hosts map[string]*host) {
-	for id, h := range hosts {
-		if c.record(id) != h.of || c.live(id) != h.contact || c.zoneOf(h) != h.zone || h.of.GetDescription().WorstDisk() != nil {
-			delete(hosts, id)
-		}
-	}
-	c.hosts = hosts
 }
 
 // sameNode reports whether a and b agree in every field that host and Reconcile read. A nil node

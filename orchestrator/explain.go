@@ -35,7 +35,7 @@ func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Se
 	g, volumes := c.group(t), c.findVolumes(in.Tasks)
 	asks := g.Group
 	asks.Volumes = volumes.needs[t.GetId()]
-	nodes := c.list(in.nodeIDs, in.Tasks, nil, true, volumes)
+	nodes := c.list(c.ids(), in.Tasks, nil, true, volumes)
 	tasks := make(map[string]int, len(nodes))
 	for _, n := range nodes {
 		tasks[n.ID] = n.ServiceTasks[s.GetId()]

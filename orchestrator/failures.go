@@ -96,4 +96,17 @@ func (f failures) count(now int64, waits map[string]*api.TaskSpec, tasks []*api.
 	return out
 }
 
+// repeated returns the IDs of the services that have failed often enough on one node to make it
+// unfit. count needs the tasks of these services only.
+func (f failures) repeated() map[string]bool {
+	faults, ids := make(map[onNode]int), make(map[string]bool)
+	for _, x := range f {
+		at := onNode{x.node, x.service}
+		if faults[at]++; faults[at] == scheduler.FailuresMax {
+			ids[x.service] = true
+		}
+	}
+	return ids
+}
+
 type onNode struct{ node, service string }

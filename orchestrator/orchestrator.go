@@ -18,7 +18,7 @@
 //     free resources. The orchestrator then decides again.
 //   - Everything that must survive a change of leader is in the replicated records. Backoff and the
 //     pauses of a rollout are measured from command times. Only the recent task failures that count
-//     against a node are kept in memory.
+//     against a node are kept in memory. All else that the loop keeps is derived from the records.
 //
 // The orchestrator trusts the store's view and the liveness that was reported to the leader. One
 // pass does the work of SwarmKit's replicated orchestrator, restart supervisor, task reaper and
@@ -30,7 +30,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -79,8 +78,8 @@ type Orchestrator struct {
 	refusals int                  // number of consecutive passes in which a step was refused
 	// unsure is true while a proposal whose outcome is unknown may still be applied.
 	unsure bool
-	hosts  map[string]*host // hosts of the last pass, for reuse
-	slots  []slot           // cleared buffer for the next pass
+	memory memory
+	slots  []slot // cleared buffer for the next pass
 }
 
 // New returns an orchestrator that does nothing until Run is called.
@@ -96,6 +95,12 @@ func New(cfg Config) *Orchestrator {
 		waiting: make(map[string]uint64), rolling: make(map[string]bool), global: make(map[string]bool), short: make(map[string]bool), wakes: make(map[string]int64)}
 }
 
+// watched lists the kinds of records whose changes the loop follows.
+var watched = []api.Kind{
+	api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SECRET,
+	api.Kind_KIND_CONFIG, api.Kind_KIND_CLUSTER, api.Kind_KIND_ZONE, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME,
+}
+
 // Run orchestrates until ctx ends, and then returns nil. The caller cancels ctx when this manager
 // stops being the leader.
 //
@@ -106,7 +111,7 @@ func New(cfg Config) *Orchestrator {
 func (o *Orchestrator) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := o.cfg.Store.Watch(api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_CLUSTER, api.Kind_KIND_ZONE, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME)
+	w := o.cfg.Store.Watch(watched...)
 	defer w.Close()
 	changed, ended := make(chan struct{}), make(chan error, 1)
 	go func() { // ends when ctx ends or the watcher closes
@@ -129,7 +134,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	todo := work{all: true}
 	for {
 		var timer <-chan time.Time
-		wait, done := o.pass(ctx, todo)
+		v, c := w.TakeView()
+		o.note(v, c, &todo)
+		wait, done := o.pass(ctx, v, todo)
 		if wait > 0 {
 			timer = time.After(wait)
 		}
@@ -138,8 +145,8 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 			case <-changed:
 				// The changes are taken here and not in the goroutine, so that all changes during a
 				// pass cause only one further pass.
-				c, _ := w.Take()
-				o.note(c, &todo)
+				v, c := w.TakeView()
+				o.note(v, c, &todo)
 			case <-liveness:
 				o.look(&todo)
 				if rest := time.Duration(len(o.nodes)) * lookRest; rest > waitMin {
@@ -163,7 +170,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 // step, and then leaves that step to Run. It must not be called concurrently with Run.
 func (o *Orchestrator) Once(ctx context.Context) error {
 	for range 6 {
-		wait, done := o.pass(ctx, work{all: true})
+		wait, done := o.pass(ctx, o.cfg.Store.View(), work{all: true})
 		if done {
 			return nil
 		}
@@ -205,14 +212,13 @@ func (w *work) slot(id string, slot uint64) {
 }
 
 // tasks returns the tasks that are needed to reconcile a service, ordered by slot. During a rollout
-// most tasks are past tasks, so it includes those only for the marked slots where possible. The
-// function present returns the tasks of a service that are not past.
-func (w *work) tasks(v *store.View, id string, present func(serviceID string) []*api.Task) []*api.Task {
+// most tasks are past tasks, so it includes those only for the marked slots where possible.
+func (w *work) tasks(v *store.View, id string) []*api.Task {
 	slots, s := w.services[id], v.Service(id)
 	if slots == nil || s == nil || looksBack(s.Policy()) {
 		return v.TasksByService(id)
 	}
-	tasks := present(id)
+	tasks := v.PresentByService(id)
 	out := make([]*api.Task, 0, len(tasks)+len(slots)*(1+warden.TaskHistoryPerSlot))
 	for _, slot := range slices.Sorted(maps.Keys(slots)) {
 		for len(tasks) > 0 && tasks[0].GetSlot() <= slot {
@@ -226,13 +232,14 @@ func (w *work) tasks(v *store.View, id string, present func(serviceID string) []
 	return append(out, tasks...)
 }
 
-// note updates the loop's state from the changes, and adds the resulting work to todo.
-func (o *Orchestrator) note(c store.Changes, todo *work) {
+// note updates the loop's state from the changes that lead to v, and adds the resulting work to
+// todo.
+func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
+	o.memory.advance(v, c)
 	if c.Resync {
 		todo.now, todo.all = true, true
 		return
 	}
-	v := o.cfg.Store.View()
 	for _, k := range c.Keys {
 		switch k.Kind {
 		case api.Kind_KIND_TASK:
@@ -339,6 +346,7 @@ func (o *Orchestrator) look(todo *work) {
 	for id := range o.nodes {
 		if was, is := o.live[id], o.contact(id); is != was {
 			o.live[id] = is
+			o.memory.markNode(id)
 			if was.liveness == api.Liveness_LIVENESS_DOWN || is.liveness == api.Liveness_LIVENESS_DOWN || !steady() {
 				o.concern(v, id, todo)
 			}
@@ -363,9 +371,9 @@ const (
 
 // pass decides and commits the work in todo. It returns the delay until the next pass is needed
 // even without a change, or 0 if none is needed. It also reports whether all steps were committed.
-func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool) {
+func (o *Orchestrator) pass(ctx context.Context, v *store.View, todo work) (time.Duration, bool) {
 	defer o.cfg.Counts.round(time.Now())
-	v, now := o.cfg.Store.View(), o.cfg.Now()
+	now := o.cfg.Now()
 	if todo.all {
 		o.reread(v)
 	} else if now.Sub(o.looked) > lookPeriod {
@@ -376,6 +384,9 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 	o.remember(steps)
 	unplaced := unplacedUpdates(v, steps)
 	stateTime := v.Time() // The view must not keep old records in memory during a long commit.
+	if len(steps) > warden.WatchKeysMax {
+		o.memory = memory{} // It holds the view, and would not outlast the resync.
+	}
 	done, lost := o.commit(ctx, steps)
 	if done {
 		for id := range unplaced {
@@ -440,6 +451,7 @@ func unplacedUpdates(v *store.View, steps []Step) map[string]bool {
 
 // reread discards the loop's cached state and rebuilds it from the view.
 func (o *Orchestrator) reread(v *store.View) {
+	o.memory = newMemory(v)
 	clear(o.nodes)
 	for _, n := range v.Nodes() {
 		if v.Tombstone(n.GetId()) == nil {
@@ -471,125 +483,6 @@ func (o *Orchestrator) record(v *store.View, id string) *api.Node {
 		return n
 	}
 	return v.Node(id)
-}
-
-// clusterOf returns the facts that decisions about the view need.
-func (o *Orchestrator) clusterOf(v *store.View) *cluster {
-	return &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) },
-		record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) contact { return o.live[id] },
-		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
-		volume: v.Volume, named: v.ServiceByName, secretNamed: v.SecretByName, present: sync.OnceValue(v.PresentTasks),
-		addresses: addresses(v), version: v.ApplyVersion()}
-}
-
-// decide returns the steps for the services in todo and for all waiting tasks. New tasks are
-// scheduled in the same pass, so that one operation both creates and places a task.
-func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
-	c := o.clusterOf(v)
-	c.slots = o.slots
-	c.take(o.hosts)
-	defer func() { o.hosts, o.slots = c.hosts, c.slots }()
-	in := Input{Now: now, NewID: warden.NewID}
-	var tasks []*api.Task // all tasks except past ones; loaded on demand
-	if todo.all {
-		in.Services, in.Tasks = v.Services(), v.Tasks()
-	} else {
-		for id, at := range o.wakes {
-			if at <= now {
-				todo.service(id)
-			}
-		}
-		for id := range o.short {
-			todo.service(id)
-		}
-		present := v.PresentByService
-		if len(o.waiting) > 0 { // scheduling will need all tasks anyway
-			tasks = c.present()
-			present = func(id string) []*api.Task { return ofService(tasks, id) }
-		}
-		for _, id := range slices.Sorted(maps.Keys(todo.services)) {
-			if s := v.Service(id); s != nil {
-				in.Services = append(in.Services, s)
-			}
-			in.Tasks = append(in.Tasks, todo.tasks(v, id, present)...)
-			delete(o.wakes, id)
-			delete(o.rolling, id)
-			delete(o.global, id)
-			delete(o.short, id)
-		}
-	}
-	r := reconcile(in, c)
-	maps.Copy(o.wakes, r.wakes)
-	maps.Copy(o.rolling, r.rolling)
-	maps.Copy(o.global, r.global)
-	maps.Copy(o.short, r.short)
-	steps := r.steps()
-	o.starts = 0
-	if len(o.waiting) == 0 && len(r.starts) == 0 && len(r.ends) == 0 {
-		return steps
-	}
-	if todo.all {
-		tasks = in.Tasks
-	} else if tasks == nil {
-		tasks = c.present()
-	}
-	tasks, made := after(tasks, steps)
-	placed, next := schedule(c, tasks, maps.Keys(o.nodes), now, o.failures)
-	o.starts = next
-	for _, t := range placed {
-		if foundNoNode(t) && o.rolling[t.GetServiceId()] {
-			o.short[t.GetServiceId()] = true
-		}
-		if op := made[t.GetId()]; op != nil {
-			op.GetPut().Object = store.Wrap(t)
-			continue
-		}
-		steps = append(steps, Step{put(t)})
-	}
-	nodeByNode(steps)
-	c.companyFirst(steps, placed)
-	return steps
-}
-
-// ofService returns the tasks that belong to the service. The tasks must be sorted by service ID.
-func ofService(tasks []*api.Task, id string) []*api.Task {
-	compare := func(t *api.Task, id string) int { return strings.Compare(t.GetServiceId(), id) }
-	from, _ := slices.BinarySearchFunc(tasks, id, compare)
-	to, _ := slices.BinarySearchFunc(tasks, id+"\x00", compare)
-	return tasks[from:to]
-}
-
-// after returns the tasks as they will be once the steps are applied. It also returns the
-// operations that create new tasks, by task ID.
-func after(tasks []*api.Task, steps []Step) ([]*api.Task, map[string]*api.Operation) {
-	if len(steps) == 0 {
-		return tasks, nil
-	}
-	changed, made := make(map[string]*api.Task), make(map[string]*api.Operation)
-	out := make([]*api.Task, 0, len(tasks)+len(steps))
-	for _, step := range steps {
-		for _, op := range step {
-			t := op.GetPut().GetObject().GetTask()
-			switch {
-			case t == nil:
-				changed[op.GetDelete().GetId()] = nil
-			case op.GetPut().GetExpect() == 0:
-				made[t.GetId()] = op
-				out = append(out, t)
-			default:
-				changed[t.GetId()] = t
-			}
-		}
-	}
-	for _, t := range tasks {
-		if next, ok := changed[t.GetId()]; ok {
-			t = next
-		}
-		if t != nil {
-			out = append(out, t)
-		}
-	}
-	return out, made
 }
 
 // remember updates o.waiting from the steps that the loop commits, so that the loop's own

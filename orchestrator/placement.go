@@ -15,8 +15,6 @@ type company struct {
 	named []scheduler.Affinity
 	// bars holds the anti-affinities of each service, by service ID.
 	bars map[string][]scheduler.Affinity
-	// is caches the entries of named that match the tasks of a group.
-	is map[groupKey][]scheduler.Affinity
 }
 
 // affinities returns the index of affinities, and builds it on first use. It reads all services,
@@ -25,7 +23,7 @@ func (c *cluster) affinities() *company {
 	if c.company != nil {
 		return c.company
 	}
-	k := &company{bars: make(map[string][]scheduler.Affinity), is: make(map[groupKey][]scheduler.Affinity)}
+	k := &company{bars: make(map[string][]scheduler.Affinity)}
 	known := make(map[scheduler.Affinity]bool)
 	note := func(texts []string) (all []scheduler.Affinity) {
 		for _, text := range texts {
@@ -57,14 +55,17 @@ func (c *cluster) names(t *api.Task) []scheduler.Affinity {
 		return nil
 	}
 	key := groupKey{t.GetServiceId(), t.GetSpecVersion()}
-	is, known := k.is[key]
+	is, known := c.matches[key]
 	if !known {
 		for _, a := range k.named {
 			if a.Names(t.GetServiceName(), c.service(t.GetServiceId()).GetSpec().GetLabels(), t.GetSpec().GetLabels()) {
 				is = append(is, a)
 			}
 		}
-		k.is[key] = is
+		if c.matches == nil {
+			c.matches = make(map[groupKey][]scheduler.Affinity)
+		}
+		c.matches[key] = is
 	}
 	return is
 }

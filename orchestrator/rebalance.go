@@ -1,8 +1,6 @@
 package orchestrator
 
 import (
-	"slices"
-
 	"warden/api"
 	"warden/scheduler"
 )
@@ -49,7 +47,7 @@ func (r *reconciler) rebalance(w *want, used []*slot) {
 	}
 	g.TaskIDs = ids
 	against := r.cluster.failures.count(r.in.Now, map[string]*api.TaskSpec{w.service.GetId(): w.spec}, running)
-	nodes := r.cluster.list(slices.Values(zone), tasks, against, len(g.Ports) > 0, volumes{})
+	nodes := r.cluster.list(zone, tasks, against, len(g.Ports) > 0, volumes{})
 	// Among equally good nodes, prefer a node that already has a task, so that the task stays.
 	for i := range nodes {
 		nodes[i].Favour = has[nodes[i].ID]

@@ -296,8 +296,11 @@ type slot struct {
 	movingSince int64
 }
 
+// service reconciles the slots of a service that are not settled. A rule that acts on a task which
+// runs well, or that compares slots, needs a counterpart in memory_slots.go.
 func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
-	w, replicas := r.want(s), int(s.Wanted())
+	settled := r.cluster.settled[s.GetId()]
+	w, replicas := r.want(s), int(s.Wanted())-settled.size
 	var nodes []string // for a global service, the nodes that still need a task
 	slots := r.cluster.slotsOf(tasks)
 	defer clear(slots) // the next service reuses the buffer
@@ -333,8 +336,9 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	r.noteAbsent(w, slots)
 	free, number := slots, uint64(1) // fill the lowest free slots first
 	for n := len(used) + vacated; n < replicas && w.begins(); n++ {
+		number = settled.skip(number)
 		for len(free) > 0 && (free[0].number < number || free[0].number == number && (free[0].current != nil || free[0].vacated())) {
-			number = free[0].number + 1
+			number = settled.skip(max(number, free[0].number+1))
 			free = free[1:]
 		}
 		t := r.task(w, number)
@@ -499,20 +503,26 @@ const (
 // refresh gives a task the current versions of the secrets and configs that its node replaces in
 // place.
 func (r *reconciler) refresh(w *want, t *api.Task) {
+	if spec := r.refreshed(w, t); spec != t.GetSpec() {
+		t = edit(t)
+		t.Spec = spec
+		r.starts = append(r.starts, Step{put(t)})
+	}
+}
+
+// refreshed returns the spec that refresh gives the task. That is the task's own spec if nothing
+// changes.
+func (r *reconciler) refreshed(w *want, t *api.Task) *api.TaskSpec {
 	if len(t.GetSpec().GetSecrets())+len(t.GetSpec().GetConfigs()) == 0 || t.GetMeta() == nil || t.GetNodeId() == "" || t.GetStatus().GetState().Ended() {
-		return
+		return t.GetSpec()
 	}
 	if n := r.cluster.host(t.GetNodeId()); n != nil && !n.refreshes() {
-		return
+		return t.GetSpec()
 	}
 	if w.stale != t.GetSpec() || w.stale == nil {
 		w.stale, w.fresh = t.GetSpec(), api.Refreshed(r.wanted(w, t.GetSpec()), t.GetSpec())
 	}
-	if w.fresh != t.GetSpec() {
-		t = edit(t)
-		t.Spec = w.fresh
-		r.starts = append(r.starts, Step{put(t)})
-	}
+	return w.fresh
 }
 
 // wanted returns the spec that names the versions of secrets and configs that a task should get.

@@ -32,6 +32,7 @@ type bed struct {
 	absent map[string]api.Absence  // by node ID
 	token  *api.Token
 	pci    *api.Token
+	keys   []store.Key // the records that commands have changed
 }
 
 func newBed(t fataler) *bed { return newBedOf(t, warden.ApplyVersion) }
@@ -52,6 +53,14 @@ func newBedOf(t fataler, version uint32) *bed {
 // apply applies the operations as one command, and fails the test if the command is refused.
 func (b *bed) apply(ops ...*api.Operation) {
 	b.t.Helper()
+	if r := b.try(ops...); r.GetCode() != "" {
+		b.t.Fatalf("apply: %s [%s]", r.GetText(), r.GetCode())
+	}
+}
+
+// try applies the operations as one command, which may be refused.
+func (b *bed) try(ops ...*api.Operation) *api.Result {
+	b.t.Helper()
 	c := storetest.Command(ops...)
 	c.TimeNs = b.now.UnixNano()
 	data, err := proto.Marshal(c)
@@ -59,9 +68,9 @@ func (b *bed) apply(ops ...*api.Operation) {
 		b.t.Fatalf("%v", err)
 	}
 	b.index++
-	if r, _ := b.s.Apply(b.index, data); r.GetCode() != "" {
-		b.t.Fatalf("apply: %s [%s]", r.GetText(), r.GetCode())
-	}
+	r, keys := b.s.Apply(b.index, data)
+	b.keys = append(b.keys, keys...)
+	return r
 }
 
 func (b *bed) node(name string, token *api.Token, change ...func(*api.Node)) *api.Node {

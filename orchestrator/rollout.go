@@ -205,7 +205,7 @@ func (r *reconciler) beside(w *want, used []*slot, n int) int {
 	}
 	g := r.cluster.wanted(w).Group
 	g.TaskIDs = make([]string, waits+n)
-	_, unplaced := scheduler.Place(r.cluster.list(slices.Values(nodes), tasks, nil, len(g.Ports) > 0, volumes{}), []scheduler.Group{g})
+	_, unplaced := scheduler.Place(r.cluster.list(nodes, tasks, nil, len(g.Ports) > 0, volumes{}), []scheduler.Group{g})
 	if len(unplaced) > 0 && unplaced[0].Reason.Class == scheduler.ClassMaxPerNode {
 		return max(0, n-len(unplaced))
 	}

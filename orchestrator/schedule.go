@@ -2,7 +2,6 @@ package orchestrator
 
 import (
 	"cmp"
-	"iter"
 	"math"
 	"slices"
 	"time"
@@ -20,24 +19,28 @@ import (
 // returned placements are consistent with each other. The store checks each one again, because
 // other placements may have been committed in the meantime. Schedule is pure.
 func Schedule(in Input) (steps []Step, next int64) {
-	changed, next := schedule(newCluster(in), in.Tasks, in.nodeIDs, in.Now, nil)
+	c := newCluster(in)
+	changed, next := schedule(c, in.Tasks, c.placer(in.Tasks), in.Now, nil)
 	for _, t := range changed {
 		steps = append(steps, Step{put(t)})
 	}
 	return steps, next
 }
 
-func (in *Input) nodeIDs(yield func(string) bool) {
-	for _, n := range in.Nodes {
-		if !yield(n.GetId()) {
-			return
-		}
+// A placer runs the scheduler on all nodes, with the given failures and volumes.
+type placer func([]scheduler.Group, map[string]standing, volumes) ([]scheduler.Placement, []scheduler.Unplaced)
+
+// placer returns a placer that derives the loads of the nodes from the tasks.
+func (c *cluster) placer(tasks []*api.Task) placer {
+	return func(groups []scheduler.Group, against map[string]standing, volumes volumes) ([]scheduler.Placement, []scheduler.Unplaced) {
+		ports := slices.ContainsFunc(groups, func(g scheduler.Group) bool { return len(g.Ports) > 0 })
+		return scheduler.Place(c.list(c.ids(), tasks, against, ports, volumes), groups)
 	}
 }
 
-// schedule implements Schedule for the given tasks and node IDs. It returns updated copies of the
-// tasks that change. failures may be nil.
-func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, failures failures) (changed []*api.Task, next int64) {
+// schedule implements Schedule for the given tasks, of which it needs only those that
+// memory.involved names. It returns updated copies of the tasks that change. failures may be nil.
+func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures failures) (changed []*api.Task, next int64) {
 	var waits []*api.Task
 	stopping := make(map[place][]*api.Task)
 	for _, t := range tasks {
@@ -73,7 +76,6 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
 	var groups []*group
-	takesPorts := false
 	byID := make(map[string]*api.Task, len(waits))
 	specs := make(map[string]*api.TaskSpec)
 	for _, t := range waits {
@@ -102,13 +104,12 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 		}
 		if len(g.TaskIDs) == 0 {
 			groups = append(groups, g)
-			takesPorts = takesPorts || len(g.Ports) > 0
 			specs[t.GetServiceId()] = t.GetSpec()
 		}
 		g.TaskIDs = append(g.TaskIDs, t.GetId())
 		byID[t.GetId()] = t
 	}
-	placed, unplaced := scheduler.Place(c.list(nodes, tasks, failures.count(now, specs, tasks), takesPorts, volumes), flat(groups))
+	placed, unplaced := run(flat(groups), failures.count(now, specs, tasks), volumes)
 	for _, g := range groups { // reset the groups, because the cluster caches them
 		g.TaskIDs = nil
 	}
@@ -165,9 +166,9 @@ func (c *cluster) appendWaits(changed []*api.Task, t *api.Task, why warden.Reaso
 // list builds the scheduler's view of the nodes, including the resources that their tasks use. The
 // order is arbitrary, because the scheduler sorts the nodes. Occupied host ports are included only
 // if ports is true.
-func (c *cluster) list(ids iter.Seq[string], tasks []*api.Task, against map[string]standing, ports bool, volumes volumes) []scheduler.Node {
-	nodes, at := make([]scheduler.Node, 0, len(c.hosts)), make(map[string]int, len(c.hosts))
-	for id := range ids {
+func (c *cluster) list(ids []string, tasks []*api.Task, against map[string]standing, ports bool, volumes volumes) []scheduler.Node {
+	nodes, at := make([]scheduler.Node, 0, len(ids)), make(map[string]int, len(ids))
+	for _, id := range ids {
 		if h := c.host(id); h != nil {
 			n := h.Node
 			n.Volumes = volumes.on[id]

@@ -133,7 +133,7 @@ func (r *reconciler) successorsFit(w *want, tasks, old []*api.Task) bool {
 
 // wouldPlace returns the waiting tasks that would get a node, by task ID and with NodeId set.
 func (r *reconciler) wouldPlace(tasks []*api.Task) map[string]*api.Task {
-	changed, _ := schedule(r.cluster, tasks, slices.Values(r.cluster.ids()), r.in.Now, nil)
+	changed, _ := schedule(r.cluster, tasks, r.cluster.placer(tasks), r.in.Now, nil)
 	placed := make(map[string]*api.Task)
 	for _, t := range changed {
 		if t.GetNodeId() != "" {
