@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"warden"
-	"warden/store"
+	"warden/store/storetest"
 )
 
 // TestCrowdHearsOfAdditionsLessOften also checks which changes do not wait.
 func TestCrowdHearsOfAdditionsLessOften(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		idle := storetest.New(t).Watch()
+		defer idle.Close()
 		s := newSite(t, 2*crowd)
 		var followers []*Follower
 		for id := range s.nodes {
@@ -37,8 +39,12 @@ func TestCrowdHearsOfAdditionsLessOften(t *testing.T) {
 		s.putNode(2*crowd, "a", warden.ApplyVersion)
 		s.commit()
 		check("one more task, and a new node", 1)
-		time.Sleep(crowdInterval(len(followers)))
-		s.feed.take(store.Changes{})
+		began := time.Now()
+		changes, err := s.feed.await(t.Context(), idle)
+		if want := crowdInterval(len(followers)); err != nil || time.Since(began) != want {
+			t.Errorf("await() = %v after %v, want nil after %v", err, time.Since(began), want)
+		}
+		s.feed.take(changes)
 		check("after the interval", len(followers)-1)
 		s.scale(1)
 		s.commit()

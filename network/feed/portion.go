@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"crypto/subtle"
 	"slices"
 
@@ -13,14 +14,23 @@ import (
 // portion holds the tasks of one split service that a node hears of.
 type portion struct{ group, own *list }
 
-func (p portion) tasks() []*backend { return union(p.own.get(), p.group.get()) }
+// compare calls f for each task that differs between two portions of the node. An argument of f is
+// nil if that portion lacks the task.
+func (fo *Follower) compare(old, next portion, f func(old, next *backend)) {
+	old.own.compare(next.own, f)
+	old.group.compare(next.group, func(a, b *backend) {
+		if cmp.Or(a, b).node != fo.nodeID { // The node's own list has its tasks, and is never older.
+			f(a, b)
+		}
+	})
+}
 
 // portionOf returns the node's present portion. The caller holds Feed.mu, as for all of this file.
 func (fo *Follower) portionOf(s *split) portion {
 	if n := fo.f.world.nodes[fo.nodeID]; n.takesSubsets {
 		return portion{s.groups[n.group(len(s.groups))], s.own[fo.nodeID]}
 	}
-	return portion{group: s.all}
+	return portion{s.all, s.own[fo.nodeID]}
 }
 
 // assumePortions assumes that the node has its present portions, and takes them out of the
@@ -32,9 +42,7 @@ func (fo *Follower) assumePortions(s *scope, c claim) claim {
 	rest := claim{index: c.index, sum: slices.Clone(c.sum)}
 	for split := range s.splits {
 		fo.portions[split] = fo.portionOf(split)
-		for _, b := range fo.portions[split].tasks() {
-			subtle.XORBytes(rest.sum, rest.sum, b.sum[:])
-		}
+		fo.compare(portion{}, fo.portions[split], func(_, b *backend) { subtle.XORBytes(rest.sum, rest.sum, b.sum[:]) })
 	}
 	return rest
 }
@@ -62,22 +70,22 @@ func (fo *Follower) withPortions(s *scope, p place, complete uint64) pieces {
 		clear(fo.portions)
 	}
 	var removed, added [][]byte
-	compare := func(old, next *backend) {
+	note := func(old, next *backend) {
 		if next == nil {
-			removed = append(removed, entryField(name{aTask, old.entry.TaskId}, nil))
-		} else if old == nil || !old.same(next) {
+			removed = append(removed, old.removal)
+		} else {
 			added = append(added, next.field)
 		}
 	}
 	for split, has := range fo.portions {
 		if !s.splits[split] {
-			zip(has.tasks(), nil, compare)
+			fo.compare(has, portion{}, note)
 			delete(fo.portions, split)
 		}
 	}
 	for split := range s.splits {
 		if has, next := fo.portions[split], fo.portionOf(split); has != next {
-			zip(has.tasks(), next.tasks(), compare)
+			fo.compare(has, next, note)
 			fo.portions[split] = next
 		}
 	}

@@ -2,7 +2,6 @@ package feed
 
 import (
 	"maps"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -32,49 +31,6 @@ type split struct {
 	all    *list
 	groups []*list
 	added  []*backend // since that call
-}
-
-// list is an ordered list of tasks. It is immutable, so that comparing two pointers is enough to
-// find that nothing has changed.
-type list struct {
-	tasks   []*backend
-	changes int // how many tasks have changed in this list and in those that it has replaced
-}
-
-func (l *list) get() []*backend {
-	if l == nil {
-		return nil
-	}
-	return l.tasks
-}
-
-// with returns l if it has exactly these tasks, and otherwise its successor.
-func (l *list) with(tasks []*backend) *list {
-	changes := 0
-	zip(l.get(), tasks, func(old, next *backend) {
-		if old == nil || next == nil || !old.same(next) {
-			changes++
-		}
-	})
-	if l == nil {
-		l = &list{}
-	}
-	if changes == 0 {
-		return l
-	}
-	return &list{slices.Clone(tasks), l.changes + changes}
-}
-
-// updated returns a successor of l with the added tasks, and without outdated ones.
-func (l *list) updated(added []*backend) *list {
-	isOutdated := func(b *backend) bool { return b.outdated }
-	added = slices.DeleteFunc(added, isOutdated)
-	slices.SortFunc(added, (*backend).compare)
-	next := &list{slices.DeleteFunc(union(added, l.get()), isOutdated), len(added)}
-	if l != nil {
-		next.changes += l.changes
-	}
-	return next
 }
 
 // size returns the number of tasks that decides the number of subsets. It prefers the number of

@@ -1,15 +1,11 @@
 package feed
 
 import (
-	"cmp"
 	"math/bits"
 	"slices"
 	"sort"
-	"strings"
 
-	"warden"
 	"warden/api"
-	"warden/network"
 )
 
 // The published ports of a large service lead each node to a subset of the tasks. This file chooses
@@ -67,68 +63,6 @@ func (c *census) groupsFor(size int) int {
 	return groups
 }
 
-// backend is one version of a task with published ports.
-type backend struct {
-	key      uint32
-	outdated bool // the task has a newer version, or has ended
-	// These fields spare passes over all tasks from reading each entry.
-	ready     bool
-	hasClosed bool // see closed
-	hasRun    bool // false for a task that cannot have had a connection yet
-
-	node  string
-	entry *api.TaskEndpoint
-	// encode sets the fields below.
-	field []byte
-	sum   network.Sum
-}
-
-func (b *backend) encode() *backend {
-	if b.field == nil {
-		b.field = entryField(name{aTask, b.entry.TaskId}, b.entry)
-		b.sum.Toggle(b.entry)
-	}
-	return b
-}
-
-// compare defines the order of all lists of backends.
-func (b *backend) compare(o *backend) int {
-	if b == o {
-		return 0
-	}
-	if b.key != o.key {
-		return cmp.Compare(b.key, o.key)
-	}
-	return strings.Compare(b.entry.TaskId, o.entry.TaskId)
-}
-
-func (b *backend) same(o *backend) bool { return b == o || b.sum == o.sum }
-
-// zip walks two ordered lists. It calls f once for each task, with nil for a list that lacks it.
-func zip(a, b []*backend, f func(inA, inB *backend)) {
-	for len(a)+len(b) > 0 {
-		order := cmp.Compare(len(b), len(a))
-		if len(a) > 0 && len(b) > 0 {
-			order = a[0].compare(b[0])
-		}
-		var inA, inB *backend
-		if order <= 0 {
-			inA, a = a[0], a[1:]
-		}
-		if order >= 0 {
-			inB, b = b[0], b[1:]
-		}
-		f(inA, inB)
-	}
-}
-
-// union merges two ordered lists into a new one. For a task in both, it takes the version in a.
-func union(a, b []*backend) []*backend {
-	all := make([]*backend, 0, len(a)+len(b))
-	zip(a, b, func(inA, inB *backend) { all = append(all, cmp.Or(inA, inB)) })
-	return all
-}
-
 // border returns the index of the first task that belongs to group g or to a later group.
 func border(tasks []*backend, g, groups int) int {
 	return sort.Search(len(tasks), func(i int) bool { return groupOf(tasks[i].key, groups) >= g })
@@ -179,86 +113,4 @@ func (c *census) subsets(tasks []*backend, ports []*api.PortConfig, groups int) 
 		}
 	}
 	return all
-}
-
-// target is the port of a task to which a published port leads.
-type target struct {
-	protocol api.Protocol
-	port     uint32
-}
-
-// targetsOf returns the targets of the ports that every node answers on.
-func targetsOf(ports []*api.PortConfig) (all []target) {
-	for _, p := range ports {
-		if p.GetMode() != api.PublishMode_PUBLISH_HOST {
-			all = append(all, target{p.GetProtocol(), p.GetTarget()})
-		}
-	}
-	return all
-}
-
-// closed returns the ports on which a ready task gets no connections.
-func (b *backend) closed() []*api.HostPort {
-	if !b.hasClosed {
-		return nil
-	}
-	return b.entry.Silent
-}
-
-func (t target) isClosedIn(b *backend) bool {
-	return slices.ContainsFunc(b.closed(), func(p *api.HostPort) bool { return t == target{p.GetProtocol(), p.GetPort()} })
-}
-
-// divideByPort corrects the parts for the ports that only some tasks have open, such as the port of
-// an elected leader. The tasks with such a port are divided on their own. A group gets the tasks of
-// all divisions, and spares each task at the ports for which the task was not chosen.
-func (c *census) divideByPort(parts [][]*backend, ready []*backend, targets []target) {
-	closed := map[target]int{}
-	for _, b := range ready {
-		for _, p := range b.closed() {
-			closed[target{p.GetProtocol(), p.GetPort()}]++
-		}
-	}
-	divisions := map[target][][]*backend{}
-	for _, t := range targets {
-		if closed[t] > 0 && len(divisions) < warden.FewPortsMax {
-			if open := slices.DeleteFunc(slices.Clone(ready), t.isClosedIn); len(open) > 0 {
-				divisions[t] = c.divide(open, len(parts))
-			}
-		}
-	}
-	if len(divisions) == 0 {
-		return
-	}
-	for g, usual := range parts {
-		for _, division := range divisions {
-			parts[g] = union(parts[g], division[g])
-		}
-		chosen := make([][]*backend, len(targets))
-		for i, t := range targets {
-			if chosen[i] = usual; divisions[t] != nil {
-				chosen[i] = divisions[t][g]
-			}
-		}
-		for i, b := range parts[g] {
-			parts[g][i] = b.spared(targets, chosen)
-		}
-	}
-}
-
-// spared returns a version of b that is spared at each target whose chosen tasks do not include b.
-func (b *backend) spared(targets []target, chosen [][]*backend) *backend {
-	var ports []*api.HostPort
-	for i, t := range targets {
-		// A part is a run of consecutive tasks, and is never empty.
-		if part := chosen[i]; (b.compare(part[0]) < 0 || b.compare(part[len(part)-1]) > 0) && !t.isClosedIn(b) {
-			ports = append(ports, &api.HostPort{Protocol: t.protocol, Port: t.port})
-		}
-	}
-	if ports == nil {
-		return b
-	}
-	other := &backend{key: b.key, node: b.node, entry: api.Shallow(b.entry)}
-	other.entry.Spared = ports
-	return other.encode()
 }

@@ -151,7 +151,8 @@ func (s *site) heardBy(id string) (tasks []*api.TaskEndpoint) {
 	if r.split == nil {
 		heard = slices.Collect(maps.Values(r.tasks))
 	} else {
-		heard = (&Follower{f: s.feed, nodeID: id}).portionOf(r.split).tasks()
+		fo := &Follower{f: s.feed, nodeID: id}
+		fo.compare(portion{}, fo.portionOf(r.split), func(_, b *backend) { heard = append(heard, b) })
 	}
 	for _, b := range heard {
 		tasks = append(tasks, b.entry)
@@ -319,5 +320,18 @@ func TestSubsetsEndWithTheirService(t *testing.T) {
 	s.commit()
 	if n.catchUp(); len(n.Ports().Tasks)+len(n.Ports().Services) > 0 {
 		t.Errorf("the node still hears of %d tasks and %d services", len(n.Ports().Tasks), len(n.Ports().Services))
+	}
+}
+
+func TestSubsetsWaitForAllManagers(t *testing.T) {
+	s := newSite(t, 100)
+	s.scale(1000)
+	for _, version := range []uint32{warden.SubsetsVersion - 1, warden.SubsetsVersion} {
+		s.cluster.ApplyVersion = version
+		s.note(api.Kind_KIND_CLUSTER, s.cluster.Id)
+		s.commit()
+		if got := len(s.heardBy("n1")); (got < len(s.tasks)) != (version == warden.SubsetsVersion) {
+			t.Errorf("at apply version %d, a node hears of %d of %d tasks", version, got, len(s.tasks))
+		}
 	}
 }
