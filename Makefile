@@ -266,7 +266,7 @@ peers: bin/peers ## the same workloads on Warden and SwarmKit
 # saves the table as bin/scale.md.
 NODES ?= 9000
 scale: bin/peers ## a cluster of NODES nodes
-	@cd test/bench/peers && ../../../bin/peers -scale $(NODES) -runs 1 -timeout 6m -md ../../../bin/scale.md $(PEERS)
+	@cd test/bench/peers && ../../../bin/peers -scale $(NODES) -runs 1 -timeout 15m -md ../../../bin/scale.md $(PEERS)
 .PHONY: scale
 
 bin/peers: FORCE

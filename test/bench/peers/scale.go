@@ -20,10 +20,10 @@ import (
 //   - A node is removed, until its tasks have started on other nodes.
 //   - The root is replaced, until the old root is distrusted and all nodes are ready. This step
 //     fails if a task is replaced.
-//   - With networks or ports, 1,000 nodes fall silent, but at most a sixth. A new service gives all
+//   - In a connected fleet, 1,000 nodes fall silent, but at most a sixth. A new service gives all
 //     nodes a large update. Then a node is removed, until all others have acknowledged that.
 //
-// With networks or ports, the join and the start of the tasks each wait until all nodes have their
+// In a connected fleet, the join and the start of the tasks each wait until all nodes have their
 // network state.
 //
 // Each manager is a daemon in a process of its own. A fourth process holds all nodes, which make at
@@ -35,12 +35,12 @@ import (
 type fleet struct {
 	nodes     int
 	namesakes bool // all nodes report the same host name
-	// If one of these is set, there are connectedServices services. Otherwise there is one.
-	networks bool // each service has a network of its own
-	publish  bool // each service publishes a port on every node
+	// connected gives the nodes a network process, and spreads the tasks over connectedServices
+	// services whose tasks have addresses. Otherwise there is one service.
+	connected bool
+	networks  bool // each service has a network of its own
+	publish   bool // each service publishes a port on every node
 }
-
-func (f fleet) connected() bool { return f.networks || f.publish }
 
 const (
 	tasksPerNode      = 10
@@ -94,20 +94,21 @@ var fleetRows = []row{
 // scaleWorks returns the measurements of `make scale`. The large fleets have the given number of
 // nodes, those with networks two thirds as many, and the small fleet a tenth.
 func scaleWorks(s sizes, nodes int) []work {
-	small, connected := max(2, nodes/10), max(3, nodes*2/3)
+	small, fewer := max(2, nodes/10), max(3, nodes*2/3)
 	return []work{
 		fleet{nodes: small}.work(s, "small", ""),
 		fleet{nodes: nodes}.work(s, "large", ""),
 		fleet{nodes: nodes, namesakes: true}.work(s, "namesakes", " of one name"),
-		fleet{nodes: nodes, publish: true}.work(s, "ports-alone", ", 10 published ports"),
-		fleet{nodes: connected, networks: true}.work(s, "networks", ", 10 networks"),
-		fleet{nodes: connected, networks: true, publish: true}.work(s, "ports", ", 10 networks and ports"),
+		fleet{nodes: nodes, connected: true}.work(s, "no-ports", ", 10 services"),
+		fleet{nodes: nodes, connected: true, publish: true}.work(s, "ports-alone", ", 10 published ports"),
+		fleet{nodes: fewer, connected: true, networks: true}.work(s, "networks", ", 10 networks"),
+		fleet{nodes: fewer, connected: true, networks: true, publish: true}.work(s, "ports", ", 10 networks and ports"),
 	}
 }
 
 func (f fleet) work(s sizes, name, kind string) work {
 	w := work{name: name, long: true, by: []string{first}, rows: slices.Clone(fleetRows)}
-	if !f.connected() {
+	if !f.connected {
 		w.rows = w.rows[:rowPeers]
 	}
 	for i := range w.rows {
@@ -179,7 +180,7 @@ func (r *fleetRun) run(ctx context.Context) error {
 }
 
 func (r *fleetRun) join(ctx context.Context) error {
-	args := JoinArgs{Nodes: r.nodes, Clients: 128, Open: true, Namesakes: r.namesakes, Networks: r.connected()}
+	args := JoinArgs{Nodes: r.nodes, Clients: 128, Open: true, Namesakes: r.namesakes, Networks: r.connected}
 	for _, m := range r.c.managers {
 		args.Addresses = append(args.Addresses, m.cfg.Listen)
 	}
@@ -187,7 +188,7 @@ func (r *fleetRun) join(ctx context.Context) error {
 	if _, err := r.c.joinWith(ctx, args); err != nil {
 		return err
 	}
-	if err := r.timeReady(ctx, rowJoin, start); err != nil || !r.connected() {
+	if err := r.timeReady(ctx, rowJoin, start); err != nil || !r.connected {
 		return err
 	}
 	done, _, err := r.awaitState(ctx, Wanted{Peers: r.nodes})
@@ -228,10 +229,10 @@ func (r *fleetRun) start(ctx context.Context) (err error) {
 	tasks, nodesPID := r.nodes*tasksPerNode, r.c.nodes.cmd.Process.Pid
 	start, managers, nodes := time.Now(), r.managersCPU(), processCPU(nodesPID)
 	var id string
-	if !r.connected() {
+	if !r.connected {
 		id, err = r.leader.op.create(ctx, "fleet", tasks, "")
 	}
-	for i := 0; r.connected() && i < connectedServices && err == nil; i++ {
+	for i := 0; r.connected && i < connectedServices && err == nil; i++ {
 		err = r.leader.op.(wardenOp).createConnected(ctx, i, tasks/connectedServices, r.networks, r.publish)
 	}
 	if err != nil {
@@ -252,7 +253,7 @@ func (r *fleetRun) start(ctx context.Context) (err error) {
 		memory += resident
 	}
 	r.add(rowMemory, memory/(1<<20))
-	if !r.connected() {
+	if !r.connected {
 		return nil
 	}
 	done, kB, err := r.awaitState(ctx, r.wanted())
@@ -356,7 +357,7 @@ func (r *fleetRun) countReplaced(ctx context.Context) error {
 		return err
 	}
 	r.add(rowReplaced, float64(n.Starts-r.nodes*tasksPerNode))
-	if !r.connected() {
+	if !r.connected {
 		return nil
 	}
 	_, kB, err := r.awaitState(ctx, r.wanted())

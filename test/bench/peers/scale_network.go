@@ -107,7 +107,7 @@ func (n *wardenNetwork) compare(zone string, want Wanted) error {
 
 // evictBesideSilence measures a removal that meets silent nodes and a large update.
 func (r *fleetRun) evictBesideSilence(ctx context.Context) error {
-	if !r.connected() {
+	if !r.connected {
 		return nil
 	}
 	var victim Victim
