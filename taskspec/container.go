@@ -3,7 +3,6 @@ package taskspec
 import (
 	"net/netip"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -251,7 +250,7 @@ func checkContainer(c Container, network string) error {
 	return nil
 }
 
-var sysctlPattern = regexp.MustCompile(`^[a-z0-9_]+([./-][A-Za-z0-9_-]+)+$`)
+var sysctlPattern = lazyPattern(`^[a-z0-9_]+([./-][A-Za-z0-9_-]+)+$`)
 
 // ownSysctls lists the sysctls that the kernel keeps per namespace. An entry that ends in a dot is
 // a prefix.
@@ -260,7 +259,7 @@ var ownSysctls = []string{"kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "ke
 
 // checkSysctl refuses a sysctl that would affect the node.
 func checkSysctl(name, network string) error {
-	isOwn := sysctlPattern.MatchString(name) && slices.ContainsFunc(ownSysctls, func(own string) bool {
+	isOwn := sysctlPattern().MatchString(name) && slices.ContainsFunc(ownSysctls, func(own string) bool {
 		return name == own || strings.HasSuffix(own, ".") && strings.HasPrefix(name, own)
 	})
 	switch {
@@ -280,24 +279,24 @@ func UlimitNumber(name string) int { return slices.Index(ulimits, name) }
 
 // userPattern matches NAME or UID, optionally followed by :GROUP or :GID. Names follow the rules of
 // /etc/passwd and /etc/group.
-var userPattern = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?(:[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?)?$`)
+var userPattern = lazyPattern(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?(:[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?)?$`)
 
-var groupPattern = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?$`)
+var groupPattern = lazyPattern(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?$`)
 
 // hostPattern matches a host name. It allows underscores, which DNS forbids in host names but
 // people use.
-var hostPattern = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
+var hostPattern = lazyPattern(`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
 
 const hostnameMax = 63 // the kernel has 64 bytes
 
 // checkAskedContainer refuses container settings that must be an operator's mistake.
 func checkAskedContainer(c Container, image, network string) error {
 	switch {
-	case c.User != "" && !userPattern.MatchString(c.User):
+	case c.User != "" && !userPattern().MatchString(c.User):
 		return warden.Hint(invalid("%q is not a user", warden.Clip(c.User)), "write NAME or UID, or with a group: NAME:GROUP")
 	case c.HighestID() > idMax:
 		return invalid("the uid or gid %d is too large; the highest is %d", c.HighestID(), idMax)
-	case c.Hostname != "" && (len(c.Hostname) > hostnameMax || !hostPattern.MatchString(c.Hostname)):
+	case c.Hostname != "" && (len(c.Hostname) > hostnameMax || !hostPattern().MatchString(c.Hostname)):
 		return warden.Hint(invalid("%q is not a hostname", warden.Clip(c.Hostname)), "use up to 63 letters, digits, '-' and '.'")
 	case c.Init != "" && c.Init != InitAlways && c.Init != InitNever:
 		return invalid("the choice of process 1 is neither always nor never")
@@ -317,7 +316,7 @@ func checkAskedContainer(c Container, image, network string) error {
 		return warden.Hint(invalid("programs of the node never have the capability %s: it belongs to the node", c.EngineCapability(network)), "run an image on a node with a Docker Engine")
 	}
 	for _, g := range c.Groups {
-		if !groupPattern.MatchString(g) {
+		if !groupPattern().MatchString(g) {
 			return invalid("%q is not a group", warden.Clip(g))
 		}
 	}
@@ -342,7 +341,7 @@ func checkAskedContainer(c Container, image, network string) error {
 		}
 	}
 	for _, h := range c.Hosts {
-		if _, err := netip.ParseAddr(h.Address); err != nil && h.Address != HostGateway || !hostPattern.MatchString(h.Name) {
+		if _, err := netip.ParseAddr(h.Address); err != nil && h.Address != HostGateway || !hostPattern().MatchString(h.Name) {
 			return warden.Hint(invalid("the host entry %q is not a name with an IP address", warden.Clip(h.Name+":"+h.Address)), "write NAME:ADDRESS, or NAME:"+HostGateway+" for the node of the task")
 		}
 	}

@@ -111,7 +111,7 @@ func (f Facts) Hostname(text string) (string, error) {
 	case err != nil || name == text:
 	case len(name) > hostnameMax:
 		return "", warden.Hint(invalid("%s gets %d characters; the limit is %d", what, len(name), hostnameMax), fmt.Sprintf("use fewer placeholders; an ID has %d characters", warden.IDLength))
-	case !hostPattern.MatchString(name):
+	case !hostPattern().MatchString(name):
 		return "", warden.Hint(invalid("%s becomes %q, which is not a hostname", what, warden.Clip(name)), "a hostname has only letters, digits, '-' and '.'")
 	}
 	return name, err

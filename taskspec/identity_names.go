@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -22,12 +21,12 @@ const (
 
 var (
 	// dnsLabel allows '_', because the names of a stack's services have one.
-	dnsLabel = regexp.MustCompile(`^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
+	dnsLabel = lazyPattern(`^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
 	// endsInNumber matches what resolvers read as an IPv4 address, such as 127.1 or 0x7f000001.
-	endsInNumber = regexp.MustCompile(`(^|\.)([0-9]+|0x[0-9a-f]+)$`)
+	endsInNumber = lazyPattern(`(^|\.)([0-9]+|0x[0-9a-f]+)$`)
 	// loopbackName matches the names of RFC 6761, section 6.3, and those that the file /etc/hosts
 	// of common systems gives to the loopback address.
-	loopbackName = regexp.MustCompile(`(^|\.)localhost$|^(localhost[46]?(\.localdomain[46]?)?|ipv?6-(localhost|loopback))$`)
+	loopbackName = lazyPattern(`(^|\.)localhost$|^(localhost[46]?(\.localdomain[46]?)?|ipv?6-(localhost|loopback))$`)
 )
 
 // CheckIdentityName refuses a service name that must not become the DNS name of a certificate.
@@ -38,11 +37,11 @@ func CheckIdentityName(serviceName string) error {
 	case strings.Contains(name, "."):
 		return warden.Hint(invalid("service %q cannot have an identity: its name has a dot, so its certificate could pass for a host outside the cluster", warden.Clip(serviceName)),
 			"choose a name without a dot. --identity-dns adds the DNS names that the zone allows")
-	case loopbackName.MatchString(name):
+	case loopbackName().MatchString(name):
 		why = "its certificate would pass for the loopback address of every host"
-	case endsInNumber.MatchString(name):
+	case endsInNumber().MatchString(name):
 		why = "clients read a number as an IP address"
-	case !dnsLabel.MatchString(name):
+	case !dnsLabel().MatchString(name):
 		why = "its name is not a DNS name"
 	default:
 		return nil
@@ -82,15 +81,15 @@ func CheckIdentityDNS(name string) error {
 	switch {
 	case strings.Contains(name, "*"):
 		return refuse("the name has a wildcard", example)
-	case notAddress == nil || endsInNumber.MatchString(name):
+	case notAddress == nil || endsInNumber().MatchString(name):
 		return refuse("clients read the name as an IP address", example)
-	case loopbackName.MatchString(name):
+	case loopbackName().MatchString(name):
 		return refuse("the name stands for the loopback address of every host", example)
 	case len(name) > dnsNameMax:
 		return refuse(fmt.Sprintf("the name has %d bytes; the limit is %d", len(name), dnsNameMax), example)
 	}
 	for label := range strings.SplitSeq(name, ".") {
-		if !dnsLabel.MatchString(label) {
+		if !dnsLabel().MatchString(label) {
 			return refuse("each part needs 1 to 63 characters of a-z, 0-9, '-' and '_', with a letter or a digit at both ends",
 				example+"; write an international name in its xn-- form")
 		}

@@ -1,7 +1,6 @@
 package taskspec
 
 import (
-	"regexp"
 	"strings"
 
 	"warden"
@@ -33,27 +32,27 @@ type imageName struct {
 }
 
 var (
-	digestPattern   = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
-	registryPattern = regexp.MustCompile(`^([a-z0-9]([a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:.]+\])(:[0-9]{1,5})?$`)
-	pathPattern     = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
-	tagPattern      = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
-	imageIDPattern  = regexp.MustCompile(`^([0-9a-f]+|sha256:.*)$`)
+	digestPattern   = lazyPattern(`^sha256:[0-9a-f]{64}$`)
+	registryPattern = lazyPattern(`^([a-z0-9]([a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:.]+\])(:[0-9]{1,5})?$`)
+	pathPattern     = lazyPattern(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
+	tagPattern      = lazyPattern(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
+	imageIDPattern  = lazyPattern(`^([0-9a-f]+|sha256:.*)$`)
 )
 
 // nameImage returns the canonical form of a reference.
 func nameImage(ref string) (n imageName) {
 	rest, digest, pinned := cutLast(ref, "@")
 	if pinned {
-		if !digestPattern.MatchString(digest) {
+		if !digestPattern().MatchString(digest) {
 			return imageName{}
 		}
 		n.digest = digest
 	}
-	if !pinned && imageIDPattern.MatchString(rest) {
+	if !pinned && imageIDPattern().MatchString(rest) {
 		return n
 	}
 	if i := strings.LastIndexByte(rest, ':'); i > strings.LastIndexByte(rest, '/') {
-		if !tagPattern.MatchString(rest[i+1:]) {
+		if !tagPattern().MatchString(rest[i+1:]) {
 			return n
 		}
 		rest = rest[:i]
@@ -72,7 +71,7 @@ func IsFile(image string) bool {
 // IsPinned reports whether an image needs no digest lookup, because it has a digest or is a program
 // of the host.
 func IsPinned(image string) bool {
-	return image == warden.HostImage || digestPattern.MatchString(image) || nameImage(image).digest != ""
+	return image == warden.HostImage || digestPattern().MatchString(image) || nameImage(image).digest != ""
 }
 
 // repository returns the canonical form of an untagged repository, or "" if s names none. If
@@ -88,7 +87,7 @@ func repository(s string, official bool) string {
 	}
 	first, _, _ := strings.Cut(path, "/")
 	switch {
-	case !registryPattern.MatchString(registry) || !pathPattern.MatchString(path):
+	case !registryPattern().MatchString(registry) || !pathPattern().MatchString(path):
 		return ""
 	case first == "localhost" && registry == defaultRegistry && (first != path || !official):
 		// Ambiguous: Docker reads this as the local host, and other tools as a user of the default
@@ -117,12 +116,12 @@ func ImagePattern(s string) (string, error) {
 	if len(s) > imageMax {
 		return bad("a pattern of images has %d bytes; the limit is %d", len(s), imageMax)
 	}
-	if s == AnyImage || s == warden.HostImage || digestPattern.MatchString(s) {
+	if s == AnyImage || s == warden.HostImage || digestPattern().MatchString(s) {
 		return s, nil
 	}
 	if folder, ok := strings.CutSuffix(s, below); ok {
 		// The pattern covers a whole registry.
-		if strings.ContainsAny(folder, ".:") && !strings.Contains(folder, "/") && registryPattern.MatchString(folder) {
+		if strings.ContainsAny(folder, ".:") && !strings.Contains(folder, "/") && registryPattern().MatchString(folder) {
 			if folder == "index.docker.io" {
 				folder = defaultRegistry
 			}
@@ -138,7 +137,7 @@ func ImagePattern(s string) (string, error) {
 		return bad("%q has a tag, and a tag can be moved to another image", warden.Clip(s))
 	}
 	r := repository(name, true)
-	if r == "" || pinned && !digestPattern.MatchString(digest) {
+	if r == "" || pinned && !digestPattern().MatchString(digest) {
 		return bad("%q is not a pattern of images", warden.Clip(s))
 	}
 	if pinned {
@@ -156,7 +155,7 @@ func (n imageName) allowedBy(pattern string) bool {
 	switch {
 	case pinned:
 		return n.repository == name && n.digest == digest
-	case digestPattern.MatchString(pattern):
+	case digestPattern().MatchString(pattern):
 		return n.digest == pattern
 	}
 	return n.repository != "" && n.repository == name

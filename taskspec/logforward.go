@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,10 +50,10 @@ func ParseLogDestination(text string) (string, error) {
 		return refuse("has no port from 1 to 65535")
 	}
 	host := DNSName(u.Hostname())
-	notLabel := func(label string) bool { return !dnsLabel.MatchString(label) }
+	notLabel := func(label string) bool { return !dnsLabel().MatchString(label) }
 	if ip, err := netip.ParseAddr(host); err == nil && ip.Zone() == "" {
 		host = ip.String()
-	} else if len(host) > dnsNameMax || endsInNumber.MatchString(host) || slices.ContainsFunc(strings.Split(host, "."), notLabel) {
+	} else if len(host) > dnsNameMax || endsInNumber().MatchString(host) || slices.ContainsFunc(strings.Split(host, "."), notLabel) {
 		return refuse("has neither a host name nor an IP address")
 	}
 	return u.Scheme + "://" + net.JoinHostPort(host, strconv.FormatUint(port, 10)), nil
@@ -93,12 +92,12 @@ func ParseLogFacility(text string) (int, error) {
 	return 0, warden.Hint(invalid("the syslog facility is unknown"), "write a name such as daemon or local0, or a number from 0 to 23")
 }
 
-var logPlaceholder = regexp.MustCompile(`\{\{ *\.(ID|FullID|Name|ImageName|DaemonName) *\}\}`)
+var logPlaceholder = lazyPattern(`\{\{ *\.(ID|FullID|Name|ImageName|DaemonName) *\}\}`)
 
 // CheckLogTag refuses a tag that cannot be the APP-NAME of a syslog record. Errors: CodeInvalid,
 // CodeTooLarge.
 func CheckLogTag(tag string) error {
-	switch rest := logPlaceholder.ReplaceAllString(tag, ""); {
+	switch rest := logPlaceholder().ReplaceAllString(tag, ""); {
 	case len(tag) > logTagMax:
 		return tooLarge("the tag of logs has %d bytes; the limit is %d", len(tag), logTagMax)
 	case strings.Contains(rest, "{{"):
@@ -115,5 +114,5 @@ func CheckLogTag(tag string) error {
 func ExpandLogTag(tag, id, name, image string) string {
 	image, _, _ = strings.Cut(image, "@")
 	values := map[string]string{"ID": id[:min(len(id), 12)], "FullID": id, "Name": name, "ImageName": image, "DaemonName": "warden"}
-	return logPlaceholder.ReplaceAllStringFunc(tag, func(found string) string { return values[strings.Trim(found, "{. }")] })
+	return logPlaceholder().ReplaceAllStringFunc(tag, func(found string) string { return values[strings.Trim(found, "{. }")] })
 }

@@ -1,7 +1,6 @@
 package taskspec
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
@@ -91,7 +90,7 @@ func CheckEndpoint(e Endpoint) error {
 }
 
 // aliasPattern matches a DNS name.
-var aliasPattern = regexp.MustCompile(`^\w([\w-]*\w)?(\.\w([\w-]*\w)?)*$`)
+var aliasPattern = lazyPattern(`^\w([\w-]*\w)?(\.\w([\w-]*\w)?)*$`)
 
 // TasksPrefix begins the name that gives the addresses of a service's tasks.
 const TasksPrefix = "tasks."
@@ -120,7 +119,7 @@ func checkNetworks(s Spec) error {
 		for j, alias := range a.Aliases {
 			lower := strings.ToLower(alias)
 			switch {
-			case len(alias) > warden.HostnameMax || !aliasPattern.MatchString(alias) || !capitals && alias != lower:
+			case len(alias) > warden.HostnameMax || !aliasPattern().MatchString(alias) || !capitals && alias != lower:
 				return warden.Hint(invalid("the alias %q is not a valid name", warden.Clip(alias)), "use "+letters+", 0-9, '_' and '-', in parts that are separated by dots")
 			case strings.HasPrefix(lower, TasksPrefix):
 				return invalid("the alias %q begins with %q, which is reserved for the addresses of tasks", warden.Clip(alias), TasksPrefix)

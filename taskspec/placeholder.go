@@ -3,7 +3,6 @@ package taskspec
 import (
 	"bytes"
 	"iter"
-	"regexp"
 	"strconv"
 	"strings"
 )
@@ -220,13 +219,13 @@ func HasPlaceholder(text string) bool {
 	return false
 }
 
-var nearPlaceholder = regexp.MustCompile(`(?i)\{\{[^{}]*\.(Node|Task|Service)\.`)
+var nearPlaceholder = lazyPattern(`(?i)\{\{[^{}]*\.(Node|Task|Service)\.`)
 
 // HasNearPlaceholder reports whether such a setting has braces that name the node, the task or the
 // service, but are not a placeholder. They are probably a mistake. Pure.
 func HasNearPlaceholder(text string) bool {
 	for p := range pieces([]byte(text), false) {
-		if p.name == "" && nearPlaceholder.Match(p.text) {
+		if p.name == "" && nearPlaceholder().Match(p.text) {
 			return true
 		}
 	}

@@ -69,7 +69,7 @@ func CheckGeneric(all map[string]int64) error {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(all)) {
 		switch n := all[kind]; {
-		case !filePattern.MatchString(kind):
+		case !filePattern().MatchString(kind):
 			return warden.Hint(invalid("%q is not a kind of generic resources", warden.Clip(kind)), "use up to 128 characters of A-Z, a-z, 0-9, '.', '_', '-'")
 		case n < 1 || n > warden.GenericMax:
 			return invalid("%d generic resources of the kind %s; it must be from 1 to %d", n, kind, int64(warden.GenericMax))

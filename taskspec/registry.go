@@ -35,7 +35,7 @@ func RegistryHost(s string) (string, error) {
 	case "", "index.docker.io", "registry-1.docker.io", "hub.docker.com":
 		host = defaultRegistry
 	}
-	if len(host) > registryMax || !registryPattern.MatchString(host) || !strings.ContainsAny(host, ".:") {
+	if len(host) > registryMax || !registryPattern().MatchString(host) || !strings.ContainsAny(host, ".:") {
 		return "", warden.Hint(invalid("%q is not a registry", warden.Clip(s)), "write its host name as in the names of its images: registry.example or registry.example:5000")
 	}
 	return host, nil

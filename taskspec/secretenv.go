@@ -2,7 +2,6 @@ package taskspec
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,7 +10,7 @@ import (
 
 // secretEnvName matches the name of a variable that gets a secret. Such a name needs no quotes in a
 // shell, or in the value of --secret.
-var secretEnvName = regexp.MustCompile(`^[A-Za-z0-9_.:-]{1,255}$`)
+var secretEnvName = lazyPattern(`^[A-Za-z0-9_.:-]{1,255}$`)
 
 // CheckSecretEnv refuses the secrets of a spec that cannot become environment variables. Errors:
 // CodeInvalid.
@@ -29,7 +28,7 @@ func CheckSecretEnv(s Spec) error {
 		secret := warden.Clip(f.Secret)
 		switch {
 		case f.Env == "":
-		case !secretEnvName.MatchString(f.Env):
+		case !secretEnvName().MatchString(f.Env):
 			// The error does not quote the name, because it may be NAME=VALUE.
 			return warden.Hint(invalid("env= of secret %q is not the name of an environment variable", secret),
 				"use up to 255 letters, digits and the characters _ . : -")

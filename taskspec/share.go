@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net/netip"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -216,13 +215,13 @@ func ShareServer(text string) string {
 
 // serverName matches a host name. Its last label begins with a letter, because some resolvers read
 // a name such as 0x7f.1 as an address.
-var serverName = regexp.MustCompile(`^([a-z0-9_-]+\.)*[a-z][a-z0-9_-]*\.?$`)
+var serverName = lazyPattern(`^([a-z0-9_-]+\.)*[a-z][a-z0-9_-]*\.?$`)
 
 func validServer(text string) bool {
 	if addr, err := netip.ParseAddr(text); err == nil {
 		return addr.Zone() == "" && !addr.IsUnspecified() && text == ShareServer(text)
 	}
-	return len(text) <= 253 && serverName.MatchString(text)
+	return len(text) <= 253 && serverName().MatchString(text)
 }
 
 // ChangeShareServers applies the removals and then the additions to a zone's servers. The result is

@@ -13,7 +13,6 @@ package taskspec
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -274,12 +273,12 @@ func CheckFiles(files []File) error {
 	return nil
 }
 
-var filePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
+var filePattern = lazyPattern(`^[A-Za-z0-9._-]{1,128}$`)
 
 // CheckTarget refuses a file name that not every executor can create. A valid name has 1 to 128
 // characters from A-Z, a-z, 0-9, '.', '_' and '-'. Errors: CodeInvalid.
 func CheckTarget(name string) error {
-	if !filePattern.MatchString(name) || name == "." || name == ".." {
+	if !filePattern().MatchString(name) || name == "." || name == ".." {
 		return warden.Hint(invalid("the target %q of a secret is not a file name", warden.Clip(name)),
 			"use 1 to 128 characters of A-Z, a-z, 0-9, '.', '_', '-'; the file appears in "+warden.SecretsDir)
 	}
@@ -288,7 +287,7 @@ func CheckTarget(name string) error {
 
 // envKey matches the name of an environment variable. It is more lenient than a shell, because
 // images use names such as discovery.type.
-var envKey = regexp.MustCompile(`^[!-<>-~]+$`)
+var envKey = lazyPattern(`^[!-<>-~]+$`)
 
 // CheckAsked refuses settings that Check accepts in stored specs, but that no executor can run or
 // no operator should request. now is the service's current spec, or nil for a new service. The
@@ -299,7 +298,7 @@ func CheckAsked(s Spec, now *Spec) error {
 		return invalid("the image has %d bytes; the limit is %d", len(name), askedImageMax)
 	}
 	for _, e := range s.Env {
-		if key, _, _ := strings.Cut(e, "="); !envKey.MatchString(key) {
+		if key, _, _ := strings.Cut(e, "="); !envKey().MatchString(key) {
 			return warden.Hint(invalid("%q is not the name of an environment variable", warden.Clip(key)), "use printable ASCII without spaces")
 		}
 	}

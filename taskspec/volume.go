@@ -3,7 +3,6 @@ package taskspec
 import (
 	"fmt"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -14,15 +13,15 @@ import (
 const volumeNameMax = 255
 
 var (
-	volumePattern = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
-	placeholder   = regexp.MustCompile(`\{\{\s*(\.[A-Za-z.]+)\s*\}\}`)
+	volumePattern = lazyPattern(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
+	placeholder   = lazyPattern(`\{\{\s*(\.[A-Za-z.]+)\s*\}\}`)
 )
 
 var volumeNameHint = fmt.Sprintf("use 2 to %d letters, digits, '_', '.' and '-', and begin with a letter or digit", volumeNameMax)
 
 // CheckVolumeName applies Docker's rules for volume names. Errors: CodeInvalid.
 func CheckVolumeName(name string) error {
-	if len(name) <= volumeNameMax && volumePattern.MatchString(name) {
+	if len(name) <= volumeNameMax && volumePattern().MatchString(name) {
 		return nil
 	}
 	hint := volumeNameHint
@@ -35,7 +34,7 @@ func CheckVolumeName(name string) error {
 // CheckVolumeSource refuses a mount source that VolumeName cannot expand to a valid volume name.
 // Errors: CodeInvalid.
 func CheckVolumeSource(source string) error {
-	for _, found := range placeholder.FindAllStringSubmatch(source, -1) {
+	for _, found := range placeholder().FindAllStringSubmatch(source, -1) {
 		if found[1] != taskSlot && found[1] != serviceName {
 			return warden.Hint(invalid("the name of volume %q cannot have %s", warden.Clip(source), found[0]), "`wardenctl service create --help` lists the placeholders")
 		}
@@ -44,7 +43,7 @@ func CheckVolumeSource(source string) error {
 	switch {
 	case CheckVolumeName(name) == nil:
 		return nil
-	case name != source && volumePattern.MatchString(name):
+	case name != source && volumePattern().MatchString(name):
 		return invalid("the name of volume %q can get longer than %d characters", warden.Clip(source), volumeNameMax)
 	}
 	return CheckVolumeName(source)
@@ -56,8 +55,8 @@ func VolumeName(source, service string, slot uint64) string {
 	if !strings.Contains(source, "{{") {
 		return source
 	}
-	return placeholder.ReplaceAllStringFunc(source, func(s string) string {
-		switch placeholder.FindStringSubmatch(s)[1] {
+	return placeholder().ReplaceAllStringFunc(source, func(s string) string {
+		switch placeholder().FindStringSubmatch(s)[1] {
 		case taskSlot:
 			return strconv.FormatUint(slot, 10)
 		case serviceName:

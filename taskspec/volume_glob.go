@@ -6,8 +6,8 @@ import "strings"
 // result is a name, or has one * in place of everything from the first to the last placeholder. It
 // may cover more names than the source can give, but never fewer. Pure.
 func VolumeGlob(source, service string) string {
-	source = placeholder.ReplaceAllStringFunc(source, func(s string) string {
-		if placeholder.FindStringSubmatch(s)[1] == serviceName {
+	source = placeholder().ReplaceAllStringFunc(source, func(s string) string {
+		if placeholder().FindStringSubmatch(s)[1] == serviceName {
 			return service
 		}
 		return s
