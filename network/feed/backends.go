@@ -13,7 +13,7 @@ import (
 type backend struct {
 	key      uint32
 	outdated bool // the task has a newer version, or has ended
-	// These fields spare passes over all tasks from reading each entry.
+	// With these fields, a pass over all tasks need not read each entry.
 	ready     bool
 	hasClosed bool // see closed
 	hasRun    bool // false for a task that cannot have had a connection yet
@@ -32,6 +32,13 @@ func (b *backend) encode() *backend {
 		b.sum.Toggle(b.entry)
 	}
 	return b
+}
+
+// variant returns a copy of b with a changed entry.
+func (b *backend) variant(change func(*api.TaskEndpoint)) *backend {
+	other := &backend{key: b.key, node: b.node, entry: api.Shallow(b.entry)}
+	change(other.entry)
+	return other.encode()
 }
 
 // compare defines the order of all lists of backends.

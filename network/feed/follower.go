@@ -18,18 +18,18 @@ type Follower struct {
 	zone   string // the node's zone when the session began
 	wake   func()
 
-	had      map[string]claim   // the node's copies according to its greeting, by scope ID
-	ahead    uint64             // the highest index in the greeting
-	has      map[string]place   // the node's place in each scope once it has applied the queue
-	follows  map[string]*scope  // the scopes that the node subscribes to, by ID
-	portions map[*split]portion // the node's portions once it has applied the queue
-	warned   place              // Removals has returned the removals of peers up to this place
-	due      bool               // the node is to get the changes that are not queued yet
-	look     bool               // the node's settings or subscriptions may have changed
-	settings *api.NetworkSettings
-	queue    [][]byte  // encoded pieces that Next has not returned yet
-	index    uint64    // the node's raft index once it has applied the queue
-	since    time.Time // when the node fell behind; zero if it is up to date
+	had          map[string]claim   // the node's copies according to its greeting, by scope ID
+	ahead        uint64             // the highest index in the greeting
+	has          map[string]place   // the node's place in each scope once it has applied the queue
+	follows      map[string]*scope  // the scopes that the node subscribes to, by ID
+	portions     map[*split]portion // the node's portions once it has applied the queue
+	removalsSent place              // the node has applied the removals of peers up to this place
+	due          bool               // Next must look for changes
+	look         bool               // the node's settings or subscriptions may have changed
+	settings     *api.NetworkSettings
+	queue        [][]byte  // encoded pieces that Next has not returned yet
+	index        uint64    // the node's raft index once it has applied the queue
+	since        time.Time // when the node fell behind; zero if it is up to date
 }
 
 // Follow starts the feed of a node. greeting describes the scopes that the node already has.
@@ -114,6 +114,12 @@ func (fo *Follower) FarBehind() bool {
 // The caller holds Feed.mu.
 func (fo *Follower) lacks(s *scope) int { return s.countSince(fo.placeIn(s)) + fo.countPortions(s) }
 
+// hasCopy reports whether the node has a copy of s, or will have one after the queue.
+func (fo *Follower) hasCopy(s *scope) bool {
+	at, known := fo.has[s.id]
+	return known && at != nowhere || fo.had[s.id].index != 0
+}
+
 // placeIn returns the place of the node's copy of s. The caller holds Feed.mu, and the node is not
 // ahead of this manager.
 func (fo *Follower) placeIn(s *scope) place {
@@ -127,7 +133,9 @@ func (fo *Follower) placeIn(s *scope) place {
 	if len(s.splits) > 0 {
 		c = fo.assumePortions(s, c)
 	}
-	fo.has[s.id] = s.placeOf(c)
+	if fo.has[s.id] = s.placeOf(c); s.id == network.PeersScope(fo.zone) {
+		fo.removalsSent = fo.has[s.id]
+	}
 	return fo.has[s.id]
 }
 
@@ -150,6 +158,7 @@ func (fo *Follower) Next() *Set {
 	}
 	if len(fo.queue) == 0 {
 		set.finish(fo.index)
+		fo.removalsSent = max(fo.removalsSent, fo.has[network.PeersScope(fo.zone)])
 		if fo.queue = nil; !fo.due {
 			fo.since = time.Time{}
 		}
@@ -178,6 +187,9 @@ func (fo *Follower) fill() bool {
 			fo.queue = append(fo.queue, field(setSettings, now))
 		}
 		fo.choose(w.follows(fo.nodeID))
+	}
+	if peers := fo.follows[network.PeersScope(fo.zone)]; peers != nil && !fo.hasCopy(peers) {
+		fo.removalsSent = peers.end()
 	}
 	for id, s := range fo.follows {
 		if at := fo.placeIn(s); id == network.PortsScope(fo.zone) {

@@ -12,8 +12,7 @@ const (
 
 // With thousands of followers, telling all of them about each batch would take the manager's whole
 // time. New peers and new tasks are therefore collected for longer: for crowdTime for each follower
-// beyond the first crowd. A node still hears of its own new tasks with the next batch, and all
-// nodes hear of a change that takes something away.
+// beyond the first crowd. Removals, and a node's own new tasks, still go out with the next batch.
 const (
 	crowd        = 1000
 	crowdTime    = 1500 * time.Microsecond

@@ -1,11 +1,13 @@
 package feed
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"warden"
+	"warden/api"
 	"warden/store/storetest"
 )
 
@@ -37,8 +39,14 @@ func TestCrowdHearsOfAdditionsLessOften(t *testing.T) {
 		}
 		s.scale(atOnce + 1)
 		s.putNode(2*crowd, "a", warden.ApplyVersion)
+		// The feed's view has the task one index before the feed is told of it.
+		early := s.tasks[fmt.Sprint("t", s.made)]
+		early.Meta = &api.Meta{Index: s.index + 2}
 		s.commit()
 		check("one more task, and a new node", 1)
+		s.note(api.Kind_KIND_TASK, early.Id)
+		s.commit()
+		check("the index of that task", 1)
 		began := time.Now()
 		changes, err := s.feed.await(t.Context(), idle)
 		if want := crowdInterval(len(followers)); err != nil || time.Since(began) != want {

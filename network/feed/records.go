@@ -17,6 +17,7 @@ type view interface {
 	Zone(name string) *api.Zone
 	Node(id string) *api.Node
 	Nodes() []*api.Node
+	Tombstones() []*api.Tombstone
 	BlocksByNode(id string) []*api.AddressBlock
 	Network(id string) *api.Network
 	Networks() []*api.Network

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"warden"
 	"warden/api"
 	"warden/network"
 )
@@ -18,20 +19,20 @@ func (fo *Follower) Removals() *Set {
 	defer fo.f.mu.Unlock()
 	w := fo.f.world
 	s := w.scopes[network.PeersScope(fo.zone)]
-	if s == nil || fo.ahead > w.index || w.nodes[fo.nodeID].zone != fo.zone {
-		return nil
-	}
-	if _, hasCopy := fo.has[s.id]; !hasCopy && fo.had[s.id].index == 0 {
+	if s == nil || fo.ahead > w.index || w.nodes[fo.nodeID].zone != fo.zone || !fo.hasCopy(s) {
 		return nil
 	}
 	var gone []string
-	from, _ := slices.BinarySearch(s.removals, max(fo.warned, fo.placeIn(s)))
+	if fo.placeIn(s) == nowhere && fo.removalsSent == nowhere {
+		gone = w.evictedSince(fo.f.view(), fo.zone, fo.had[s.id].index)
+	}
+	from, _ := slices.BinarySearch(s.removals, fo.removalsSent)
 	for _, p := range s.removals[from:] {
 		if c := s.log[p-s.first]; !c.superseded {
 			gone = append(gone, c.name.id)
 		}
 	}
-	if fo.warned = s.end(); len(gone) == 0 {
+	if fo.removalsSent = s.end(); len(gone) == 0 {
 		return nil
 	}
 	set := &Set{Parts: [][]byte{field(setScopes, &api.NetworkScope{Id: s.id, RemovePeers: gone})}}
@@ -43,4 +44,24 @@ func (fo *Follower) Removals() *Set {
 		set.finish(cmp.Or(fo.index, fo.had[s.id].index))
 	}
 	return set
+}
+
+// evictedSince returns the nodes that were removed after a raft index, in the zones that the given
+// zone reaches. It serves a node whose copy is older than the log of this manager.
+func (w *world) evictedSince(v view, zone string, index uint64) (ids []string) {
+	if w.evicted == nil {
+		w.evicted = slices.SortedFunc(slices.Values(v.Tombstones()), func(a, b *api.Tombstone) int {
+			return cmp.Compare(b.GetMeta().GetIndex(), a.GetMeta().GetIndex())
+		})
+	}
+	zones := w.reaches(zone)
+	for _, t := range w.evicted {
+		if t.GetMeta().GetIndex() <= index || len(ids) == warden.NodesMax {
+			break
+		}
+		if slices.Contains(zones, t.GetZone()) {
+			ids = append(ids, t.GetId())
+		}
+	}
+	return ids
 }

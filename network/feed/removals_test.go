@@ -46,3 +46,25 @@ func TestRemovalOvertakes(t *testing.T) {
 		})
 	}
 }
+
+// TestEarlierRemovalOvertakes covers a removal that is older than the update or than the manager.
+func TestEarlierRemovalOvertakes(t *testing.T) {
+	for name, after := range map[string]func(*site, *listener){
+		"the update contains it": func(_ *site, n *listener) { n.take(n.follower.Next()) },
+		"the manager is new":     func(s *site, n *listener) { s.connect(n, s.newFeed(), "n1") },
+	} {
+		s := newSite(t, 3)
+		n := s.connect(nil, s.feed, "n1")
+		n.catchUp()
+		s.scale(12_000)
+		s.removeNode("n2")
+		s.commit()
+		after(s, n)
+		if set := n.follower.Removals(); set != nil {
+			n.take(set)
+		}
+		if n.Peers().Peers["n2"] != nil {
+			t.Errorf("%s: the removal waits for the update", name)
+		}
+	}
+}

@@ -33,13 +33,17 @@ type split struct {
 	added  []*backend // since that call
 }
 
-// size returns the number of tasks that decides the number of subsets. It prefers the number of
-// replicas, which stays the same while tasks are replaced.
-func (r *roster) size() int {
-	if len(r.tasks) > 2*r.replicas {
-		return len(r.tasks)
+// size returns the number of tasks that decides the number of subsets. It prefers a number that
+// stays the same while tasks are replaced: that of the replicas, or that of the zone's nodes for a
+// global service that runs on nearly all of them.
+func (r *roster) size(c *census) int {
+	if len(r.tasks) <= 2*r.replicas {
+		return r.replicas
 	}
-	return r.replicas
+	if nodes := c.in(1)[0]; len(r.tasks) >= nodes*9/10 && len(r.tasks) <= nodes*11/10 {
+		return nodes
+	}
+	return len(r.tasks)
 }
 
 // publish creates, updates or removes the roster of a service. s is nil if the service is gone. It
@@ -119,12 +123,12 @@ func (n node) group(groups int) int { return groupOf(keyOf(uint64(n.peer.GetNumb
 
 // settle passes the changes of a roster on to its scope or to its subsets.
 func (w *world) settle(r *roster) {
-	if delete(w.large, r); r.size() > wholeMax {
+	if delete(w.large, r); max(r.replicas, len(r.tasks)) > wholeMax/2 {
 		w.large[r] = true
 	}
 	groups, scope, service := 1, network.PortsScope(r.zone), r.service
-	if c := w.census[r.zone]; c != nil && w.subsets {
-		groups = c.groupsFor(r.size())
+	if c := w.census[r.zone]; c != nil && w.subsets && w.large[r] {
+		groups = c.groupsFor(r.size(c))
 	}
 	changed, s := r.changed, r.split
 	if r.changed = nil; (groups > 1) != (s != nil) {

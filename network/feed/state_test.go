@@ -24,6 +24,7 @@ type state struct {
 	networks map[string]*api.Network
 	services map[string]*api.Service
 	tasks    map[string]*api.Task
+	evicted  []*api.Tombstone
 }
 
 func newState() *state {
@@ -49,6 +50,7 @@ func all[T any](m map[string]T) []T {
 }
 
 func (s *state) Index() uint64                  { return s.index }
+func (s *state) Tombstones() []*api.Tombstone   { return s.evicted }
 func (s *state) Cluster() *api.Cluster          { return s.cluster }
 func (s *state) Zone(name string) *api.Zone     { return s.zones[name] }
 func (s *state) Node(id string) *api.Node       { return s.nodes[id] }

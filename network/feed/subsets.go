@@ -8,7 +8,7 @@ import (
 	"warden/api"
 )
 
-// The published ports of a large service lead each node to a subset of the tasks. This file chooses
+// For a large service, each node forwards a published port to a subset of the tasks. This file chooses
 // the subsets. They depend only on the replicated state, so all managers choose alike.
 //
 // Nodes and tasks have keys, which spread evenly over the 32-bit numbers. That range is cut into
@@ -18,8 +18,8 @@ import (
 const (
 	// wholeMax is the size up to which every node gets all tasks of a service.
 	wholeMax = 512
-	// A group has from groupTasks to twice as many tasks on average. The number of groups changes at
-	// multiples of this number, which is odd so that services seldom have such a size.
+	// A group has from groupTasks to twice as many tasks on average. The number of groups doubles at 560,
+	// 1,120 and 2,240 tasks, and so on, which are unusual sizes.
 	groupTasks = 35
 	// Groups share their tasks while they would have fewer than groupReady ready ones on average.
 	groupReady = 16
@@ -94,22 +94,25 @@ func (c *census) divide(tasks []*backend, groups int) [][]*backend {
 	return parts
 }
 
-// subsets returns the tasks that each group hears of. These include the tasks of the group that are
-// not ready, because such a task may still have connections.
+// subsets returns the tasks that each group hears of. A group also hears of those of its own tasks
+// that it sends no new connections to, because such a task may still have older ones.
 func (c *census) subsets(tasks []*backend, ports []*api.PortConfig, groups int) [][]*backend {
-	ready, unready := make([]*backend, 0, len(tasks)), []*backend(nil)
-	for _, b := range tasks {
-		if b.ready {
-			ready = append(ready, b)
-		} else if b.hasRun {
-			unready = append(unready, b)
-		}
-	}
+	ready := slices.DeleteFunc(slices.Clone(tasks), func(b *backend) bool { return !b.ready })
 	all := c.divide(ready, groups)
 	c.divideByPort(all, ready, targetsOf(ports))
 	for g := range all {
-		if more := unready[border(unready, g, groups):border(unready, g+1, groups)]; len(more) > 0 {
-			all[g] = union(all[g], more)
+		var unused []*backend
+		zip(all[g], tasks[border(tasks, g, groups):border(tasks, g+1, groups)], func(used, own *backend) {
+			switch {
+			case used != nil:
+			case own.ready:
+				unused = append(unused, own.variant(func(e *api.TaskEndpoint) { e.Ready = false }))
+			case own.hasRun:
+				unused = append(unused, own)
+			}
+		})
+		if unused != nil {
+			all[g] = union(all[g], unused)
 		}
 	}
 	return all

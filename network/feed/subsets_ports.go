@@ -37,7 +37,7 @@ func (t target) isClosedIn(b *backend) bool {
 
 // divideByPort corrects the parts for the ports that only some tasks have open, such as the port of
 // an elected leader. The tasks with such a port are divided on their own. A group gets the tasks of
-// all divisions, and spares each task at the ports for which the task was not chosen.
+// all divisions, and excludes each task from the ports for which the task was not chosen.
 func (c *census) divideByPort(parts [][]*backend, ready []*backend, targets []target) {
 	closed := map[target]int{}
 	for _, b := range ready {
@@ -67,13 +67,13 @@ func (c *census) divideByPort(parts [][]*backend, ready []*backend, targets []ta
 			}
 		}
 		for i, b := range parts[g] {
-			parts[g][i] = b.spared(targets, chosen)
+			parts[g][i] = b.limitedTo(targets, chosen)
 		}
 	}
 }
 
-// spared returns a version of b that is spared at each target whose chosen tasks do not include b.
-func (b *backend) spared(targets []target, chosen [][]*backend) *backend {
+// limitedTo returns a version of b that is excluded from each target whose chosen tasks do not include b.
+func (b *backend) limitedTo(targets []target, chosen [][]*backend) *backend {
 	var ports []*api.HostPort
 	for i, t := range targets {
 		// A part is a run of consecutive tasks, and is never empty.
@@ -84,7 +84,5 @@ func (b *backend) spared(targets []target, chosen [][]*backend) *backend {
 	if ports == nil {
 		return b
 	}
-	other := &backend{key: b.key, node: b.node, entry: api.Shallow(b.entry)}
-	other.entry.Spared = ports
-	return other.encode()
+	return b.variant(func(e *api.TaskEndpoint) { e.Spared = ports })
 }

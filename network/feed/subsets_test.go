@@ -53,6 +53,7 @@ func (s *site) putNode(number int, zone string, version uint32) {
 }
 
 func (s *site) removeNode(id string) {
+	s.evicted = append(s.evicted, &api.Tombstone{Id: id, Zone: s.nodes[id].Zone, Meta: &api.Meta{Index: s.index + 1}})
 	delete(s.nodes, id)
 	s.note(api.Kind_KIND_NODE, id)
 }
@@ -105,6 +106,7 @@ type listener struct {
 	t        fataler
 	follower *Follower
 	batch    network.Batch
+	heardAll bool // as an older node does
 }
 
 // connect gives the node a new follower. n is nil for a node without a state.
@@ -142,6 +144,20 @@ func (n *listener) catchUp() (bytes int) {
 		bytes += set.Size()
 	}
 	return bytes
+}
+
+// checkUpdate lets the node catch up. A node takes a task for ended if the task is not ready and
+// leaves an unchanged subset, so that must not happen to a task that runs.
+func (n *listener) checkUpdate(s *site) {
+	before, subsets := maps.Clone(n.Ports().Tasks), n.Ports().Services["web"].GetSubsets()
+	n.catchUp()
+	for id, e := range before {
+		hasLeft := n.Ports().Tasks[id] == nil && n.Ports().Services["web"].GetSubsets() == subsets
+		if hasLeft && !e.Ready && s.tasks[id] != nil && !n.heardAll {
+			s.t.Fatalf("task %s runs, but seems to have ended", id)
+		}
+	}
+	n.heardAll = len(n.Ports().Tasks) == len(s.tasks)
 }
 
 // heardBy returns the tasks of web that a node would get, without the cost of encoding them.
@@ -227,7 +243,7 @@ func TestSubsetsStayBalancedAndExact(t *testing.T) {
 				s.connect(n, s.feed, "n1")
 			}
 			if random.IntN(3) > 0 {
-				n.catchUp()
+				n.checkUpdate(s)
 			}
 		}
 		s.checkBalance(80)
@@ -333,5 +349,16 @@ func TestSubsetsWaitForAllManagers(t *testing.T) {
 		if got := len(s.heardBy("n1")); (got < len(s.tasks)) != (version == warden.SubsetsVersion) {
 			t.Errorf("at apply version %d, a node hears of %d of %d tasks", version, got, len(s.tasks))
 		}
+	}
+}
+
+func TestGlobalServiceKeepsItsSubsets(t *testing.T) {
+	s := newSite(t, wholeMax+1)
+	s.scale(wholeMax + 1)
+	s.services["web"].Spec.Replicas = 0
+	s.commit()
+	s.setStatus(s.Tasks()[0], nil)
+	if s.commit(); len(s.heardBy("n7")) > 2*groupTasks {
+		t.Errorf("while one task is replaced, a node hears of %d tasks", len(s.heardBy("n7")))
 	}
 }

@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -39,6 +40,7 @@ type world struct {
 	rosters    map[string]*roster // by service ID
 	large      map[*roster]bool   // the rosters that depend on the census
 	unsettled  map[*roster]bool   // the rosters that the running take has changed
+	evicted    []*api.Tombstone   // caches the tombstones with the newest first, until a peer leaves
 	progressed map[string]bool    // the nodes whose tasks have changed since the last announcement
 	census     map[string]*census // by zone
 
@@ -65,6 +67,7 @@ type node struct {
 type member struct {
 	node   string
 	scopes []string
+	placed uint64            // the index of the first record with an address; the view may be ahead of world.index
 	entry  *api.TaskEndpoint // as the scopes of networks have it
 }
 
@@ -140,6 +143,9 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 		w.settle(r)
 	}
 	clear(w.unsettled)
+	if w.peerLeft {
+		w.evicted = nil
+	}
 	w.every = w.every || len(ids[api.Kind_KIND_CLUSTER]) > 0 || len(ids[api.Kind_KIND_ZONE]) > 0
 	if w.every || len(w.zones) > 0 {
 		w.pools = map[string][]string{}
@@ -402,8 +408,9 @@ func (w *world) task(v view, id string) {
 		return
 	}
 	// The node must learn the new index even if no entry changes, because the task's start waits
-	// for that index. Later versions of the record seldom reach the node, so they can wait.
-	if !had {
+	// for that index. A start seldom waits for a later version of the record, so that index can be sent later.
+	next.placed = cmp.Or(old.placed, t.GetMeta().GetIndex())
+	if !had || next.placed > w.after {
 		w.touched[next.node] = true
 	} else {
 		w.progressed[next.node] = true

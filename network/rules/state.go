@@ -38,7 +38,7 @@ type task struct {
 	service string
 	address uint32
 	ready   bool
-	// silent lists the target ports on which the task does not listen, or is spared. Published
+	// silent lists the target ports on which the task does not listen, or from which it is excluded. Published
 	// ports do not lead to them.
 	silent []key
 }
@@ -69,7 +69,7 @@ func newCluster(e *elements, r *routes) *cluster {
 		e: e, routes: r, numbers: map[string]uint32{}, internal: map[string]bool{}, services: map[network.Entry]*backends{},
 		tasks: map[string]map[string]task{}, known: map[uint32]knownTask{}, gone: map[uint32]bool{}, parting: map[uint32]bool{}, locals: map[string]*local{},
 		answering: map[key]*port{}, virtuals: map[uint32]string{}, nodes: newNodeCalls(e),
-		subsetState: subsetState{subsets: map[string]uint32{}, unlisted: map[uint32]bool{}},
+		subsetState: subsetState{subsets: map[string]uint32{}, unlisted: map[uint32]string{}},
 	}
 }
 
@@ -77,14 +77,14 @@ func newCluster(e *elements, r *routes) *cluster {
 // additions, so that a new entry can reuse the key of a removed one.
 func (c *cluster) apply(s *network.State, d network.Delta) {
 	c.nodes.apply(s, d.Peers)
-	c.cutUnlisted(s, d.Peers)
-	left, ended := map[uint32]bool{}, []uint32(nil)
+	c.cutUnlisted(s, d)
+	left, ended := map[uint32]string{}, []uint32(nil)
 	for _, e := range d.Tasks {
 		old, had := c.tasks[e.Scope][e.ID]
 		if next, is := taskOf(s, e); had && (!is || !next.equal(old)) {
 			c.removeTask(e, old)
 			if !is && c.mayStillRun(s, e, old) {
-				left[old.address] = true
+				left[old.address] = old.service
 			} else if !is {
 				ended = append(ended, old.address)
 			}

@@ -11,6 +11,15 @@ import (
 
 // TestTaskLeavesTheSubset takes a running task out of the subset of node a.
 func TestTaskLeavesTheSubset(t *testing.T) {
+	for name, last := range map[string]*api.NetworkScope{
+		"then its node is removed": {Id: network.PeersScope("default"), RemovePeers: []string{"b"}},
+		"then its port is closed":  {Id: network.PortsScope("default"), RemoveServices: []string{syslog}},
+	} {
+		t.Run(name, func(t *testing.T) { leaveSubset(t, last) })
+	}
+}
+
+func leaveSubset(t *testing.T, last *api.NetworkScope) {
 	l := newLab(t, Config{})
 	b3, c1 := l.serving("b3", syslog), l.serving("c1", syslog)
 	ports, scope := bothPorts(81, 8080, ingress), network.PortsScope("default")
@@ -44,12 +53,12 @@ func TestTaskLeavesTheSubset(t *testing.T) {
 	udp.gets("after the task has left", "c1")
 	l.try("client", "tcp", "10.99.0.1:81", "c1 sees 10.99.0.100")
 
-	tell(&api.NetworkScope{Id: network.PeersScope("default"), RemovePeers: []string{"b"}})
+	tell(last)
 	address, _ := parse4(b3.Address)
 	within(t, l.at["a"], func() error {
 		return connections(func(c connection) {
 			if c.to == address {
-				t.Error("a connection to the task has outlived the task's node")
+				t.Error("a connection to the task is still open")
 			}
 		})
 	})
