@@ -67,5 +67,5 @@ func (t *Table) excuse() string {
 	if len(t.late) < lateNodes {
 		return ""
 	}
-	return "it keeps its tasks because many nodes answer late; check the load of the managers and of the network"
+	return "silent, but keeps its tasks because many nodes answer late; check the load of the managers and of the network"
 }
