@@ -88,6 +88,11 @@ func (n *Nodes) CheckState(want Wanted, got *Received) error {
 func (n *wardenNetwork) compare(zone string, want Wanted) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	for _, id := range n.networks {
+		if n.scopes[id] == nil {
+			return fmt.Errorf("it lacks network %s", id)
+		}
+	}
 	got := Wanted{Ready: want.Ready, Quiet: want.Quiet}
 	for id, c := range n.scopes {
 		switch content := c.read(); id {

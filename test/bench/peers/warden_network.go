@@ -19,14 +19,15 @@ import (
 type wardenNetwork struct {
 	ready chan string
 
-	mu      sync.Mutex // guards the fields below
-	manager string     // the manager that the node has dialled last
-	index   uint64
-	scopes  map[string]*scopeCopy
-	news    chan struct{} // closed at the next update
-	changed time.Time     // when a scope last changed
-	bytes   int           // of all sets
-	removal awaitedRemoval
+	mu       sync.Mutex // guards the fields below
+	manager  string     // the manager that the node has dialled last
+	index    uint64
+	scopes   map[string]*scopeCopy
+	news     chan struct{} // closed at the next update
+	changed  time.Time     // when a scope last changed
+	bytes    int           // of all sets
+	networks []string      // of the tasks
+	removal  awaitedRemoval
 }
 
 func newWardenNetwork() *wardenNetwork {
@@ -63,7 +64,9 @@ func (n *wardenNetwork) Feed(stream grpc.BidiStreamingServer[api.NetworkSet, api
 		}
 		n.mu.Lock()
 		n.bytes += set.size
-		n.removal.lookIn(set.pieces)
+		if len(set.pieces) == 1 && set.size < 1000 { // A set that only removes peers counts at once.
+			n.removal.lookIn(set.pieces)
+		}
 		if batch = append(batch, set.pieces...); set.index != 0 {
 			n.apply(batch, set.index, manager)
 			batch = nil
@@ -75,6 +78,7 @@ func (n *wardenNetwork) Feed(stream grpc.BidiStreamingServer[api.NetworkSet, api
 
 // apply takes a complete update. The caller holds n.mu.
 func (n *wardenNetwork) apply(batch []piece, index uint64, manager string) {
+	n.removal.lookIn(batch)
 	for _, p := range batch {
 		if n.changed = time.Now(); p.dropped {
 			delete(n.scopes, p.scope)
@@ -90,6 +94,9 @@ func (n *wardenNetwork) apply(batch []piece, index uint64, manager string) {
 const newsTime = 5 * time.Second
 
 func (n *wardenNetwork) Attach(ctx context.Context, t *api.Task, _ string) error {
+	n.mu.Lock()
+	n.networks = append(n.networks, t.GetSpec().NetworkIDs()...)
+	n.mu.Unlock()
 	wait, cancel := context.WithTimeout(ctx, newsTime)
 	defer cancel()
 	for wait.Err() == nil {
