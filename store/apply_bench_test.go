@@ -256,3 +256,23 @@ func heap() uint64 {
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
 }
+
+// BenchmarkPlaceWithLimit places and removes one task of a large service that limits its replicas
+// per node.
+func BenchmarkPlaceWithLimit(b *testing.B) {
+	for _, tasks := range []int{1_000, 10_000} {
+		b.Run(fmt.Sprint("tasks=", tasks), func(b *testing.B) {
+			big := newWorld10k()
+			big.tasks, big.service.Spec.Placement = big.tasks[:tasks], &api.Placement{ReplicasMaxPerNode: 20}
+			s := big.state(b, true)
+			t := storetest.Placed(storetest.Task(big.service, uint64(tasks+1)), big.nodes[0].Id)
+			ended := &api.Task{Id: t.Id, Meta: &api.Meta{Version: 2}}
+			for b.Loop() {
+				data := marshal(b, store.Put(t, 0), storetest.Report(t, api.TaskState_TASK_FAILED), store.Delete(ended))
+				if r, _ := s.Apply(s.View().Index()+1, data); r.GetCode() != "" {
+					b.Fatal(r)
+				}
+			}
+		})
+	}
+}

@@ -22,18 +22,17 @@ type tx struct {
 	// uses counts, by token ID, the uses that the command takes and that no new node has claimed
 	// yet.
 	uses    map[string]int
-	loads   map[string]load           // cache: the load of each node before the command
-	shifts  map[string]load           // the command's change to the load of each node
-	spread  map[string]map[string]int // cache for copies: task counts by service and node
-	genesis bool                      // no cluster existed before this command
-	rules   uint32                    // the apply version in force
-	quiet   map[Key]bool              // keys in written that watchers are not told about
-	holders map[Key]*holder           // cache: the addresses of nodes and networks
-	usedUp  bool                      // the pools have no free address block
-	company company                   // cache for the checks of affinities
-	moments intern.Moments            // state times that the command's tasks share
-	meta    *api.Meta                 // of the last stored record; a task may share it
-	maker   *api.Task                 // the task whose values the command stores, or nil
+	loads   map[string]load // cache: the load of each node before the command
+	shifts  map[string]load // the command's change to the load of each node
+	genesis bool            // no cluster existed before this command
+	rules   uint32          // the apply version in force
+	quiet   map[Key]bool    // keys in written that watchers are not told about
+	holders map[Key]*holder // cache: the addresses of nodes and networks
+	usedUp  bool            // the pools have no free address block
+	company company         // cache for the checks of affinities and of replicas per node
+	moments intern.Moments  // state times that the command's tasks share
+	meta    *api.Meta       // of the last stored record; a task may share it
+	maker   *api.Task       // the task whose values the command stores, or nil
 	cursors
 
 	age   *api.AuditAge      // replaces the value in the state if the command succeeds
@@ -79,38 +78,12 @@ func (x *tx) shift(old, next *api.Task) {
 		x.shifts[next.GetNodeId()] = x.shifts[next.GetNodeId()].plus(next, 1)
 	}
 	x.company.shift(old, next)
-	if len(x.spread) == 0 {
-		return
-	}
-	if on := x.spread[old.GetServiceId()]; on != nil && old.Holds() {
-		on[old.GetNodeId()]--
-	}
-	if on := x.spread[next.GetServiceId()]; on != nil && next.Holds() {
-		on[next.GetNodeId()]++
-	}
-}
-
-// copies returns, by node ID, how many tasks of the service each node holds. The first call for a
-// service in a command scans the service's tasks.
-func (x *tx) copies(serviceID string) map[string]int {
-	on := x.spread[serviceID]
-	if on != nil {
-		return on
-	}
-	on = make(map[string]int)
-	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byService, serviceID) {
-		if t.Holds() {
-			on[t.GetNodeId()]++
-		}
-	}
-	x.spread[serviceID] = on
-	return on
 }
 
 func newTx(s *State, txn *db, index uint64, now int64, cmd *api.Command) *tx {
 	x := &tx{s: s, base: s.db, txn: txn, index: index, now: now, cmd: cmd, written: make(map[Key]Record, len(cmd.GetOperations())),
 		added: map[api.Kind]int{}, uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{},
-		spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: intern.Moments{}, cursors: s.cursors}
+		quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: intern.Moments{}, cursors: s.cursors}
 	x.age = s.log.age
 	x.genesis, x.rules = x.cluster() == nil, x.cluster().GetApplyVersion()
 	for _, o := range cmd.GetOperations() {

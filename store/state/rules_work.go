@@ -375,7 +375,16 @@ func checkGenericResources(x *tx, node *api.Node, t *api.Task) error {
 func checkReplicasPerNode(x *tx, node *api.Node, t *api.Task) error {
 	service := x.service(t.GetServiceId())
 	most := int(service.GetSpec().GetPlacement().GetReplicasMaxPerNode())
-	if most > 0 && x.copies(t.GetServiceId())[node.GetId()] >= most {
+	if most <= 0 {
+		return nil
+	}
+	copies := 0
+	for other, n := range x.kinOn(node) {
+		if other.service == t.GetServiceId() {
+			copies += n
+		}
+	}
+	if copies >= most {
 		return warden.Errorf(warden.CodeNoFit, "", "node %s has %d tasks of service %s, which is the service's limit per node", node.GetHostname(), most, t.GetServiceName())
 	}
 	return nil
