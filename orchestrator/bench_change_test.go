@@ -15,7 +15,7 @@ import (
 // BenchmarkSmallChange makes one small change at a time in a cluster whose one large service has
 // nine tasks on each node. An operation lasts until the new tasks are placed and reported as
 // running. It includes the commits to an in-memory store. first-µs-cpu is the cost of the first
-// change of each kind, which the other figures leave out. Use -benchtime 50x, because nodes run out.
+// change of each kind, which the other figures leave out.
 func BenchmarkSmallChange(b *testing.B) {
 	for _, nodes := range []int{999, 9_990} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) { smallChanges(b, nodes) })
@@ -32,11 +32,14 @@ func smallChanges(b *testing.B, nodes int) {
 	for s.View().Service(large.Id).GetUpdateStatus().GetState().Ongoing() {
 		c.changes()
 	}
-	victims, turn := workers(s.View()), 0
+	victims, turn := workers(s.View()), 0 // turn counts the changes of one kind
 	// change returns a command, and the number of tasks that the command causes to start.
-	measure := func(name string, change func(v *store.View) ([]*api.Operation, int)) {
+	measure := func(name string, most int, change func(v *store.View) ([]*api.Operation, int)) {
+		turn = 0
 		once := func(b *testing.B) {
-			turn++
+			if turn++; turn > most {
+				b.Fatalf("the cluster allows only %d such changes: use a smaller -benchtime", most)
+			}
 			ops, tasks := change(s.View())
 			storetest.Propose(b, s, ops...)
 			c.start(tasks)
@@ -54,15 +57,15 @@ func smallChanges(b *testing.B, nodes int) {
 			b.ReportMetric(float64((warm - start).Microseconds()), "first-µs-cpu")
 		})
 	}
-	measure("scale", func(v *store.View) ([]*api.Operation, int) {
+	measure("scale", 9_000, func(v *store.View) ([]*api.Operation, int) {
 		next := api.Clone(v.Service(large.Id))
 		next.Spec.Replicas++
 		return []*api.Operation{store.Put(next, next.Meta.Version)}, 1
 	})
-	measure("fail", func(v *store.View) ([]*api.Operation, int) {
+	measure("fail", 9*nodes, func(v *store.View) ([]*api.Operation, int) {
 		return []*api.Operation{storetest.Report(v.TasksBySlot(large.Id, uint64(turn))[0], api.TaskState_TASK_FAILED)}, 1
 	})
-	measure("evict", func(v *store.View) (_ []*api.Operation, tasks int) {
+	measure("evict", nodes*9/10, func(v *store.View) (_ []*api.Operation, tasks int) {
 		n := v.Node(victims[turn].Id)
 		for _, t := range v.TasksByNode(n.Id) {
 			if t.Holds() {
@@ -72,7 +75,7 @@ func smallChanges(b *testing.B, nodes int) {
 		tombstone := &api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone}
 		return []*api.Operation{store.Put(tombstone, 0), store.Delete(n)}, tasks
 	})
-	measure("create", func(*store.View) ([]*api.Operation, int) {
+	measure("create", 9_000, func(*store.View) ([]*api.Operation, int) {
 		return []*api.Operation{store.Put(storetest.Service(fmt.Sprint("s", turn), "default"), 0)}, 1
 	})
 }

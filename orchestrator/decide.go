@@ -14,7 +14,9 @@ import (
 func (o *Orchestrator) clusterOf(v *store.View) *cluster {
 	return &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) },
 		record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) contact { return o.live[id] },
-		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
+		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services,
+		strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName,
+		slot:   v.TasksBySlot,
 		volume: v.Volume, named: v.ServiceByName, secretNamed: v.SecretByName, present: sync.OnceValue(v.PresentTasks),
 		addresses: addresses(v), version: v.ApplyVersion()}
 }

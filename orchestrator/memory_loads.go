@@ -32,7 +32,8 @@ func (m *memory) involved(c *cluster, waits []*api.Task) (tasks []*api.Task) {
 	}
 	tasks = slices.DeleteFunc(tasks, (*api.Task).Past)
 	slices.SortFunc(tasks, func(a, b *api.Task) int {
-		return cmp.Or(cmp.Compare(a.GetServiceId(), b.GetServiceId()), cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
+		return cmp.Or(cmp.Compare(a.GetServiceId(), b.GetServiceId()),
+			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
 	return slices.Compact(tasks)
 }

@@ -139,7 +139,7 @@ func (w *twins) event() {
 	case len(workers(v)) < 4:
 		w.join()
 	case what < 6:
-		s.Spec.Replicas = (s.Spec.Replicas + 1 + w.Uint64N(2)) % 12
+		s.Spec.Replicas = (s.Spec.Replicas + oneOf[uint64](w, 1, 2, 11)) % 12
 		w.try(store.Put(s, s.Meta.Version))
 	case what < 10:
 		w.vary(s)

@@ -18,7 +18,7 @@
 //     free resources. The orchestrator then decides again.
 //   - Everything that must survive a change of leader is in the replicated records. Backoff and the
 //     pauses of a rollout are measured from command times. Only the recent task failures that count
-//     against a node are kept in memory. All else that the loop keeps is derived from the records.
+//     against a node are kept in memory. The loop derives all its other state from the records.
 //
 // The orchestrator trusts the store's view and the liveness that was reported to the leader. One
 // pass does the work of SwarmKit's replicated orchestrator, restart supervisor, task reaper and

@@ -114,7 +114,8 @@ type Port struct {
 	Number   uint32
 }
 
-// Node holds the facts about a node that the scheduler needs.
+// Node holds the facts about a node that the scheduler needs. A field that constraints can read
+// also belongs in sameKind.
 type Node struct {
 	ID, Hostname, Role, Zone string
 	IP                       string // as seen by a manager
