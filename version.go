@@ -212,6 +212,8 @@ const (
 	OwnedVersion = 13
 	// EgressVersion lets a zone list the addresses outside the cluster that its tasks may reach.
 	EgressVersion = 13
+	// NetworkMTUVersion makes Docker's MTU option count for the networks that are created with it.
+	NetworkMTUVersion = 13
 	// EarlyPeersVersion lets the tasks of a service find each other before they are ready.
 	EarlyPeersVersion = 13
 	// HostMountsVersion lets a zone allow the node's /sys at /sys, and mounts that propagate.

@@ -4723,9 +4723,13 @@ type Network struct {
 	// Recorded for Docker's clients, and without effect: only tasks join networks.
 	// Requires apply version 6.
 	Attachable bool `protobuf:"varint,8,opt,name=attachable,proto3" json:"attachable,omitempty"`
-	// Options of Docker's overlay driver. They have no effect, and Docker's clients get them back.
+	// Options of Docker's overlay driver. Docker's clients get them back. See also mtu.
 	// Requires apply version 8.
 	Options map[string]string `protobuf:"bytes,9,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The largest MTU of the network's tasks, or 0 if nodes choose it. The store takes it from the
+	// options when the network is created, so a network from before apply version 13 has none.
+	// Requires apply version 13.
+	Mtu uint32 `protobuf:"varint,560,opt,name=mtu,proto3" json:"mtu,omitempty"`
 	// Like Secret.zones_implied.
 	// Requires apply version 13.
 	ZonesImplied  bool `protobuf:"varint,140,opt,name=zones_implied,json=zonesImplied,proto3" json:"zones_implied,omitempty"`
@@ -4831,6 +4835,13 @@ func (x *Network) GetOptions() map[string]string {
 		return x.Options
 	}
 	return nil
+}
+
+func (x *Network) GetMtu() uint32 {
+	if x != nil {
+		return x.Mtu
+	}
+	return 0
 }
 
 func (x *Network) GetZonesImplied() bool {
@@ -9562,7 +9573,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x13propagation_allowed\x18\x97\x01 \x01(\bR\x12propagationAllowed\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
-	"\x04port\x18\x02 \x01(\rR\x04port\"\xf5\x03\n" +
+	"\x04port\x18\x02 \x01(\rR\x04port\"\x88\x04\n" +
 	"\aNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9575,7 +9586,8 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"attachable\x18\b \x01(\bR\n" +
 	"attachable\x129\n" +
-	"\aoptions\x18\t \x03(\v2\x1f.warden.v1.Network.OptionsEntryR\aoptions\x12$\n" +
+	"\aoptions\x18\t \x03(\v2\x1f.warden.v1.Network.OptionsEntryR\aoptions\x12\x11\n" +
+	"\x03mtu\x18\xb0\x04 \x01(\rR\x03mtu\x12$\n" +
 	"\rzones_implied\x18\x8c\x01 \x01(\bR\fzonesImplied\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -18,8 +18,8 @@ func TestNetworks(t *testing.T) {
 	const front = `{"Name":"front","CheckDuplicate":true,"Driver":"overlay","Attachable":true,"Labels":{"a":"b"},
 		"Options":{"encrypted":"","com.docker.network.driver.mtu":"1400"},"IPAM":{"Driver":"default","Config":[{"Subnet":"192.168.77.0/24"}]}}`
 	created := ask[network.CreateResponse](w.client, "POST /networks/create", front)
-	if !strings.Contains(created.Warning, "MTU") || !strings.Contains(created.Warning, "virtual IPs") {
-		t.Errorf("the warning is %q, want the MTU and the subnet in it", created.Warning)
+	if strings.Contains(created.Warning, "mtu") || !strings.Contains(created.Warning, "virtual IPs") {
+		t.Errorf("the warning is %q, want only the subnet in it", created.Warning)
 	}
 	w.fails("POST /networks/create", front, 409, "network with name front already exists")
 	ask[any](w.client, "POST /networks/create", `{"Name":"host0","Internal":true,"Labels":{"warden.zones":"pci,default"}}`)
@@ -82,6 +82,22 @@ func TestNetworksThatAreRefused(t *testing.T) {
 		{"Subnet":"10.8.0.0/24","Gateway":"10.8.0.1","IPRange":"10.8.0.0/25","AuxiliaryAddresses":{"a":"10.8.0.2"}}]}}`, 400,
 		"Driver: ", "Scope: ", "EnableIPv4: ", "EnableIPv6: ", "Ingress: ", "ConfigOnly: ", "ConfigFrom: ", `option "parent"`, "IPAM.Driver: ", "IPAM.Options: ",
 		"Config[1].Subnet: ", "Config[1].Gateway: ", "Config[1].IPRange: ", "Config[1].AuxiliaryAddresses: ")
+}
+
+func TestTheMTUOptionCountsOrIsWarnedOf(t *testing.T) {
+	now, old := newWorldOf(t, warden.NetworkMTUVersion), newWorldOf(t, warden.NetworkMTUVersion-1)
+	for _, c := range []struct {
+		w     *world
+		value string
+		want  uint32
+	}{{now, "1200", 1200}, {now, "65535", 65535}, {now, "1199", 0}, {now, "65536", 0}, {now, "large", 0}, {old, "1400", 0}} {
+		request := network.CreateRequest{Name: "n" + c.value, Options: map[string]string{api.MTUOption: c.value}}
+		created := ask[network.CreateResponse](c.w.client, "POST /networks/create", request)
+		got := c.w.store.View().Network(created.ID).GetMtu()
+		if got != c.want || strings.Contains(created.Warning, "no effect") != (c.want == 0) {
+			t.Errorf("the option %q gives the MTU %d and the warning %q, want %d", c.value, got, created.Warning, c.want)
+		}
+	}
 }
 
 func TestOlderManagersStoreNoNetworkOptions(t *testing.T) {

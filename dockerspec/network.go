@@ -64,8 +64,14 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 	for _, key := range slices.Sorted(maps.Keys(spec.Options)) {
 		switch key {
 		case "encrypted": // Networks are always encrypted.
-		case "com.docker.network.driver.mtu":
-			found = append(found, Finding{Field: "Options", Text: "the option " + key + " has no effect, because the MTU follows the routes between the nodes"})
+		case api.MTUOption:
+			const ignored = "the option " + api.MTUOption + " has no effect, because "
+			if _, err := api.ParseMTU(spec.Options[key]); err != nil {
+				found = append(found, Finding{Field: "Options", Text: ignored + err.Error()})
+			} else if opt.ApplyVersion < warden.NetworkMTUVersion {
+				found = append(found, Finding{Field: "Options", Text: ignored + "older managers do not support it",
+					Hint: "upgrade all managers, and create the network again"})
+			}
 		default:
 			found.refuse("Options", "networks have no option "+quote(key), leaveItOut)
 		}

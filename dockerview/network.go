@@ -52,6 +52,7 @@ func Network(n *api.Network, use *api.NetworkUse, blocks []*api.AddressBlock, ta
 		Member{"Zones", List(n.GetZones())},
 		Member{"Labels", labelsOf(n.GetLabels())},
 		Member{"Subnet", n.GetSubnet()},
+		Member{"MTU", n.GetMtu()},
 		Member{"IPAM", Object{{"Config", ranges}}},
 		Member{"Services", services},
 	)

@@ -60,8 +60,6 @@ var dockerFlags = map[string][]dockerFlag{
 		{"driver", "d", []string{dockerview.NetworkDriver}, "all networks use the driver overlay",
 			leaveOut + "; for the network of the node, use `wardenctl service create --network host`"},
 		{"scope", "", []string{dockerview.NetworkScope}, "all networks have the scope swarm", leaveOut},
-		{"opt", "o", []string{"encrypted", "encrypted=", "encrypted=true"}, "networks have no options, and are always encrypted",
-			leaveOut + "; the MTU follows the routes between the nodes"},
 		{"ingress", "", []string{"false"}, "published ports need no network", "publish ports with `wardenctl service create --publish`"},
 		{"ipv4", "", []string{"true"}, "tasks have IPv4 addresses", leaveOut},
 		{"ipv6", "", []string{"false"}, "tasks have IPv4 addresses only",

@@ -13,6 +13,7 @@ import (
 )
 
 func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*api.ChangeReply, error) {
+	mtu, _ := api.ParseMTU(r.GetOptions()[api.MTUOption])
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := warden.CheckNameAnyCase("network", r.GetName()); err != nil {
@@ -21,7 +22,7 @@ func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*a
 	id := f.newID("n")
 	f.add(&api.Object{Of: &api.Object_Network{Network: &api.Network{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(),
 		Labels: r.GetLabels(), Zones: r.GetZones(),
-		Internal: r.GetInternal(), Subnet: r.GetSubnet(), Attachable: r.GetAttachable()}}})
+		Internal: r.GetInternal(), Subnet: r.GetSubnet(), Attachable: r.GetAttachable(), Mtu: mtu}}})
 	f.add(&api.Object{Of: &api.Object_AddressBlock{AddressBlock: &api.AddressBlock{Id: id, Prefix: "10.200.0.0/26", NetworkId: id}}})
 	return f.change(id), nil
 }

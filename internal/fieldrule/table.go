@@ -686,6 +686,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public | Ignored | Unaudited, Since: 6}
 	case "warden.v1.Network.options":
 		return Rule{words: Private | Ignored | Unaudited | Uninspected, Since: 8}
+	case "warden.v1.Network.mtu":
+		return Rule{words: Private | Obeyed | Unaudited, Since: 13}
 	case "warden.v1.Network.zones_implied":
 		return Rule{words: Private | Ignored | Unaudited | Uninspected, Since: 13}
 	case "warden.v1.Token.operator_id":

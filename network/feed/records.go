@@ -91,7 +91,7 @@ func networkOf(n *api.Network) *api.Network {
 	if n == nil {
 		return nil
 	}
-	return &api.Network{Id: n.GetId(), Name: n.GetName(), Internal: n.GetInternal()}
+	return &api.Network{Id: n.GetId(), Name: n.GetName(), Internal: n.GetInternal(), Mtu: n.GetMtu()}
 }
 
 // serviceIn returns the endpoint of a service in the network of attachment a.

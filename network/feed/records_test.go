@@ -13,3 +13,9 @@ func TestANodeIsNoPeerUntilItIsApprovedAfterARestore(t *testing.T) {
 		}
 	}
 }
+
+func TestNodesLearnTheMTUOfANetwork(t *testing.T) {
+	if n := networkOf(&api.Network{Mtu: 1300}); n.GetMtu() != 1300 {
+		t.Errorf("networkOf(a network with MTU 1300) = %v", n)
+	}
+}

@@ -434,3 +434,21 @@ func TestDefaultPoolAvoidsNodes(t *testing.T) {
 		t.Errorf("pools %v", got)
 	}
 }
+
+func TestTheMTUOptionCountsOnlyForNewNetworks(t *testing.T) {
+	w := newWorldOf(t, warden.NetworkMTUVersion-1)
+	create := func(name string) string {
+		n := storetest.Network(name, warden.DefaultZone)
+		n.Options = map[string]string{api.MTUOption: "1300"}
+		w.ok(store.Put(n, 0))
+		return n.Id
+	}
+	old := create("old")
+	w.ok(put(w.s.View().Cluster(), func(c *api.Cluster) { c.ApplyVersion = warden.NetworkMTUVersion }))
+	for id, want := range map[string]uint32{old: 0, create("new"): 1300} {
+		w.ok(put(w.s.View().Network(id), func(n *api.Network) { n.Labels, n.Mtu = map[string]string{"a": "b"}, 9000 }))
+		if n := w.s.View().Network(id); n.GetMtu() != want {
+			t.Errorf("network %s has the MTU %d, want %d", n.GetName(), n.GetMtu(), want)
+		}
+	}
+}

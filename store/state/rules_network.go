@@ -34,6 +34,11 @@ func ruleNetwork(x *tx, old, next *api.Network) error {
 	if x.version() >= warden.ManagerPortsVersion {
 		next.DeployerSubnet = old.GetDeployerSubnet() || old == nil && next.GetSubnet() != "" && x.guard().limited()
 	}
+	if x.version() >= warden.NetworkMTUVersion {
+		if next.Mtu = old.GetMtu(); old == nil {
+			next.Mtu, _ = api.ParseMTU(next.GetOptions()[api.MTUOption]) // clients warn of a bad value
+		}
+	}
 	if old != nil {
 		if err := frozen(old, next, func(c *api.Network) { c.Labels, c.Zones = old.GetLabels(), old.GetZones() }); err != nil {
 			return err

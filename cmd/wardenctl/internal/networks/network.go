@@ -56,6 +56,9 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 			if err := d.NeedsIf(ctx, request.GetAttachable(), warden.HabitsVersion, "--attachable"); err != nil {
 				return err
 			}
+			if err := d.NeedsIf(ctx, len(request.GetOptions()) > 0, warden.NetworkMTUVersion, "--opt "+api.MTUOption); err != nil {
+				return err
+			}
 			request.Name, request.Labels = args[0], labels
 			if now, err := signing.SignNetwork(ctx, c, d, &request); !now {
 				return err
@@ -83,11 +86,28 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 	}}
 	flags.Var(subnet, "subnet",
 		"`PREFIX` for the virtual IPs of services, such as 10.9.0.0/24 (default: from the address pools of the cluster)")
+	flags.VarP(&opt.EachOf{Kind: "value", Take: func(text string) error { return takeOption(&request, text) }}, "opt", "o",
+		"set the MTU of tasks with "+api.MTUOption+"=BYTES (default: nodes probe their paths)")
 	flags.BoolVar(&request.Internal, "internal", false, "do not connect the network to the world outside the cluster")
 	flags.Var(labels, "label", "set a label (repeatable)")
 	flags.StringArrayVar(&request.Zones, "zone", nil,
 		"`ZONE` whose services can use the network (repeatable; default \""+warden.DefaultZone+"\")")
 	return cmd
+}
+
+// takeOption adds one value of --opt to the request.
+func takeOption(request *api.CreateNetworkRequest, text string) error {
+	switch key, value, _ := strings.Cut(text, "="); {
+	case key == "encrypted" && (value == "" || value == "true"):
+	case key == api.MTUOption:
+		if _, err := api.ParseMTU(value); err != nil {
+			return opt.Refuse("opt", err.Error(), "leave out the flag; nodes then find the MTU themselves")
+		}
+		request.Options = map[string]string{key: value}
+	default:
+		return opt.Refuse("opt", "networks are always encrypted, and their only option is "+api.MTUOption, "leave out the flag")
+	}
+	return nil
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
