@@ -2,7 +2,6 @@ package plane
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -14,9 +13,9 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/netns"
 	"warden/internal/shellword"
 	"warden/network"
+	"warden/network/tunnel"
 )
 
 // These are the limits of one network check.
@@ -83,7 +82,7 @@ func (k *keeper) notes() []*api.NetworkFinding {
 		return nil
 	}
 	notes := append(k.made.tunnel.Notes(), k.ports.notes()...)
-	notes = append(notes, k.resolverNotes()...)
+	notes = slices.Concat(notes, k.resolverNotes(), k.pathNotes())
 	if why := k.made.tunnel.Free(); why != nil {
 		notes = append(notes, &api.NetworkFinding{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood of packets can make it use up to 2 GiB: %v", why),
 			Hint: "give the daemon a writable cgroup (systemd: Delegate=yes)"})
@@ -142,20 +141,17 @@ func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 		}
 	}
 	device, err := net.InterfaceByName(k.made.tunnel.Way(id))
-	if err != nil || ctx.Err() != nil || echo(ctx, "", gateway, device.MTU, echoTries) {
+	if err != nil || ctx.Err() != nil {
 		return nil
 	}
-	fits, lost := smallest, device.MTU
-	for lost-fits > 16 && ctx.Err() == nil {
-		if size := (fits + lost) / 2; echo(ctx, "", gateway, size, 2) {
-			fits = size
-		} else {
-			lost = size
-		}
+	mtu := min(device.MTU, max(tunnel.UsualMTU, k.made.rules.PathMTUs()[id]))
+	if echo(ctx, "", gateway, mtu, echoTries) {
+		return nil
 	}
+	fits := largestEcho(ctx, gateway, smallest, mtu)
 	const around = 20 + 8 + 32 // header bytes of IPv4, UDP and WireGuard
 	return &api.NetworkFinding{Class: api.FindingLarge, PeerId: id,
-		Text: fmt.Sprintf("large packets are lost on the way to node %s or back: packets of about %d bytes get through, but the nodes send up to %d", id, fits+around, device.MTU+around),
+		Text: fmt.Sprintf("large packets are lost on the way to node %s or back: packets of about %d bytes get through, but the nodes send up to %d", id, fits+around, mtu+around),
 		Hint: "compare the MTU of both hosts (`ip link`) and of the network between them. All must have the same one"}
 }
 
@@ -210,56 +206,4 @@ func (b blocks) node(ip netip.Addr) string {
 		}
 	}
 	return ""
-}
-
-// echo pings an address up to tries times and reports whether it answers. ns is the network
-// namespace to send from, or "" for the host's. size is the size of the IP packet in bytes; 0 means
-// the minimum.
-func echo(ctx context.Context, ns, address string, size, tries int) bool {
-	var conn net.PacketConn
-	open := func() (err error) { conn, err = net.ListenPacket("ip4:icmp", "0.0.0.0"); return err }
-	var err error
-	if ns == "" {
-		err = open()
-	} else {
-		err = netns.Do(ns, open)
-	}
-	if err != nil {
-		return false
-	}
-	defer conn.Close()
-	const ipHeader, ipHeaderMax, header = 20, 60, 8
-	to := &net.IPAddr{IP: net.ParseIP(address)}
-	request := make([]byte, max(header, (size-ipHeader)&^1))
-	request[0] = 8 // type, code, checksum, identifier and sequence number; see RFC 792
-	binary.BigEndian.PutUint32(request[4:], rand.Uint32())
-	binary.BigEndian.PutUint16(request[2:], checksum(request))
-	// Leave room for the IP header, which package net strips only after reading.
-	answer := make([]byte, ipHeaderMax+len(request))
-	for range tries {
-		if ctx.Err() != nil {
-			return false
-		}
-		_, _ = conn.WriteTo(request, to) // a failed write shows up as a missing answer
-		_ = conn.SetReadDeadline(time.Now().Add(echoTime))
-		for {
-			n, from, err := conn.ReadFrom(answer)
-			if err != nil {
-				break
-			}
-			if n >= len(request) && answer[0] == 0 && from.String() == address && string(answer[4:8]) == string(request[4:8]) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func checksum(b []byte) uint16 {
-	sum := uint32(0)
-	for i := 0; i < len(b); i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(b[i:]))
-	}
-	sum = sum>>16 + sum&0xffff
-	return ^uint16(sum + sum>>16)
 }

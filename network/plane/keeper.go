@@ -55,6 +55,7 @@ type keeper struct {
 	one    *one          // the lock on the host's network, or nil if this process lacks it
 	wake   chan struct{} // signals that something on the host has changed
 	died   chan struct{} // signals that the process of a tunnel has exited
+	mended chan struct{} // signals that mend has run, so made is set and stays the same
 	end    chan struct{} // closed to end run
 	ended  chan struct{} // closed when run returns
 
@@ -89,6 +90,7 @@ type made struct {
 type attached struct {
 	task *api.Task
 	ns   *os.File
+	mtu  int // see mtuOf
 }
 
 // ownNetns is the path of this process's network namespace.
@@ -99,7 +101,7 @@ func (a *attached) netns() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getp
 func newKeeper(version string, logger *slog.Logger) *keeper {
 	k := &keeper{logger: logger, status: newStatus(version), wake: make(chan struct{}, 1), died: make(chan struct{}, 1), end: make(chan struct{}),
 		ended: make(chan struct{}), news: make(chan struct{}), attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
-	k.guarded = findGuarded()
+	k.guarded, k.mended = findGuarded(), make(chan struct{}, 1)
 	if err := k.ports.programs.load(portsFile, time.Now()); err != nil {
 		logger.Warn("could not read which ports the programs of this host had", "error", err)
 	}
@@ -136,6 +138,11 @@ func (k *keeper) run() {
 		k.logger.Warn("cannot watch the network of this host, so repairs may take longer", "error", err)
 	}
 	defer stop()
+	ctx, cancel := context.WithCancel(context.Background())
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	defer cancel()
+	probing.Go(func() { k.probePaths(ctx) }) // ends with ctx
 	pause, rest := firstTry, time.Duration(0)
 	var revive <-chan time.Time
 	var revived time.Time
@@ -482,6 +489,7 @@ func (k *keeper) mend() error {
 	defer cancel()
 	findings, merr := k.made.rules.Mend(ctx)
 	k.findings = findings
+	chans.Notify(k.mended)
 	return errors.Join(held, err, merr)
 }
 
@@ -557,12 +565,24 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 		}
 		k.letGo(old)
 	}
-	k.attached[task.GetId()] = a
+	k.attached[task.GetId()], a.mtu = a, k.mtuOf(task)
 	if err := k.connect(a, signed); err != nil {
 		k.letGo(a)
 		return warden.Wrap(op, errors.Join(err, k.made.rules.Detach(task.GetId())))
 	}
 	return nil
+}
+
+// mtuOf returns the smallest MTU that one of the task's networks sets, or 0 if none does. A guarded
+// node obeys managers here, because only they know whether a network's option counts.
+func (k *keeper) mtuOf(task *api.Task) (least int) {
+	for _, n := range task.GetSpec().GetNetwork().GetNetworks() {
+		if scope := k.state.Scopes[n.GetNetworkId()]; scope != nil && scope.Network.GetMtu() >= api.MinMTU {
+			mtu := int(scope.Network.GetMtu())
+			least = min(cmp.Or(least, mtu), mtu)
+		}
+	}
+	return least
 }
 
 // isOwn reports whether the file is the network namespace of this process.
@@ -589,7 +609,7 @@ func (k *keeper) connect(a *attached, signed []*api.PortConfig) error {
 	if err := k.ports.refusal(k.believed().Ports().Services[a.task.GetServiceId()].GetPorts()); err != nil {
 		return err
 	}
-	local := rules.Local{TaskID: a.task.GetId(), Address: a.task.GetAddress(), Service: a.task.GetServiceId(), Ports: signed}
+	local := rules.Local{TaskID: a.task.GetId(), Address: a.task.GetAddress(), Service: a.task.GetServiceId(), Ports: signed, MTU: a.mtu}
 	for _, n := range a.task.GetSpec().GetNetwork().GetNetworks() {
 		local.Networks = append(local.Networks, n.GetNetworkId())
 	}

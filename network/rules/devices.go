@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -101,7 +102,7 @@ func (h *Host) passDevice() error {
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
 		// Turn UDP checksums on, because wireguard-go coalesces only packets that have one.
 		v := &netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), VxlanId: passID, Port: passPort, SrcAddr: own, UDPCSum: true}
-		v.Name, v.HardwareAddr, v.MTU = passing, mac, h.mtu-passCost
+		v.Name, v.HardwareAddr, v.MTU = passing, mac, h.passMTU()
 		if err := h.rt.LinkAdd(v); err != nil {
 			return err
 		}
@@ -111,7 +112,7 @@ func (h *Host) passDevice() error {
 		return err
 	}
 	index := link.Attrs().Index
-	if mtu := h.mtu - passCost; link.Attrs().MTU != mtu {
+	if mtu := h.passMTU(); link.Attrs().MTU != mtu {
 		if err := h.rt.LinkSetMTU(link, mtu); err != nil {
 			return err
 		}
@@ -133,7 +134,7 @@ func (h *Host) passDevice() error {
 		return err
 	}
 	if !h.filter.isBlind {
-		h.routes.put(route{tableBack, everywhere}, hop{passing, backAddress})
+		h.routes.put(route{tableBack, everywhere}, hop{device: passing, via: backAddress})
 	}
 	return nil
 }
@@ -177,15 +178,16 @@ func (h *Host) followTunnels() error {
 	if err != nil {
 		return err
 	}
-	h.mtu = tunnelMTU
+	least := 0
 	for _, l := range all {
 		if strings.HasPrefix(l.Attrs().Name, tunnels[:3]) {
-			h.mtu = min(h.mtu, l.Attrs().MTU)
+			least = min(cmp.Or(least, l.Attrs().MTU), l.Attrs().MTU)
 			if err := h.tunnel(l); err != nil {
 				return fmt.Errorf("preparing the tunnel %s: %w", l.Attrs().Name, err)
 			}
 		}
 	}
+	h.mtu = cmp.Or(least, tunnelMTU)
 	return nil
 }
 
@@ -313,7 +315,7 @@ func (h *Host) Detach(taskID string) error {
 // plug creates a task's veth pair if necessary, and configures both ends.
 func (h *Host) plug(l *local) error {
 	name := taskDevice(l.address)
-	mtu := h.mtu
+	mtu := h.taskMTU(l)
 	link, err := h.rt.LinkByName(name)
 	if err == nil && inside(l.netns, func() error { return h.taskEnd(l, mtu) }) != nil {
 		// The other end is not in the task's namespace, so recreate the pair.
@@ -404,7 +406,7 @@ func (h *Host) taskEnd(l *local, mtu int) error {
 			return rt.NeighSet(&netlink.Neigh{LinkIndex: index, State: netlink.NUD_PERMANENT, IP: gateway[:], HardwareAddr: hostMAC})
 		},
 		func() error {
-			return rt.RouteReplace(&netlink.Route{LinkIndex: index, Gw: gateway[:], Flags: int(netlink.FLAG_ONLINK), Src: own.AsSlice()})
+			return h.taskRoutes(rt, l, netlink.Route{LinkIndex: index, Gw: gateway[:], Flags: int(netlink.FLAG_ONLINK), Src: own.AsSlice()})
 		},
 	)
 }

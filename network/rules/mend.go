@@ -77,7 +77,7 @@ func (h *Host) mendDevices(ctx context.Context) error {
 	}
 	for _, l := range h.cluster.locals {
 		link := there[taskDevice(l.address)]
-		if link != nil && link.Attrs().MTU == h.mtu && link.Attrs().Flags&unix.IFF_UP != 0 || l.netns == "" {
+		if link != nil && link.Attrs().MTU == h.taskMTU(l) && link.Attrs().Flags&unix.IFF_UP != 0 || l.netns == "" {
 			continue
 		}
 		if _, err := os.Stat(l.netns); err != nil || ctx.Err() != nil {

@@ -44,6 +44,7 @@ type route struct {
 type hop struct {
 	device string     // empty for a throw route, which defers to the host's other tables
 	via    netip.Addr // the next hop, unless the destination is directly on the device
+	mtu    int        // see peer.mtu
 }
 
 // routes holds the desired content of the routing tables, and the changes that the kernel has not
@@ -83,10 +84,15 @@ type peer struct {
 	ips     []uint32 // the node's addresses as managers know them
 	said    []uint32 // further source addresses that only the node itself reports
 	device  string
+	mtu     int // see SetPathMTU
 }
 
 func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
+	mtus := map[string]int{}
 	for _, e := range d.Peers {
+		if mtu := h.peers[e.ID].mtu; mtu != 0 {
+			mtus[e.ID] = mtu
+		}
 		h.removePeer(e.ID)
 	}
 	for _, e := range d.Peers {
@@ -96,7 +102,10 @@ func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
 		}
 		h.removePeer(e.ID) // the delta may list a peer twice
 		in := scope.Peers[e.ID]
-		p := peer{number: in.GetNumber(), blocks: prefixes(in.GetBlocks())}
+		p := peer{number: in.GetNumber(), blocks: prefixes(in.GetBlocks()), mtu: mtus[e.ID]}
+		for _, b := range p.blocks {
+			p.mtu = max(p.mtu, h.inherited[b])
+		}
 		p.address, _ = parse4(in.GetAddress())
 		// Only tunnel traffic uses IPv6, so the peer's IPv4 addresses are enough here.
 		p.ips, p.said = addresses4(in.GetIps()), addresses4(in.GetSaidIps())
@@ -105,6 +114,7 @@ func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
 		}
 		h.addPeer(e.ID, p)
 	}
+	h.inherited = nil
 }
 
 // places returns the node's physical addresses, keyed by the set to which they belong.
@@ -130,9 +140,14 @@ func (h *Host) addPeer(id string, p peer) {
 	h.routes.passers[p.address] = p.number
 	h.routes.moved[p.address] = true
 	h.back(p.number, p.address)
+	h.routeBlocks(p)
+}
+
+// routeBlocks adds the routes to the address blocks of another node.
+func (h *Host) routeBlocks(p peer) {
 	for _, b := range p.blocks {
 		if p.device != "" {
-			h.routes.put(route{tableNodes, b}, hop{device: p.device})
+			h.routes.put(route{tableNodes, b}, hop{device: p.device, mtu: p.mtu})
 			h.routes.put(route{tablePass, b}, hop{device: passing, via: to4(p.address)})
 		}
 	}
@@ -141,7 +156,7 @@ func (h *Host) addPeer(id string, p peer) {
 // back adds the return route to one node, if the kernel cannot run egressProgram.
 func (h *Host) back(number, address uint32) {
 	if h.filter.isBlind {
-		h.routes.put(route{tableBackTo | int(number), everywhere}, hop{passing, to4(address)})
+		h.routes.put(route{tableBackTo | int(number), everywhere}, hop{device: passing, via: to4(address)})
 	}
 }
 
@@ -259,6 +274,7 @@ func (h *Host) write(links *links, at route) error {
 	index, err := links.index(want.device)
 	if err == nil {
 		r.LinkIndex, r.Src, r.Scope = index, to4(h.own.address).AsSlice(), netlink.SCOPE_LINK
+		r.MTU = h.routeMTU(want)
 		if want.via.IsValid() {
 			r.Gw, r.Scope, r.Flags = want.via.AsSlice(), netlink.SCOPE_UNIVERSE, int(netlink.FLAG_ONLINK)
 		}
@@ -346,7 +362,8 @@ func (h *Host) sync() error {
 		}
 		want, ok := r.has[at]
 		via, _ := netip.AddrFromSlice(o.Gw)
-		if ok && names[want.device] == o.LinkIndex && want.via == via.Unmap() && (want.device == "" || o.Src.Equal(to4(h.own.address).AsSlice())) {
+		if ok && names[want.device] == o.LinkIndex && want.via == via.Unmap() && o.MTU == h.routeMTU(want) &&
+			(want.device == "" || o.Src.Equal(to4(h.own.address).AsSlice())) {
 			there[at] = true
 		} else if !ok {
 			r.changed[at] = true

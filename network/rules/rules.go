@@ -46,6 +46,8 @@ type Local struct {
 	Service  string   // ID
 	// Ports are the ports that the task's orders publish. They count only with Config.Signed.
 	Ports []*api.PortConfig
+	// MTU is the operator's choice for all packets of the task, or 0. The tunnels' MTU limits it.
+	MTU int
 }
 
 // Ways returns the device through which packets to a node leave, or "" if there is none yet.
@@ -80,7 +82,9 @@ type Host struct {
 	filter filter
 	cutter cutter
 	guard  *guard // nil until something is set up
-	mtu    int    // the MTU of task devices
+	mtu    int    // the MTU of the tunnel devices
+
+	inherited map[netip.Prefix]int // path MTUs from the kernel's routes, until the peers are known
 
 	foreign  []netip.Prefix // the parts of the pools that the host's own routes cover
 	nextLook time.Time      // when foreign is next refreshed
@@ -98,7 +102,7 @@ type settings struct {
 // New returns a Host for a network namespace. It changes nothing in the namespace, and finds the
 // tasks that an earlier process attached.
 func New(cfg Config) (*Host, error) {
-	h := &Host{cfg: cfg, filter: newFilter(cfg.Netns, cfg.NoEgress)}
+	h := &Host{cfg: cfg, mtu: tunnelMTU, filter: newFilter(cfg.Netns, cfg.NoEgress)}
 	h.filter.isSigned = cfg.Signed
 	h.clear()
 	h.cutter.netns, h.cutter.isStale = cfg.Netns, h.isStale
@@ -159,6 +163,7 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	}
 	isFirst := h.own.address == 0
 	if own != h.own {
+		_ = h.recoverPathMTUs() // after an error, the paths are probed again
 		h.begin(own, s.Settings)
 		d = s.Everything()
 	}

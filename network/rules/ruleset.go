@@ -179,7 +179,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(index(expr.MetaKeyIIF), in(setClosed), index(expr.MetaKeyOIF), in(setClosed), drop()),
 			// nft: iifname != "wd*" oifname != "wd*" accept
 			rule(notIif(ours), notOif(ours), accept()),
-			segmentSize(), // nft: tcp flags syn tcp option maxseg size set rt mtu
+			rule(syn(), jump("segments")),               // nft: tcp flags syn jump segments
 			rule(state(expr.CtStateBitINVALID), drop()), // nft: ct state invalid drop
 			rule(nowhere(), goTo("nowhere")),
 			rule(state(open), accept()), // nft: ct state established,related accept
@@ -201,6 +201,14 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(iif(tasks), oif(tunnels), accept()), // nft: iifname "wdt*" oifname "wdf*" accept
 			rule(iif(tasks), notOif(ours), accept()), // nft: iifname "wdt*" oifname != "wd*" accept
 			drop(),
+		}},
+		// The chain segments limits the size of a TCP connection's packets.
+		{&nftables.Chain{Name: "segments"}, []exprs{
+			rule(routeSegment(), clampSegment()), // nft: tcp option maxseg size set rt mtu
+			// Unlike a task, a program of another host would stall if the path shrank:
+			//
+			//	ip daddr @gateways tcp option maxseg size set 1380
+			rule(to(setGateways), usualSegment(), clampSegment()),
 		}},
 		// The chain sender decides which destinations a local task may connect to.
 		{&nftables.Chain{Name: "sender"}, append(append([]exprs{
@@ -429,14 +437,30 @@ func nowhere() exprs {
 	return rule(oif(passing), mark, masked(expr.CmpOpNeq, markMask, markPass), mark, masked(expr.CmpOpNeq, markMask, markPassed))
 }
 
-// segmentSize clamps the TCP maximum segment size (MSS) to the MTU of the packet's route.
-func segmentSize() exprs {
+// syn matches the TCP packets that announce a maximum segment size (MSS).
+func syn() exprs {
 	return rule(protocol(unix.IPPROTO_TCP), exprs{
 		transport(r0, 13, 1),
 		&expr.Bitwise{SourceRegister: r0, DestRegister: r0, Len: 1, Mask: []byte{2}, Xor: []byte{0}},
 		notEqualTo([]byte{0}),
+	})
+}
+
+// routeSegment loads the MSS that fits the routes to the packet's destination and to its source.
+func routeSegment() exprs {
+	return exprs{
 		&expr.Rt{Register: r0, Key: expr.RtTCPMSS},
 		&expr.Byteorder{SourceRegister: r0, DestRegister: r0, Op: expr.ByteorderHton, Len: 2, Size: 2},
-		&expr.Exthdr{SourceRegister: r0, Type: 2, Offset: 2, Len: 2, Op: expr.ExthdrOpTcpopt},
-	})
+	}
+}
+
+// usualSegment loads the MSS that fits tunnelMTU.
+func usualSegment() exprs {
+	const size = tunnelMTU - 20 - 20 // without the headers of IP and TCP
+	return exprs{&expr.Immediate{Register: r0, Data: []byte{size >> 8, size & 0xff}}}
+}
+
+// clampSegment lowers the packet's MSS to the loaded value. The kernel never raises an MSS.
+func clampSegment() exprs {
+	return exprs{&expr.Exthdr{SourceRegister: r0, Type: 2, Offset: 2, Len: 2, Op: expr.ExthdrOpTcpopt}}
 }

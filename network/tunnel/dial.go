@@ -36,6 +36,7 @@ type contact struct {
 
 	added      time.Time // when the device learned the peer's key
 	unanswered time.Time // when the peer stopped answering; zero if no answer is expected
+	busy       time.Time // when the counters last grew by busyBytes
 	hasSession bool
 
 	received, sent int64 // the byte counters at the last read
@@ -54,6 +55,9 @@ func (d *device) contact(key wgtypes.Key) *contact {
 func (c *contact) update(p wgtypes.Peer, now time.Time) (arrived bool) {
 	arrived = p.ReceiveBytes != c.received && p.ReceiveBytes > 0
 	sent := p.TransmitBytes - c.sent
+	if sent+p.ReceiveBytes-c.received >= busyBytes {
+		c.busy = now
+	}
 	c.received, c.sent, c.hasSession = p.ReceiveBytes, p.TransmitBytes, now.Sub(p.LastHandshakeTime) < fresh
 	if arrived {
 		c.at, c.heard = endpointOf(p), endpointOf(p)

@@ -12,8 +12,12 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
+// UsualMTU is the MTU of a tunnel over a link of 1500 bytes. On larger links, the devices have a
+// larger MTU, and the caller must find out which Paths carry such packets.
+const UsualMTU = 1500 - mtuCost
+
 const (
-	mtuMax  = 1420           // fits into a link with the usual MTU of 1500
+	mtuMax  = 9000 - mtuCost // fits into a jumbo frame
 	mtuCost = 80             // the overhead of WireGuard over IPv6, in bytes
 	mtuMin  = 1280 - mtuCost // on a smaller link, the host fragments the tunnel's packets
 

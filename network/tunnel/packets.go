@@ -25,6 +25,15 @@ type packets struct {
 	last    int // the number of packets that the last Read returned
 }
 
+// MTU returns at most UsualMTU. wireguard-go uses the result only for padding: it pads the
+// remainder of a packet's size divided by the MTU, but never beyond the MTU. With a larger result,
+// a packet of UsualMTU would grow by 4 bytes, and exceed a link of 1500 bytes over IPv6. The
+// kernel's WireGuard uses the MTU of the packet's route in the same way.
+func (p *packets) MTU() (int, error) {
+	mtu, err := p.Device.MTU()
+	return min(mtu, UsualMTU), err
+}
+
 // isReadable reports whether a file has something to read.
 func isReadable(fd int) bool {
 	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)

@@ -113,7 +113,7 @@ type peer struct {
 // New returns the tunnels of this process's network namespace. It adopts the devices of an earlier
 // process, and changes nothing on the host.
 func New(cfg Config) (*Tunnels, error) {
-	t := &Tunnels{cfg: cfg, peers: map[string]*peer{}, mtu: mtuMax, path: dataPath{DataPath: warden.TunnelPort}}
+	t := &Tunnels{cfg: cfg, peers: map[string]*peer{}, mtu: UsualMTU, path: dataPath{DataPath: warden.TunnelPort}}
 	t.maker = maker{dir: cfg.Dir, logger: cfg.Logger, died: cfg.Died, addLink: netlink.LinkAdd}
 	for slot := range devices {
 		d, err := t.maker.find(slot)

@@ -186,6 +186,17 @@ func table(rules []string) string {
 		strings.Join(rules, "\n") + "\n}\n}\n"
 }
 
+// SwitchMTU sets the largest packet, in bytes, that the network carries to and from these hosts.
+func (b *Bed) SwitchMTU(bytes int, hosts ...*Host) {
+	b.t.Helper()
+	b.note("MTU %d of the network at %s", bytes, names(hosts))
+	for _, h := range hosts {
+		if out, err := b.wire.run("", "ip", "link", "set", h.port, "mtu", strconv.Itoa(bytes)); err != nil {
+			b.t.Fatalf("changing the MTU of the network at %s: %v\n%s", h.Name, err, out)
+		}
+	}
+}
+
 // MTU sets the largest packet, in bytes, that these hosts send. Others keep theirs, and so does the
 // network: what is larger is lost on its way to them.
 func (b *Bed) MTU(bytes int, hosts ...*Host) {

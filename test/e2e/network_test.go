@@ -244,6 +244,8 @@ func TestNetworkOutlivesItsKeepers(t *testing.T) {
 	client := b.Client("client")
 	m := b.Hosts([]string{"m1"})
 	w := b.Hosts([]string{"w1", "w2"}, bed.WithEngine())
+	b.SwitchMTU(9000, w...) // the manager keeps an ordinary link
+	b.MTU(9000, w...)
 	hosts := append(slices.Clone(m), w...)
 	program := b.Echo(append(slices.Clone(hosts), client)...)
 	for _, h := range w {
@@ -283,6 +285,12 @@ func TestNetworkOutlivesItsKeepers(t *testing.T) {
 		h.RestartEngine()
 	}
 	answer("after a restart of the engines")
+	testcluster.Await(t, limit, func() error {
+		if out, err := w[0].Run("ip", "-o", "link", "show", "type", "veth"); !strings.Contains(out, "mtu 8920") {
+			return fmt.Errorf("no container has a device for large packets: %v\n%s", err, out)
+		}
+		return nil
+	})
 	for i, end := range loads {
 		if l := end(); l.Failures > 0 || len(l.Answers) != 2 {
 			t.Errorf("load on %s: %d failures, answers %v\n%s", hosts[i].Name, l.Failures, l.Answers, strings.Join(l.Failed, "\n"))

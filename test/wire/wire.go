@@ -100,6 +100,7 @@ func Space(t testing.TB) string {
 type Host struct {
 	Number int
 	Netns  string // a path that opens its network namespace
+	wire   string // the same for the bridge
 }
 
 // IP returns the host's address.
@@ -126,7 +127,7 @@ func Hosts(t testing.TB, count int) (hosts []Host) {
 		return errors.Join(netlink.LinkAdd(&netlink.Bridge{LinkAttrs: a}), setUp("wire"))
 	})
 	for i := 1; i <= count; i++ {
-		h := Host{i, Space(t)}
+		h := Host{i, Space(t), wire.Netns}
 		ns, err := os.Open(h.Netns)
 		if err != nil {
 			t.Fatal(err)
@@ -149,6 +150,26 @@ func Hosts(t testing.TB, count int) (hosts []Host) {
 		hosts = append(hosts, h)
 	}
 	return hosts
+}
+
+// SetMTU sets the MTU of the host's device, and that of its port on the wire. The port drops larger
+// packets silently.
+func (h Host) SetMTU(t testing.TB, device, port int) {
+	t.Helper()
+	set := func(name string, mtu int) error {
+		link, err := netlink.LinkByName(name)
+		if err != nil {
+			return err
+		}
+		// A veth would pass a batch of segments whatever their size.
+		return errors.Join(netlink.LinkSetMTU(link, mtu), netlink.LinkSetGSOMaxSegs(link, 1))
+	}
+	Host{Netns: h.wire}.Do(t, func() error {
+		// With the module br_netfilter, the bridge would fragment the packets.
+		_ = os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-iptables", []byte("0"), 0)
+		return set(fmt.Sprint("port", h.Number), port)
+	})
+	h.Do(t, func() error { return set("eth0", device) })
 }
 
 func setUp(name string) error {

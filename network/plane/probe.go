@@ -1,0 +1,129 @@
+package plane
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"warden/api"
+	"warden/network/tunnel"
+)
+
+// probesAtOnce is how many paths are probed concurrently.
+const probesAtOnce = 32
+
+// prober decides when each path is probed for large packets. A round probes the new paths and only
+// one other, so an idle node sends the same few bytes in a cluster of any size. A fault rarely
+// affects a single path, so if that path has changed, the round probes all paths.
+type prober struct {
+	// probe measures a path and updates its routes. It is called concurrently.
+	probe func(id string, p tunnel.Path) outcome
+
+	known map[string]tunnel.Path // the paths that have answered a probe
+	last  string                 // the known path whose turn it was in the last round
+}
+
+// outcome is the result of a probe.
+type outcome int
+
+const (
+	unanswered outcome = iota
+	unchanged
+	resized
+)
+
+// round probes the paths that are due.
+func (p *prober) round(paths map[string]tunnel.Path) {
+	maps.DeleteFunc(p.known, func(id string, was tunnel.Path) bool { return paths[id] != was })
+	if ids := slices.Sorted(maps.Keys(p.known)); len(ids) > 0 {
+		p.last = ids[max(0, slices.IndexFunc(ids, func(id string) bool { return id > p.last }))]
+		if p.probe(p.last, paths[p.last]) == resized {
+			clear(p.known)
+		}
+	}
+	due := slices.DeleteFunc(slices.Collect(maps.Keys(paths)), func(id string) bool { return p.known[id] == paths[id] })
+	for some := range slices.Chunk(due, probesAtOnce) {
+		results := make([]outcome, len(some))
+		var all sync.WaitGroup
+		for i, id := range some {
+			all.Go(func() { results[i] = p.probe(id, paths[id]) }) // ends after a few timeouts
+		}
+		all.Wait()
+		for i, id := range some {
+			if results[i] != unanswered {
+				p.known[id] = paths[id]
+			}
+		}
+	}
+}
+
+// probePaths runs a round of probes after each check of the host, until ctx ends.
+func (k *keeper) probePaths(ctx context.Context) {
+	p := prober{known: map[string]tunnel.Path{}, probe: func(id string, path tunnel.Path) outcome { return k.probe(ctx, id, path) }}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-k.mended:
+		}
+		paths, sizes := k.made.tunnel.Paths(), k.made.rules.PathMTUs()
+		for id := range sizes {
+			if _, ok := paths[id]; !ok {
+				_ = k.made.rules.SetPathMTU(id, 0) // the next look reports an error
+			}
+		}
+		// The rules may forget a size when the node's settings change.
+		maps.DeleteFunc(p.known, func(id string, _ tunnel.Path) bool { return sizes[id] == 0 })
+		p.round(paths)
+	}
+}
+
+// probe finds the largest packet that reaches a node, and gives the routes to the node this MTU.
+// The probes are pings inside the tunnel, which nodes of every version answer and nobody outside
+// can forge.
+func (k *keeper) probe(ctx context.Context, id string, path tunnel.Path) outcome {
+	carries := func(size int) bool { return echo(ctx, "", path.Gateway, size, echoTries) }
+	isUp := false
+	size := path.Unfragmented(func() { isUp = carries(0) })
+	if !isUp {
+		return unanswered
+	}
+	if size > tunnel.UsualMTU && !carries(size) {
+		// Most paths that lose large packets have a link of 1500 bytes, and need no search.
+		const aboveUsual = 1500
+		if size > aboveUsual && carries(aboveUsual) {
+			size = largestEcho(ctx, path.Gateway, aboveUsual, size)
+		} else {
+			size = tunnel.UsualMTU
+		}
+		if !carries(0) { // an outage says nothing about sizes
+			return unanswered
+		}
+	}
+	before := k.made.rules.PathMTUs()[id]
+	if size == before {
+		return unchanged
+	}
+	if before != 0 {
+		k.logger.Info("the path to a node carries packets of another size", "node_id", id, "tunnel_mtu", size, "before", before)
+	}
+	_ = k.made.rules.SetPathMTU(id, size) // the next look reports an error
+	return resized
+}
+
+// pathNotes says so if probes have found paths that carry smaller packets than the node's links.
+// The caller holds k.mu, and k.made is not nil.
+func (k *keeper) pathNotes() []*api.NetworkFinding {
+	paths, sizes := k.made.tunnel.Paths(), k.made.rules.PathMTUs()
+	maps.DeleteFunc(sizes, func(id string, size int) bool { return size+sizeStep > paths[id].MTU })
+	if len(sizes) == 0 {
+		return nil
+	}
+	id := slices.Min(slices.Collect(maps.Keys(sizes)))
+	return []*api.NetworkFinding{{Class: "small-packets",
+		Text: fmt.Sprintf("large packets do not fit through %d of %d paths to other nodes: tasks send %d instead of %d bytes to the node at %s",
+			len(sizes), len(paths), sizes[id], paths[id].MTU, paths[id].Endpoint.Addr()),
+		Hint: "for more throughput, give both hosts (`ip link`) and the network between them the same MTU"}}
+}
