@@ -151,7 +151,8 @@ func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 	fits := largestEcho(ctx, gateway, smallest, mtu)
 	const around = 20 + 8 + 32 // header bytes of IPv4, UDP and WireGuard
 	return &api.NetworkFinding{Class: api.FindingLarge, PeerId: id,
-		Text: fmt.Sprintf("large packets are lost on the way to node %s or back: packets of about %d bytes get through, but the nodes send up to %d", id, fits+around, mtu+around),
+		Text: fmt.Sprintf("large packets are lost on the way to node %s or back: "+
+			"packets of about %d bytes get through, but the nodes send up to %d", id, fits+around, mtu+around),
 		Hint: "compare the MTU of both hosts (`ip link`) and of the network between them. All must have the same one"}
 }
 

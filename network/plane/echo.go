@@ -77,11 +77,11 @@ func echo(ctx context.Context, ns, address string, size, tries int) bool {
 		_, _ = conn.Write(request) // a failed write shows up as a missing answer
 		_ = conn.SetReadDeadline(time.Now().Add(echoTime))
 		for {
-			n, from, err := conn.ReadFrom(answer)
+			n, _, err := conn.ReadFrom(answer)
 			if errors.Is(err, os.ErrDeadlineExceeded) { // any other error reports one ICMP message
 				break
 			}
-			if err == nil && n >= len(request) && answer[0] == 0 && from.String() == address && string(answer[4:8]) == string(request[4:8]) {
+			if err == nil && n >= len(request) && answer[0] == 0 && string(answer[4:8]) == string(request[4:8]) {
 				return true
 			}
 		}

@@ -123,7 +123,8 @@ func (k *keeper) pathNotes() []*api.NetworkFinding {
 	}
 	id := slices.Min(slices.Collect(maps.Keys(sizes)))
 	return []*api.NetworkFinding{{Class: "small-packets",
-		Text: fmt.Sprintf("large packets do not fit through %d of %d paths to other nodes: tasks send %d instead of %d bytes to the node at %s",
+		Text: fmt.Sprintf("large packets do not fit through %d of %d paths to other nodes: "+
+			"tasks send %d instead of %d bytes to the node at %s",
 			len(sizes), len(paths), sizes[id], paths[id].MTU, paths[id].Endpoint.Addr()),
 		Hint: "for more throughput, give both hosts (`ip link`) and the network between them the same MTU"}}
 }

@@ -36,7 +36,8 @@ func ruleNetwork(x *tx, old, next *api.Network) error {
 	}
 	if x.version() >= warden.NetworkMTUVersion {
 		if next.Mtu = old.GetMtu(); old == nil {
-			next.Mtu, _ = api.ParseMTU(next.GetOptions()[api.MTUOption]) // clients warn of a bad value
+			// clients warn of a bad value
+			next.Mtu, _ = api.ParseMTU(next.GetOptions()[api.MTUOption])
 		}
 	}
 	if old != nil {
