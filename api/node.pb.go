@@ -2123,7 +2123,7 @@ type TaskEndpoint struct {
 	// The target ports for which the task is not in the node's subset. The node sends no connections
 	// to them. Set only in the table "ports/ZONE".
 	// Requires apply version 13.
-	Spared        []*HostPort `protobuf:"bytes,151,rep,name=spared,proto3" json:"spared,omitempty"`
+	ExcludedPorts []*HostPort `protobuf:"bytes,151,rep,name=excluded_ports,json=excludedPorts,proto3" json:"excluded_ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2235,9 +2235,9 @@ func (x *TaskEndpoint) GetAwaitsHealth() bool {
 	return false
 }
 
-func (x *TaskEndpoint) GetSpared() []*HostPort {
+func (x *TaskEndpoint) GetExcludedPorts() []*HostPort {
 	if x != nil {
-		return x.Spared
+		return x.ExcludedPorts
 	}
 	return nil
 }
@@ -2843,7 +2843,7 @@ const file_node_proto_rawDesc = "" +
 	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12 \n" +
 	"\vearly_peers\x18\x96\x01 \x01(\bR\n" +
 	"earlyPeers\x12\x19\n" +
-	"\asubsets\x18\x97\x01 \x01(\rR\asubsets\"\xf7\x02\n" +
+	"\asubsets\x18\x97\x01 \x01(\rR\asubsets\"\x86\x03\n" +
 	"\fTaskEndpoint\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1d\n" +
 	"\n" +
@@ -2857,8 +2857,8 @@ const file_node_proto_rawDesc = "" +
 	"\bstopping\x18\t \x01(\bR\bstopping\x12\x18\n" +
 	"\aedition\x18\n" +
 	" \x01(\rR\aedition\x12$\n" +
-	"\rawaits_health\x18\x96\x01 \x01(\bR\fawaitsHealth\x12,\n" +
-	"\x06spared\x18\x97\x01 \x03(\v2\x13.warden.v1.HostPortR\x06spared\"\xf8\x02\n" +
+	"\rawaits_health\x18\x96\x01 \x01(\bR\fawaitsHealth\x12;\n" +
+	"\x0eexcluded_ports\x18\x97\x01 \x03(\v2\x13.warden.v1.HostPortR\rexcludedPorts\"\xf8\x02\n" +
 	"\n" +
 	"NetworkAck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x123\n" +
@@ -3038,7 +3038,7 @@ var file_node_proto_depIdxs = []int32{
 	49, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
 	50, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
 	47, // 23: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
-	47, // 24: warden.v1.TaskEndpoint.spared:type_name -> warden.v1.HostPort
+	47, // 24: warden.v1.TaskEndpoint.excluded_ports:type_name -> warden.v1.HostPort
 	38, // 25: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
 	39, // 26: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
 	40, // 27: warden.v1.NetworkAck.digests:type_name -> warden.v1.NetworkAck.DigestsEntry

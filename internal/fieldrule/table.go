@@ -324,7 +324,7 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.TaskEndpoint.awaits_health":
 		return Rule{words: Obeyed, Since: 13}
-	case "warden.v1.TaskEndpoint.spared":
+	case "warden.v1.TaskEndpoint.excluded_ports":
 		return Rule{words: Obeyed, Since: 13}
 	case "warden.v1.CheckNetworkRequest.task_id":
 		return Rule{words: Obeyed}

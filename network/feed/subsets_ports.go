@@ -84,5 +84,5 @@ func (b *backend) limitedTo(targets []target, chosen [][]*backend) *backend {
 	if ports == nil {
 		return b
 	}
-	return b.variant(func(e *api.TaskEndpoint) { e.Spared = ports })
+	return b.variant(func(e *api.TaskEndpoint) { e.ExcludedPorts = ports })
 }

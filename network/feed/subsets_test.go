@@ -179,7 +179,7 @@ func (s *site) heardBy(id string) (tasks []*api.TaskEndpoint) {
 // checkBalance lets each node make the same number of calls to a port.
 func (s *site) checkBalance(port uint32) {
 	isUnused := func(e *api.TaskEndpoint) bool {
-		return !e.Ready || slices.ContainsFunc(slices.Concat(e.Silent, e.Spared), func(p *api.HostPort) bool { return p.Port == port })
+		return !e.Ready || slices.ContainsFunc(slices.Concat(e.Silent, e.ExcludedPorts), func(p *api.HostPort) bool { return p.Port == port })
 	}
 	open, calls := 0, map[string]float64{}
 	for _, t := range s.tasks {

@@ -125,7 +125,7 @@ func taskOf(s *network.State, e network.Entry) (task, bool) {
 	in := scope.Tasks[e.ID]
 	a, ok := parse4(in.GetAddress())
 	t := task{service: in.GetServiceId(), address: a, ready: in.GetReady()}
-	if closed := in.GetSpared(); !isNetwork(e.Scope) {
+	if closed := in.GetExcludedPorts(); !isNetwork(e.Scope) {
 		if !in.GetChecked() {
 			closed = slices.Concat(closed, in.GetSilent())
 		}

@@ -64,10 +64,10 @@ func leaveSubset(t *testing.T, last *api.NetworkScope) {
 	})
 }
 
-func TestSparedPortGetsNoCalls(t *testing.T) {
+func TestExcludedPortGetsNoCalls(t *testing.T) {
 	l := newLab(t, Config{})
 	b3 := api.Clone(l.serving("b3", syslog))
-	b3.Checked, b3.Spared = true, []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: 8080}}
+	b3.Checked, b3.ExcludedPorts = true, []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: 8080}}
 	l.publish(syslog, bothPorts(81, 8080, ingress), b3)
 	l.try("client", "udp", "10.99.0.1:81", "b3 sees 10.99.0.100")
 	l.try("client", "tcp", "10.99.0.1:81", refused)

@@ -68,7 +68,7 @@ func (c *Charter) task(scope string, sent *api.TaskEndpoint) *api.TaskEndpoint {
 	}
 	e := &api.TaskEndpoint{TaskId: sent.GetTaskId(), ServiceId: sent.GetServiceId(), Address: sent.GetAddress(), Ready: sent.GetReady(),
 		Silent: sent.GetSilent(), Checked: sent.GetChecked(), Stopping: sent.GetStopping(), Edition: sent.GetEdition(),
-		AwaitsHealth: sent.GetAwaitsHealth(), Spared: sent.GetSpared()}
+		AwaitsHealth: sent.GetAwaitsHealth(), ExcludedPorts: sent.GetExcludedPorts()}
 	if isSlot(sent.GetSlot()) {
 		e.Slot = sent.GetSlot()
 	}

@@ -51,7 +51,7 @@ func honest() *tables {
 		&api.ServiceEndpoint{ServiceId: "s", Name: "DB", Aliases: []string{"DB-alias"}, VirtualIp: "172.20.0.5", EarlyPeers: true},
 		&api.ServiceEndpoint{ServiceId: "s", Name: "web", Ports: signed().Orders[1].Ports, Subsets: 4},
 		&api.TaskEndpoint{TaskId: id("t"), ServiceId: "s", Address: "10.192.1.2", Ready: true, Silent: []*api.HostPort{{Port: 1}}, Checked: true,
-			Hostname: "pg-3", Slot: "3", Stopping: true, Edition: 6, AwaitsHealth: true, Spared: []*api.HostPort{{Port: 2}}},
+			Hostname: "pg-3", Slot: "3", Stopping: true, Edition: 6, AwaitsHealth: true, ExcludedPorts: []*api.HostPort{{Port: 2}}},
 	}
 }
 
