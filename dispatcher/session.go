@@ -56,22 +56,23 @@ type session struct {
 	volumes     []*api.ClaimedVolume // all volumes that this description has named
 	stored      bool                 // the record shows description and peer.IP
 	// the record is current, except for a taken host name
-	nameTaken  bool
-	told       map[string]*api.TaskReport // newest accepted report, by task ID
-	confirmed  uint64                     // a raft index at which the store showed all of told, or 0
-	flips      map[string]int             // readiness changes since repeat, by task ID
-	asked      time.Time                  // when the unanswered heartbeat was sent, or zero
-	leaving    bool                       // the node is about to leave the cluster
-	left       bool                       // the node has left and runs no tasks
-	over       bool                       // no more goroutines are started
-	loops      sync.WaitGroup             // goroutines started by spawn
-	feeding    bool                       // feed has started; never reset
-	pushing    bool                       // a goroutine is updating the assignment
-	again      bool                       // that goroutine must check the store again
-	renewing   bool                       // renew has started; never reset
-	renewError string                     // why the last renewal failed
-	wiping     bool                       // a goroutine is wiping the node for a zone move
-	due        *time.Timer                // calls checkRenewal; nil until it is first set
+	nameTaken bool
+	told      map[string]*api.TaskReport // newest accepted report, by task ID
+	// a raft index at which the store showed all of told, or 0
+	confirmed  uint64
+	flips      map[string]int // readiness changes since repeat, by task ID
+	asked      time.Time      // when the unanswered heartbeat was sent, or zero
+	leaving    bool           // the node is about to leave the cluster
+	left       bool           // the node has left and runs no tasks
+	over       bool           // no more goroutines are started
+	loops      sync.WaitGroup // goroutines started by spawn
+	feeding    bool           // feed has started; never reset
+	pushing    bool           // a goroutine is updating the assignment
+	again      bool           // that goroutine must check the store again
+	renewing   bool           // renew has started; never reset
+	renewError string         // why the last renewal failed
+	wiping     bool           // a goroutine is wiping the node for a zone move
+	due        *time.Timer    // calls checkRenewal; nil until it is first set
 }
 
 // Serve runs one session over conn, closes conn, and returns why the session ended. The error is:

@@ -11,8 +11,8 @@ import (
 // and make more nodes late. A dead node never answers late, so late answers show that silence
 // proves nothing at present. While many nodes give them, no further node counts as down.
 const (
-	// lateNodes is how many nodes must have answered late within warden.NodeDownAfter. A few hostile
-	// nodes therefore cannot stop the clock.
+	// lateNodes is how many nodes must have answered late within warden.NodeDownAfter. A few
+	// hostile nodes therefore cannot stop the clock.
 	lateNodes = 50
 	// overloadMax is the longest silence that an overload excuses.
 	overloadMax = brakeTime

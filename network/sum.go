@@ -36,8 +36,8 @@ func hashOf(entry proto.Message) [sha256.Size]byte {
 const digestEntries = 1000
 
 // Fingerprints returns the checksum of a scope's entries and, for a large scope, their digest: the
-// SHA-256 of the sorted hashes of the entries. Unlike the checksum, the digest cannot be forged, but
-// it must be computed anew after each change.
+// SHA-256 of the sorted hashes of the entries. Unlike the checksum, the digest cannot be forged,
+// but it must be computed anew after each change.
 func Fingerprints(entries []proto.Message) (sum Sum, digest []byte) {
 	hashes := make([][sha256.Size]byte, len(entries))
 	for i, e := range entries {

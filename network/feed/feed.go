@@ -58,7 +58,8 @@ type Feed struct {
 	// waits until the manager catches up or the timer fires.
 	ahead map[*Follower]*time.Timer
 
-	unannounced map[*scope]time.Time // since when each scope has changes that its followers were not told of
+	// since when each scope has changes that its followers were not told of
+	unannounced map[*scope]time.Time
 	crowdPace   pace
 	quietUntil  time.Time // only urgent changes are announced before this time
 }
@@ -137,7 +138,8 @@ func (f *Feed) update(now time.Time, changeWorld func()) (affectsAny bool) {
 	f.mu.Lock()
 	changeWorld()
 	for fo, since := range f.concerned(now) {
-		// A follower that is due was woken before. It may wait for its turn, but a removal must not.
+		// A follower that is due was woken before. It may wait for its turn, but a removal must
+		// not.
 		if affectsAny = true; !fo.due || fo.look || f.world.peerLeft {
 			woken = append(woken, fo)
 		}

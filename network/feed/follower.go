@@ -110,8 +110,8 @@ func (fo *Follower) FarBehind() bool {
 	return lacks >= manyEntries
 }
 
-// lacks estimates how many entries of s the node lacks. The result is 0 only if the node lacks none.
-// The caller holds Feed.mu.
+// lacks estimates how many entries of s the node lacks. The result is 0 only if the node lacks
+// none. The caller holds Feed.mu.
 func (fo *Follower) lacks(s *scope) int { return s.countSince(fo.placeIn(s)) + fo.countPortions(s) }
 
 // hasCopy reports whether the node has a copy of s, or will have one after the queue.

@@ -196,7 +196,8 @@ func TestALaterContentWithTheSameSumDoesNotCount(t *testing.T) {
 }
 
 // TestRestartedManagerSendsNoLargeScopeAgain starts a manager at a later index than the node's. The
-// manager does not know how old its entries are, so only the digest can show that the node has them.
+// manager does not know how old its entries are, so only the digest can show that the node has
+// them.
 func TestRestartedManagerSendsNoLargeScopeAgain(t *testing.T) {
 	s := newSite(t, 1200)
 	n := s.connect(nil, s.feed, "n1")

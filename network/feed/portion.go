@@ -19,7 +19,8 @@ type portion struct{ group, own *list }
 func (fo *Follower) compare(old, next portion, f func(old, next *backend)) {
 	old.own.compare(next.own, f)
 	old.group.compare(next.group, func(a, b *backend) {
-		if cmp.Or(a, b).node != fo.nodeID { // The node's own list has its tasks, and is never older.
+		// The node's own list has its tasks, and is never older.
+		if cmp.Or(a, b).node != fo.nodeID {
 			f(a, b)
 		}
 	})

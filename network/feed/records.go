@@ -137,8 +137,8 @@ func answering(s *api.Service) (zones []string) {
 	return zones
 }
 
-// entriesOf returns the service's entries, by scope. The entry for the ports in the service's own zone
-// is left to its roster.
+// entriesOf returns the service's entries, by scope. The entry for the ports in the service's own
+// zone is left to its roster.
 func entriesOf(s *api.Service) map[string]proto.Message {
 	out := map[string]proto.Message{}
 	for _, a := range s.GetSpec().GetTask().GetNetwork().GetNetworks() {

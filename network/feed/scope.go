@@ -152,8 +152,8 @@ type claim struct {
 	digest []byte // nil for a small scope, and from an older node
 }
 
-// placeOf returns the place in the log that matches a node's copy, or nowhere. A version that may be
-// newer than the copy's index counts only if its digest matches. Otherwise a hostile worker with
+// placeOf returns the place in the log that matches a node's copy, or nowhere. A version that may
+// be newer than the copy's index counts only if its digest matches. Otherwise a hostile worker with
 // many tasks could steer the scope's checksum back to the checksum of a disconnected node's copy.
 func (s *scope) placeOf(c claim) place {
 	p := s.placeBySum(c)

@@ -8,8 +8,8 @@ import (
 	"warden/api"
 )
 
-// For a large service, each node forwards a published port to a subset of the tasks. This file chooses
-// the subsets. They depend only on the replicated state, so all managers choose alike.
+// For a large service, each node forwards a published port to a subset of the tasks. This file
+// chooses the subsets. They depend only on the replicated state, so all managers choose alike.
 //
 // Nodes and tasks have keys, which spread evenly over the 32-bit numbers. That range is cut into
 // equal groups, and the nodes of a group get the tasks of that group. A replacement has the key of
@@ -18,8 +18,8 @@ import (
 const (
 	// wholeMax is the size up to which every node gets all tasks of a service.
 	wholeMax = 512
-	// A group has from groupTasks to twice as many tasks on average. The number of groups doubles at 560,
-	// 1,120 and 2,240 tasks, and so on, which are unusual sizes.
+	// A group has from groupTasks to twice as many tasks on average. The number of groups doubles
+	// at 560, 1,120 and 2,240 tasks, and so on, which are unusual sizes.
 	groupTasks = 35
 	// Groups share their tasks while they would have fewer than groupReady ready ones on average.
 	groupReady = 16

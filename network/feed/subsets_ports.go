@@ -72,7 +72,8 @@ func (c *census) divideByPort(parts [][]*backend, ready []*backend, targets []ta
 	}
 }
 
-// limitedTo returns a version of b that is excluded from each target whose chosen tasks do not include b.
+// limitedTo returns a version of b that is excluded from each target whose chosen tasks do not
+// include b.
 func (b *backend) limitedTo(targets []target, chosen [][]*backend) *backend {
 	var ports []*api.HostPort
 	for i, t := range targets {

@@ -28,7 +28,8 @@ type world struct {
 	peers    int                        // the number of nodes that have a peer entry
 	networks map[string]*api.Network    // by ID
 	services map[string]map[string]bool // by service ID: the scopes that list the service
-	ports    map[string][]string        // by service ID: the port scopes of other zones that list its tasks
+	// by service ID: the port scopes of other zones that list its tasks
+	ports map[string][]string
 	// joins holds the pairs of zones that each network or service connects, by its ID.
 	joins  map[string][][2]string
 	joined map[[2]string]int           // by zone pair: how many networks and services connect it
@@ -37,10 +38,11 @@ type world struct {
 	pools  map[string][]string         // caches the results of poolsOf, by zone
 	now    time.Time                   // the time of the latest take
 
-	rosters    map[string]*roster // by service ID
-	large      map[*roster]bool   // the rosters that depend on the census
-	unsettled  map[*roster]bool   // the rosters that the running take has changed
-	evicted    []*api.Tombstone   // caches the tombstones with the newest first, until a peer leaves
+	rosters   map[string]*roster // by service ID
+	large     map[*roster]bool   // the rosters that depend on the census
+	unsettled map[*roster]bool   // the rosters that the running take has changed
+	// caches the tombstones with the newest first, until a peer leaves
+	evicted    []*api.Tombstone
 	progressed map[string]bool    // the nodes whose tasks have changed since the last announcement
 	census     map[string]*census // by zone
 
@@ -67,7 +69,8 @@ type node struct {
 type member struct {
 	node   string
 	scopes []string
-	placed uint64            // the index of the first record with an address; the view may be ahead of world.index
+	// the index of the first record with an address; the view may be ahead of world.index
+	placed uint64
 	entry  *api.TaskEndpoint // as the scopes of networks have it
 }
 
@@ -408,7 +411,8 @@ func (w *world) task(v view, id string) {
 		return
 	}
 	// The node must learn the new index even if no entry changes, because the task's start waits
-	// for that index. A start seldom waits for a later version of the record, so that index can be sent later.
+	// for that index. A start seldom waits for a later version of the record, so that index can be
+	// sent later.
 	next.placed = cmp.Or(old.placed, t.GetMeta().GetIndex())
 	if !had || next.placed > w.after {
 		w.touched[next.node] = true

@@ -38,8 +38,8 @@ type task struct {
 	service string
 	address uint32
 	ready   bool
-	// silent lists the target ports on which the task does not listen, or from which it is excluded. Published
-	// ports do not lead to them.
+	// silent lists the target ports on which the task does not listen, or from which it is
+	// excluded. Published ports do not lead to them.
 	silent []key
 }
 

@@ -9,8 +9,8 @@ import (
 
 // For the published ports of a large service, a node hears only of a subset of the tasks. A task
 // can leave that subset and keep running, so its TCP connections stay. When the task ends, its own
-// node resets them. If that node dies, the clients time out. Its UDP flows move to another task at once, because they would not notice that
-// the task has ended.
+// node resets them. If that node dies, the clients time out. Its UDP flows move to another task at
+// once, because they would not notice that the task has ended.
 
 // subsetState is what a cluster remembers about subsets.
 type subsetState struct {

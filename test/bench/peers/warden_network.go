@@ -64,7 +64,8 @@ func (n *wardenNetwork) Feed(stream grpc.BidiStreamingServer[api.NetworkSet, api
 		}
 		n.mu.Lock()
 		n.bytes += set.size
-		if len(set.pieces) == 1 && set.size < 1000 { // A set that only removes peers counts at once.
+		// A set that only removes peers counts at once.
+		if len(set.pieces) == 1 && set.size < 1000 {
 			n.removal.lookIn(set.pieces)
 		}
 		if batch = append(batch, set.pieces...); set.index != 0 {
