@@ -50,6 +50,9 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 				in.Services = append(in.Services, s)
 			}
 			if tasks, settled, ok := m.unsettled(c, v, id); ok {
+				if slots := todo.history(v, id); slots != nil {
+					tasks = slices.DeleteFunc(tasks, func(t *api.Task) bool { return t.Past() && !slots[t.GetSlot()] })
+				}
 				in.Tasks, c.settled[id] = append(in.Tasks, tasks...), settled
 			} else {
 				in.Tasks = append(in.Tasks, todo.tasks(v, id)...)

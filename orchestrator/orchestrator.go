@@ -211,11 +211,19 @@ func (w *work) slot(id string, slot uint64) {
 	}
 }
 
+// history returns the slots of the service whose past tasks are needed, or nil for all slots.
+func (w *work) history(v *store.View, id string) map[uint64]bool {
+	if s := v.Service(id); s == nil || looksBack(s.Policy()) {
+		return nil
+	}
+	return w.services[id]
+}
+
 // tasks returns the tasks that are needed to reconcile a service, ordered by slot. During a rollout
 // most tasks are past tasks, so it includes those only for the marked slots where possible.
 func (w *work) tasks(v *store.View, id string) []*api.Task {
-	slots, s := w.services[id], v.Service(id)
-	if slots == nil || s == nil || looksBack(s.Policy()) {
+	slots := w.history(v, id)
+	if slots == nil {
 		return v.TasksByService(id)
 	}
 	tasks := v.PresentByService(id)
