@@ -274,9 +274,10 @@ bin/peers: FORCE
 
 # `make peers-network` measures the networks of Warden and Docker Swarm under Debian's stock kernel,
 # and saves the output as bin/peers-network.txt. The processor model CPU decides which code the
-# ciphers use. The guest has no udev, so the recipe loads the driver for AES-NI.
+# ciphers use. The default has AVX2. It lacks ERMS, with which copies are slow on the guest's clock.
+# The guest has no udev, so the recipe loads the driver for AES-NI.
 TURNS ?= 5
-CPU   ?= Westmere
+CPU   ?= Haswell,-erms
 peers-network: setup setup-vm bin/test/warden ## the network beside Swarm's, in qemu
 	CGO_ENABLED=0 $(GO) build -o bin/network/ ./test/bed/echo ./test/bench/network/load
 	CGO_ENABLED=0 $(GO) test -c -o bin/network/ ./test/bench/network
