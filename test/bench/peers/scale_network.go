@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -88,7 +90,7 @@ func (n *Nodes) CheckState(want Wanted, got *Received) error {
 func (n *wardenNetwork) compare(zone string, want Wanted) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, id := range n.networks {
+	for _, id := range slices.Concat(slices.Collect(maps.Values(n.networks))...) {
 		if n.scopes[id] == nil {
 			return fmt.Errorf("it lacks network %s", id)
 		}

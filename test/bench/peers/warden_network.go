@@ -23,15 +23,16 @@ type wardenNetwork struct {
 	manager  string     // the manager that the node has dialled last
 	index    uint64
 	scopes   map[string]*scopeCopy
-	news     chan struct{} // closed at the next update
-	changed  time.Time     // when a scope last changed
-	bytes    int           // of all sets
-	networks []string      // of the tasks
+	news     chan struct{}       // closed at the next update
+	changed  time.Time           // when a scope last changed
+	bytes    int                 // of all sets
+	networks map[string][]string // by the ID of each attached task
 	removal  awaitedRemoval
 }
 
 func newWardenNetwork() *wardenNetwork {
-	return &wardenNetwork{ready: make(chan string, tasksPerNode), scopes: map[string]*scopeCopy{}, news: make(chan struct{})}
+	return &wardenNetwork{ready: make(chan string, tasksPerNode), scopes: map[string]*scopeCopy{}, news: make(chan struct{}),
+		networks: map[string][]string{}}
 }
 
 func (n *wardenNetwork) dialled(manager string) {
@@ -96,7 +97,7 @@ const newsTime = 5 * time.Second
 
 func (n *wardenNetwork) Attach(ctx context.Context, t *api.Task, _ string) error {
 	n.mu.Lock()
-	n.networks = append(n.networks, t.GetSpec().NetworkIDs()...)
+	n.networks[t.Id] = t.GetSpec().NetworkIDs()
 	n.mu.Unlock()
 	wait, cancel := context.WithTimeout(ctx, newsTime)
 	defer cancel()
@@ -133,8 +134,14 @@ func (n *wardenNetwork) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 	}
 }
 
-func (*wardenNetwork) Detach(context.Context, string) error { return nil }
-func (*wardenNetwork) Drain(context.Context, string) error  { return nil }
+func (n *wardenNetwork) Detach(_ context.Context, task string) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.networks, task)
+	return nil
+}
+
+func (*wardenNetwork) Drain(context.Context, string) error { return nil }
 func (*wardenNetwork) Check(context.Context, *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
 	return &api.CheckNetworkReply{}, nil
 }
