@@ -28,7 +28,10 @@ func (t *Table) judge(v *store.View) {
 	now := time.Now()
 	t.setHeartbeat(v.Cluster(), now)
 	offline := t.pastOfflineLimit(v, nodes, now)
-	if t.brake.judge(t.workers(nodes, now), historyIn(v), time.Unix(0, v.Cluster().GetBrakeReleasedNs()), now) || !maps.Equal(offline, t.offline) {
+	workers, managers := t.runners(nodes, now)
+	released := time.Unix(0, v.Cluster().GetBrakeReleasedNs())
+	braked := t.brake.judge(workers, historyIn(v), released, now)
+	if t.overload.judge(append(workers, managers...), historyIn(v), t.downAfter, released, now) || braked || !maps.Equal(offline, t.offline) {
 		chans.Notify(t.change)
 	}
 	t.offline = offline
@@ -62,18 +65,26 @@ func (t *Table) pastOfflineLimit(v *store.View, nodes []*api.Node, now time.Time
 	return past
 }
 
-// workers returns the nodes that count for the brake. t.mu is held.
-func (t *Table) workers(nodes []*api.Node, now time.Time) []worker {
-	late := t.lateAfter()
-	all := make([]worker, 0, len(nodes))
+// runners returns the workers that count for the brake, and the managers. t.mu is held.
+func (t *Table) runners(nodes []*api.Node, now time.Time) (workers, managers []worker) {
+	// When the first of several workers that were cut off together is down, the others have been
+	// silent for at least three heartbeats.
+	late := min(t.downAfter, warden.NodeDownAfter) * 5 / 8
+	workers = make([]worker, 0, len(nodes))
 	for _, n := range nodes {
-		if c := t.claims[n.Id]; countsForBrake(n) && !c.left && !c.leaving {
-			heard := t.lastHeard(n, now)
-			silent := now.Sub(heard) > late
-			all = append(all, worker{id: n.Id, zone: n.Zone, heard: heard, silent: silent, down: silent && t.of(n.Id, n, now) == api.Liveness_LIVENESS_DOWN})
+		if c := t.claims[n.Id]; c.left || c.leaving {
+			continue
+		}
+		heard := t.lastHeard(n, now)
+		silent := now.Sub(heard) > late
+		w := worker{id: n.Id, zone: n.Zone, heard: heard, silent: silent, down: silent && t.of(n.Id, n, now) == api.Liveness_LIVENESS_DOWN}
+		if countsForBrake(n) {
+			workers = append(workers, w)
+		} else if n.EffectiveRole() == api.Role_ROLE_MANAGER {
+			managers = append(managers, w)
 		}
 	}
-	return all
+	return workers, managers
 }
 
 // countsForBrake reports whether the node is a worker that may run tasks. An operator who drains a
@@ -109,6 +120,8 @@ func (t *Table) absence(v *store.View, nodeID string) api.Absence {
 	switch c := t.claims[nodeID]; {
 	case c.left, c.leaving, t.offline[nodeID], n.GetRestored(), v.ApplyVersion() < warden.SilenceVersion:
 		return api.Absence_ABSENCE_FINAL
+	case t.overload.held[nodeID] && !t.brake.caught[nodeID].absence.Held():
+		return api.Absence_ABSENCE_BRAKED
 	case !countsForBrake(n):
 		return api.Absence_ABSENCE_UNSPECIFIED
 	}

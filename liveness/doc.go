@@ -25,6 +25,6 @@
 // Sessions and heartbeats change every few seconds, so they stay in the leader's memory. A new
 // leader treats nodes as unknown for 12 seconds by default, so a change of leader moves no task. A
 // node that fails at that moment is noticed up to 12 seconds later, or 32 if the old leader stays
-// silent. A node's silence counts only while a manager listens (liveness/silence.go). While many
-// nodes answer late, a silent node gets more time (liveness/overload.go).
+// silent. A node's silence counts only while a manager listens (liveness/silence.go). If many
+// nodes fall silent or return, replacements wait (liveness/brake.go, liveness/overload.go).
 package liveness

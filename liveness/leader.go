@@ -183,9 +183,7 @@ func (l *Leader) Describe(s *api.NodeState) {
 			s.Identity = c.Identity
 		}
 	}
-	if s.Message = l.skewed(s.NodeId, s.Raft); s.Message == "" && s.Liveness == api.Liveness_LIVENESS_UNKNOWN && s.Raft == "" {
-		s.Message = l.excuse()
-	}
+	s.Message = l.skewed(s.NodeId, s.Raft)
 	if s.WaitsAt = l.waitsAt(s.NodeId, time.Now()); s.WaitsAt != "" {
 		s.Message = fmt.Sprintf("waits for approval at %s: if you have started this node there, run `wardenctl node approve %s`", s.WaitsAt, s.NodeId)
 		if l.cfg.Store.View().Node(s.NodeId).GetRestored() {

@@ -18,12 +18,11 @@ type Table struct {
 	begun     time.Time     // the start of the term
 	downAfter time.Duration // see api.Cluster.DownAfter
 	brake     brake
+	overload  overload
 	offline   map[string]bool      // see pastOfflineLimit
 	unclaimed patience             // deadlines for nodes without a claim
 	heard     map[string]time.Time // when each manager last reported its sessions
 	claims    map[string]Claim
-	late      map[string]time.Time // by node ID: the last answer that was late
-	lateFirst map[string]time.Time // the same for the first answer in this term
 	// lost holds when each replaced session lost its claim, by session ID. A node can add one entry
 	// with each report.
 	lost      map[string]time.Time
@@ -96,8 +95,7 @@ func newTable() *Table {
 func (t *Table) Begin(now time.Time, managers ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.begun, t.brake, t.offline = now, brake{}, nil
-	t.late, t.lateFirst = map[string]time.Time{}, map[string]time.Time{}
+	t.begun, t.brake, t.overload, t.offline = now, brake{}, overload{}, nil
 	t.unclaimed, t.heard = patience{due: now.Add(t.firstPatience())}, map[string]time.Time{}
 	for _, id := range managers {
 		t.heard[id] = now
@@ -163,7 +161,6 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 	for _, c := range req.Claims {
 		delete(t.waiting, c.NodeId)
 		old, held := t.claims[c.NodeId]
-		seenBefore := old.Seen
 		switch {
 		case held && old.session == c.SessionId:
 		case !t.lost[c.SessionId].IsZero():
@@ -194,12 +191,10 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		old.leaving, old.left, old.Identity = c.Leaving, c.SeenNs == 0, c.Identity
 		old.due = later(old.due, old.Seen.Add(t.downAfter))
 		t.claims[c.NodeId] = old
-		t.noteAnswer(c.NodeId, seenBefore, old.Seen)
 		t.notice(c.NodeId, now)
 	}
 	if now.Sub(t.swept) >= warden.ReportPeriod {
 		t.swept = now
-		t.excuseOverload(now)
 		maps.DeleteFunc(t.lost, func(_ string, at time.Time) bool { return now.Sub(at) > lostKept })
 	}
 	return closes
@@ -285,7 +280,7 @@ func (t *Table) Facts(nodes []*api.Node, now time.Time) *api.LeaderFacts {
 			f.IdentityExpiresNs = clusterhealth.Earlier(f.IdentityExpiresNs, t.claims[n.Id].Identity.GetExpiresNs())
 		case api.Liveness_LIVENESS_DOWN:
 			f.NodesDown++
-			if c := t.brake.caught[n.Id]; c.hasTasks && c.absence.Held() && !t.offline[n.Id] {
+			if c := t.brake.caught[n.Id]; (c.hasTasks && c.absence.Held() || t.overload.held[n.Id]) && !t.offline[n.Id] {
 				f.NodesBraked++
 			}
 		default:

@@ -7,65 +7,59 @@ import (
 	"warden"
 )
 
-// In an overloaded cluster, healthy nodes answer late. Replacing their tasks would add to the load
-// and make more nodes late. A dead node never answers late, so late answers show that silence
-// proves nothing at present. While many nodes give them, no further node counts as down.
+// In an overloaded cluster, healthy nodes miss heartbeats. Replacing their tasks would add to the
+// load, and make more nodes miss them. A dead node does not return, so many returns show that
+// silence proves nothing at present:
+//
+//   - If many nodes fall silent together, their replacements wait for surgeTime. That is enough
+//     for the first of them to return.
+//   - While many nodes return, the replacements for each silent node wait, for up to brakeTime.
+//
+// Users see both as the brake. New connections avoid the held tasks, which may be dead.
 const (
-	// lateNodes is how many nodes must have answered late within warden.NodeDownAfter. A few
-	// hostile nodes therefore cannot stop the clock.
-	lateNodes = 50
-	// overloadMax is the longest silence that an overload excuses.
-	overloadMax = brakeTime
+	many      = 50 // A few hostile nodes must not be able to delay replacements.
+	surgeTime = 30 * time.Second
 )
 
-// lateAfter returns the silence after which a node has missed heartbeats. When the first of several
-// nodes that were cut off together is down, the others have been silent for longer than this. t.mu
-// is held.
-func (t *Table) lateAfter() time.Duration { return min(t.downAfter, warden.NodeDownAfter) * 5 / 8 }
-
-// noteAnswer counts a node's answer if it is late. before is the time of the node's previous answer
-// in this term, or zero. t.mu is held.
-func (t *Table) noteAnswer(nodeID string, before, seen time.Time) {
-	switch {
-	case seen.Sub(later(before, t.begun)) <= t.lateAfter():
-	case before.IsZero():
-		t.lateFirst[nodeID] = seen
-	default:
-		t.late[nodeID] = seen
-	}
+// overload decides which silent nodes may only be slow. It reads no clock and does no I/O. The zero
+// value is ready to use.
+type overload struct {
+	silent   map[string]catch     // the silent nodes at the last call, by ID
+	returned map[string]time.Time // when each node answered again; kept for warden.NodeDownAfter
+	held     map[string]bool      // the nodes whose tasks must not be replaced, by ID
 }
 
-// excuseOverload postpones the deadlines that would pass before the next reports, if many nodes
-// answer late. t.mu is held.
-func (t *Table) excuseOverload(now time.Time) {
-	isOld := func(_ string, seen time.Time) bool { return now.Sub(seen) > warden.NodeDownAfter }
-	maps.DeleteFunc(t.late, isOld)
-	maps.DeleteFunc(t.lateFirst, isOld)
-	until := now.Add(warden.LeasePush + 2*warden.ReportPeriod)
-	isExcused := func(id string, p patience, heard time.Time) bool {
-		return p.due.Before(until) && until.Sub(heard) <= overloadMax && t.deadline(id, now).After(now)
+// judge updates o.held, and reports whether it has changed. See brake.judge for the arguments.
+func (o *overload) judge(nodes []worker, history func(worker) catch, downAfter time.Duration, released, now time.Time) (changed bool) {
+	if o.returned == nil {
+		o.returned = map[string]time.Time{}
 	}
-	// Late first answers only show that nodes queue for a session.
-	if len(t.late)+len(t.lateFirst) >= lateNodes && isExcused(anyUnclaimed, t.unclaimed, t.begun) {
-		t.unclaimed.due = until
-	}
-	if len(t.late) < lateNodes {
-		return
-	}
-	for id, c := range t.claims {
-		if isExcused(id, c.patience, c.Seen) {
-			c.due = until
-			t.claims[id] = c
+	maps.DeleteFunc(o.returned, func(_ string, at time.Time) bool { return now.Sub(at) > warden.NodeDownAfter })
+	silent, down, recent := map[string]catch{}, map[string]time.Duration{}, 0
+	for _, w := range nodes {
+		c, wasSilent := o.silent[w.id]
+		if !w.silent {
+			if wasSilent {
+				o.returned[w.id] = now
+			}
+			continue
+		}
+		if !wasSilent || !c.hasTasks && !w.down { // A node can get tasks until it is down.
+			c = history(w)
+		}
+		if silent[w.id] = c; c.hasTasks && c.since.After(released) {
+			if down[w.id] = now.Sub(c.since) - downAfter; down[w.id] < surgeTime {
+				recent++
+			}
 		}
 	}
-}
-
-// excuse returns the message for a silent node that may only be overloaded, or "".
-func (t *Table) excuse() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.late) < lateNodes {
-		return ""
+	held := map[string]bool{}
+	for id, d := range down {
+		if d < surgeTime && (recent >= many || o.held[id]) || d < brakeTime && len(o.returned) >= many {
+			held[id] = true
+		}
 	}
-	return "silent, but keeps its tasks because many nodes answer late; check the load of the managers and of the network"
+	changed = !maps.Equal(o.held, held)
+	o.silent, o.held = silent, held
+	return changed
 }

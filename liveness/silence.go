@@ -174,9 +174,6 @@ func (t *Table) notice(nodeID string, now time.Time) {
 // Changed returns a channel that receives when the liveness of some node has changed.
 func (t *Table) Changed() <-chan struct{} { return t.change }
 
-// anyUnclaimed stands for the ID of any worker without a claim.
-const anyUnclaimed = "unclaimed"
-
 // noticeAll calls notice for every node. t.mu is held.
 func (t *Table) noticeAll(now time.Time) {
 	for id := range t.claims {
@@ -185,5 +182,5 @@ func (t *Table) noticeAll(now time.Time) {
 	for id := range t.heard {
 		t.notice(id, now)
 	}
-	t.notice(anyUnclaimed, now)
+	t.notice("any worker without a claim", now)
 }

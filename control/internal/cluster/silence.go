@@ -54,8 +54,9 @@ func Brakes(v *store.View, states []*api.NodeState) (lines []string) {
 	for _, zone := range slices.Sorted(maps.Keys(zones)) {
 		slices.Sort(zones[zone])
 		lines = append(lines,
-			fmt.Sprintf("the brake is on in zone %s: most workers fell silent together, so the tasks of %s are not replaced yet. "+
-				"Check the network first. If the hosts are really down, run `wardenctl swarm release-brake`", zone, report.Some(zones[zone])))
+			fmt.Sprintf("the brake is on in zone %s: many nodes fell silent together, so the tasks of %s are not replaced yet. "+
+				"Check the network and the managers' load first. If the hosts are really down, run `wardenctl swarm release-brake`",
+				zone, report.Some(zones[zone])))
 	}
 	return lines
 }
