@@ -55,7 +55,7 @@ type keeper struct {
 	one    *one          // the lock on the host's network, or nil if this process lacks it
 	wake   chan struct{} // signals that something on the host has changed
 	died   chan struct{} // signals that the process of a tunnel has exited
-	mended chan struct{} // signals that mend has run, so made is set and stays the same
+	mended chan struct{} // signals that mend has run; from then on, made can be read without mu
 	end    chan struct{} // closed to end run
 	ended  chan struct{} // closed when run returns
 
@@ -88,9 +88,9 @@ type made struct {
 // attached is a connected task of this node. The open file ns keeps the task's network namespace
 // alive and the path from netns valid.
 type attached struct {
-	task *api.Task
-	ns   *os.File
-	mtu  int // see mtuOf
+	task     *api.Task
+	ns       *os.File
+	networks []string // the IDs under which managers send them
 }
 
 // ownNetns is the path of this process's network namespace.
@@ -487,6 +487,9 @@ func (k *keeper) mend() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+	for id, a := range k.attached { // A task may have started before its networks were known.
+		k.made.rules.SetTaskMTU(id, k.mtuOf(a))
+	}
 	findings, merr := k.made.rules.Mend(ctx)
 	k.findings = findings
 	chans.Notify(k.mended)
@@ -565,7 +568,7 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 		}
 		k.letGo(old)
 	}
-	k.attached[task.GetId()], a.mtu = a, k.mtuOf(task)
+	k.attached[task.GetId()], a.networks = a, task.GetSpec().NetworkIDs()
 	if err := k.connect(a, signed); err != nil {
 		k.letGo(a)
 		return warden.Wrap(op, errors.Join(err, k.made.rules.Detach(task.GetId())))
@@ -575,9 +578,9 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 
 // mtuOf returns the smallest MTU that one of the task's networks sets, or 0 if none does. A guarded
 // node obeys managers here, because only they know whether a network's option counts.
-func (k *keeper) mtuOf(task *api.Task) (least int) {
-	for _, n := range task.GetSpec().GetNetwork().GetNetworks() {
-		if scope := k.state.Scopes[n.GetNetworkId()]; scope != nil && scope.Network.GetMtu() >= api.MinMTU {
+func (k *keeper) mtuOf(a *attached) (least int) {
+	for _, id := range a.networks {
+		if scope := k.state.Scopes[id]; scope != nil && scope.Network.GetMtu() >= api.MinMTU {
 			mtu := int(scope.Network.GetMtu())
 			least = min(cmp.Or(least, mtu), mtu)
 		}
@@ -609,7 +612,8 @@ func (k *keeper) connect(a *attached, signed []*api.PortConfig) error {
 	if err := k.ports.refusal(k.believed().Ports().Services[a.task.GetServiceId()].GetPorts()); err != nil {
 		return err
 	}
-	local := rules.Local{TaskID: a.task.GetId(), Address: a.task.GetAddress(), Service: a.task.GetServiceId(), Ports: signed, MTU: a.mtu}
+	local := rules.Local{TaskID: a.task.GetId(), Address: a.task.GetAddress(), Service: a.task.GetServiceId(), Ports: signed,
+		MTU: k.mtuOf(a), Sysctls: a.task.GetSpec().GetContainer().GetSysctls()}
 	for _, n := range a.task.GetSpec().GetNetwork().GetNetworks() {
 		local.Networks = append(local.Networks, n.GetNetworkId())
 	}

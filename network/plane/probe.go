@@ -113,8 +113,8 @@ func (k *keeper) probe(ctx context.Context, id string, path tunnel.Path) outcome
 	return resized
 }
 
-// pathNotes says so if probes have found paths that carry smaller packets than the node's links.
-// The caller holds k.mu, and k.made is not nil.
+// pathNotes returns a note if probes have found paths that carry smaller packets than the node's
+// links. The caller holds k.mu, and k.made is not nil.
 func (k *keeper) pathNotes() []*api.NetworkFinding {
 	paths, sizes := k.made.tunnel.Paths(), k.made.rules.PathMTUs()
 	maps.DeleteFunc(sizes, func(id string, size int) bool { return size+sizeStep > paths[id].MTU })

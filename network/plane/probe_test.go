@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -99,6 +100,8 @@ func sends(t *testing.T, ns, address string, want int) (conn net.Conn) {
 		conn = dial(t, ns, "tcp4", address)
 		if got := pour(t, conn); got != want {
 			conn.Close()
+			// The namespace would remember a smaller path for ten minutes.
+			_ = netns.Do(ns, func() error { return os.WriteFile("/proc/sys/net/ipv4/route/flush", []byte("1"), 0) })
 			return fmt.Errorf("packets to %s have %d bytes, want %d", address, got, want)
 		}
 		return nil
@@ -146,6 +149,19 @@ func TestLargePackets(t *testing.T) {
 	sends(t, caller.ns, virtual, jumbo)
 }
 
+// TestNetworkSetsTheMTU has one task start before its node knows the network's MTU, and one after.
+func TestNetworkSetsTheMTU(t *testing.T) {
+	t.Parallel()
+	c := newGuardedCluster(t)
+	early := c.start(c.a, 2, db)
+	c.start(c.b, 2, web)
+	c.send(func(_ *node, s *api.NetworkSet) { s.Scopes[1].Network.Mtu = 1300 })
+	if got := pour(t, dial(t, c.start(c.a, 3, db).ns, "tcp4", "10.192.2.2:8080")); got != 1300 {
+		t.Errorf("a new task sends packets of %d bytes, want 1300", got)
+	}
+	sends(t, early.ns, "10.192.2.2:8080", 1300)
+}
+
 // TestAPathShrinks makes the switch between two guarded nodes drop large packets silently.
 func TestAPathShrinks(t *testing.T) {
 	t.Parallel()
@@ -154,12 +170,9 @@ func TestAPathShrinks(t *testing.T) {
 	c.b.SetMTU(t, 9000, 9000)
 	caller := c.start(c.a, 2, db)
 	c.start(c.b, 2, web)
-	c.send(func(_ *node, s *api.NetworkSet) { s.Scopes[1].Network.Mtu = 2000 })
-	limited := c.start(c.a, 3, db)
 	const server = "10.192.2.2:8080"
 	c.a.awaitPath(c.b, jumbo, 0)
 	c.b.awaitPath(c.a, jumbo, 0)
-	sends(t, limited.ns, server, 2000)
 	conn := sends(t, caller.ns, server, jumbo)
 
 	c.a.end() // or the daemon would replace the stopped process

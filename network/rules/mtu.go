@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -43,6 +44,15 @@ func (h *Host) SetPathMTU(nodeID string, mtu int) error {
 		return nil
 	}
 	return h.update()
+}
+
+// SetTaskMTU changes Local.MTU of an attached task. The next call of Mend applies it.
+func (h *Host) SetTaskMTU(taskID string, mtu int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if l := h.cluster.locals[taskID]; l != nil {
+		l.MTU = mtu
+	}
 }
 
 // PathMTUs returns the known sizes by node ID, including those that an earlier process set.
@@ -98,8 +108,11 @@ func (h *Host) taskRoutes(rt *netlink.Handle, l *local, out netlink.Route) error
 	}
 	// If a path silently shrinks, TCP falls back to small segments after about 3 s. It needs
 	// neither a probe nor the network process for that. Linux before 5.4 has no floor.
-	err := setAll(sysctl{"ipv4/tcp_mtu_probing", 1}, sysctl{"ipv4/tcp_retries1", 2}, sysctl{"ipv4/tcp_mtu_probe_floor", segmentFloor})
-	err = ignore(err, fs.ErrNotExist)
+	fallback := []sysctl{{"ipv4/tcp_mtu_probing", 1}, {"ipv4/tcp_retries1", 2}, {"ipv4/tcp_mtu_probe_floor", segmentFloor}}
+	for name := range l.Sysctls {
+		fallback = slices.DeleteFunc(fallback, func(s sysctl) bool { return "net/"+s.name == strings.ReplaceAll(name, ".", "/") })
+	}
+	err := ignore(setAll(fallback...), fs.ErrNotExist)
 	if l.MTU == 0 {
 		err = errors.Join(err, h.routeLargeTCP(rt, out))
 		out.MTU = tunnelMTU

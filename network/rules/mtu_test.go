@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"os"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -63,4 +64,24 @@ func TestWhichPacketsAreLarge(t *testing.T) {
 	has("a path above the tunnel's MTU", "b", unix.SOCK_DGRAM, remote, 4000)
 	resize("1300")
 	has("a path on a small link", "b", unix.SOCK_DGRAM, remote, 1300)
+}
+
+func TestLargePacketsKeepATasksSysctls(t *testing.T) {
+	l := newLab(t, Config{})
+	task := labTasks[1].Local
+	task.Sysctls = map[string]string{"net.ipv4.tcp_mtu_probing": "2"}
+	within(t, l.at["b1"], func() error { return setAll(sysctl{"ipv4/tcp_mtu_probing", 2}) })
+	must(t, l.hosts["b"].Attach(task, l.at["b1"]))
+	ipBatch(t, l.at["b"], "link set wdf0 mtu 8920")
+	_, err := l.hosts["b"].Mend(t.Context())
+	must(t, err)
+	for id, want := range map[string]string{"b1": "2\n", "b3": "1\n"} {
+		within(t, l.at[id], func() error {
+			got, err := os.ReadFile("/proc/sys/net/ipv4/tcp_mtu_probing")
+			if string(got) != want {
+				t.Errorf("tcp_mtu_probing of %s = %q, want %q", id, got, want)
+			}
+			return err
+		})
+	}
 }

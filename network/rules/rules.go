@@ -48,6 +48,8 @@ type Local struct {
 	Ports []*api.PortConfig
 	// MTU is the operator's choice for all packets of the task, or 0. The tunnels' MTU limits it.
 	MTU int
+	// Sysctls are the settings of the task's spec, which the Host leaves alone.
+	Sysctls map[string]string
 }
 
 // Ways returns the device through which packets to a node leave, or "" if there is none yet.

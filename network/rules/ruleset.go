@@ -205,7 +205,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		// The chain segments limits the size of a TCP connection's packets.
 		{&nftables.Chain{Name: "segments"}, []exprs{
 			rule(routeSegment(), clampSegment()), // nft: tcp option maxseg size set rt mtu
-			// Unlike a task, a program of another host would stall if the path shrank:
+			// Programs on hosts lack the tasks' TCP fallback, so their segments stay small:
 			//
 			//	ip daddr @gateways tcp option maxseg size set 1380
 			rule(to(setGateways), usualSegment(), clampSegment()),
