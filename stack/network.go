@@ -60,5 +60,7 @@ func (p *planner) compareNetwork(c *networkChange, now *api.Network, namesZones 
 	differs(r.Internal != now.Internal, warden.CodeInvalid, "Internal", fmt.Sprintf("with `internal: %t`", now.Internal))
 	differs(namesZones && !slices.Equal(r.Zones, slices.Sorted(slices.Values(now.Zones))), warden.CodeInvalid, "Labels", "with the zones "+strings.Join(now.Zones, ", "))
 	differs(r.Subnet != now.Subnet, "", "IPAM", "with another subnet")
+	mtu, _ := api.ParseMTU(r.Options[api.MTUOption]) // An invalid value has its own warning.
+	differs(mtu != now.Mtu, "", "Options", "with another MTU")
 	differs(!maps.Equal(r.Labels, now.Labels), "", "Labels", "with other labels")
 }

@@ -252,6 +252,10 @@ create service app_web [default]`)
 	same(t, "the problems with another zone", problemsOf(w.plan(file, Options{Zone: "default"})), "3 services.pay [wrong-zone] the service exists in zone pci, and --zone default does not move it")
 	same(t, "the problems of an internal network", problemsOf(w.plan(file+"networks: {default: {internal: true}}", Options{})),
 		"6 networks.default.internal [invalid] network app_default exists with `internal: false`, and a network cannot be changed")
+	const mtu = "networks: {default: {driver_opts: {com.docker.network.driver.mtu: 1300}}}"
+	if got := problemsOf(w.plan(file+mtu, Options{})); !strings.Contains(got, "exists with another MTU") {
+		t.Errorf("the problems are\n%s\nwant a warning about the MTU", got)
+	}
 }
 
 // Anybody who deploys in some zone can create a secret with the stack's name and label there.
