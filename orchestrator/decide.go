@@ -104,7 +104,7 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 }
 
 // fewTasks is the most tasks for which a pass searches the slots and nodes one by one. For more
-// tasks, one scan of all tasks adds little to the cost of each.
+// tasks, the pass scans all tasks once.
 const fewTasks = 2000
 
 // waits returns the tasks that wait for a node, before or after the steps.

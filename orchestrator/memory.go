@@ -29,7 +29,7 @@ func newMemory(v *store.View) memory {
 	return memory{view: v.Only(watched...), hosts: make(map[string]*host), rosters: make(map[string]*roster)}
 }
 
-// recalls reports whether the memory is that of the view.
+// recalls reports whether the memory is up to date with v.
 func (m *memory) recalls(v *store.View) bool { return m.view != nil && m.view.Index() == v.Index() }
 
 // advance moves the memory to the view v. c must hold exactly the changes since m.view.

@@ -72,8 +72,8 @@ func (c *cluster) slotBySlot(s *api.Service) bool {
 		spec.GetMaxConcurrent() == 0 && !update.Ongoing() && !update.Paused() && len(c.portsOf(s.GetId())) == 0
 }
 
-// settled reports whether the tasks of one slot are a history within its limit, and one task that
-// takes connections, is up to date and can stay on its node.
+// settled reports whether a slot needs no step. Its only present task must take connections, be up
+// to date and be able to stay on its node. Its history must be within the limit.
 func (r *reconciler) settled(w *want, tasks []*api.Task) bool {
 	var t *api.Task
 	for _, other := range tasks {

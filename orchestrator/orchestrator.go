@@ -393,7 +393,8 @@ func (o *Orchestrator) pass(ctx context.Context, v *store.View, todo work) (time
 	unplaced := unplacedUpdates(v, steps)
 	stateTime := v.Time() // The view must not keep old records in memory during a long commit.
 	if len(steps) > warden.WatchKeysMax {
-		o.memory = memory{} // It holds the view, and would not outlast the resync.
+		// Free the old view. So many steps cause a resync, which drops the memory anyway.
+		o.memory = memory{}
 	}
 	done, lost := o.commit(ctx, steps)
 	if done {

@@ -77,7 +77,7 @@ func (w *Watcher) Take() (Changes, bool) {
 }
 
 // TakeView is like Take, but also returns the view to which the changes lead. Unlike Store.View,
-// this view has no change that the watcher has yet to report. The changes may be empty.
+// this view is never ahead of the reported changes. The changes may be empty.
 func (w *Watcher) TakeView() (*View, Changes) {
 	v, c := w.take()
 	slices.SortFunc(c.Keys, Key.Compare) // outside the lock, for which each command waits

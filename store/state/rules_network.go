@@ -36,7 +36,7 @@ func ruleNetwork(x *tx, old, next *api.Network) error {
 	}
 	if x.version() >= warden.NetworkMTUVersion {
 		if next.Mtu = old.GetMtu(); old == nil {
-			// clients warn of a bad value
+			// An invalid value gives 0, which means no MTU. Clients warn about it.
 			next.Mtu, _ = api.ParseMTU(next.GetOptions()[api.MTUOption])
 		}
 	}
