@@ -148,7 +148,7 @@ func (r *reconciler) noteAbsent(w *want, slots []slot) {
 		return
 	}
 	r.rolling[w.service.GetId()] = true // It matters when another task begins or ceases to serve.
-	served := r.cluster.settled[w.service.GetId()].size > 0 ||
+	served := r.cluster.skipped[w.service.GetId()].settled.size > 0 && !w.service.GetSpec().GetMode().Job() ||
 		slices.ContainsFunc(slots, func(x slot) bool { return x.current.Serves() || x.older.Serves() })
 	for i := range slots {
 		for _, t := range slots[i].absent {

@@ -78,6 +78,19 @@ func smallChanges(b *testing.B, nodes int) {
 	measure("create", 9_000, func(*store.View) ([]*api.Operation, int) {
 		return []*api.Operation{store.Put(storetest.Service(fmt.Sprint("s", turn), "default"), 0)}, 1
 	})
+	// An operation replaces one task of a rolling update.
+	next := api.Clone(s.View().Service(large.Id))
+	next.Spec.Task.Command, next.Spec.Update = []string{"new"}, &api.UpdatePolicy{Parallelism: 1, MonitorNs: 1}
+	storetest.Propose(b, s, store.Put(next, next.Meta.Version))
+	measure("update", 9*nodes, func(*store.View) ([]*api.Operation, int) {
+		for ; ; c.changes() {
+			for _, t := range s.View().TasksBySlot(large.Id, uint64(turn)) {
+				if t.Holds() && t.DesiredState == api.TaskState_TASK_SHUTDOWN {
+					return []*api.Operation{storetest.Report(t, api.TaskState_TASK_SHUTDOWN)}, 1
+				}
+			}
+		}
+	})
 }
 
 // changes waits for changes, and returns their keys.

@@ -61,8 +61,8 @@ type cluster struct {
 	failures failures                    // recent task failures; may be nil
 	// matches caches the results of names.
 	matches map[groupKey][]scheduler.Affinity
-	// settled holds the slots whose tasks are left out of the input, by service ID. See roster.
-	settled map[string]slotSet
+	// skipped holds the slots whose tasks are left out of the input, by service ID. See roster.
+	skipped map[string]settledSlots
 	// slots is the buffer that slotsOf reuses. It is cleared after each use.
 	slots []slot
 }
@@ -339,12 +339,18 @@ func (c *cluster) remedy(t *api.Task) string {
 // port, and "" otherwise. The task whose service was changed earlier keeps the port. Within one
 // service, the task in the lower slot keeps it.
 func (c *cluster) crowded(t *api.Task) string {
+	return c.portConflict(t, func(other *api.Task) bool { return !c.keepsPorts(t, other) })
+}
+
+// portConflict returns a reason if t shares a host port with a task on its node for which counts is
+// true, and "" otherwise.
+func (c *cluster) portConflict(t *api.Task, counts func(other *api.Task) bool) string {
 	ports := c.portsOf(t.GetServiceId())
 	if len(ports) == 0 || !t.Holds() {
 		return ""
 	}
 	for _, o := range c.tasks(t.GetNodeId()) {
-		if o.GetId() == t.GetId() || !o.Holds() || o.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN || c.keepsPorts(t, o) {
+		if o.GetId() == t.GetId() || !o.Holds() || o.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN || !counts(o) {
 			continue
 		}
 		for _, p := range c.portsOf(o.GetServiceId()) {

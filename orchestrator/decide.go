@@ -12,13 +12,21 @@ import (
 
 // clusterOf returns the facts that decisions about the view need.
 func (o *Orchestrator) clusterOf(v *store.View) *cluster {
-	return &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) },
+	return &cluster{failures: o.failures, ids: o.nodeIDs,
 		record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) contact { return o.live[id] },
 		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services,
 		strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName,
 		slot:   v.TasksBySlot,
 		volume: v.Volume, named: v.ServiceByName, secretNamed: v.SecretByName, present: sync.OnceValue(v.PresentTasks),
 		addresses: addresses(v), version: v.ApplyVersion()}
+}
+
+// nodeIDs returns the sorted IDs of all nodes. The caller must not modify the result.
+func (o *Orchestrator) nodeIDs() []string {
+	if o.sorted == nil {
+		o.sorted = slices.Clip(slices.Sorted(maps.Keys(o.nodes)))
+	}
+	return o.sorted
 }
 
 // decide returns the steps for the services in todo and for all waiting tasks. New tasks are
@@ -28,7 +36,7 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 	m, recalls := &o.memory, o.memory.recalls(v)
 	c := o.clusterOf(v)
 	if recalls {
-		c.hosts, c.company, c.settled = m.hosts, m.company, make(map[string]slotSet)
+		c.hosts, c.company, c.skipped = m.hosts, m.company, make(map[string]settledSlots)
 		defer func() { m.company = c.company }()
 	}
 	c.slots = o.slots
@@ -49,11 +57,11 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 			if s := v.Service(id); s != nil {
 				in.Services = append(in.Services, s)
 			}
-			if tasks, settled, ok := m.unsettled(c, v, id); ok {
+			if tasks, settled, ok := m.unsettled(c, v, id, now); ok {
 				if slots := todo.history(v, id); slots != nil {
 					tasks = slices.DeleteFunc(tasks, func(t *api.Task) bool { return t.Past() && !slots[t.GetSlot()] })
 				}
-				in.Tasks, c.settled[id] = append(in.Tasks, tasks...), settled
+				in.Tasks, c.skipped[id] = append(in.Tasks, tasks...), settled
 			} else {
 				in.Tasks = append(in.Tasks, todo.tasks(v, id)...)
 			}

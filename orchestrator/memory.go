@@ -47,10 +47,12 @@ func (m *memory) advance(v *store.View, c store.Changes) {
 				continue
 			}
 			// A task never changes its slot or leaves its node, so one version is enough.
-			if t := v.Task(k.ID); t != nil {
-				m.markTask(t)
-			} else {
-				m.markTask(old.Task(k.ID))
+			t := v.Task(k.ID)
+			if t == nil {
+				t = old.Task(k.ID)
+			}
+			if m.markTask(t); hasHostPort(v.Service(t.GetServiceId())) {
+				m.markTasksOn(t.GetNodeId())
 			}
 		case api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE:
 			m.markNode(k.ID)
@@ -75,9 +77,22 @@ func (m *memory) advance(v *store.View, c store.Changes) {
 func (m *memory) markTask(t *api.Task) {
 	m.markLoad(t.GetNodeId())
 	if r := m.rosters[t.GetServiceId()]; r != nil {
-		r.settled.drop(t.GetSlot())
-		r.open.add(t.GetSlot())
+		r.reopen(t.GetSlot())
 	}
+}
+
+// markTasksOn marks all tasks of the node.
+func (m *memory) markTasksOn(nodeID string) {
+	if len(m.rosters) > 0 && nodeID != "" {
+		for _, t := range m.view.TasksByNode(nodeID) {
+			m.markTask(t)
+		}
+	}
+}
+
+// hasHostPort reports whether tasks of the service can compete with their neighbours for a port.
+func hasHostPort(s *api.Service) bool {
+	return slices.ContainsFunc(s.GetPorts(), func(p *api.PortConfig) bool { return p.GetMode() == api.PublishMode_PUBLISH_HOST })
 }
 
 // markLoad marks the node's entry in the fleet.
@@ -93,14 +108,10 @@ func (m *memory) markNode(id string) {
 	if m.markLoad(id); len(m.stale) > warden.NodesMax { // Removed nodes must not pile up.
 		m.fleet, m.stale = nil, nil
 	}
-	if len(m.rosters) > 0 {
-		for _, t := range m.view.TasksByNode(id) {
-			m.markTask(t)
-		}
-	}
+	m.markTasksOn(id)
 }
 
-// markService marks the loads that depend on the service's affinities, labels or ports. Either
+// markService marks all that depends on the service's affinities, labels or ports. Either
 // version of the service may be nil. A roster notices a new spec by itself.
 func (m *memory) markService(id string, old, next *api.Service) {
 	if next == nil {
@@ -111,6 +122,9 @@ func (m *memory) markService(id string, old, next *api.Service) {
 		m.company, m.fleet, m.stale = nil, nil, nil // An affinity may match tasks on any node.
 	}
 	samePorts := slices.EqualFunc(old.GetPorts(), next.GetPorts(), func(a, b *api.PortConfig) bool { return proto.Equal(a, b) })
+	if old != nil && !samePorts && hasHostPort(next) {
+		clear(m.rosters)
+	}
 	if m.fleet != nil && !(samePorts && maps.Equal(old.GetSpec().GetLabels(), next.GetSpec().GetLabels())) {
 		for _, t := range m.view.PresentByService(id) {
 			m.markLoad(t.GetNodeId())

@@ -11,82 +11,166 @@ import (
 )
 
 // roster divides the slots of a service. A settled slot needs no step until one of its tasks or
-// its node changes, and matters to the other slots only as a replica that takes connections. All
-// other slots that may have tasks are open.
+// its node changes, or until an update reaches it. It matters to the other slots only as a replica
+// that takes connections or, in a job, has finished. All other slots that may have tasks are open.
 type roster struct {
-	spec          *api.TaskSpec // the wanted spec for which the slots are settled
-	settled, open slotSet
+	want *want // the slots were judged for this spec and this update
+	settledSlots
+	open slotSet
+	// During an update, each settled slot is either queued or done.
+	queued, done slotSet
+	nodeOf       map[uint64]string // by settled slot of a global service: the ID of its node
 }
 
-// unsettled returns the tasks in the open slots of the service, by slot, and the settled slots. ok
-// is false if the service needs a decision that compares all its slots, or if the memory is not
-// that of the view v.
-func (m *memory) unsettled(c *cluster, v *store.View, id string) (tasks []*api.Task, settled slotSet, ok bool) {
+// settledSlots is what a pass knows about the slots that it does not visit.
+type settledSlots struct {
+	settled slotSet
+	covered map[string]bool // for a global service: the IDs of their nodes
+}
+
+// reopen makes the next pass visit the slot.
+func (r *roster) reopen(number uint64) {
+	r.settled.drop(number)
+	r.queued.drop(number)
+	r.done.drop(number)
+	delete(r.covered, r.nodeOf[number])
+	delete(r.nodeOf, number)
+	r.open.add(number)
+}
+
+// holdsFor reports whether the settled slots would also be settled for w.
+func (r *roster) holdsFor(w *want) bool {
+	was, is := r.want.service.GetUpdateStatus(), w.service.GetUpdateStatus()
+	return was.GetState() == is.GetState() && was.GetStartedNs() == is.GetStartedNs() &&
+		r.want.service.GetSpec().GetMode() == w.service.GetSpec().GetMode() &&
+		proto.Equal(r.want.spec, w.spec) && proto.Equal(r.want.policy, w.policy)
+}
+
+// unsettled returns the tasks in the open slots of the service, and the settled slots. ok is false
+// if the service needs a decision that compares all its slots, or if the memory is not that of the
+// view v.
+func (m *memory) unsettled(c *cluster, v *store.View, id string, now int64) (tasks []*api.Task, rest settledSlots, ok bool) {
 	s := v.Service(id)
-	if !m.recalls(v) || !c.slotBySlot(s) {
+	if !m.recalls(v) || !slotBySlot(s) {
 		delete(m.rosters, id)
-		return nil, slotSet{}, false
+		return nil, settledSlots{}, false
 	}
-	judge := &reconciler{cluster: c}
+	judge := &reconciler{cluster: c, in: Input{Now: now}, wakes: make(map[string]int64)}
 	w, r := judge.want(s), m.rosters[id]
 	var unknown []*api.Task
 	// If most slots are open, one scan costs less than a search for each.
-	if r == nil || r.open.size > r.settled.size || !proto.Equal(r.spec, w.spec) {
-		r, unknown = &roster{spec: w.spec}, v.TasksByService(id)
-		m.rosters[id] = r
+	if r == nil || r.open.size > r.settled.size || !r.holdsFor(w) {
+		r, unknown = &roster{want: w}, v.TasksByService(id)
+		if m.rosters[id] = r; s.GetSpec().GetMode().Global() {
+			r.covered, r.nodeOf = make(map[string]bool), make(map[uint64]string)
+		}
 	}
 	for number := range r.open.all {
 		unknown = append(unknown, v.TasksBySlot(id, number)...)
 	}
 	r.open = slotSet{}
-	inUse, outdated := 0, false
+	inUse := 0
 	for len(unknown) > 0 {
 		number, n := unknown[0].GetSlot(), 1
 		for n < len(unknown) && unknown[n].GetSlot() == number {
 			n++
 		}
 		own := unknown[:n]
-		if unknown = unknown[n:]; judge.settled(w, own) {
-			r.settled.add(number)
-			continue
-		}
-		r.open.add(number)
-		if tasks = append(tasks, own...); slices.ContainsFunc(own, shouldRun) {
-			inUse++
-		}
-		for _, t := range own {
-			outdated = outdated || shouldRun(t) && w.changed(t, c.host(t.GetNodeId()))
+		if unknown = unknown[n:]; !r.settle(judge, w, own) {
+			r.open.add(number)
+			if tasks = append(tasks, own...); slices.ContainsFunc(own, shouldRun) {
+				inUse++
+			}
 		}
 	}
-	// roll and scaleDown choose among all slots.
-	return tasks, r.settled, !outdated && uint64(r.settled.size+inUse) <= s.Wanted()
+	shrinks := !s.GetSpec().GetMode().Global() && uint64(r.settled.size+inUse) > s.Wanted()
+	if shrinks || slices.ContainsFunc(tasks, func(t *api.Task) bool { return r.concernsAll(judge, w, t) }) {
+		return nil, settledSlots{}, false
+	}
+	// An update needs the slots whose turn is next, and one example of each kind of settled slot.
+	for _, number := range append(r.queued.lowest(int(w.policy.AtOnce())+1), r.done.lowest(1)...) {
+		r.reopen(number)
+		tasks = append(tasks, v.TasksBySlot(id, number)...)
+	}
+	return tasks, r.settledSlots, true
 }
 
 func shouldRun(t *api.Task) bool { return t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN }
 
-// slotBySlot reports whether slots of the service can be settled. That takes a replicated service
-// whose last update has ended. A task with a host port also depends on its neighbours; see crowded.
-func (c *cluster) slotBySlot(s *api.Service) bool {
-	spec, update := s.GetSpec(), s.GetUpdateStatus().GetState()
-	return s != nil && spec.GetRun() == nil && s.GetRounds() == nil && !spec.GetMode().Job() && !spec.GetMode().Global() &&
-		spec.GetMaxConcurrent() == 0 && !update.Ongoing() && !update.Paused() && len(c.portsOf(s.GetId())) == 0
+// slotBySlot reports whether slots of the service can be settled. They cannot during an update that
+// depends on the nodes of all slots; see rebalance and beside.
+func slotBySlot(s *api.Service) bool {
+	spec, update := s.GetSpec(), s.GetUpdateStatus()
+	needsRoom := spec.GetPlacement().GetReplicasMaxPerNode() > 0 && s.Policy().GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST
+	return s != nil && spec.GetRun() == nil && s.GetRounds() == nil && (spec.GetMaxConcurrent() == 0 || spec.GetMode().Job()) &&
+		!(update.GetState().Ongoing() && (update.GetRebalances() || needsRoom))
 }
 
-// settled reports whether a slot needs no step. Its only present task must take connections, be up
-// to date and be able to stay on its node. Its history must be within the limit.
-func (r *reconciler) settled(w *want, tasks []*api.Task) bool {
-	var t *api.Task
+// concernsAll reports whether the decision about a task in an open slot can depend on settled
+// slots, or can change what the service wants of them.
+func (r *roster) concernsAll(judge *reconciler, w *want, t *api.Task) bool {
+	switch {
+	case shouldRun(t) && r.covered[t.GetOnlyNode()]: // perNode chooses between the two slots.
+		return true
+	case w.service.GetUpdateStatus().GetState().Ongoing():
+		return judge.failsUpdate(w, t)
+	}
+	return !w.paused && shouldRun(t) && w.changed(t, judge.cluster.host(t.GetNodeId()))
+}
+
+// settle records the slot with these tasks as settled if it is, and reports whether it is.
+func (r *roster) settle(judge *reconciler, w *want, tasks []*api.Task) bool {
+	t := judge.calm(w, tasks)
+	if t == nil || slices.ContainsFunc(tasks, func(t *api.Task) bool { return r.concernsAll(judge, w, t) }) {
+		return false
+	}
+	if w.service.GetUpdateStatus().GetState().Ongoing() {
+		switch outdated := w.changed(t, judge.cluster.host(t.GetNodeId())); {
+		case outdated && w.policy.AtOnce() > 0:
+			r.queued.add(t.GetSlot())
+		case !outdated && judge.in.Now >= w.awaitedUntil(t):
+			r.done.add(t.GetSlot())
+		default:
+			return false
+		}
+	}
+	if r.settled.add(t.GetSlot()); r.covered != nil {
+		r.covered[t.GetOnlyNode()], r.nodeOf[t.GetSlot()] = true, t.GetOnlyNode()
+	}
+	return true
+}
+
+// awaitedUntil returns the time up to which an update may wait because of a new task that works.
+func (w *want) awaitedUntil(t *api.Task) int64 {
+	return max(steadyAt(w.spec, t), w.monitoredUntil(t), t.GetMeta().GetUpdatedNs()+w.policy.GetDelayNs())
+}
+
+// calm returns the only present task of a slot if nothing but an update would act on the slot, and
+// otherwise nil. The task must take connections and be able to stay on its node. In a job, it must
+// have finished instead. The slot's history must be within the limit.
+func (r *reconciler) calm(w *want, tasks []*api.Task) (t *api.Task) {
 	for _, other := range tasks {
 		if !other.Past() {
 			if t != nil {
-				return false
+				return nil
 			}
 			t = other
 		}
 	}
-	if len(tasks) > 1+warden.TaskHistoryPerSlot || !t.Serves() || !shouldRun(t) {
-		return false
+	if t == nil || !shouldRun(t) {
+		return nil
 	}
-	n := r.cluster.host(t.GetNodeId())
-	return r.cluster.moves(w, t, n) == "" && !w.changed(t, n) && r.refreshed(w, t) == t.GetSpec()
+	c, mode := r.cluster, w.service.GetSpec().GetMode()
+	n, isCalm := c.host(t.GetNodeId()), false
+	if mode.Job() {
+		isCalm = len(tasks) <= warden.TaskHistoryPerSlot && w.over(t) && api.Finished(w.spec, t) && !w.changed(t, n) &&
+			(!mode.Global() || n != nil && c.didJob(w, &slot{current: t}, n))
+	} else {
+		isCalm = len(tasks) <= 1+warden.TaskHistoryPerSlot && t.Serves() && c.moves(w, t, n) == "" &&
+			r.refreshed(w, t) == t.GetSpec() && c.portConflict(t, func(*api.Task) bool { return true }) == ""
+	}
+	if !isCalm {
+		return nil
+	}
+	return t
 }

@@ -107,6 +107,8 @@ func (w *twins) obey() {
 		case !t.Holds() || w.live[t.NodeId] == api.Liveness_LIVENESS_DOWN || w.IntN(8) == 0:
 		case t.DesiredState == api.TaskState_TASK_SHUTDOWN:
 			w.report(t, api.TaskState_TASK_SHUTDOWN)
+		case t.Serves() && w.s.View().Service(t.ServiceId).GetSpec().GetMode().Job():
+			w.report(t, api.TaskState_TASK_COMPLETE)
 		case t.Serves():
 		case t.NodeId == w.faulty:
 			w.report(t, api.TaskState_TASK_FAILED)
@@ -177,12 +179,17 @@ func (w *twins) event() {
 func (w *twins) create() {
 	s := storetest.Service(fmt.Sprint("s", w.index), "default")
 	s.Spec.Replicas, s.Spec.Placement = 1+w.Uint64N(10), &api.Placement{}
-	s.Spec.Update = &api.UpdatePolicy{Parallelism: oneOf[uint32](w, 0, 0, 3), Order: api.UpdateOrder(w.IntN(3))}
-	if w.IntN(8) == 0 {
+	s.Spec.Update = w.policy()
+	if w.IntN(2) == 0 {
 		s.Spec.Mode = api.ServiceMode(w.IntN(len(api.ServiceMode_name)))
 	}
 	if s.Spec.Mode.Global() {
 		s.Spec.Replicas = 0
+	} else if s.Spec.Mode.Job() {
+		s.Spec.MaxConcurrent = w.Uint64N(3)
+	}
+	if s.Spec.Mode.Job() {
+		s.Spec.Task.Restart = api.RestartCondition_RESTART_ON_FAILURE
 	}
 	for range w.IntN(4) {
 		w.vary(s)
@@ -190,10 +197,16 @@ func (w *twins) create() {
 	w.try(store.Put(s, 0))
 }
 
+func (w *twins) policy() *api.UpdatePolicy {
+	return &api.UpdatePolicy{Parallelism: oneOf[uint32](w, 0, 1, 1, 3), Order: api.UpdateOrder(w.IntN(3)),
+		DelayNs: int64(oneOf(w, 0, 0, 20*time.Second)), MaxFailureRatio: oneOf(w, 0, 0, 0.3),
+		FailureAction: api.FailureAction(w.IntN(len(api.FailureAction_name)))}
+}
+
 // vary changes one setting of the service.
 func (w *twins) vary(s *api.Service) {
 	task, placement := s.Spec.Task, s.Spec.Placement
-	switch w.IntN(13) {
+	switch w.IntN(16) {
 	case 0:
 		task.Resources.ReserveNanoCpus = w.Int64N(3) * 5e8
 	case 1:
@@ -222,6 +235,10 @@ func (w *twins) vary(s *api.Service) {
 		placement.Strategy, placement.Spreads = api.PlacementStrategy(w.IntN(4)), oneOf(w, nil, []string{"node.labels.a"})
 	case 10:
 		placement.ReplicasMaxPerNode = 2
+	case 11:
+		s.Spec.Update = w.policy()
+	case 12, 13:
+		task.Command = []string{oneOf(w, "a", "b", "c")}
 	default:
 		s.Spec.Labels = map[string]string{"tier": oneOf(w, "a", "b")}
 	}
@@ -229,31 +246,59 @@ func (w *twins) vary(s *api.Service) {
 
 // The allocations of a pass show whether it has visited all nodes or all tasks.
 func TestSmallChangeAllocatesLittle(t *testing.T) {
-	allocated := func(nodes int) uint64 {
-		w := newTwins(t, newBed(t), 1)
-		for range nodes {
-			w.join()
-		}
-		id := w.service("web", uint64(5*nodes))
-		w.pass()
-		w.runAll(id)
-		w.now = w.now.Add(time.Minute)
-		grow := func() { w.changeService(id, func(s *api.Service) { s.Spec.Replicas++ }) }
-		w.pass()
-		for range 2 {
-			grow()
-			w.pass()
-		}
-		grow()
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		steps, _ := w.loops[0].Turn(w.s.View(), store.Changes{Keys: w.keys}, false)
-		if runtime.ReadMemStats(&after); len(steps) != 1 {
-			t.Fatalf("one more replica takes the steps %v, want one", steps)
-		}
-		return after.TotalAlloc - before.TotalAlloc
+	grow := func(w *twins, id string) { w.changeService(id, func(s *api.Service) { s.Spec.Replicas++ }) }
+	crash := func(w *twins, id string) {
+		tasks := w.s.View().PresentByService(id)
+		w.report(tasks[len(tasks)-1], api.TaskState_TASK_FAILED)
 	}
-	if small, large := allocated(20), allocated(400); large > 2*small {
-		t.Errorf("one more replica takes %d bytes with 400 nodes, want about %d as with 20", large, small)
+	for name, c := range map[string]struct {
+		shape  func(*twins, *api.Service)
+		change func(w *twins, serviceID string)
+	}{
+		"one more replica": {func(*twins, *api.Service) {}, grow},
+		"one more run of a job": {func(_ *twins, s *api.Service) {
+			s.Spec.Mode, s.Spec.Task.Restart = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, api.RestartCondition_RESTART_ON_FAILURE
+		}, grow},
+		"a crash in a global service": {func(_ *twins, s *api.Service) { s.Spec.Mode, s.Spec.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 0 }, crash},
+		"a crash with a host port": {func(w *twins, s *api.Service) {
+			storetest.Attach(s, w.network).Spec.Ports = []*api.PortConfig{storetest.Port(80, 8080)}
+			s.Spec.Ports[0].Mode = api.PublishMode_PUBLISH_HOST
+		}, crash},
+		"a step of an update": {func(_ *twins, s *api.Service) {
+			s.Spec.Update = &api.UpdatePolicy{Parallelism: 1, DelayNs: int64(time.Hour)}
+		},
+			func(w *twins, id string) {
+				if w.now = w.now.Add(time.Hour); !w.s.View().Service(id).GetUpdateStatus().GetState().Ongoing() {
+					w.changeService(id, func(s *api.Service) { s.Spec.Task.Command = []string{"new"} })
+				}
+			}},
+	} {
+		allocated := func(nodes int) uint64 {
+			w, s := newTwins(t, newBed(t), 1), storetest.Service("web", "default")
+			for range nodes {
+				w.join()
+			}
+			s.Spec.Replicas = uint64(nodes)
+			c.shape(w, s)
+			w.apply(store.Put(s, 0))
+			for range 3 {
+				for range 12 {
+					w.pass()
+					w.obey()
+					w.now = w.now.Add(time.Minute)
+				}
+				c.change(w, s.Id)
+			}
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			steps, _ := w.loops[0].Turn(w.s.View(), store.Changes{Keys: w.keys}, false)
+			if runtime.ReadMemStats(&after); len(steps) != 1 {
+				t.Fatalf("%s takes the steps %v, want one", name, steps)
+			}
+			return after.TotalAlloc - before.TotalAlloc
+		}
+		if small, large := allocated(20), allocated(600); large > 2*small {
+			t.Errorf("%s takes %d bytes with 600 nodes, want about %d as with 20", name, large, small)
+		}
 	}
 }

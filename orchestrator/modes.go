@@ -38,12 +38,16 @@ func (r *reconciler) perNode(w *want, slots []slot, used []*slot) (keep []*slot,
 			keep = append(keep, x)
 		}
 	}
+	covered := r.cluster.skipped[w.service.GetId()].covered
 	for _, id := range r.cluster.ids() {
-		if n := r.cluster.host(id); !has[id] && n != nil && r.cluster.suits(w, n) {
+		if covered[id] || has[id] {
+			continue
+		}
+		if n := r.cluster.host(id); n != nil && r.cluster.suits(w, n) {
 			missing = append(missing, id)
 		}
 	}
-	if n := uint64(len(keep) + len(missing) + back); n != w.service.GetNodes() {
+	if n := uint64(len(covered) + len(keep) + len(missing) + back); n != w.service.GetNodes() {
 		r.starts = append(r.starts, Step{{Of: &api.Operation_CountNodes{CountNodes: &api.CountNodes{ServiceId: w.service.GetId(), Nodes: n}}}})
 	}
 	return keep, missing

@@ -67,6 +67,7 @@ type Orchestrator struct {
 	contact  func(nodeID string) contact
 	failures failures
 	nodes    map[string]*api.Node // all nodes except evicted ones, by ID
+	sorted   []string             // caches the result of nodeIDs
 	live     map[string]contact   // cached results of contact, by node ID
 	looked   time.Time            // when live was last refreshed in full
 	waiting  map[string]uint64    // tasks that wait for a node: the last version seen, by ID
@@ -321,6 +322,9 @@ func (o *Orchestrator) noteNode(v *store.View, id string, todo *work) {
 	} else {
 		o.nodes[id] = next
 	}
+	if old == nil || next == nil {
+		o.sorted = nil
+	}
 	if sameNode(old, next) {
 		return
 	}
@@ -460,7 +464,7 @@ func unplacedUpdates(v *store.View, steps []Step) map[string]bool {
 
 // reread discards the loop's cached state and rebuilds it from the view.
 func (o *Orchestrator) reread(v *store.View) {
-	o.memory = newMemory(v)
+	o.memory, o.sorted = newMemory(v), nil
 	clear(o.nodes)
 	for _, n := range v.Nodes() {
 		if v.Tombstone(n.GetId()) == nil {

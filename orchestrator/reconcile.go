@@ -299,7 +299,7 @@ type slot struct {
 // service reconciles the slots of a service that are not settled. A rule that acts on a task which
 // runs well, or that compares slots, needs a counterpart in memory_slots.go.
 func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
-	settled := r.cluster.settled[s.GetId()]
+	settled := r.cluster.skipped[s.GetId()].settled
 	w, replicas := r.want(s), int(s.Wanted())-settled.size
 	var nodes []string // for a global service, the nodes that still need a task
 	slots := r.cluster.slotsOf(tasks)

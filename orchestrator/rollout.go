@@ -66,23 +66,19 @@ func (r *reconciler) judge(w *want, slots []slot) {
 
 // failure returns a failed task of the slot that the update created, or nil.
 func (r *reconciler) failure(w *want, x *slot) *api.Task {
-	since := w.service.GetUpdateStatus().GetStartedNs()
-	bad := func(t *api.Task) bool {
-		return t != nil && t.GetMeta().GetCreatedNs() >= since && (r.failedSoon(w, t) || t.GetDesiredState() == api.TaskState_TASK_RUNNING && r.late(w, t)) && !w.changed(t, nil)
-	}
-	if bad(x.current) {
-		return x.current
-	}
-	rivals := x.others
-	// Other policies act on the first failure, while the failed task is still current, so they need
-	// no past tasks.
-	if looksBack(w.policy) {
-		rivals = slices.Concat(x.others, x.past)
-	}
-	if i := slices.IndexFunc(rivals, bad); i >= 0 {
-		return rivals[i]
+	for _, tasks := range [][]*api.Task{{x.current}, x.others, x.past} {
+		if i := slices.IndexFunc(tasks, func(t *api.Task) bool { return r.failsUpdate(w, t) }); i >= 0 {
+			return tasks[i]
+		}
 	}
 	return nil
+}
+
+// failsUpdate reports whether the update created the task and counts it as failed. t may be nil.
+func (r *reconciler) failsUpdate(w *want, t *api.Task) bool {
+	// A policy that does not look back acts on the first failure, before the task is replaced.
+	return t != nil && (shouldRun(t) || looksBack(w.policy)) && t.GetMeta().GetCreatedNs() >= w.service.GetUpdateStatus().GetStartedNs() &&
+		(r.failedSoon(w, t) || t.GetDesiredState() == api.TaskState_TASK_RUNNING && r.late(w, t)) && !w.changed(t, nil)
 }
 
 // looksBack reports whether an update also counts failed tasks that have already been replaced.
@@ -222,12 +218,17 @@ func (r *reconciler) takesOver(w *want, t *api.Task) bool {
 	if status := w.service.GetUpdateStatus(); status == nil || status.GetSteady() {
 		return true
 	}
-	at := cmp.Or(t.GetRunningNs(), t.GetMeta().GetUpdatedNs()) + int64(w.policy.Monitor())
+	at := w.monitoredUntil(t)
 	if at > r.in.Now {
 		r.wake(w.service, at)
 		return false
 	}
 	return true
+}
+
+// monitoredUntil returns the time at which a running task completes the update's monitor period.
+func (w *want) monitoredUntil(t *api.Task) int64 {
+	return cmp.Or(t.GetRunningNs(), t.GetMeta().GetUpdatedNs()) + int64(w.policy.Monitor())
 }
 
 func compareBool(a, b bool) int {
@@ -429,7 +430,7 @@ func (p *progress) add(x *slot, now int64, w *want) {
 	case state == api.TaskState_TASK_RUNNING && !t.Serves():
 		p.open = true
 	case state == api.TaskState_TASK_RUNNING:
-		if at := cmp.Or(t.GetRunningNs(), t.GetMeta().GetUpdatedNs()) + int64(monitor); at > now {
+		if at := w.monitoredUntil(t); at > now {
 			p.young = max(p.young, at)
 		} else {
 			p.ran = p.ran || proves

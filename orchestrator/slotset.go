@@ -14,14 +14,20 @@ type slotSet struct {
 
 func (s *slotSet) add(n uint64) { s.store(n/64, s.words[n/64]|1<<(n%64)) }
 
-func (s *slotSet) drop(n uint64) { s.store(n/64, s.words[n/64]&^(1<<(n%64))) }
+func (s *slotSet) drop(n uint64) {
+	if word := s.words[n/64]; word != 0 {
+		s.store(n/64, word&^(1<<(n%64)))
+	}
+}
 
 func (s *slotSet) store(at, word uint64) {
 	if s.words == nil {
 		s.words = make(map[uint64]uint64)
 	}
 	s.size += bits.OnesCount64(word) - bits.OnesCount64(s.words[at])
-	s.words[at] = word
+	if s.words[at] = word; word == 0 {
+		delete(s.words, at)
+	}
 }
 
 // skip returns the lowest number from n on that is not in the set.
@@ -44,4 +50,15 @@ func (s *slotSet) all(yield func(uint64) bool) {
 			}
 		}
 	}
+}
+
+// lowest returns up to so many of the lowest numbers.
+func (s *slotSet) lowest(most int) (numbers []uint64) {
+	for n := range s.all {
+		if len(numbers) == most {
+			break
+		}
+		numbers = append(numbers, n)
+	}
+	return numbers
 }
