@@ -143,6 +143,18 @@ func (l *lab) take(node string, set *api.NetworkSet) {
 	}
 }
 
+// restart replaces the Host of a node, as the next network process would.
+func (l *lab) restart(node string) {
+	l.Helper()
+	must(l.T, l.hosts[node].Close())
+	next, err := New(l.hosts[node].cfg)
+	must(l.T, err)
+	l.Cleanup(func() { next.Close() })
+	l.hosts[node] = next
+	must(l.T, next.Apply(l.states[node], l.states[node].Everything(), l.ways))
+	next.cutter.wait()
+}
+
 func (l *lab) takeAll(scopes ...*api.NetworkScope) {
 	l.Helper()
 	for name := range l.hosts {

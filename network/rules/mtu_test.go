@@ -53,12 +53,7 @@ func TestWhichPacketsAreLarge(t *testing.T) {
 	has("a probed path", "b", unix.SOCK_DGRAM, remote, 8000)
 	must(t, l.hosts["b"].Apply(l.states["b"], l.states["b"].Everything(), l.ways))
 	has("the path after an update of the peer", "b", unix.SOCK_DGRAM, remote, 8000)
-	must(t, l.hosts["b"].Close())
-	next, err := New(Config{Netns: l.at["b"]})
-	must(t, err)
-	defer next.Close()
-	l.hosts["b"] = next
-	must(t, next.Apply(l.states["b"], l.states["b"].Everything(), l.ways))
+	l.restart("b")
 	has("the path in the next process", "b", unix.SOCK_DGRAM, remote, 8000)
 	resize("4000")
 	has("a path above the tunnel's MTU", "b", unix.SOCK_DGRAM, remote, 4000)

@@ -163,8 +163,8 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	if own.address == 0 {
 		return nil
 	}
-	isFirst := h.own.address == 0
-	if own != h.own {
+	isFirst, begins := h.own.address == 0, own != h.own
+	if begins {
 		_ = h.recoverPathMTUs() // after an error, the paths are probed again
 		h.begin(own, s.Settings)
 		d = s.Everything()
@@ -180,6 +180,9 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	}
 	h.applyPeers(s, d, ways)
 	h.cluster.apply(s, d)
+	if begins {
+		h.recoverUnlisted()
+	}
 	return h.commit()
 }
 

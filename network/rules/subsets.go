@@ -45,6 +45,28 @@ func (c *cluster) unlist(left map[uint32]string, ended []uint32) {
 	}
 }
 
+// recoverUnlisted finds the unlisted tasks again from their connections, after a restart.
+func (h *Host) recoverUnlisted() {
+	c, services := h.cluster, map[key]string{}
+	for service := range c.subsets {
+		for _, p := range c.portsOf(service) {
+			services[published(p)] = service
+		}
+	}
+	if len(services) == 0 {
+		return
+	}
+	// If the table cannot be read, the clients of a removed node time out.
+	_ = inside(h.cfg.Netns, func() error {
+		return connections(func(f connection) {
+			service := services[key{uint32(f.protocol), f.calledPort}]
+			if service != "" && f.mark == markPort && c.known[f.to].scopes == 0 && !h.inBlocks(f.to) {
+				c.unlisted[f.to] = service
+			}
+		})
+	})
+}
+
 // noteSubsets remembers the number of subsets of each changed service.
 func (c *cluster) noteSubsets(s *network.State, changed []network.Entry) {
 	for _, e := range changed {

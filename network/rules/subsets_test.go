@@ -15,11 +15,12 @@ func TestTaskLeavesTheSubset(t *testing.T) {
 		"then its node is removed": {Id: network.PeersScope("default"), RemovePeers: []string{"b"}},
 		"then its port is closed":  {Id: network.PortsScope("default"), RemoveServices: []string{syslog}},
 	} {
-		t.Run(name, func(t *testing.T) { leaveSubset(t, last) })
+		t.Run(name, func(t *testing.T) { leaveSubset(t, last, false) })
+		t.Run("a restart, "+name, func(t *testing.T) { leaveSubset(t, last, true) })
 	}
 }
 
-func leaveSubset(t *testing.T, last *api.NetworkScope) {
+func leaveSubset(t *testing.T, last *api.NetworkScope, restarts bool) {
 	l := newLab(t, Config{})
 	b3, c1 := l.serving("b3", syslog), l.serving("c1", syslog)
 	ports, scope := bothPorts(81, 8080, ingress), network.PortsScope("default")
@@ -47,6 +48,9 @@ func leaveSubset(t *testing.T, last *api.NetworkScope) {
 
 	tell(&api.NetworkScope{Id: scope, PutServices: []*api.ServiceEndpoint{{ServiceId: syslog, Ports: ports, Subsets: 2}},
 		RemoveTasks: []string{"b3"}, PutTasks: []*api.TaskEndpoint{c1}})
+	if restarts {
+		l.restart("a")
+	}
 	if got, err := talk("echo"); got != "echo" {
 		t.Errorf("the open connection answers %q, %v; want it kept", got, err)
 	}
