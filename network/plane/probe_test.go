@@ -51,6 +51,8 @@ func TestWhichPathsARoundProbes(t *testing.T) {
 	round("that finds a change", "abc")
 	paths["a"] = tunnel.Path{MTU: 4000}
 	round("after a has got another link", "ac")
+	paths["c"] = tunnel.Path{MTU: jumbo, SentMiB: 1}
+	round("after c has carried traffic", "ac")
 }
 
 // jumbo is the MTU of a tunnel over links of 9000 bytes.

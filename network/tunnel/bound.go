@@ -86,9 +86,14 @@ func processAt(c net.Conn, name string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", peer.Pid))
-	if argv := strings.Split(string(line), "\x00"); len(argv) < 3 || argv[1] != verb || argv[2] != name {
+	if argv := commandLine(int(peer.Pid)); len(argv) < 3 || argv[1] != verb || argv[2] != name {
 		return 0, errors.New("the process belongs to an older version, and keeps running without a cgroup")
 	}
 	return int(peer.Pid), nil
+}
+
+// commandLine returns the arguments of a process, or one empty string if they cannot be read.
+func commandLine(process int) []string {
+	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", process))
+	return strings.Split(string(line), "\x00")
 }

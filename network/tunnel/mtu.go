@@ -57,19 +57,33 @@ func setMTU(link netlink.Link, mtu int) error {
 	return err
 }
 
-// measure returns the largest packet that a tunnel can carry to the peers. It returns the present
-// MTU if the host has no route to any peer.
+// measure returns the MTU for the devices. It returns the present MTU if the host has no route to
+// any peer.
 func (t *Tunnels) measure() int {
-	least := 0
+	var sizes []int
 	for _, to := range t.samples() {
-		if mtu := routeMTU(to); mtu > 0 && (least == 0 || mtu < least) {
-			least = mtu
+		if mtu := routeMTU(to); mtu > 0 {
+			sizes = append(sizes, min(max(mtu-mtuCost, mtuMin), mtuMax))
 		}
 	}
-	if least == 0 {
+	if len(sizes) == 0 {
 		return t.mtu
 	}
-	return min(max(least-mtuCost, mtuMin), mtuMax)
+	for _, d := range t.devices {
+		if u, ok := d.engine.(*userspace); ok && !u.takesLarge {
+			return min(slices.Min(sizes), UsualMTU)
+		}
+	}
+	return deviceMTU(sizes)
+}
+
+// deviceMTU chooses among the packet sizes that the routes to the peers allow. Packets up to
+// UsualMTU must fit every route. Larger packets take only the paths that a probe has tried.
+func deviceMTU(sizes []int) int {
+	if least := slices.Min(sizes); least < UsualMTU {
+		return least
+	}
+	return slices.Max(sizes)
 }
 
 // samples returns one peer address per subnet, and at most routesAsked addresses. The choice is

@@ -31,6 +31,10 @@ func TestTheMTUFollowsTheHost(t *testing.T) {
 	}
 	after("ip link set eth0 mtu 1280", 1200)
 	after("ip link set eth0 mtu 9000", mtuMax)
+	if u, ok := a.newest().engine.(*userspace); ok {
+		u.takesLarge = false // as for a process of an earlier release
+		after("ip link set eth0 mtu 8000", UsualMTU)
+	}
 	after("ip route add "+hosts[1].IP()+" dev eth0 mtu 1400", 1320)
 	a.Close()
 	a.begin()
@@ -38,4 +42,12 @@ func TestTheMTUFollowsTheHost(t *testing.T) {
 	tell(hosts, 0)
 	after("ip link set eth0 mtu 1300", 1220)
 	after("ip link set eth0 down", 1220) // without a route, the MTU stays unchanged
+}
+
+func TestAnOrdinaryRouteDoesNotLimitTheOthers(t *testing.T) {
+	for want, sizes := range map[int][]int{mtuMax: {UsualMTU, mtuMax}, 1320: {mtuMax, 1320}} {
+		if got := deviceMTU(sizes); got != want {
+			t.Errorf("deviceMTU(%v) = %d, want %d", sizes, got, want)
+		}
+	}
 }

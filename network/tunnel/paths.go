@@ -24,6 +24,7 @@ type Path struct {
 	Gateway  string         // the peer's address inside the tunnel
 	Endpoint netip.AddrPort // the peer's address outside the tunnel
 	MTU      int            // the MTU of the tunnel device
+	SentMiB  int64          // how much this node has sent to the peer
 }
 
 // Paths returns the paths that are worth a probe, by node ID. It lists only peers with a session,
@@ -41,7 +42,7 @@ func (t *Tunnels) Paths() map[string]Path {
 			continue
 		}
 		if c := p.way.contacts[keyOf(p, p.way.epoch)]; c != nil && c.hasSession {
-			paths[id] = Path{Gateway: p.GetAddress(), Endpoint: c.at, MTU: t.mtu}
+			paths[id] = Path{Gateway: p.GetAddress(), Endpoint: c.at, MTU: t.mtu, SentMiB: c.sent >> 20}
 		}
 	}
 	return paths

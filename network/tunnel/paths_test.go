@@ -32,7 +32,10 @@ func TestWhichPathsAreWorthAProbe(t *testing.T) {
 	}
 	add(wgtypes.Peer{})
 	add(wgtypes.Peer{LastHandshakeTime: time.Now()})
-	add(wgtypes.Peer{LastHandshakeTime: time.Now(), ReceiveBytes: busyBytes})
+	add(wgtypes.Peer{LastHandshakeTime: time.Now(), TransmitBytes: busyBytes})
+	if got := all.Paths()["2"].SentMiB; got != busyBytes>>20 {
+		t.Errorf("SentMiB = %d after %d bytes", got, busyBytes)
+	}
 	has("with two sessions", 2)
 	for range keptPeers {
 		add(wgtypes.Peer{})

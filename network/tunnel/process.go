@@ -26,8 +26,12 @@ import (
 )
 
 // verb is the hidden command that runs warden as the process of one device. Its arguments are the
-// device's name, MTU and UDP port.
+// device's name, MTU and UDP port, and largeMark.
 const verb = "internal-tunnel"
+
+// largeMark shows in the command line that the process is fit for an MTU above UsualMTU. A process
+// of release 0.3 is not (see packets.MTU), and it keeps running after an upgrade.
+const largeMark = "large"
 
 // The process inherits these file descriptors.
 const (
@@ -65,7 +69,7 @@ var canServe bool
 // that makes tunnels has to call Main first.
 func Main(args []string) (handled bool) {
 	canServe = true
-	if len(args) != 5 || args[1] != verb {
+	if len(args) < 5 || args[1] != verb {
 		return false
 	}
 	debug.SetTraceback("none")
@@ -167,6 +171,7 @@ type userspace struct {
 	name, socket string
 	dead         chan struct{} // closed when the process has ended
 	held         net.Conn      // an idle connection to the process, used to detect its exit
+	takesLarge   bool          // see largeMark
 
 	bounded chan struct{} // closed once free is set
 	free    error         // why the process has no memory cgroup of its own
@@ -188,6 +193,7 @@ func (m maker) findUserspace(name string) (*userspace, error) {
 	process, err := processAt(u.held, name)
 	if err == nil {
 		hasten(process)
+		u.takesLarge = slices.Contains(commandLine(process), largeMark)
 	}
 	go func() { // short-lived; traffic need not wait for the cgroup
 		defer close(u.bounded)
@@ -259,7 +265,8 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 		return nil, err
 	}
 	defer r.Close()
-	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, name, strconv.Itoa(mtu), fmt.Sprint(d.port)}, Dir: "/", Stderr: os.Stderr,
+	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, name, strconv.Itoa(mtu), fmt.Sprint(d.port), largeMark},
+		Dir: "/", Stderr: os.Stderr,
 		Env: []string{fmt.Sprintf("GOMEMLIMIT=%d", memoryLimit), "GOMAXPROCS=" + os.Getenv("GOMAXPROCS")}, ExtraFiles: []*os.File{dev, socket, w},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	// Run as nobody only if other users may execute the binary.
