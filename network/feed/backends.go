@@ -116,11 +116,15 @@ func (l *list) with(tasks []*backend) *list {
 	return &list{slices.Clone(tasks), l.changes + changes}
 }
 
-// updated returns a successor of l with the added tasks, and without outdated ones.
+// updated returns a successor of l with the added tasks, and without outdated ones. It returns l
+// if nothing changes.
 func (l *list) updated(added []*backend) *list {
 	isOutdated := func(b *backend) bool { return b.outdated }
 	added = slices.DeleteFunc(added, isOutdated)
 	slices.SortFunc(added, (*backend).compare)
+	if l != nil && len(added) == 0 && !slices.ContainsFunc(l.tasks, isOutdated) {
+		return l
+	}
 	next := &list{slices.DeleteFunc(union(added, l.get()), isOutdated), len(added)}
 	if l != nil {
 		next.changes += l.changes

@@ -3,6 +3,7 @@ package feed
 import (
 	"cmp"
 	"crypto/subtle"
+	"iter"
 	"slices"
 
 	"warden/api"
@@ -26,12 +27,24 @@ func (fo *Follower) compare(old, next portion, f func(old, next *backend)) {
 	})
 }
 
-// portionOf returns the node's present portion. The caller holds Feed.mu, as for all of this file.
-func (fo *Follower) portionOf(s *split) portion {
-	if n := fo.f.world.nodes[fo.nodeID]; n.takesSubsets {
-		return portion{s.groups[n.group(len(s.groups))], s.own[fo.nodeID]}
+// portionsIn yields the node's present portion of each split service in s. The caller holds
+// Feed.mu, as for all of this file.
+func (fo *Follower) portionsIn(s *scope) iter.Seq2[*split, portion] {
+	return func(yield func(*split, portion) bool) {
+		if len(s.splits) == 0 {
+			return
+		}
+		n := fo.f.world.nodes[fo.nodeID]
+		for split := range s.splits {
+			p := portion{split.all, split.own[fo.nodeID]}
+			if n.takesSubsets {
+				p.group = split.groups[n.group(len(split.groups))]
+			}
+			if !yield(split, p) {
+				return
+			}
+		}
 	}
-	return portion{s.all, s.own[fo.nodeID]}
 }
 
 // assumePortions assumes that the node has its present portions, and takes them out of the
@@ -41,9 +54,9 @@ func (fo *Follower) assumePortions(s *scope, c claim) claim {
 		return claim{} // See scope.placeOf for why newer versions do not count.
 	}
 	rest := claim{index: c.index, sum: slices.Clone(c.sum)}
-	for split := range s.splits {
-		fo.portions[split] = fo.portionOf(split)
-		fo.compare(portion{}, fo.portions[split], func(_, b *backend) { subtle.XORBytes(rest.sum, rest.sum, b.sum[:]) })
+	for split, p := range fo.portionsIn(s) {
+		fo.portions[split] = p
+		fo.compare(portion{}, p, func(_, b *backend) { subtle.XORBytes(rest.sum, rest.sum, b.sum[:]) })
 	}
 	return rest
 }
@@ -51,8 +64,8 @@ func (fo *Follower) assumePortions(s *scope, c claim) claim {
 // countPortions estimates how many entries of its portions the node lacks. The result is 0 only if
 // the node lacks none.
 func (fo *Follower) countPortions(s *scope) (lacks int) {
-	for split := range s.splits {
-		if has, next := fo.portions[split], fo.portionOf(split); has != next {
+	for split, next := range fo.portionsIn(s) {
+		if has := fo.portions[split]; has != next {
 			changes := len(next.group.tasks)
 			if has.group != nil && has.group.changes <= next.group.changes {
 				changes = min(changes, next.group.changes-has.group.changes)
@@ -84,8 +97,8 @@ func (fo *Follower) withPortions(s *scope, p place, complete uint64) pieces {
 			delete(fo.portions, split)
 		}
 	}
-	for split := range s.splits {
-		if has, next := fo.portions[split], fo.portionOf(split); has != next {
+	for split, next := range fo.portionsIn(s) {
+		if has := fo.portions[split]; has != next {
 			fo.compare(has, next, note)
 			fo.portions[split] = next
 		}

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
@@ -168,7 +170,9 @@ func (s *site) heardBy(id string) (tasks []*api.TaskEndpoint) {
 		heard = slices.Collect(maps.Values(r.tasks))
 	} else {
 		fo := &Follower{f: s.feed, nodeID: id}
-		fo.compare(portion{}, fo.portionOf(r.split), func(_, b *backend) { heard = append(heard, b) })
+		for _, p := range fo.portionsIn(s.feed.world.scope(network.PortsScope(r.zone))) {
+			fo.compare(portion{}, p, func(_, b *backend) { heard = append(heard, b) })
+		}
 	}
 	for _, b := range heard {
 		tasks = append(tasks, b.entry)
@@ -361,4 +365,27 @@ func TestGlobalServiceKeepsItsSubsets(t *testing.T) {
 	if s.commit(); len(s.heardBy("n7")) > 2*groupTasks {
 		t.Errorf("while one task is replaced, a node hears of %d tasks", len(s.heardBy("n7")))
 	}
+}
+
+// After a restore, a node has a higher index than its manager, and tasks that the backup lacks.
+func TestSubsetsAfterARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lost, restored := newSite(t, 100), newSite(t, 100)
+		for _, s := range []*site{lost, restored} {
+			s.scale(600)
+			s.commit()
+		}
+		lost.scale(700)
+		lost.commit()
+		n, fresh := lost.connect(nil, lost.feed, "n7"), restored.connect(nil, restored.feed, "n7")
+		n.catchUp()
+		fresh.catchUp()
+		restored.connect(n, restored.newFeed(), "n7").catchUp()
+		time.Sleep(aheadMax + time.Second)
+		n.catchUp()
+		got, want := slices.Sorted(maps.Keys(n.Ports().Tasks)), slices.Sorted(maps.Keys(fresh.Ports().Tasks))
+		if !slices.Equal(got, want) || len(want) == 0 || len(want) > 300 {
+			t.Errorf("after a restore, the node hears of %v, want the subset %v", got, want)
+		}
+	})
 }
