@@ -122,6 +122,8 @@ func (t *Table) absence(v *store.View, nodeID string) api.Absence {
 		return api.Absence_ABSENCE_FINAL
 	case t.overload.held[nodeID] && !t.brake.caught[nodeID].absence.Held():
 		return api.Absence_ABSENCE_BRAKED
+	case t.overload.isStale(time.Now()) && !t.brake.caught[nodeID].absence.Held():
+		return api.Absence_ABSENCE_AWAITED
 	case !countsForBrake(n):
 		return api.Absence_ABSENCE_UNSPECIFIED
 	}

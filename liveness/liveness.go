@@ -280,7 +280,8 @@ func (t *Table) Facts(nodes []*api.Node, now time.Time) *api.LeaderFacts {
 			f.IdentityExpiresNs = clusterhealth.Earlier(f.IdentityExpiresNs, t.claims[n.Id].Identity.GetExpiresNs())
 		case api.Liveness_LIVENESS_DOWN:
 			f.NodesDown++
-			if c := t.brake.caught[n.Id]; (c.hasTasks && c.absence.Held() || t.overload.held[n.Id]) && !t.offline[n.Id] {
+			mayBeSlow := t.overload.held[n.Id] && t.overload.silent[n.Id].hasTasks
+			if c := t.brake.caught[n.Id]; (c.hasTasks && c.absence.Held() || mayBeSlow) && !t.offline[n.Id] {
 				f.NodesBraked++
 			}
 		default:
