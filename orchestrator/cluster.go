@@ -342,8 +342,8 @@ func (c *cluster) crowded(t *api.Task) string {
 	return c.portConflict(t, func(other *api.Task) bool { return !c.keepsPorts(t, other) })
 }
 
-// portConflict returns a reason if t shares a host port with a task on its node for which counts is
-// true, and "" otherwise.
+// portConflict returns a reason if t shares a host port with another task on its node, and ""
+// otherwise. It ignores tasks for which counts returns false.
 func (c *cluster) portConflict(t *api.Task, counts func(other *api.Task) bool) string {
 	ports := c.portsOf(t.GetServiceId())
 	if len(ports) == 0 || !t.Holds() {

@@ -111,8 +111,8 @@ func (m *memory) markNode(id string) {
 	m.markTasksOn(id)
 }
 
-// markService marks all that depends on the service's affinities, labels or ports. Either
-// version of the service may be nil. A roster notices a new spec by itself.
+// markService marks the loads and slots that depend on the service's affinities, labels or ports.
+// Either version of the service may be nil. A roster notices a new spec by itself.
 func (m *memory) markService(id string, old, next *api.Service) {
 	if next == nil {
 		delete(m.rosters, id)

@@ -11,13 +11,14 @@ import (
 )
 
 // roster divides the slots of a service. A settled slot needs no step until one of its tasks or
-// its node changes, or until an update reaches it. It matters to the other slots only as a replica
-// that takes connections or, in a job, has finished. All other slots that may have tasks are open.
+// its node changes, or until an update reaches it. Other slots depend only on the fact that its
+// task takes connections or, in a job, has finished. All other slots that may have tasks are open.
 type roster struct {
-	want *want // the slots were judged for this spec and this update
+	want   *want // the slots were judged for this spec and this update
+	judged int64 // the time of the last pass
 	settledSlots
 	open slotSet
-	// During an update, each settled slot is either queued or done.
+	// During an update, a settled slot is queued if its task is outdated, and done otherwise.
 	queued, done slotSet
 	nodeOf       map[uint64]string // by settled slot of a global service: the ID of its node
 }
@@ -25,7 +26,7 @@ type roster struct {
 // settledSlots is what a pass knows about the slots that it does not visit.
 type settledSlots struct {
 	settled slotSet
-	covered map[string]bool // for a global service: the IDs of their nodes
+	covered map[string]bool // for a global service: the IDs of the nodes with a settled slot
 }
 
 // reopen makes the next pass visit the slot.
@@ -59,7 +60,7 @@ func (m *memory) unsettled(c *cluster, v *store.View, id string, now int64) (tas
 	w, r := judge.want(s), m.rosters[id]
 	var unknown []*api.Task
 	// If most slots are open, one scan costs less than a search for each.
-	if r == nil || r.open.size > r.settled.size || !r.holdsFor(w) {
+	if r == nil || r.open.size > r.settled.size || now < r.judged || !r.holdsFor(w) {
 		r, unknown = &roster{want: w}, v.TasksByService(id)
 		if m.rosters[id] = r; s.GetSpec().GetMode().Global() {
 			r.covered, r.nodeOf = make(map[string]bool), make(map[uint64]string)
@@ -68,7 +69,7 @@ func (m *memory) unsettled(c *cluster, v *store.View, id string, now int64) (tas
 	for number := range r.open.all {
 		unknown = append(unknown, v.TasksBySlot(id, number)...)
 	}
-	r.open = slotSet{}
+	r.open, r.judged = slotSet{}, now
 	inUse := 0
 	for len(unknown) > 0 {
 		number, n := unknown[0].GetSlot(), 1
@@ -87,7 +88,8 @@ func (m *memory) unsettled(c *cluster, v *store.View, id string, now int64) (tas
 	if shrinks || slices.ContainsFunc(tasks, func(t *api.Task) bool { return r.concernsAll(judge, w, t) }) {
 		return nil, settledSlots{}, false
 	}
-	// An update needs the slots whose turn is next, and one example of each kind of settled slot.
+	// roll needs the next batch, one more queued slot to see that work remains, and one done slot
+	// to see that the new version works.
 	for _, number := range append(r.queued.lowest(int(w.policy.AtOnce())+1), r.done.lowest(1)...) {
 		r.reopen(number)
 		tasks = append(tasks, v.TasksBySlot(id, number)...)
@@ -106,19 +108,19 @@ func slotBySlot(s *api.Service) bool {
 		!(update.GetState().Ongoing() && (update.GetRebalances() || needsRoom))
 }
 
-// concernsAll reports whether the decision about a task in an open slot can depend on settled
-// slots, or can change what the service wants of them.
+// concernsAll reports whether the task requires a pass over all slots. It does if its node has
+// another slot of a global service, if it fails an update, or if it is outdated without an update.
 func (r *roster) concernsAll(judge *reconciler, w *want, t *api.Task) bool {
 	switch {
-	case shouldRun(t) && r.covered[t.GetOnlyNode()]: // perNode chooses between the two slots.
+	case shouldRun(t) && r.covered[t.GetOnlyNode()]:
 		return true
 	case w.service.GetUpdateStatus().GetState().Ongoing():
-		return judge.failsUpdate(w, t)
+		return !w.service.GetSpec().GetMode().Job() && judge.failsUpdate(w, t)
 	}
 	return !w.paused && shouldRun(t) && w.changed(t, judge.cluster.host(t.GetNodeId()))
 }
 
-// settle records the slot with these tasks as settled if it is, and reports whether it is.
+// settle reports whether the slot with these tasks is settled. If so, it records the slot.
 func (r *roster) settle(judge *reconciler, w *want, tasks []*api.Task) bool {
 	t := judge.calm(w, tasks)
 	if t == nil || slices.ContainsFunc(tasks, func(t *api.Task) bool { return r.concernsAll(judge, w, t) }) {
@@ -140,13 +142,13 @@ func (r *roster) settle(judge *reconciler, w *want, tasks []*api.Task) bool {
 	return true
 }
 
-// awaitedUntil returns the time up to which an update may wait because of a new task that works.
+// awaitedUntil returns when a healthy new task stops delaying the update.
 func (w *want) awaitedUntil(t *api.Task) int64 {
 	return max(steadyAt(w.spec, t), w.monitoredUntil(t), t.GetMeta().GetUpdatedNs()+w.policy.GetDelayNs())
 }
 
-// calm returns the only present task of a slot if nothing but an update would act on the slot, and
-// otherwise nil. The task must take connections and be able to stay on its node. In a job, it must
+// calm returns the slot's only present task. It returns nil if the slot needs a step other than an
+// update. The task must take connections and be able to stay on its node. In a job, it must
 // have finished instead. The slot's history must be within the limit.
 func (r *reconciler) calm(w *want, tasks []*api.Task) (t *api.Task) {
 	for _, other := range tasks {

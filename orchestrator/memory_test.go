@@ -169,6 +169,11 @@ func (w *twins) event() {
 	case what == 23:
 		n.Description.ApplyVersion, n.Description.NanoCpus = oneOf[uint32](w, warden.ApplyVersion, 2), oneOf[int64](w, 2e9, 8e9)
 		w.try(storetest.Connect(n, storetest.Hash()))
+	case what == 25 && t.GetOnlyNode() != "": // as after a proposal with an unknown outcome
+		twin := &api.Task{Id: warden.NewID(), ServiceId: t.ServiceId, ServiceName: t.ServiceName, Slot: t.Slot + 20, OnlyNode: t.OnlyNode,
+			Spec: t.Spec, SpecVersion: t.SpecVersion, DesiredState: api.TaskState_TASK_RUNNING,
+			Status: &api.TaskStatus{State: api.TaskState_TASK_PENDING}}
+		w.try(store.Put(twin, 0))
 	case what == 24 && t != nil:
 		w.try(store.Delete(t))
 	case t != nil:

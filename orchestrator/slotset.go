@@ -52,10 +52,10 @@ func (s *slotSet) all(yield func(uint64) bool) {
 	}
 }
 
-// lowest returns up to so many of the lowest numbers.
-func (s *slotSet) lowest(most int) (numbers []uint64) {
+// lowest returns the count lowest numbers, or all numbers if the set has fewer.
+func (s *slotSet) lowest(count int) (numbers []uint64) {
 	for n := range s.all {
-		if len(numbers) == most {
+		if len(numbers) == count {
 			break
 		}
 		numbers = append(numbers, n)
