@@ -14,10 +14,10 @@ import (
 // probesAtOnce is how many paths are probed concurrently.
 const probesAtOnce = 32
 
-// prober decides when each path is probed for large packets. A round probes the paths that are new
-// or have carried another MiB, and only one other path. So an idle node sends the same few bytes in
-// a cluster of any size. A fault rarely affects a single path, so if that other path has changed,
-// the round probes all paths.
+// prober decides when each path is probed for large packets. A round probes each new path, and each
+// path that has sent another MiB. It also probes one of the remaining paths in turn, so an idle
+// node sends the same few bytes in a cluster of any size. A fault rarely affects a single path, so
+// if that one path has changed, the round probes all paths.
 type prober struct {
 	// probe measures a path and updates its routes. It is called concurrently.
 	probe func(id string, p tunnel.Path) outcome

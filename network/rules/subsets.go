@@ -45,7 +45,8 @@ func (c *cluster) unlist(left map[uint32]string, ended []uint32) {
 	}
 }
 
-// recoverUnlisted finds the unlisted tasks again from their connections, after a restart.
+// recoverUnlisted rebuilds unlisted from the conntrack table, after a restart or a change of
+// settings.
 func (h *Host) recoverUnlisted() {
 	c, services := h.cluster, map[key]string{}
 	for service := range c.subsets {
@@ -60,11 +61,14 @@ func (h *Host) recoverUnlisted() {
 	_ = inside(h.cfg.Netns, func() error {
 		return connections(func(f connection) {
 			service := services[key{uint32(f.protocol), f.calledPort}]
-			if service != "" && f.mark == markPort && c.known[f.to].scopes == 0 && !h.inBlocks(f.to) {
+			if service != "" && f.mark == markPort && !h.inBlocks(f.to) {
 				c.unlisted[f.to] = service
 			}
 		})
 	})
+	for _, t := range c.tasks[c.ports] {
+		delete(c.unlisted, t.address)
+	}
 }
 
 // noteSubsets remembers the number of subsets of each changed service.

@@ -29,7 +29,9 @@ func leaveSubset(t *testing.T, last *api.NetworkScope, restarts bool) {
 		l.take("a", &api.NetworkSet{Scopes: []*api.NetworkScope{in}})
 		l.hosts["a"].cutter.wait()
 	}
-	tell(&api.NetworkScope{Id: red, Dropped: true})
+	if !restarts {
+		tell(&api.NetworkScope{Id: red, Dropped: true})
+	}
 	var tcp net.Conn
 	within(t, l.at["client"], func() (err error) { tcp, err = net.DialTimeout("tcp4", "10.99.0.1:81", patience); return err })
 	defer tcp.Close()
@@ -50,6 +52,7 @@ func leaveSubset(t *testing.T, last *api.NetworkScope, restarts bool) {
 		RemoveTasks: []string{"b3"}, PutTasks: []*api.TaskEndpoint{c1}})
 	if restarts {
 		l.restart("a")
+		tell(&api.NetworkScope{Id: red, Dropped: true})
 	}
 	if got, err := talk("echo"); got != "echo" {
 		t.Errorf("the open connection answers %q, %v; want it kept", got, err)

@@ -77,8 +77,8 @@ func (t *Tunnels) measure() int {
 	return deviceMTU(sizes)
 }
 
-// deviceMTU chooses among the packet sizes that the routes to the peers allow. Packets up to
-// UsualMTU must fit every route. Larger packets take only the paths that a probe has tried.
+// deviceMTU returns the smallest size if it is below UsualMTU, and otherwise the largest. Larger
+// packets use only paths that have passed a probe.
 func deviceMTU(sizes []int) int {
 	if least := slices.Min(sizes); least < UsualMTU {
 		return least

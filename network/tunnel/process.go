@@ -29,8 +29,8 @@ import (
 // device's name, MTU and UDP port, and largeMark.
 const verb = "internal-tunnel"
 
-// largeMark shows in the command line that the process is fit for an MTU above UsualMTU. A process
-// of release 0.3 is not (see packets.MTU), and it keeps running after an upgrade.
+// largeMark is the argument that marks a process as supporting an MTU above UsualMTU. Processes of
+// release 0.3 lack this support (see packets.MTU), and survive an upgrade.
 const largeMark = "large"
 
 // The process inherits these file descriptors.
