@@ -11,12 +11,14 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
 // BenchmarkMachine measures what the other benchmarks cannot beat here: one ECDSA signature and one
 // verification with P-256 (leaves, handshakes), a key exchange by X25519MLKEM768, both ends of it,
-// one write of 4 KiB with its fsync (commits), and one byte there and back over TCP on loopback.
+// one write of 4 KiB with its fsync (commits), the first use of a page of memory, and one byte
+// there and back over TCP on loopback.
 func BenchmarkMachine(b *testing.B) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -72,6 +74,19 @@ func BenchmarkMachine(b *testing.B) {
 			}
 			i++
 		}
+	})
+	b.Run("page", func(b *testing.B) {
+		const size = 64 << 20
+		for b.Loop() {
+			memory := must[[]byte](b)(syscall.Mmap(-1, 0, size, syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON))
+			for i := 0; i < size; i += 4096 {
+				memory[i] = 1
+			}
+			if err := syscall.Munmap(memory); err != nil {
+				b.Fatal(err)
+			}
+		}
+		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*size/4096), "ns/op")
 	})
 	b.Run("loopback", func(b *testing.B) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
