@@ -109,8 +109,8 @@ func (t *task) told() bool { return chans.IsClosed(t.stop) }
 // returns when the task is removed or ctx ends. If ctx ends, the task stays as it is (invariant
 // I7), and live may be called again.
 func (t *task) live(ctx context.Context) {
-	endLimit := t.limitMaker(ctx)
-	if !t.ended() && t.exec == nil {
+	endLimit, isAdopted := t.limitMaker(ctx), t.exec != nil
+	if !t.ended() && !isAdopted {
 		// The start runs in its own goroutine, so that its large stack is freed when it ends.
 		var starting sync.WaitGroup
 		starting.Go(func() { t.begin(ctx) })
@@ -120,7 +120,7 @@ func (t *task) live(ctx context.Context) {
 		t.beginOnce.Do(func() { close(t.begun) })
 	}
 	if !t.ended() && t.exec != nil {
-		t.attend(ctx)
+		t.attend(ctx, isAdopted)
 	}
 	endLimit()
 	t.dropIdentity()
@@ -303,18 +303,27 @@ func onClose(ctx context.Context, c <-chan struct{}, f func()) (settled func()) 
 
 // attend waits until the running task ends. It stops the task if the task is told to stop or
 // becomes unhealthy.
-func (t *task) attend(ctx context.Context) {
+func (t *task) attend(ctx context.Context, isAdopted bool) {
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	beside.Go(func() { t.followIdentity(waitCtx) })   // ends with waitCtx at the latest
-	beside.Go(func() { t.shares.follow(waitCtx, t) }) // ends with waitCtx at the latest
-
+	// Most tasks need none of these goroutines, but the needs of an adopted task are not known yet.
+	t.a.mu.Lock()
+	spec, hasIdentity := t.record.GetSpec(), t.identity != nil
+	t.a.mu.Unlock()
+	if isAdopted || hasIdentity {
+		beside.Go(func() { t.followIdentity(waitCtx) }) // ends with waitCtx at the latest
+	}
+	if isAdopted || len(spec.ShareServers()) > 0 {
+		beside.Go(func() { t.shares.follow(waitCtx, t) }) // ends with waitCtx at the latest
+	}
+	if isAdopted || spec.GetContainer().GetReportExposed() {
+		beside.Go(func() { t.expose(waitCtx) }) // ends with waitCtx at the latest
+	}
 	defer t.followLater(waitCtx, &beside)()
-	beside.Go(func() { t.check(waitCtx) })  // ends with waitCtx, or when the task is unhealthy
-	beside.Go(func() { t.expose(waitCtx) }) // ends with waitCtx at the latest
-	over := make(chan struct{})             // closed after the variable end is set
+	beside.Go(func() { t.check(waitCtx) }) // ends with waitCtx, or when the task is unhealthy
+	over := make(chan struct{})            // closed after the variable end is set
 	var end struct {
 		exit executor.Exit
 		err  error
