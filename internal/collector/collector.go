@@ -22,7 +22,7 @@ import (
 const (
 	growth     = 80 << 20 // bytes that a small heap may grow by between two collections
 	percentMin = 30       // the GOGC of a large heap
-	percentMax = 400
+	percentMax = 200
 	// A large heap may grow by percentRush once Hurry has been called rushCalls times since the
 	// last collection.
 	rushCalls   = 100
@@ -31,13 +31,14 @@ const (
 
 var (
 	tuned   atomic.Bool  // Tune is in effect
+	isLarge atomic.Bool  // the heap is so large that Hurry changes GOGC, which stops all goroutines
 	hurried atomic.Int64 // calls of Hurry since the last collection
 )
 
 // Hurry notes one piece of urgent work, such as a node that opens its session. Many calls postpone
 // the next collection of a large heap. Hurry does nothing unless Tune is in effect.
 func Hurry() {
-	if tuned.Load() && hurried.Add(1) == rushCalls {
+	if tuned.Load() && hurried.Add(1) == rushCalls && isLarge.Load() {
 		set(percentRush)
 	}
 }
@@ -75,7 +76,9 @@ func arm(ctx context.Context, s *sentinel) {
 func set(least int) {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
-	debug.SetGCPercent(max(least, Percent(live[0].Value.Uint64())))
+	percent := Percent(live[0].Value.Uint64())
+	isLarge.Store(percent < percentRush)
+	debug.SetGCPercent(max(least, percent))
 }
 
 // Percent returns the GOGC value for a heap in which live bytes survived the last collection. Pure.

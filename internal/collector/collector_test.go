@@ -13,7 +13,7 @@ import (
 )
 
 func TestPercent(t *testing.T) {
-	for live, want := range map[uint64]int{0: 400, 1 << 20: 400, 16 << 20: 400, 40 << 20: 200, 80 << 20: 100, 160 << 20: 50, 1 << 40: 30} {
+	for live, want := range map[uint64]int{0: 200, 1 << 20: 200, 16 << 20: 200, 40 << 20: 200, 80 << 20: 100, 160 << 20: 50, 1 << 40: 30} {
 		if got := collector.Percent(live); got != want {
 			t.Errorf("Percent(%d) = %d, want %d", live, got, want)
 		}
@@ -38,8 +38,8 @@ func TestTune(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	collector.Tune(ctx)
-	if got := current(); got != 400 {
-		t.Errorf("Tune of a small heap sets %d, want 400", got)
+	if got := current(); got != 200 {
+		t.Errorf("Tune of a small heap sets %d, want 200", got)
 	}
 	large := make([]byte, 280<<20)
 	// await repeats step, because the finalizer of a collection runs some time after it.
@@ -59,7 +59,7 @@ func TestTune(t *testing.T) {
 	await(100, collector.Hurry)
 	await(30, runtime.GC)
 	runtime.KeepAlive(large)
-	await(400, runtime.GC)
+	await(200, runtime.GC)
 	stop()
 	runtime.GC()
 	runtime.GC()
