@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"sync"
@@ -466,7 +467,8 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	if state.Ended() {
 		t.a.wake()
 	}
-	t.a.cfg.Logger.Info("task changed state", "task_id", t.id, "state", state.Word(), "error", t.status.GetError())
+	t.a.cfg.Logger.LogAttrs(context.Background(), slog.LevelInfo, "task changed state",
+		slog.String("task_id", t.id), slog.String("state", state.Word()), slog.String("error", t.status.GetError()))
 }
 
 // spec builds the executor's spec for the task. The spec holds copies of the secrets and configs,

@@ -63,6 +63,8 @@ type cluster struct {
 	matches map[groupKey][]scheduler.Affinity
 	// skipped holds the slots whose tasks are left out of the input, by service ID. See roster.
 	skipped map[string]settledSlots
+	// made holds the operations with which this pass creates tasks, by task ID.
+	made map[string]*api.Operation
 	// slots is the buffer that slotsOf reuses. It is cleared after each use.
 	slots []slot
 }

@@ -90,7 +90,7 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 	default:
 		tasks = c.present()
 	}
-	tasks, made := after(tasks, steps)
+	tasks, c.made = after(tasks, steps)
 	if run == nil {
 		run = c.placer(tasks)
 	}
@@ -100,11 +100,11 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 		if foundNoNode(t) && o.rolling[t.GetServiceId()] {
 			o.short[t.GetServiceId()] = true
 		}
-		if op := made[t.GetId()]; op != nil {
-			op.GetPut().Object = store.Wrap(t)
-			continue
+		if create := c.made[t.GetId()].GetPut(); create == nil {
+			steps = append(steps, Step{put(t)})
+		} else if create.GetObject().GetTask() != t {
+			create.Object = store.Wrap(t)
 		}
-		steps = append(steps, Step{put(t)})
 	}
 	nodeByNode(steps)
 	c.companyFirst(steps, placed)
@@ -132,7 +132,7 @@ func after(tasks []*api.Task, steps []Step) ([]*api.Task, map[string]*api.Operat
 	if len(steps) == 0 {
 		return tasks, nil
 	}
-	changed, made := make(map[string]*api.Task), make(map[string]*api.Operation)
+	changed, made := make(map[string]*api.Task), make(map[string]*api.Operation, len(steps))
 	out := make([]*api.Task, 0, len(tasks)+len(steps))
 	for _, step := range steps {
 		for _, op := range step {

@@ -39,7 +39,8 @@ func (c *cluster) placer(tasks []*api.Task) placer {
 }
 
 // schedule implements Schedule for the given tasks, of which it needs only those that
-// memory.involved names. It returns updated copies of the tasks that change. failures may be nil.
+// memory.involved names. It returns updated copies of the tasks that change, but places the tasks
+// in c.made without copying them. failures may be nil.
 func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures failures) (changed []*api.Task, next int64) {
 	var waits []*api.Task
 	stopping := make(map[place][]*api.Task)
@@ -114,9 +115,12 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 		g.TaskIDs = nil
 	}
 	for _, p := range placed {
-		t := edit(byID[p.TaskID])
-		t.NodeId = p.NodeID
-		t.Status = &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED, TimeNs: now}
+		t := byID[p.TaskID]
+		if c.made[p.TaskID] == nil {
+			t = edit(t)
+		}
+		t.Status.Reset()
+		t.NodeId, t.Status.State, t.Status.TimeNs = p.NodeID, api.TaskState_TASK_ASSIGNED, now
 		changed = append(changed, t)
 	}
 	reworded := 0
