@@ -169,8 +169,8 @@ func releaseBrakeCommand(c *cli.Run) *cobra.Command {
 	return &cobra.Command{
 		Use:   "release-brake",
 		Short: "Replace the tasks of nodes that fell silent together",
-		Long: `If most workers of a zone fall silent together, the managers suspect the network. They hold the replacement of
-these workers' tasks back, and "wardenctl status" says that the brake is on.
+		Long: `If many nodes fall silent together, the managers suspect the network or an overload. They delay replacing
+these nodes' tasks, and "wardenctl status" says that the brake is on.
 
 Run this command if you know that the hosts are down. It starts replacements for the tasks of all nodes that are silent now, in
 all zones. Each old task is given up once its replacement is ready. To replace the tasks of only one node, drain that node
