@@ -18,9 +18,25 @@ type roster struct {
 	judged int64 // the time of the last pass
 	settledSlots
 	open slotSet
-	// During an update, a settled slot is queued if its task is outdated, and done otherwise.
-	queued, done slotSet
-	nodeOf       map[uint64]string // by settled slot of a global service: the ID of its node
+	// During an update, queued holds the settled slots whose tasks are outdated. Of the other
+	// settled slots, the update waits only for the one whose monitor period ends last, and for the
+	// one whose task has changed last.
+	queued             slotSet
+	monitored, changed latest
+	nodeOf             map[uint64]string // by settled slot of a global service: the ID of its node
+}
+
+// latest finds the slot with the highest of some times.
+type latest struct {
+	at    int64
+	slot  uint64
+	found bool // this pass has seen a slot with that time
+}
+
+func (l *latest) note(slot uint64, at int64) {
+	if at >= l.at {
+		*l = latest{at, slot, true}
+	}
 }
 
 // settledSlots is what a pass knows about the slots that it does not visit.
@@ -33,7 +49,6 @@ type settledSlots struct {
 func (r *roster) reopen(number uint64) {
 	r.settled.drop(number)
 	r.queued.drop(number)
-	r.done.drop(number)
 	delete(r.covered, r.nodeOf[number])
 	delete(r.nodeOf, number)
 	r.open.add(number)
@@ -69,7 +84,7 @@ func (m *memory) unsettled(c *cluster, v *store.View, id string, now int64) (tas
 	for number := range r.open.all {
 		unknown = append(unknown, v.TasksBySlot(id, number)...)
 	}
-	r.open, r.judged = slotSet{}, now
+	r.open, r.judged, r.monitored.found, r.changed.found = slotSet{}, now, false, false
 	inUse := 0
 	for len(unknown) > 0 {
 		number, n := unknown[0].GetSlot(), 1
@@ -88,9 +103,18 @@ func (m *memory) unsettled(c *cluster, v *store.View, id string, now int64) (tas
 	if shrinks || slices.ContainsFunc(tasks, func(t *api.Task) bool { return r.concernsAll(judge, w, t) }) {
 		return nil, settledSlots{}, false
 	}
-	// roll needs the next batch, one more queued slot to see that work remains, and one done slot
-	// to see that the new version works.
-	for _, number := range append(r.queued.lowest(int(w.policy.AtOnce())+1), r.done.lowest(1)...) {
+	// roll needs the next batch, one more queued slot to see that work remains, and the latest
+	// slots.
+	needed := r.queued.lowest(int(w.policy.AtOnce()) + 1)
+	for _, l := range []latest{r.monitored, r.changed} {
+		if l.found {
+			needed = append(needed, l.slot)
+		} else if l.at != 0 { // Only a scan finds the slot that is the latest now.
+			delete(m.rosters, id)
+			return nil, settledSlots{}, false
+		}
+	}
+	for _, number := range slices.Compact(needed) {
 		r.reopen(number)
 		tasks = append(tasks, v.TasksBySlot(id, number)...)
 	}
@@ -130,8 +154,9 @@ func (r *roster) settle(judge *reconciler, w *want, tasks []*api.Task) bool {
 		switch outdated := w.changed(t, judge.cluster.host(t.GetNodeId())); {
 		case outdated && w.policy.AtOnce() > 0:
 			r.queued.add(t.GetSlot())
-		case !outdated && judge.in.Now >= w.awaitedUntil(t):
-			r.done.add(t.GetSlot())
+		case !outdated && judge.in.Now >= steadyAt(w.spec, t):
+			r.monitored.note(t.GetSlot(), w.monitoredUntil(t))
+			r.changed.note(t.GetSlot(), t.GetMeta().GetUpdatedNs())
 		default:
 			return false
 		}
@@ -140,11 +165,6 @@ func (r *roster) settle(judge *reconciler, w *want, tasks []*api.Task) bool {
 		r.covered[t.GetOnlyNode()], r.nodeOf[t.GetSlot()] = true, t.GetOnlyNode()
 	}
 	return true
-}
-
-// awaitedUntil returns when a healthy new task stops delaying the update.
-func (w *want) awaitedUntil(t *api.Task) int64 {
-	return max(steadyAt(w.spec, t), w.monitoredUntil(t), t.GetMeta().GetUpdatedNs()+w.policy.GetDelayNs())
 }
 
 // calm returns the slot's only present task. It returns nil if the slot needs a step other than an
