@@ -221,13 +221,14 @@ func BenchmarkScrape(b *testing.B) {
 	for _, c := range []struct {
 		name, request string
 		series        int
-	}{{"services", "GET /metrics?collect=services", 50_000}, {"all", "GET /metrics", 140_101}} {
+	}{{"services", "GET /metrics?collect=services", 50_000}, {"all", "GET /metrics", 140_108}} {
 		b.Run(c.name, func(b *testing.B) {
 			w.t = b
 			vera := w.operator("vera")
 			// Prometheus's linter would take minutes for this page.
-			if _, page := vera.call(c.request, nil); strings.Count(string(page), "\nwarden_") != c.series {
-				b.Fatalf("the page lacks some of its %d series: %.500s", c.series, page)
+			_, page := vera.call(c.request, nil)
+			if got := strings.Count(string(page), "\nwarden_"); got != c.series {
+				b.Fatalf("the page has %d series, want %d: %.500s", got, c.series, page)
 			}
 			vera.measure(b, c.request, func() {
 				w.restart() // The new manager has no samples of the nodes.
