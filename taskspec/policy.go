@@ -161,9 +161,6 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 // lacks returns the capabilities of c that the zone does not allow and that the service did not
 // already have.
 func (p Policy) lacks(c Container, had *Program) []string {
-	if len(c.CapabilityAdd)+len(p.CapabilityDrop) == 0 && !p.Strict {
-		return nil // The zone allows all ordinary capabilities, and the task adds none.
-	}
 	wants := c.required()
 	if len(wants) == 0 {
 		return nil
