@@ -79,21 +79,16 @@ func Forget(dir string) (failed error) {
 	return failed
 }
 
-// processAt returns the PID at the other end of c. It fails unless that process is the tunnel
-// process of the named device.
-func processAt(c net.Conn, name string) (int, error) {
+// processAt returns the PID and the arguments of the process at the other end of c. It fails unless
+// that process is the tunnel process of the named device.
+func processAt(c net.Conn, name string) (pid int, args []string, err error) {
 	peer, err := unixsocket.Peer(c)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
-	if argv := commandLine(int(peer.Pid)); len(argv) < 3 || argv[1] != verb || argv[2] != name {
-		return 0, errors.New("the process belongs to an older version, and keeps running without a cgroup")
+	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", peer.Pid))
+	if args = strings.Split(string(line), "\x00"); len(args) < 3 || args[1] != verb || args[2] != name {
+		return 0, nil, errors.New("the process belongs to an older version, and keeps running without a cgroup")
 	}
-	return int(peer.Pid), nil
-}
-
-// commandLine returns the arguments of a process, or one empty string if they cannot be read.
-func commandLine(process int) []string {
-	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", process))
-	return strings.Split(string(line), "\x00")
+	return int(peer.Pid), args, nil
 }

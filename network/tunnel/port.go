@@ -79,10 +79,8 @@ func isTaken(port uint32) bool {
 	return errors.Is(err, unix.EADDRINUSE)
 }
 
-// Notes returns warnings about the node's UDP ports that do not keep the tunnels from working.
-func (t *Tunnels) Notes() []*api.NetworkFinding {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+// portNotes returns warnings about the node's UDP ports.
+func (t *Tunnels) portNotes() []*api.NetworkFinding {
 	d := t.newest()
 	switch spare := t.portFor(1 - d.slot); {
 	case len(t.devices) > 1 || d.isBlocked || !t.path.isKnown:

@@ -69,7 +69,7 @@ var canServe bool
 // that makes tunnels has to call Main first.
 func Main(args []string) (handled bool) {
 	canServe = true
-	if len(args) < 5 || args[1] != verb {
+	if len(args) != 6 || args[1] != verb {
 		return false
 	}
 	debug.SetTraceback("none")
@@ -190,10 +190,10 @@ func (m maker) findUserspace(name string) (*userspace, error) {
 		close(u.dead)
 		m.died()
 	}()
-	process, err := processAt(u.held, name)
+	process, args, err := processAt(u.held, name)
 	if err == nil {
 		hasten(process)
-		u.takesLarge = slices.Contains(commandLine(process), largeMark)
+		u.takesLarge = slices.Contains(args, largeMark)
 	}
 	go func() { // short-lived; traffic need not wait for the cgroup
 		defer close(u.bounded)

@@ -190,6 +190,13 @@ func (t *Tunnels) Free() error {
 	return nil
 }
 
+// Notes returns warnings about problems that do not stop the tunnels.
+func (t *Tunnels) Notes() []*api.NetworkFinding {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return append(t.portNotes(), t.mtuNotes()...)
+}
+
 // IsOpen reports whether the node has devices, including devices that disappeared and must be
 // recreated.
 func (t *Tunnels) IsOpen() bool {

@@ -1,0 +1,49 @@
+package upgrade
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"warden/test/bed"
+	"warden/test/testcluster"
+)
+
+// TestLargePacketsAfterAnUpgrade follows the hint of `network check` on links of 9000 bytes. A
+// wireguard-go process survives an upgrade, and the third release's does not support large packets.
+func TestLargePacketsAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
+	b := bed.New(t)
+	hosts := b.Hosts([]string{"m1", "w1"}, bed.WithPrograms(released(t, thirdRelease)))
+	m := hosts[0]
+	b.SwitchMTU(9000, hosts...)
+	b.MTU(9000, hosts...)
+	b.Form(hosts[:1], hosts[1:])
+	b.Echo(hosts...)
+	m.Ctl("node", "update", "--availability", "active", m.Name)
+	m.Ctl("service", "create", "--detach=false", "--name", "web", "--mode", "global", "-p", "80:80", "host", bed.EchoPath, "serve", "web", "80")
+	for _, h := range hosts {
+		h.Stop()
+		h.Programs = testcluster.Bin(t)
+		h.Start()
+	}
+	b.AwaitReady(m, len(hosts))
+
+	const hint = "wardenctl network rotate-keys"
+	if inKernel, _ := m.Run("ip", "link", "show", "type", "wireguard"); inKernel == "" {
+		testcluster.AwaitOutput(t, m, `(?s)^No problems found.*earlier release.*`+hint, "network", "check")
+		m.Ctl("network", "rotate-keys")
+	}
+	testcluster.Await(t, 3*time.Minute, func() error {
+		if out, stderr, code := m.Try("network", "check"); code != 0 || strings.Contains(out, hint) {
+			return fmt.Errorf("network check = exit %d\n%s%s", code, out, stderr)
+		}
+		for _, h := range hosts {
+			if out, err := h.Run("ip", "route", "show", "table", "all"); !strings.Contains(out, "mtu 8920") {
+				return fmt.Errorf("%s has no route for large packets: %v\n%s", h.Name, err, out)
+			}
+		}
+		return nil
+	})
+}
