@@ -14,16 +14,21 @@ import (
 // probesAtOnce is how many paths are probed concurrently.
 const probesAtOnce = 32
 
+// restRounds is how many rounds pass between two that probe all paths. Without the pause, one
+// unstable path would cause that work in every round.
+const restRounds = 10
+
 // prober decides when each path is probed for large packets. A round probes each new path, and each
 // path that has sent another MiB. It also probes one of the remaining paths in turn, so an idle
 // node sends the same few bytes in a cluster of any size. A fault rarely affects a single path, so
-// if that one path has changed, the round probes all paths.
+// if the MTU of a path has changed, the round probes all paths.
 type prober struct {
 	// probe measures a path and updates its routes. It is called concurrently.
 	probe func(id string, p tunnel.Path) outcome
 
-	known map[string]tunnel.Path // the paths that have answered a probe
+	known map[string]tunnel.Path // the paths that answered their last probe
 	last  string                 // the known path whose turn it was in the last round
+	rest  int                    // the rounds that must pass before all paths are probed again
 }
 
 // outcome is the result of a probe.
@@ -31,21 +36,36 @@ type outcome int
 
 const (
 	unanswered outcome = iota
-	unchanged
+	unchanged          // also the outcome of a path's first probe
 	resized
 )
 
 // round probes the paths that are due.
 func (p *prober) round(paths map[string]tunnel.Path) {
 	maps.DeleteFunc(p.known, func(id string, was tunnel.Path) bool { return paths[id] != was })
-	if ids := slices.Sorted(maps.Keys(p.known)); len(ids) > 0 {
+	ids := slices.Sorted(maps.Keys(p.known))
+	if len(ids) > 0 {
 		p.last = ids[max(0, slices.IndexFunc(ids, func(id string) bool { return id > p.last }))]
-		if p.probe(p.last, paths[p.last]) == resized {
-			clear(p.known)
+	}
+	var due, others []string
+	for id := range paths {
+		if _, isKnown := p.known[id]; isKnown && id != p.last {
+			others = append(others, id)
+		} else {
+			due = append(due, id)
 		}
 	}
-	due := slices.DeleteFunc(slices.Collect(maps.Keys(paths)), func(id string) bool { return p.known[id] == paths[id] })
-	for some := range slices.Chunk(due, probesAtOnce) {
+	if p.probeAll(due, paths) && p.rest == 0 {
+		p.probeAll(others, paths)
+		p.rest = restRounds
+	} else if p.rest > 0 {
+		p.rest--
+	}
+}
+
+// probeAll probes the paths with these IDs, and reports whether any MTU has changed.
+func (p *prober) probeAll(ids []string, paths map[string]tunnel.Path) (anyResized bool) {
+	for some := range slices.Chunk(ids, probesAtOnce) {
 		results := make([]outcome, len(some))
 		var all sync.WaitGroup
 		for i, id := range some {
@@ -53,11 +73,15 @@ func (p *prober) round(paths map[string]tunnel.Path) {
 		}
 		all.Wait()
 		for i, id := range some {
-			if results[i] != unanswered {
+			if results[i] == unanswered {
+				delete(p.known, id)
+			} else {
 				p.known[id] = paths[id]
 			}
 		}
+		anyResized = anyResized || slices.Contains(results, resized)
 	}
+	return anyResized
 }
 
 // probePaths runs a round of probes after each check of the host, until ctx ends.
@@ -107,10 +131,11 @@ func (k *keeper) probe(ctx context.Context, id string, path tunnel.Path) outcome
 	if size == before {
 		return unchanged
 	}
-	if before != 0 {
-		k.logger.Info("the path to a node carries packets of another size", "node_id", id, "tunnel_mtu", size, "before", before)
-	}
 	_ = k.made.rules.SetPathMTU(id, size) // the next look reports an error
+	if before == 0 {
+		return unchanged
+	}
+	k.logger.Info("the path to a node carries packets of another size", "node_id", id, "tunnel_mtu", size, "before", before)
 	return resized
 }
 

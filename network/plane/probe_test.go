@@ -24,7 +24,7 @@ import (
 func TestWhichPathsARoundProbes(t *testing.T) {
 	var mu sync.Mutex // guards probed
 	var probed []string
-	results := map[string]outcome{"a": resized, "b": resized, "c": unanswered}
+	results := map[string]outcome{"a": unchanged, "b": unchanged, "c": unanswered}
 	p := prober{known: map[string]tunnel.Path{}, probe: func(id string, _ tunnel.Path) outcome {
 		mu.Lock()
 		defer mu.Unlock()
@@ -38,7 +38,7 @@ func TestWhichPathsARoundProbes(t *testing.T) {
 		t.Helper()
 		probed = nil
 		p.round(paths)
-		if slices.Sort(probed); strings.Join(slices.Compact(probed), "") != want {
+		if slices.Sort(probed); strings.Join(probed, "") != want {
 			t.Errorf("a round %s probes %q, want %s", when, probed, want)
 		}
 	}
@@ -53,6 +53,13 @@ func TestWhichPathsARoundProbes(t *testing.T) {
 	round("after a has got another link", "ac")
 	paths["c"] = tunnel.Path{MTU: jumbo, SentMiB: 1}
 	round("after c has carried traffic", "ac")
+	paths["c"], results["c"] = tunnel.Path{MTU: jumbo, SentMiB: 2}, resized
+	round("that finds a second change soon after the first", "bc")
+	for range restRounds {
+		p.round(paths)
+	}
+	paths["c"], results["c"] = tunnel.Path{MTU: jumbo, SentMiB: 3}, resized
+	round("that finds a change on a busy path", "abc")
 }
 
 // jumbo is the MTU of a tunnel over links of 9000 bytes.
