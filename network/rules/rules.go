@@ -181,7 +181,7 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	h.applyPeers(s, d, ways)
 	h.cluster.apply(s, d)
 	if begins {
-		h.recoverUnlisted()
+		h.adoptConnections()
 	}
 	return h.commit()
 }

@@ -45,23 +45,33 @@ func (c *cluster) unlist(left map[uint32]string, ended []uint32) {
 	}
 }
 
-// recoverUnlisted rebuilds unlisted from the conntrack table, after a restart or a change of
-// settings.
-func (h *Host) recoverUnlisted() {
+// adoptConnections reads the conntrack table after a restart or a change of settings. It cuts the
+// connections to tasks whose node has left. It remembers the tasks outside the subset, so that
+// their connections can be cut later.
+func (h *Host) adoptConnections() {
 	c, services := h.cluster, map[key]string{}
 	for service := range c.subsets {
 		for _, p := range c.portsOf(service) {
 			services[published(p)] = service
 		}
 	}
-	if len(services) == 0 {
-		return
+	ofPeers := map[netip.Prefix]bool{}
+	for _, p := range h.peers {
+		ofPeers[netip.PrefixFrom(to4(p.address), 32)] = true
+		for _, block := range p.blocks {
+			ofPeers[block] = true
+		}
 	}
 	// If the table cannot be read, the clients of a removed node time out.
 	_ = inside(h.cfg.Netns, func() error {
 		return connections(func(f connection) {
-			service := services[key{uint32(f.protocol), f.calledPort}]
-			if service != "" && f.mark == markPort && !h.inBlocks(f.to) {
+			switch service := services[key{uint32(f.protocol), f.calledPort}]; {
+			case f.called == f.to || !h.inPools(f.to) || f.mark != markPort && c.virtuals[f.called] == "":
+				// Warden did not redirect this connection.
+			case h.inBlocks(f.to) || f.to == h.own.address: // The task is on this node.
+			case c.known[f.to].scopes == 0 && !anyPrefix(f.to, func(p netip.Prefix) bool { return ofPeers[p] }):
+				c.gone[f.to] = true
+			case service != "" && f.mark == markPort:
 				c.unlisted[f.to] = service
 			}
 		})
@@ -97,8 +107,13 @@ func (c *cluster) cutUnlisted(s *network.State, d network.Delta) {
 
 // leadsToPeer reports whether the address is in a block of another node.
 func (r *routes) leadsToPeer(address uint32) bool {
+	return anyPrefix(address, func(p netip.Prefix) bool { return r.has[route{tablePass, p}].via.IsValid() })
+}
+
+// anyPrefix reports whether f is true for a prefix that contains the address.
+func anyPrefix(address uint32, f func(netip.Prefix) bool) bool {
 	for bits := 32; bits > 0; bits-- {
-		if r.has[route{tablePass, netip.PrefixFrom(to4(address), bits).Masked()}].via.IsValid() {
+		if f(netip.PrefixFrom(to4(address), bits).Masked()) {
 			return true
 		}
 	}
