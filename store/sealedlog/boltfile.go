@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"io"
 	"os"
+	"slices"
 	"syscall"
 
 	"warden"
@@ -74,6 +75,7 @@ type boltFile struct {
 	pageSize uint64
 	pages    uint64 // high-water mark: every used page number is lower
 	used     map[uint64]bool
+	buffers  [boltDepthMax + 1][]byte // memory for the page at each depth
 }
 
 // boltMeta holds the fields of a meta page that the check needs.
@@ -148,8 +150,9 @@ func newestMeta(r io.ReaderAt, size int64) (boltMeta, error) {
 	return best, nil
 }
 
-// page reads page id with its overflow pages and marks them used.
-func (b *boltFile) page(id uint64) (data []byte, flags, count uint16, err error) {
+// page reads page id with its overflow pages and marks them used. The data is valid until the next
+// call with the same depth.
+func (b *boltFile) page(id uint64, depth int) (data []byte, flags, count uint16, err error) {
 	if id < 2 || id >= b.pages {
 		return nil, 0, 0, fmt.Errorf("page %d is out of range", id)
 	}
@@ -167,7 +170,9 @@ func (b *boltFile) page(id uint64) (data []byte, flags, count uint16, err error)
 		}
 		b.used[i] = true
 	}
-	data = make([]byte, (over+1)*b.pageSize)
+	size := int((over + 1) * b.pageSize)
+	b.buffers[depth] = slices.Grow(b.buffers[depth], size)
+	data = b.buffers[depth][:size:size]
 	if _, err := b.r.ReadAt(data, int64(id*b.pageSize)); err != nil {
 		return nil, 0, 0, fmt.Errorf("reading page %d: %w", id, err)
 	}
@@ -180,7 +185,7 @@ func (b *boltFile) tree(id uint64, low, high []byte, depth int) error {
 	if depth > boltDepthMax {
 		return fmt.Errorf("page %d is nested too deep", id)
 	}
-	data, flags, count, err := b.page(id)
+	data, flags, count, err := b.page(id, depth)
 	if err != nil {
 		return err
 	}
@@ -272,7 +277,7 @@ func (b *boltFile) bucket(id uint64, value []byte, depth int) error {
 // freelist checks that the list of free pages has no duplicates and names no used page, because
 // bbolt will overwrite the listed pages.
 func (b *boltFile) freelist(id uint64) error {
-	data, flags, count, err := b.page(id)
+	data, flags, count, err := b.page(id, 0)
 	if err != nil {
 		return err
 	}

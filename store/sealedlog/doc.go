@@ -32,7 +32,8 @@
 //
 // References: the contracts of raft.LogStore, raft.MonotonicLogStore, raft.StableStore and
 // raft.SnapshotStore in hashicorp/raft v1.8; the page format of go.etcd.io/bbolt v1.5; Tink's
-// streaming AEAD (AES256-GCM-HKDF, 1 MiB segments).
+// streaming AEAD (AES256-GCM-HKDF). Segments have 4 KiB, or 1 MiB in releases up to 0.3. Each
+// snapshot's key records the size, so every release reads both.
 //
 // # The log store
 //

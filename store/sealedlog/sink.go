@@ -1,6 +1,7 @@
 package sealedlog
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,7 @@ type sink struct {
 	// primary at that time.
 	key  *keyset.Handle
 	file *os.File
+	buf  *bufio.Writer
 	enc  io.WriteCloser
 	err  error // the first error, which later calls return as well
 	done bool  // closed or cancelled
@@ -34,7 +36,8 @@ func (s *sink) start() (err error) {
 	if s.meta.ID, err = s.sn.makeTmp(s.meta.Term, s.meta.Index); err != nil {
 		return err
 	}
-	if s.key, err = keyset.NewHandle(streamingaead.AES256GCMHKDF1MBKeyTemplate()); err != nil {
+	// A reader allocates several segments, so large ones would slow down a restart.
+	if s.key, err = keyset.NewHandle(streamingaead.AES256GCMHKDF4KBKeyTemplate()); err != nil {
 		return err
 	}
 	key, err := streamingaead.New(s.key)
@@ -44,7 +47,8 @@ func (s *sink) start() (err error) {
 	if s.file, err = os.OpenFile(filepath.Join(s.dir(), stateFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 		return err
 	}
-	if s.enc, err = key.NewEncryptingWriter(s.file, s.sn.owner.aad("snapshot body", []byte(s.meta.ID))); err != nil {
+	s.buf = bufio.NewWriterSize(s.file, 1<<20)
+	if s.enc, err = key.NewEncryptingWriter(s.buf, s.sn.owner.aad("snapshot body", []byte(s.meta.ID))); err != nil {
 		return err
 	}
 	_, err = s.enc.Write([]byte{bodyFormat})
@@ -88,7 +92,7 @@ func (s *sink) Close() error {
 // finish completes the body, writes the metadata and publishes the snapshot. Each step is synced
 // before the next begins.
 func (s *sink) finish() error {
-	if err := errors.Join(s.enc.Close(), s.file.Sync(), s.file.Close()); err != nil {
+	if err := errors.Join(s.enc.Close(), s.buf.Flush(), s.file.Sync(), s.file.Close()); err != nil {
 		return err
 	}
 	// The lock is held from sealing to publishing, so that either Reseal sees the snapshot or the

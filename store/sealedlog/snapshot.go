@@ -1,6 +1,7 @@
 package sealedlog
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -203,7 +204,7 @@ func (sn *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) 
 	if err != nil {
 		return nil, nil, missing(path, err)
 	}
-	r, err := key.NewDecryptingReader(f, sn.owner.aad("snapshot body", []byte(id)))
+	r, err := key.NewDecryptingReader(bufio.NewReaderSize(f, 64<<10), sn.owner.aad("snapshot body", []byte(id)))
 	if err != nil {
 		f.Close()
 		return nil, nil, corrupt(path, "it cannot be decrypted")

@@ -14,7 +14,7 @@ import (
 	"warden/store/sealedlog"
 )
 
-// bodyOf returns a snapshot body that is longer than one encryption segment of 1 MiB.
+// bodyOf returns a snapshot body that is longer than the sink's buffer of 1 MiB.
 func bodyOf(seed string) []byte { return bytes.Repeat([]byte("canary "+seed+"\n"), 130_000) }
 
 func TestASnapshotComesBackAfterReopening(t *testing.T) {
@@ -41,6 +41,18 @@ func TestASnapshotComesBackAfterReopening(t *testing.T) {
 				t.Errorf("metadata = %+v", m)
 			}
 			sn = openSnapshots(t, dir, s)
+		}
+	}
+}
+
+func TestASnapshotMayEndAtASegmentBoundary(t *testing.T) {
+	sn, all := openSnapshots(t, t.TempDir(), newSealer(t)), bodyOf("a")
+	// The header, the format byte and the tags take 57 bytes of one segment, and 73 of two.
+	for _, full := range []int{4096 - 57, 2*4096 - 73} {
+		for size := full - 2; size <= full+2; size++ {
+			if _, got, err := readSnapshot(sn, snapshot(t, sn, uint64(size), all[:size])); err != nil || !bytes.Equal(got, all[:size]) {
+				t.Errorf("a snapshot of %d bytes comes back with %d bytes, %v", size, len(got), err)
+			}
 		}
 	}
 }
