@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
@@ -134,7 +135,7 @@ func Read(r io.Reader) (*State, error) {
 	}
 	to := newRestorer(s)
 	requestIDs, indexes := map[string]bool{}, map[uint64]bool{}
-	for batch := range decoded(next, h.GetObjects()) {
+	for batch := range decoded(buf, h.GetObjects()) {
 		for _, o := range batch.objects {
 			if err := to.object(o); err != nil {
 				return nil, warden.Wrap(op, err)
@@ -174,20 +175,21 @@ type objects struct {
 	err     error
 }
 
-// decoded calls next to read n objects and yields them in batches. A goroutine decodes the next
+// decoded reads n objects and yields them in batches. A goroutine decodes the next
 // batch while the caller inserts the previous batch into the tables. The goroutine ends when the
 // caller's loop ends.
-func decoded(next func(proto.Message) error, n uint64) iter.Seq[objects] {
+func decoded(r *bufio.Reader, n uint64) iter.Seq[objects] {
 	return func(yield func(objects) bool) {
 		parts, stop, done := make(chan objects, 4), make(chan struct{}), make(chan struct{})
 		go func() {
 			defer close(done)
 			defer close(parts)
+			next := objectReader(r)
 			for left := n; left > 0; {
 				var p objects
 				for range min(left, 256) {
-					o := &api.Object{}
-					if p.err = next(o); p.err != nil {
+					var o *api.Object
+					if o, p.err = next(); p.err != nil {
 						break
 					}
 					p.objects = append(p.objects, o)
@@ -210,6 +212,25 @@ func decoded(next func(proto.Message) error, n uint64) iter.Seq[objects] {
 				return
 			}
 		}
+	}
+}
+
+// objectReader returns a function that reads the next length-delimited object.
+func objectReader(r *bufio.Reader) func() (*api.Object, error) {
+	decoder, body := intern.Decoder{}, []byte(nil)
+	return func() (*api.Object, error) {
+		size, err := binary.ReadUvarint(r)
+		if err != nil {
+			return nil, err
+		}
+		if size > recordMax {
+			return nil, &protodelim.SizeTooLargeError{Size: size, MaxSize: recordMax}
+		}
+		body = slices.Grow(body[:0], int(size))[:size]
+		if _, err := io.ReadFull(r, body); err != nil {
+			return nil, err
+		}
+		return decoder.Object(body)
 	}
 }
 

@@ -3,6 +3,7 @@ package intern
 
 import (
 	"bytes"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -57,11 +58,14 @@ func (s *Specs) Share(old, next *api.Task) {
 	if next.GetSpec() == nil || next.Spec == old.GetSpec() {
 		return
 	}
+	all := s.known[next.GetServiceId()]
+	if slices.ContainsFunc(all, func(known knownSpec) bool { return known.spec == next.Spec }) {
+		return
+	}
 	var err error
 	if s.buf, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(s.buf[:0], next.Spec); err != nil {
 		return
 	}
-	all := s.known[next.GetServiceId()]
 	for _, known := range all {
 		if bytes.Equal(known.encoded, s.buf) {
 			next.Spec = known.spec
