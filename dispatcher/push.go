@@ -41,7 +41,8 @@ func (p *pusher) run(ctx context.Context) error {
 	p.stream, p.broken = nil, nil
 	// Without the lease, a turn would pass unused.
 	p.s.hold(ctx)
-	p.s.d.turnsOf(p.s.peer.Zone).assignments.await(ctx) // The turn ends with ctx.
+	endTurn := p.s.d.turnsOf(p.s.peer.Zone).assignments.take(ctx)
+	defer endTurn()
 	for {
 		p.s.hold(ctx)
 		if ctx.Err() != nil {

@@ -18,15 +18,28 @@ func newTurns(atOnce int, longest time.Duration) turns {
 	return turns{make(chan struct{}, atOnce), longest}
 }
 
-// await waits for a turn, or until ctx ends. The turn lasts until ctx ends, but at
-// most for t.longest.
-func (t turns) await(ctx context.Context) {
+// take waits for a turn, or until ctx ends. The turn lasts until end is called, but at most for
+// t.longest.
+func (t turns) take(ctx context.Context) (end func()) {
 	select {
 	case t.slots <- struct{}{}:
-		turn, end := context.WithTimeout(ctx, t.longest)
-		context.AfterFunc(turn, func() { end(); <-t.slots })
 	case <-ctx.Done():
+		return func() {}
 	}
+	expiry := time.AfterFunc(t.longest, func() { <-t.slots })
+	return func() {
+		if expiry.Stop() {
+			<-t.slots
+		}
+	}
+}
+
+// await is like take, but the turn ends with ctx.
+func (t turns) await(ctx context.Context) {
+	end := t.take(ctx)
+	// The timeout releases the callback even if ctx lasts for the whole session.
+	turn, cancel := context.WithTimeout(ctx, t.longest)
+	context.AfterFunc(turn, func() { cancel(); end() })
 }
 
 const (
