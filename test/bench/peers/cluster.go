@@ -117,8 +117,8 @@ func (c *cluster) open(ctx context.Context) error {
 }
 
 // awaitTasks waits until so many tasks run on the nodes, which costs the managers nothing.
-func (c *cluster) awaitTasks(ctx context.Context, want int) error {
-	return await(ctx, fmt.Sprintf("%d tasks run on the nodes", want), pollPeriod, func(context.Context) (bool, error) {
+func (c *cluster) awaitTasks(ctx context.Context, want int, every time.Duration) error {
+	return await(ctx, fmt.Sprintf("%d tasks run on the nodes", want), every, func(context.Context) (bool, error) {
 		var n int
 		err := c.nodes.client.Call("Nodes.Tasks", 0, &n)
 		return n == want, err
@@ -132,14 +132,18 @@ func (c *cluster) service(ctx context.Context, name string, replicas int, secret
 	if id, err = c.op().create(ctx, name, replicas, secret); err != nil {
 		return "", 0, err
 	}
-	err = c.awaitRunning(ctx, id, replicas, pollPeriod)
+	every := pollPeriod
+	if replicas <= 1000 {
+		every = finePeriod
+	}
+	err = c.awaitRunning(ctx, id, replicas, every)
 	return id, time.Since(start), err
 }
 
 // awaitRunning waits until a manager says that so many tasks of the service run. Counting is work
 // for the manager, so it is asked only once the tasks run on the nodes.
 func (c *cluster) awaitRunning(ctx context.Context, id string, tasks int, every time.Duration) error {
-	if err := c.awaitTasks(ctx, tasks); err != nil {
+	if err := c.awaitTasks(ctx, tasks, min(every, pollPeriod)); err != nil {
 		return err
 	}
 	return await(ctx, fmt.Sprintf("a manager says that %d tasks are running", tasks), every, func(ctx context.Context) (bool, error) {
@@ -148,16 +152,18 @@ func (c *cluster) awaitRunning(ctx context.Context, id string, tasks int, every 
 	})
 }
 
-// pollPeriod is how often something is looked at that is waited for, and so how exact the answer
-// is.
-const pollPeriod = 10 * time.Millisecond
+// The periods of polling, which limit how exact a measured time is.
+const (
+	pollPeriod = 10 * time.Millisecond
+	finePeriod = 2 * time.Millisecond // for work that can end within a few tenths of a second
+)
 
 // removeService removes it and waits until no task of it is left.
 func (c *cluster) removeService(ctx context.Context, id string) error {
 	if err := c.op().remove(ctx, id); err != nil {
 		return err
 	}
-	if err := c.awaitTasks(ctx, 0); err != nil {
+	if err := c.awaitTasks(ctx, 0, pollPeriod); err != nil {
 		return err
 	}
 	return await(ctx, "no record of a task is left", 200*time.Millisecond, func(ctx context.Context) (bool, error) {
@@ -272,7 +278,7 @@ func (c *cluster) restart(ctx context.Context, i int, key []byte, name string) (
 		if err != nil {
 			return err
 		}
-		err = await(ctx, what, restartPeriod, func(ctx context.Context) (bool, error) { err := ok(ctx); return err == nil, err })
+		err = await(ctx, what, finePeriod, func(ctx context.Context) (bool, error) { err := ok(ctx); return err == nil, err })
 		return errors.Join(err, context.Cause(ctx))
 	}
 	err = soon("the manager listens on its socket", func(context.Context) error {
@@ -296,9 +302,6 @@ func (c *cluster) restart(ctx context.Context, i int, key []byte, name string) (
 	})
 	return time.Since(start), err
 }
-
-// restartPeriod is how often a manager that starts is asked whether it is there.
-const restartPeriod = 2 * time.Millisecond
 
 // awaitSealed waits until the first manager's node key is not readable on its disk.
 func (c *cluster) awaitSealed(ctx context.Context) error {

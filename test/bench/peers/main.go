@@ -126,6 +126,9 @@ func run(ctx context.Context) error {
 		}
 	}
 	err = o.measure(ctx, chosen, &r)
+	if err == nil && *skip != "" { // The table would show the rows of skipped steps as failed.
+		r.results = slices.DeleteFunc(r.results, func(res result) bool { return len(res.values) == 0 })
+	}
 	if r.runs > 0 {
 		fmt.Print(r.table())
 		if o.svg != "" {

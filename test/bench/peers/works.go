@@ -31,7 +31,7 @@ const first = "warden" // the contestant that all others are compared with
 
 // sizes say how much work each measurement is.
 type sizes struct {
-	warm, nodes, agents, small, large, secrets, containers, records int
+	warm, nodes, agents, small, large, secrets, containers, records, repeats int
 	// nodes, by one client, by some, by many
 	joins  [3]int
 	writes [2]int // by one client, by many
@@ -40,8 +40,10 @@ type sizes struct {
 }
 
 var (
-	full  = sizes{warm: 50, nodes: 100, agents: 500, small: 1000, large: 10_000, secrets: 1000, containers: 20, records: 10_000_000, joins: [3]int{100, 500, 1000}, writes: [2]int{300, 3000}, settle: 10 * time.Second}
-	quick = sizes{warm: 5, nodes: 10, agents: 50, small: 100, large: 500, secrets: 50, containers: 4, records: 20_000, joins: [3]int{20, 50, 100}, writes: [2]int{50, 300}, settle: time.Second}
+	full = sizes{warm: 50, nodes: 100, agents: 500, small: 1000, large: 10_000, secrets: 1000, containers: 20, records: 10_000_000,
+		repeats: 10, joins: [3]int{100, 500, 1000}, writes: [2]int{300, 3000}, settle: 10 * time.Second}
+	quick = sizes{warm: 5, nodes: 10, agents: 50, small: 100, large: 500, secrets: 50, containers: 4, records: 20_000,
+		repeats: 1, joins: [3]int{20, 50, 100}, writes: [2]int{50, 300}, settle: time.Second}
 )
 
 // clients of each part of a measurement.
@@ -181,27 +183,25 @@ func (s sizes) secret(ctx context.Context, product, dir string, add func(int, fl
 		return err
 	}
 	defer c.close()
-	both := func(name string) (string, time.Duration, error) {
-		start := time.Now()
+	var sum time.Duration
+	for i := range 1 + s.repeats {
+		name, start := fmt.Sprint("secret-", i), time.Now()
 		secret, err := c.op().write(ctx, name)
 		if err != nil {
-			return "", 0, err
+			return err
 		}
 		id, _, err := c.service(ctx, name, s.nodes, secret)
-		return id, time.Since(start), err
+		if err != nil {
+			return err
+		}
+		if i > 0 {
+			sum += time.Since(start)
+		}
+		if err := c.removeService(ctx, id); err != nil {
+			return err
+		}
 	}
-	id, _, err := both("warm")
-	if err != nil {
-		return err
-	}
-	if err := c.removeService(ctx, id); err != nil {
-		return err
-	}
-	_, took, err := both("measured")
-	if err != nil {
-		return err
-	}
-	add(0, took.Seconds())
+	add(0, sum.Seconds()/float64(s.repeats))
 	return nil
 }
 
