@@ -78,7 +78,8 @@ func (o *overload) judge(nodes []worker, history func(worker) catch, downAfter t
 	return changed
 }
 
-// follow updates o.silent and o.returned.
+// follow records which nodes are silent, and which have just answered after a silence. Many such
+// answers are the sign of an overload.
 func (o *overload) follow(nodes []worker, history func(worker) catch, now time.Time) {
 	if o.returned == nil {
 		o.returned = map[string]time.Time{}

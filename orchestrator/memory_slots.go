@@ -14,7 +14,7 @@ import (
 // its node changes, or until an update reaches it. Other slots depend only on the fact that its
 // task takes connections or, in a job, has finished. All other slots that may have tasks are open.
 type roster struct {
-	want   *want // the slots were judged for this spec and this update
+	want   *want // lets a pass notice a new spec or update, which may unsettle every slot
 	judged int64 // the time of the last pass
 	settledSlots
 	open slotSet
