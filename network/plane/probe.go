@@ -14,14 +14,14 @@ import (
 // probesAtOnce is how many paths are probed concurrently.
 const probesAtOnce = 32
 
-// restRounds is how many rounds pass between two that probe all paths. Without the pause, one
+// restRounds is the minimum gap between rounds that probe all paths. Without the pause, one
 // unstable path would cause that work in every round.
 const restRounds = 10
 
 // prober decides when each path is probed for large packets. A round probes each new path, and each
 // path that has sent another MiB. It also probes one of the remaining paths in turn, so an idle
 // node sends the same few bytes in a cluster of any size. A fault rarely affects a single path, so
-// if the MTU of a path has changed, the round probes all paths.
+// if the MTU of a path has changed, all paths are probed as soon as restRounds allows.
 type prober struct {
 	// probe measures a path and updates its routes. It is called concurrently.
 	probe func(id string, p tunnel.Path) outcome
@@ -29,6 +29,7 @@ type prober struct {
 	known map[string]tunnel.Path // the paths that answered their last probe
 	last  string                 // the known path whose turn it was in the last round
 	rest  int                    // the rounds that must pass before all paths are probed again
+	stale bool                   // an MTU has changed since all paths were last probed
 }
 
 // outcome is the result of a probe.
@@ -55,9 +56,9 @@ func (p *prober) round(paths map[string]tunnel.Path) {
 			due = append(due, id)
 		}
 	}
-	if p.probeAll(due, paths) && p.rest == 0 {
+	if p.stale = p.probeAll(due, paths) || p.stale; p.stale && p.rest == 0 {
 		p.probeAll(others, paths)
-		p.rest = restRounds
+		p.rest, p.stale = restRounds, false
 	} else if p.rest > 0 {
 		p.rest--
 	}

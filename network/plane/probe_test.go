@@ -55,11 +55,10 @@ func TestWhichPathsARoundProbes(t *testing.T) {
 	round("after c has carried traffic", "ac")
 	paths["c"], results["c"] = tunnel.Path{MTU: jumbo, SentMiB: 2}, resized
 	round("that finds a second change soon after the first", "bc")
-	for range restRounds {
+	for range restRounds - 3 {
 		p.round(paths)
 	}
-	paths["c"], results["c"] = tunnel.Path{MTU: jumbo, SentMiB: 3}, resized
-	round("that finds a change on a busy path", "abc")
+	round("after the rest, for that change on a busy path", "abc")
 }
 
 // jumbo is the MTU of a tunnel over links of 9000 bytes.
