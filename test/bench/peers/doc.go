@@ -21,9 +21,9 @@
 //     all tasks run on 100 nodes. Another service is created and removed first.
 //   - failover: from SIGKILL of the leader until another manager has committed a secret. Both are
 //     tried every 10 ms.
-//   - secret: from the call that creates a secret until the 100 tasks that use it run. The figure
-//     is the mean of ten runs after one warm-up. A run is so short that one garbage collection, or
-//     the growth of a heap, can add 50 %.
+//   - secret: from the call that creates a secret until the 100 tasks that use it run. Each run
+//     averages ten secrets after one warm-up. Each takes so little time that one garbage
+//     collection, or the growth of a heap, can add 50 %.
 //   - write1, write3: secrets of 100 bytes through the leader's socket, after 200 others.
 //   - restart: from the start of a locked manager with 1,000 secrets and 10,000 tasks until it has
 //     committed a secret. The nodes are stopped meanwhile.

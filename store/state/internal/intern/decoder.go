@@ -11,8 +11,8 @@ import (
 const taskField, specField = 7, 9
 
 // Decoder decodes the objects of one snapshot. It caches task specs by service ID and encoding, so
-// that each is decoded once. Two services never share a spec, because the rules check only one of
-// the tasks that share a spec.
+// that each is decoded once. The rules check only one task for each shared spec, so two services
+// must never share a spec.
 type Decoder map[string]map[string]*api.TaskSpec
 
 // Object decodes b like proto.Unmarshal, and does not retain b.
