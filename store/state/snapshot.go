@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
@@ -184,7 +183,7 @@ func decoded(r *bufio.Reader, n uint64) iter.Seq[objects] {
 		go func() {
 			defer close(done)
 			defer close(parts)
-			next := objectReader(r)
+			next := intern.Objects(r, recordMax)
 			for left := n; left > 0; {
 				var p objects
 				for range min(left, 256) {
@@ -212,25 +211,6 @@ func decoded(r *bufio.Reader, n uint64) iter.Seq[objects] {
 				return
 			}
 		}
-	}
-}
-
-// objectReader returns a function that reads the next length-delimited object.
-func objectReader(r *bufio.Reader) func() (*api.Object, error) {
-	decoder, body := intern.Decoder{}, []byte(nil)
-	return func() (*api.Object, error) {
-		size, err := binary.ReadUvarint(r)
-		if err != nil {
-			return nil, err
-		}
-		if size > recordMax {
-			return nil, &protodelim.SizeTooLargeError{Size: size, MaxSize: recordMax}
-		}
-		body = slices.Grow(body[:0], int(size))[:size]
-		if _, err := io.ReadFull(r, body); err != nil {
-			return nil, err
-		}
-		return decoder.Object(body)
 	}
 }
 

@@ -1,22 +1,47 @@
 package intern
 
 import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"warden/api"
 )
 
+// Objects returns a function that reads the next length-delimited object of a snapshot.
+func Objects(r *bufio.Reader, sizeMax uint64) func() (*api.Object, error) {
+	d, body := decoder{}, []byte(nil)
+	return func() (*api.Object, error) {
+		size, err := binary.ReadUvarint(r)
+		if err != nil {
+			return nil, err
+		}
+		if size > sizeMax {
+			return nil, &protodelim.SizeTooLargeError{Size: size, MaxSize: sizeMax}
+		}
+		body = slices.Grow(body[:0], int(size))[:size]
+		if _, err := io.ReadFull(r, body); err != nil {
+			return nil, err
+		}
+		return d.object(body)
+	}
+}
+
 // The numbers of the fields Object.task and Task.spec.
 const taskField, specField = 7, 9
 
-// Decoder decodes the objects of one snapshot. It caches task specs by service ID and encoding, so
+// decoder decodes the objects of one snapshot. It caches task specs by service ID and encoding, so
 // that each is decoded once. The rules check only one task for each shared spec, so two services
 // must never share a spec.
-type Decoder map[string]map[string]*api.TaskSpec
+type decoder map[string]map[string]*api.TaskSpec
 
-// Object decodes b like proto.Unmarshal, and does not retain b.
-func (d Decoder) Object(b []byte) (*api.Object, error) {
+// object decodes b like proto.Unmarshal, and does not retain b.
+func (d decoder) object(b []byte) (*api.Object, error) {
 	if before, task, after := cut(b, taskField); len(before)+len(after) == 0 {
 		if t := d.task(task); t != nil {
 			return &api.Object{Of: &api.Object_Task{Task: t}}, nil
@@ -27,7 +52,7 @@ func (d Decoder) Object(b []byte) (*api.Object, error) {
 }
 
 // task returns nil unless b is a valid task in which the spec occurs exactly once.
-func (d Decoder) task(b []byte) *api.Task {
+func (d decoder) task(b []byte) *api.Task {
 	before, spec, after := cut(b, specField)
 	if spec == nil {
 		return nil

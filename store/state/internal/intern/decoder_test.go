@@ -17,9 +17,9 @@ func encode(m proto.Message) []byte {
 }
 
 func TestOnlyTasksOfOneServiceShareASpec(t *testing.T) {
-	d := Decoder{}
+	d := decoder{}
 	spec := func(id string) *api.TaskSpec {
-		o, err := d.Object(encode(&api.Object{Of: &api.Object_Task{Task: &api.Task{ServiceId: id, Spec: &api.TaskSpec{Image: "web"}}}}))
+		o, err := d.object(encode(&api.Object{Of: &api.Object_Task{Task: &api.Task{ServiceId: id, Spec: &api.TaskSpec{Image: "web"}}}}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +44,7 @@ func TestDecoderAgreesWithProtobuf(t *testing.T) {
 		return protowire.AppendBytes(protowire.AppendTag(nil, taskField, protowire.BytesType), slices.Concat(all...))
 	})
 	rapid.Check(t, func(t *rapid.T) {
-		d := Decoder{}
+		d := decoder{}
 		for range 30 {
 			b := slices.Concat(rapid.SliceOfN(task, 1, 2).Draw(t, "tasks")...)
 			if rapid.Bool().Draw(t, "damaged") {
@@ -52,10 +52,10 @@ func TestDecoderAgreesWithProtobuf(t *testing.T) {
 			}
 			want, buffer := &api.Object{}, slices.Clone(b)
 			wantErr := proto.Unmarshal(b, want)
-			got, err := d.Object(buffer)
+			got, err := d.object(buffer)
 			clear(buffer)
 			if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
-				t.Fatalf("Object(%x) = %v, %v, want %v, %v", b, got, err, want, wantErr)
+				t.Fatalf("object(%x) = %v, %v, want %v, %v", b, got, err, want, wantErr)
 			}
 		}
 	})
