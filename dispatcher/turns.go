@@ -21,9 +21,7 @@ func newTurns(atOnce int, longest time.Duration) turns {
 // take waits for a turn, or until ctx ends. The turn lasts until end is called, but at most for
 // t.longest.
 func (t turns) take(ctx context.Context) (end func()) {
-	select {
-	case t.slots <- struct{}{}:
-	case <-ctx.Done():
+	if !t.enter(ctx) {
 		return func() {}
 	}
 	expiry := time.AfterFunc(t.longest, func() { <-t.slots })
@@ -36,10 +34,20 @@ func (t turns) take(ctx context.Context) (end func()) {
 
 // await is like take, but the turn ends with ctx.
 func (t turns) await(ctx context.Context) {
-	end := t.take(ctx)
-	// The timeout releases the callback even if ctx lasts for the whole session.
-	turn, cancel := context.WithTimeout(ctx, t.longest)
-	context.AfterFunc(turn, func() { cancel(); end() })
+	if t.enter(ctx) {
+		turn, cancel := context.WithTimeout(ctx, t.longest)
+		context.AfterFunc(turn, func() { cancel(); <-t.slots })
+	}
+}
+
+// enter waits for a free slot and fills it. It returns false if ctx ends first.
+func (t turns) enter(ctx context.Context) bool {
+	select {
+	case t.slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 const (
