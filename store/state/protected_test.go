@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"slices"
 	"testing"
 
 	"warden"
@@ -100,6 +101,25 @@ func TestWaysAroundAProtectedService(t *testing.T) {
 		store.Put(storetest.Service("planned", "pci"), 0)), warden.CodeWrongZone, "belongs to another zone")
 	wantOutcome(t, "an admin's update", base.login("boss", grantOf("admin")).commit(
 		put(agent, func(s *api.Service) { s.Spec.Task.Force++ })), "", "")
+}
+
+// The protected service no longer uses the secret, but its task still does. The task of another
+// service is checked first, and shares its spec in memory.
+func TestSharedSpecDoesNotHideAProtectedTask(t *testing.T) {
+	e := newEstate(t)
+	e.ok(e.protect("agent"))
+	live := follows(e.secret("spare"))
+	live.OnChange = api.OnChange_ON_CHANGE_NONE
+	ids := slices.Sorted(slices.Values([]string{warden.NewID(), warden.NewID()}))
+	for i, name := range []string{"twin", "agent"} {
+		e.ok(store.Put(storetest.Service(name, "default", live), 0))
+		task := storetest.Task(e.service(name), 1)
+		task.Id, task.Spec = ids[i], api.Resolve(task.Spec, func(string) uint64 { return 1 })
+		e.ok(store.Put(task, 0))
+	}
+	e.ok(put(e.service("agent"), func(s *api.Service) { s.Spec.Task.Secrets = nil }))
+	e.s.View().Task(ids[1]).Spec = e.s.View().Task(ids[0]).Spec
+	wantOutcome(t, "a rotation", e.alice.commit(nextVersion(e.secret("spare"))...), warden.CodeDenied, "which zone default protects")
 }
 
 // An allowance must never reach a spec, a volume or a made secret that the team controls.

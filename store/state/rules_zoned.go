@@ -243,16 +243,17 @@ func (g *guard) followers(file *api.Secret) error {
 			return warden.Wrap("service "+s.GetSpec().GetName()+" would get the new version", err)
 		}
 	}
-	var checked *api.TaskSpec // consecutive tasks usually share one spec
+	var checked *api.Task // consecutive tasks usually have one service and share one spec
 	for t := range each[*api.Task](g.txn, api.Kind_KIND_TASK, bySecret, id) {
-		if t.GetSpec() == checked || t.GetDesiredState() != api.TaskState_TASK_RUNNING || t.GetStatus().GetState().Ended() ||
+		isChecked := t.GetSpec() == checked.GetSpec() && t.GetServiceName() == checked.GetServiceName()
+		if isChecked || t.GetDesiredState() != api.TaskState_TASK_RUNNING || t.GetStatus().GetState().Ended() ||
 			!slices.ContainsFunc(t.GetSpec().Files(), func(r *api.SecretReference) bool { return r.GetSecretId() == id && r.InPlace() }) {
 			continue
 		}
 		if err := g.task(t); err != nil {
 			return warden.Wrap("task "+t.Name()+" would get the new version", err)
 		}
-		checked = t.GetSpec()
+		checked = t
 	}
 	return nil
 }

@@ -36,8 +36,7 @@ func Objects(r *bufio.Reader, sizeMax uint64) func() (*api.Object, error) {
 const taskField, specField = 7, 9
 
 // decoder decodes the objects of one snapshot. It caches task specs by service ID and encoding, so
-// that each is decoded once. The rules check only one task for each shared spec, so two services
-// must never share a spec.
+// that each is decoded once. As in Specs, only tasks of one service share a spec.
 type decoder map[string]map[string]*api.TaskSpec
 
 // object decodes b like proto.Unmarshal, and does not retain b.
