@@ -221,28 +221,6 @@ func (h *Host) recover() error {
 	return ignore(err, unix.ENOENT)
 }
 
-// cutLeftovers ends the connections of each address in the node's blocks that no task uses. An
-// earlier process may have died before it could end them, and the next task with such an address
-// would inherit them.
-func (h *Host) cutLeftovers() {
-	gone := map[uint32]bool{}
-	// If the table cannot be read, no address is known to have connections.
-	_ = inside(h.cfg.Netns, func() error {
-		return connections(func(c connection) {
-			for _, address := range [...]uint32{c.from, c.to} {
-				if h.inBlocks(address) {
-					gone[address] = true
-				}
-			}
-		})
-	})
-	delete(gone, h.own.address)
-	for _, l := range h.cluster.locals {
-		delete(gone, l.address)
-	}
-	_ = h.cutter.cutNow(gone) // Mend repeats a failed cut, and reports it.
-}
-
 // Attach connects a task to the host's network. netns is the path of the task's network namespace.
 // When Attach returns, the task can open and accept connections. Attaching a task again repairs its
 // connection.

@@ -45,42 +45,6 @@ func (c *cluster) unlist(left map[uint32]string, ended []uint32) {
 	}
 }
 
-// adoptConnections reads the conntrack table after a restart or a change of settings. It cuts the
-// connections to tasks whose node has left. It remembers the tasks outside the subset, so that
-// their connections can be cut later.
-func (h *Host) adoptConnections() {
-	c, services := h.cluster, map[key]string{}
-	for service := range c.subsets {
-		for _, p := range c.portsOf(service) {
-			services[published(p)] = service
-		}
-	}
-	ofPeers := map[netip.Prefix]bool{}
-	for _, p := range h.peers {
-		ofPeers[netip.PrefixFrom(to4(p.address), 32)] = true
-		for _, block := range p.blocks {
-			ofPeers[block] = true
-		}
-	}
-	// If the table cannot be read, the clients of a removed node time out.
-	_ = inside(h.cfg.Netns, func() error {
-		return connections(func(f connection) {
-			switch service := services[key{uint32(f.protocol), f.calledPort}]; {
-			case f.called == f.to || !h.inPools(f.to) || f.mark != markPort && c.virtuals[f.called] == "":
-				// Warden did not redirect this connection.
-			case h.inBlocks(f.to) || f.to == h.own.address: // The task is on this node.
-			case c.known[f.to].scopes == 0 && !anyPrefix(f.to, func(p netip.Prefix) bool { return ofPeers[p] }):
-				c.gone[f.to] = true
-			case service != "" && f.mark == markPort:
-				c.unlisted[f.to] = service
-			}
-		})
-	})
-	for _, t := range c.tasks[c.ports] {
-		delete(c.unlisted, t.address)
-	}
-}
-
 // noteSubsets remembers the number of subsets of each changed service.
 func (c *cluster) noteSubsets(s *network.State, changed []network.Entry) {
 	for _, e := range changed {

@@ -66,37 +66,6 @@ func leaveSubset(t *testing.T, last *api.NetworkScope, restarts bool) {
 	}
 }
 
-// isConnected reports whether a node tracks a connection to the task.
-func (l *lab) isConnected(node string, task *api.TaskEndpoint) (found bool) {
-	address, _ := parse4(task.Address)
-	within(l.T, l.at[node], func() error {
-		return connections(func(c connection) { found = found || c.to == address })
-	})
-	return found
-}
-
-func TestNodeIsRemovedDuringARestart(t *testing.T) {
-	l := newLab(t, Config{})
-	b3 := l.serving("b3", syslog)
-	l.publish(syslog, bothPorts(81, 8080, ingress), b3)
-	var tcp net.Conn
-	within(t, l.at["client"], func() (err error) { tcp, err = net.DialTimeout("tcp4", "10.99.0.1:81", patience); return err })
-	defer tcp.Close()
-	restartAfter := func(missed ...*api.NetworkScope) {
-		_, err := l.states["a"].Take(&api.NetworkSet{Scopes: missed})
-		must(t, err)
-		l.restart("a")
-	}
-	restartAfter(&api.NetworkScope{Id: red, Dropped: true}, &api.NetworkScope{Id: network.PortsScope("default"), RemoveTasks: []string{"b3"}})
-	if !l.isConnected("a", b3) {
-		t.Fatal("the connection was cut while the task's node was a peer")
-	}
-	restartAfter(&api.NetworkScope{Id: network.PeersScope("default"), RemovePeers: []string{"b"}})
-	if l.isConnected("a", b3) {
-		t.Error("a connection to the removed node is still open")
-	}
-}
-
 func TestExcludedPortGetsNoCalls(t *testing.T) {
 	l := newLab(t, Config{})
 	b3 := api.Clone(l.serving("b3", syslog))
