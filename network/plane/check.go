@@ -144,7 +144,7 @@ func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 	if err != nil || ctx.Err() != nil {
 		return nil
 	}
-	mtu := min(device.MTU, max(tunnel.UsualMTU, k.made.rules.PathMTUs()[id]))
+	mtu := min(device.MTU, max(tunnel.UsualMTU, k.made.rules.PathMTU(id)))
 	if echo(ctx, "", gateway, mtu, echoTries) {
 		return nil
 	}

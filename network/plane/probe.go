@@ -128,7 +128,7 @@ func (k *keeper) probe(ctx context.Context, id string, path tunnel.Path) outcome
 			return unanswered
 		}
 	}
-	before := k.made.rules.PathMTUs()[id]
+	before := k.made.rules.PathMTU(id)
 	if size == before {
 		return unchanged
 	}

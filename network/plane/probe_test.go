@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -142,6 +143,11 @@ func TestLargePackets(t *testing.T) {
 		reply, _ := a.client.Check(t.Context(), &api.CheckNetworkRequest{})
 		return len(reply.GetFindings()) == 0 && strings.Contains(fmt.Sprint(reply.GetNotes()), "8920 bytes to the node at "+small.IP())
 	})
+
+	// A first probe finds no change, or each new node would have all paths probed again.
+	if log, err := os.ReadFile(filepath.Join(a.dir, folder, logFile)); err != nil || strings.Contains(string(log), "before=0") {
+		t.Errorf("a first probe counts as a change: %v\n%s", err, log)
+	}
 
 	c.change(func() { c.epoch++ })
 	testcluster.Await(t, 2*time.Minute, func() error {

@@ -55,6 +55,13 @@ func (h *Host) SetTaskMTU(taskID string, mtu int) {
 	}
 }
 
+// PathMTU is like PathMTUs for one node. It returns 0 if nothing is known.
+func (h *Host) PathMTU(nodeID string) int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return min(h.peers[nodeID].mtu, h.mtu)
+}
+
 // PathMTUs returns the known sizes by node ID, including those that an earlier process set.
 func (h *Host) PathMTUs() map[string]int {
 	h.mu.Lock()
