@@ -144,9 +144,12 @@ func TestLargePackets(t *testing.T) {
 		return len(reply.GetFindings()) == 0 && strings.Contains(fmt.Sprint(reply.GetNotes()), "8920 bytes to the node at "+small.IP())
 	})
 
-	// A first probe finds no change, or each new node would have all paths probed again.
-	if log, err := os.ReadFile(filepath.Join(a.dir, folder, logFile)); err != nil || strings.Contains(string(log), "before=0") {
-		t.Errorf("a first probe counts as a change: %v\n%s", err, log)
+	// The first probe of a path must not count as a change. Otherwise each new node would cause all
+	// paths to be probed again.
+	if log, err := os.ReadFile(filepath.Join(a.dir, folder, logFile)); err != nil {
+		t.Error(err)
+	} else if strings.Contains(string(log), "before=0") {
+		t.Error("a first probe is logged as a change")
 	}
 
 	c.change(func() { c.epoch++ })

@@ -2,7 +2,7 @@ package rules
 
 import "net/netip"
 
-// Connections outlive the network process. This file deals with those that a new process finds.
+// Connections outlive the network process. This file handles those that an earlier process left.
 
 // cutLeftovers ends the connections of each address in the node's blocks that no task uses. An
 // earlier process may have died before it could end them, and the next task with such an address

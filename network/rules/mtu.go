@@ -55,7 +55,7 @@ func (h *Host) SetTaskMTU(taskID string, mtu int) {
 	}
 }
 
-// PathMTU is like PathMTUs for one node. It returns 0 if nothing is known.
+// PathMTU returns the MTU of the path to a node, or 0 if it is unknown.
 func (h *Host) PathMTU(nodeID string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -104,7 +104,7 @@ func TestWaysAroundAProtectedService(t *testing.T) {
 }
 
 // The protected service no longer uses the secret, but its task still does. The task of another
-// service is checked first, and shares its spec in memory.
+// service is checked first. Both tasks point to the same spec.
 func TestSharedSpecDoesNotHideAProtectedTask(t *testing.T) {
 	e := newEstate(t)
 	e.ok(e.protect("agent"))

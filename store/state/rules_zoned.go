@@ -243,7 +243,7 @@ func (g *guard) followers(file *api.Secret) error {
 			return warden.Wrap("service "+s.GetSpec().GetName()+" would get the new version", err)
 		}
 	}
-	var checked *api.Task // consecutive tasks usually have one service and share one spec
+	var checked *api.Task // consecutive tasks usually belong to one service and share a spec
 	for t := range each[*api.Task](g.txn, api.Kind_KIND_TASK, bySecret, id) {
 		isChecked := t.GetSpec() == checked.GetSpec() && t.GetServiceName() == checked.GetServiceName()
 		if isChecked || t.GetDesiredState() != api.TaskState_TASK_RUNNING || t.GetStatus().GetState().Ended() ||
