@@ -20,8 +20,9 @@ const PinStale = 10 * time.Minute
 const OfflineLimitMin = time.Minute
 
 // Snapshots of the replicated state. Every SnapshotInterval, a manager takes a snapshot if the log
-// has grown by SnapshotThreshold entries. It keeps SnapshotTrailing older entries for followers
-// that lag. The test build lowers these values, so that tests exercise snapshots.
+// has grown by SnapshotThreshold entries, or by ten times as many record changes. It keeps
+// SnapshotTrailing older entries for followers that lag. The test build lowers these values, so
+// that tests exercise snapshots.
 const (
 	SnapshotInterval  = 30 * time.Second
 	SnapshotThreshold = 2048

@@ -49,7 +49,7 @@ func newClusterOver(t *testing.T, n int, change func(*store.Config), between fun
 		if change != nil {
 			change(&cfg)
 		}
-		if cfg.Dir == "" {
+		if cfg.Dir == "" && cfg.Stores == nil {
 			logs := raft.NewInmemStore()
 			cfg.Stores = &store.Stores{Logs: logs, Stable: logs, Snapshots: raft.NewInmemSnapshotStore()}
 		}
@@ -285,7 +285,7 @@ func TestRestartFromSnapshot(t *testing.T) {
 		before := c.same()
 		for _, s := range c.up {
 			c.must(s.Snapshot())
-			c.must(s.Snapshot()) // a no-op, because no entry is new
+			c.must(s.Snapshot()) // without a new entry
 		}
 		for _, id := range c.ids {
 			c.kill(id)

@@ -28,7 +28,8 @@
 //   - A barrier tells followers of a commit, which raft would do only with its next append. In a
 //     burst it waits 3 ms, so that it holds up no write.
 //   - An append has at most 128 entries, because each may have 1 MiB and raft allows 5 seconds.
-//   - A snapshot follows every 2,048 entries, which bounds what a restart applies again.
+//   - A manager takes a snapshot after 2,048 entries or 20,480 record changes. This limits how much
+//     a restart replays.
 //
 // # Corrections of raft
 //

@@ -23,6 +23,10 @@ type machine struct {
 	audit *auditlog.Log
 	// applied is the index of the last command. It is set before audit gets the command's records.
 	applied atomic.Uint64
+	// changed counts the record changes since the start. saved is its value at the last
+	// snapshot that was written or restored.
+	changed, saved atomic.Uint64
+
 	require func(version uint32) error // Stores.Require
 	logger  *slog.Logger
 }
@@ -46,6 +50,7 @@ func (m *machine) Apply(l *raft.Log) any {
 	result, keys, cause := m.state.ApplyWithCause(l.Index, l.Data)
 	after := m.state.View()
 	m.applied.Store(l.Index)
+	m.changed.Add(uint64(len(keys)))
 	m.audit.Append(m.state.Audited(), after.AuditFirst())
 	m.view.Store(after)
 	if slices.ContainsFunc(keys, func(k Key) bool { return k.Kind == api.Kind_KIND_CLUSTER }) {
@@ -58,7 +63,7 @@ func (m *machine) Apply(l *raft.Log) any {
 
 // Snapshot implements raft.FSM. It copies nothing, because a view is immutable.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
-	return &snapshot{m.state.View(), m.audit}, nil
+	return countedSnapshot{&snapshot{m.state.View(), m.audit}, m, m.changed.Load()}, nil
 }
 
 // Restore implements raft.FSM. If the snapshot is invalid, the old state stays in place.
@@ -71,6 +76,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	m.state = s
 	v := s.View()
 	m.applied.Store(v.Index())
+	m.saved.Store(m.changed.Load())
 	m.audit.Reset(v.AuditTree(), v.AuditFirst())
 	m.view.Store(v)
 	m.mark()

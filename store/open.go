@@ -29,8 +29,6 @@ const (
 	beatMax          = heartbeatDefault / 5
 	bootstrapTimeout = 15 * time.Second
 	handOverTimeout  = 2 * time.Second
-	lastSnapshotMin  = 1024 // Close takes a snapshot if this many entries are new
-	lastSnapshotMax  = 2 * time.Second
 	answersMax       = 2 * time.Second // how long Close waits for raft to answer pending requests
 )
 
@@ -114,6 +112,7 @@ func start(cfg Config, stores *Stores) (*Store, error) {
 	s.wg.Go(s.nudgeLoop)
 	s.wg.Go(s.beatLoop)
 	s.wg.Go(s.hastenElections)
+	s.wg.Go(s.snapshotLoop)
 	return s, nil
 }
 
@@ -213,10 +212,10 @@ func (s *Stores) close() error {
 }
 
 // Close shuts the store down. First it hands leadership over if this manager leads other voters.
-// Next it takes a snapshot if many entries are new, so that the next start has little to replay.
+// Next it takes a snapshot if much has changed, so that the next start has little to replay.
 // Then it waits for raft to answer pending requests. Each of these three steps ends after 2 s or
-// when ctx ends. Finally Close stops raft and closes the stores, regardless of ctx. It may be
-// called more than once.
+// when ctx ends. Finally Close stops raft and closes the stores, regardless of ctx. That waits for
+// a snapshot that is being written. Close may be called more than once.
 func (s *Store) Close(ctx context.Context) error {
 	var err error
 	s.closing.Do(func() {
@@ -252,19 +251,5 @@ func (s *Store) lastAnswers(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-	}
-}
-
-// lastSnapshotBeforeStop takes a snapshot if at least lastSnapshotMin entries were applied since
-// the last snapshot.
-func (s *Store) lastSnapshotBeforeStop(ctx context.Context) {
-	snapshot, _ := s.lastSnapshot()
-	if ctx.Err() != nil || s.raft.AppliedIndex() < snapshot+lastSnapshotMin {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, lastSnapshotMax)
-	defer cancel()
-	if err := s.ask(ctx, func() raft.Future { return s.raft.Snapshot() }); err != nil {
-		s.logger.Warn("failed to take a snapshot before stopping", "error", err)
 	}
 }

@@ -94,8 +94,9 @@ type Store struct {
 	inFlight atomic.Int64          // proposals that wait for their commit
 	// asked counts the requests that raft has not answered, including those whose caller has given
 	// up.
-	asked atomic.Int64
-	nudge chan struct{} // holds one token while followers wait to learn of a commit
+	asked  atomic.Int64
+	saving atomic.Bool   // saveBacklog is running
+	nudge  chan struct{} // holds one token while followers wait to learn of a commit
 
 	appliedMu sync.Mutex // guards applied; held across reads of the log cache
 	applied   uint64     // all entries up to this index are in the view
@@ -300,7 +301,7 @@ func (s *Store) LoggedNode(id string) *api.Node {
 	return nil
 }
 
-// Snapshot takes a snapshot. It does nothing if no entry is newer than the last snapshot.
+// Snapshot takes a snapshot. It does nothing if no entry has been applied since the start.
 func (s *Store) Snapshot() error {
 	if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return s.raftError("taking a snapshot", err)

@@ -1,0 +1,82 @@
+package store
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"warden"
+)
+
+// At startup, a manager replays all entries after its last snapshot. raft decides when to take a
+// snapshot only by the number of entries. Starting 90,000 tasks writes few entries, but replaying
+// them takes many seconds. This file adds a snapshot after many record changes, and one at Close.
+const (
+	changesPerEntry     = 10   // this many record changes count as one entry
+	lastSnapshotMin     = 1024 // Close takes a snapshot if the backlog is at least this large
+	lastSnapshotTimeout = 2 * time.Second
+)
+
+// backlog measures what a restart would replay. entries is the number of entries after the last
+// snapshot. weight is the number of their record changes, divided by changesPerEntry.
+func (s *Store) backlog() (entries, weight uint64) {
+	snapshot, _ := s.lastSnapshot()
+	saved := s.machine.saved.Load()
+	return max(s.raft.AppliedIndex(), snapshot) - snapshot, (s.machine.changed.Load() - saved) / changesPerEntry
+}
+
+// snapshotLoop takes a snapshot when the backlog's weight reaches the threshold. If the number of
+// entries reaches it, raft takes the snapshot itself. Close ends the loop.
+func (s *Store) snapshotLoop() {
+	threshold := s.raft.ReloadableConfig().SnapshotThreshold
+	for {
+		select {
+		case <-s.done:
+			return
+		// The wait is random, as in raft, so that the managers do not all write at once.
+		case <-time.After(warden.SnapshotInterval + rand.N(warden.SnapshotInterval)):
+		}
+		if entries, weight := s.backlog(); entries < threshold && weight >= threshold {
+			_ = s.saveBacklog(context.Background()) // raft logs a failure, and the next round retries
+		}
+	}
+}
+
+// lastSnapshotBeforeStop takes a snapshot if the backlog has reached lastSnapshotMin.
+func (s *Store) lastSnapshotBeforeStop(ctx context.Context) {
+	if entries, weight := s.backlog(); ctx.Err() != nil || max(entries, weight) < lastSnapshotMin {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastSnapshotTimeout)
+	defer cancel()
+	if err := s.saveBacklog(ctx); err != nil {
+		s.logger.Warn("failed to take a snapshot before stopping", "error", err)
+	}
+}
+
+// saveBacklog takes a snapshot, unless another call is already taking one.
+func (s *Store) saveBacklog(ctx context.Context) error {
+	if s.saving.Swap(true) {
+		return nil
+	}
+	defer s.saving.Store(false)
+	return s.ask(ctx, func() raft.Future { return s.raft.Snapshot() })
+}
+
+// countedSnapshot updates machine.saved after a successful write.
+type countedSnapshot struct {
+	*snapshot
+	machine *machine
+	changed uint64 // machine.changed when the snapshot was taken
+}
+
+// Persist implements raft.FSMSnapshot.
+func (s countedSnapshot) Persist(sink raft.SnapshotSink) error {
+	err := s.snapshot.Persist(sink)
+	if err == nil && s.changed > s.machine.saved.Load() { // a newer one may have been restored
+		s.machine.saved.Store(s.changed)
+	}
+	return err
+}
