@@ -19,8 +19,8 @@ const PinStale = 10 * time.Minute
 // it.
 const OfflineLimitMin = time.Minute
 
-// Snapshots of the replicated state. Every SnapshotInterval, a manager takes a snapshot if the log
-// has grown by SnapshotThreshold entries, or by ten times as many record changes. It keeps
+// Snapshots of the replicated state. Every SnapshotInterval, a manager takes a snapshot if there
+// are SnapshotThreshold new entries, or ten times as many record changes. It keeps
 // SnapshotTrailing older entries for followers that lag. The test build lowers these values, so
 // that tests exercise snapshots.
 const (

@@ -285,7 +285,7 @@ func TestRestartFromSnapshot(t *testing.T) {
 		before := c.same()
 		for _, s := range c.up {
 			c.must(s.Snapshot())
-			c.must(s.Snapshot()) // without a new entry
+			c.must(s.Snapshot()) // no entry is new
 		}
 		for _, id := range c.ids {
 			c.kill(id)

@@ -23,7 +23,7 @@ type machine struct {
 	audit *auditlog.Log
 	// applied is the index of the last command. It is set before audit gets the command's records.
 	applied atomic.Uint64
-	// changed counts the record changes since the start. saved is its value at the last
+	// changed counts the record changes since startup. saved is its value at the last
 	// snapshot that was written or restored.
 	changed, saved atomic.Uint64
 

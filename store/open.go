@@ -214,8 +214,8 @@ func (s *Stores) close() error {
 // Close shuts the store down. First it hands leadership over if this manager leads other voters.
 // Next it takes a snapshot if much has changed, so that the next start has little to replay.
 // Then it waits for raft to answer pending requests. Each of these three steps ends after 2 s or
-// when ctx ends. Finally Close stops raft and closes the stores, regardless of ctx. That waits for
-// a snapshot that is being written. Close may be called more than once.
+// when ctx ends. Finally Close stops raft and closes the stores, regardless of ctx. Stopping raft
+// waits for a running snapshot. Close may be called more than once.
 func (s *Store) Close(ctx context.Context) error {
 	var err error
 	s.closing.Do(func() {

@@ -27,8 +27,8 @@ func (s *Store) backlog() (entries, weight uint64) {
 	return max(s.raft.AppliedIndex(), snapshot) - snapshot, (s.machine.changed.Load() - saved) / changesPerEntry
 }
 
-// snapshotLoop takes a snapshot when the backlog's weight reaches the threshold. If the number of
-// entries reaches it, raft takes the snapshot itself. Close ends the loop.
+// snapshotLoop takes a snapshot when the backlog's weight reaches the threshold. raft itself
+// applies the threshold to the number of entries. Close ends the loop.
 func (s *Store) snapshotLoop() {
 	threshold := s.raft.ReloadableConfig().SnapshotThreshold
 	for {
@@ -39,7 +39,8 @@ func (s *Store) snapshotLoop() {
 		case <-time.After(warden.SnapshotInterval + rand.N(warden.SnapshotInterval)):
 		}
 		if entries, weight := s.backlog(); entries < threshold && weight >= threshold {
-			_ = s.saveBacklog(context.Background()) // raft logs a failure, and the next round retries
+			// raft logs a failure, and the next round retries
+			_ = s.saveBacklog(context.Background())
 		}
 	}
 }
@@ -75,7 +76,7 @@ type countedSnapshot struct {
 // Persist implements raft.FSMSnapshot.
 func (s countedSnapshot) Persist(sink raft.SnapshotSink) error {
 	err := s.snapshot.Persist(sink)
-	if err == nil && s.changed > s.machine.saved.Load() { // a newer one may have been restored
+	if err == nil && s.changed > s.machine.saved.Load() { // Restore may have raised saved
 		s.machine.saved.Store(s.changed)
 	}
 	return err

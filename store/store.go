@@ -53,8 +53,8 @@ type Config struct {
 	Sealer            Sealer    // seals with this node's keys
 	Transport         Transport // closed by Close; its address is the node ID
 	Logger            *slog.Logger
-	// SnapshotThreshold is the number of new entries that triggers a snapshot. 0 means
-	// warden.SnapshotThreshold.
+	// SnapshotThreshold is the number of new entries that triggers a snapshot. Ten times as many
+	// record changes also do. 0 means warden.SnapshotThreshold.
 	SnapshotThreshold uint64
 	// TrailingLogs is the number of entries that stay in the log after a snapshot. 0 means
 	// warden.SnapshotTrailing.
@@ -301,7 +301,7 @@ func (s *Store) LoggedNode(id string) *api.Node {
 	return nil
 }
 
-// Snapshot takes a snapshot. It does nothing if no entry has been applied since the start.
+// Snapshot takes a snapshot. It does nothing if no entry has been applied since startup.
 func (s *Store) Snapshot() error {
 	if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return s.raftError("taking a snapshot", err)
