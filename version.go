@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 13
+const ApplyVersion = 14
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -218,4 +218,19 @@ const (
 	EarlyPeersVersion = 13
 	// HostMountsVersion lets a zone allow the node's /sys at /sys, and mounts that propagate.
 	HostMountsVersion = 13
+
+	// StolenValuesVersion keeps a stolen value on record until it has stopped working, and records
+	// where each value came from and what it holds.
+	StolenValuesVersion = 14
+	// MakerLoginsVersion runs a maker when its own login changes, and after the restore of a
+	// volume.
+	MakerLoginsVersion = 14
+	// RenewalsVersion keeps a service's previous release through the renewals of its secrets.
+	RenewalsVersion = 14
+	// MadeLoginsVersion lets a job make a registry login that does not exist yet.
+	MadeLoginsVersion = 14
+	// MailProofVersion lets an issuer of ID tokens require proof of a mail address.
+	MailProofVersion = 14
+	// AuditDetailsVersion adds further details to the audit records of zones, logins and refusals.
+	AuditDetailsVersion = 14
 )
