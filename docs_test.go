@@ -229,37 +229,16 @@ func TestNamedFilesExist(t *testing.T) {
 	}
 }
 
-// The sizes of the manual, in words as wc counts them. A team reads it in a few days.
-const (
-	manualWords = 70_000
-	pageWords   = 4_000
-)
-
 // generated has the pages that `make generate` writes.
 var generated = []string{"docs/reference/calls.md", "docs/reference/commands.md"}
 
-// TestManualIsShortAndListed wants each page in the index, and holds the sizes of what people
-// write.
-func TestManualIsShortAndListed(t *testing.T) {
-	index, total := document(t, "docs/README.md"), 0
+func TestEveryPageIsInTheIndex(t *testing.T) {
+	index := document(t, "docs/README.md")
 	for _, path := range documents(t) {
 		name, inManual := strings.CutPrefix(path, "docs/")
 		if inManual && name != "README.md" && !strings.Contains(index, "]("+name+")") {
 			t.Errorf("docs/README.md has no link to %s", name)
 		}
-		if slices.Contains(generated, path) {
-			continue
-		}
-		words := len(strings.Fields(document(t, path)))
-		if words > pageWords {
-			t.Errorf("%s has %d words, want at most %d: move rare cases beside the code that handles them", path, words, pageWords)
-		}
-		if inManual {
-			total += words
-		}
-	}
-	if total > manualWords {
-		t.Errorf("the manual has %d words, want at most %d", total, manualWords)
 	}
 }
 

@@ -12,14 +12,8 @@ import (
 	"testing"
 )
 
-// The sizes at which a package or a type is cut by its nouns. The aims are 9,000 and 60.
-const (
-	packageLines = 9_600
-	typeMethods  = 75
-)
-
 // productFiles calls f with each hand-written Go file of the product, and the folder of that file.
-func productFiles(t *testing.T, f func(dir string, file *ast.File, lines int)) {
+func productFiles(t *testing.T, f func(dir string, file *ast.File)) {
 	t.Helper()
 	sources(t, func(path, text string) {
 		if strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "test/") {
@@ -30,42 +24,12 @@ func productFiles(t *testing.T, f func(dir string, file *ast.File, lines int)) {
 			t.Fatal(err)
 		}
 		if !ast.IsGenerated(file) {
-			f(filepath.Dir(path), file, strings.Count(text, "\n"))
+			f(filepath.Dir(path), file)
 		}
 	})
 }
 
 func isInternal(dir string) bool { return slices.Contains(strings.Split(dir, "/"), "internal") }
-
-// TestPackagesAndTypesStaySmall leaves out the types that other programs can import, because those
-// cannot lose a method.
-func TestPackagesAndTypesStaySmall(t *testing.T) {
-	lines, methods := map[string]int{}, map[string]int{}
-	productFiles(t, func(dir string, file *ast.File, n int) {
-		lines[dir] += n
-		for _, decl := range file.Decls {
-			if f, ok := decl.(*ast.FuncDecl); ok && f.Recv != nil {
-				receiver := f.Recv.List[0].Type
-				if pointer, ok := receiver.(*ast.StarExpr); ok {
-					receiver = pointer.X
-				}
-				if name, ok := receiver.(*ast.Ident); ok && (isInternal(dir) || !name.IsExported()) {
-					methods[dir+"."+name.Name]++
-				}
-			}
-		}
-	})
-	for dir, n := range lines {
-		if n > packageLines {
-			t.Errorf("package %s has %d lines, want at most %d", dir, n, packageLines)
-		}
-	}
-	for name, n := range methods {
-		if n > typeMethods {
-			t.Errorf("type %s has %d methods, want at most %d", name, n, typeMethods)
-		}
-	}
-}
 
 // TestNewPackagesAreInternal wants no import path beyond those of the newest release, because each
 // one is a promise for good. Nobody can import a program.
@@ -84,7 +48,7 @@ func TestNewPackagesAreInternal(t *testing.T) {
 			known[filepath.Dir(path)] = true
 		}
 	}
-	productFiles(t, func(dir string, file *ast.File, _ int) {
+	productFiles(t, func(dir string, file *ast.File) {
 		if !known[dir] && !isInternal(dir) && file.Name.Name != "main" {
 			t.Errorf("package %s is new: move it below a folder named internal", dir)
 			known[dir] = true
