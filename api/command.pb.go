@@ -242,6 +242,7 @@ type Operation struct {
 	//	*Operation_EndRound
 	//	*Operation_HoldVolume
 	//	*Operation_NoteRepost
+	//	*Operation_EndTheft
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -500,6 +501,15 @@ func (x *Operation) GetNoteRepost() *NoteRepost {
 	return nil
 }
 
+func (x *Operation) GetEndTheft() *EndTheft {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_EndTheft); ok {
+			return x.EndTheft
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -607,6 +617,11 @@ type Operation_NoteRepost struct {
 	NoteRepost *NoteRepost `protobuf:"bytes,140,opt,name=note_repost,json=noteRepost,proto3,oneof"`
 }
 
+type Operation_EndTheft struct {
+	// Requires apply version 14.
+	EndTheft *EndTheft `protobuf:"bytes,150,opt,name=end_theft,json=endTheft,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -654,6 +669,8 @@ func (*Operation_EndRound) isOperation_Of() {}
 func (*Operation_HoldVolume) isOperation_Of() {}
 
 func (*Operation_NoteRepost) isOperation_Of() {}
+
+func (*Operation_EndTheft) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -1574,6 +1591,60 @@ func (x *Rebalance) GetExpect() uint64 {
 	return 0
 }
 
+// EndTheft records an operator's word that something stolen has stopped working.
+type EndTheft struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// KIND_EXPOSURE for a secret version, or KIND_TOMBSTONE for the other credentials of a host.
+	Kind          Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
+	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndTheft) Reset() {
+	*x = EndTheft{}
+	mi := &file_command_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndTheft) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndTheft) ProtoMessage() {}
+
+func (x *EndTheft) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndTheft.ProtoReflect.Descriptor instead.
+func (*EndTheft) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *EndTheft) GetKind() Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Kind_KIND_UNSPECIFIED
+}
+
+func (x *EndTheft) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 // NoteRepost sets Service.reposted_version, unless the service's version has changed. It
 // changes neither the service's version nor its tasks.
 type NoteRepost struct {
@@ -1586,7 +1657,7 @@ type NoteRepost struct {
 
 func (x *NoteRepost) Reset() {
 	*x = NoteRepost{}
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1598,7 +1669,7 @@ func (x *NoteRepost) String() string {
 func (*NoteRepost) ProtoMessage() {}
 
 func (x *NoteRepost) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1611,7 +1682,7 @@ func (x *NoteRepost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteRepost.ProtoReflect.Descriptor instead.
 func (*NoteRepost) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{18}
+	return file_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NoteRepost) GetServiceId() string {
@@ -1640,7 +1711,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1723,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1736,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{19}
+	return file_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -1694,7 +1765,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1706,7 +1777,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1719,7 +1790,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{20}
+	return file_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -1740,7 +1811,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1752,7 +1823,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +1836,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{21}
+	return file_command_proto_rawDescGZIP(), []int{22}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -1786,7 +1857,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1869,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1882,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{22}
+	return file_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -1876,7 +1947,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +1959,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +1972,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{23}
+	return file_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1991,7 +2062,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[24]
+	mi := &file_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2074,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[24]
+	mi := &file_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2087,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{24}
+	return file_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -2056,8 +2127,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xf3\n" +
-	"\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xa8\v\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -2090,7 +2160,8 @@ const file_command_proto_rawDesc = "" +
 	"\vhold_volume\x18K \x01(\v2\x15.warden.v1.HoldVolumeH\x00R\n" +
 	"holdVolume\x129\n" +
 	"\vnote_repost\x18\x8c\x01 \x01(\v2\x15.warden.v1.NoteRepostH\x00R\n" +
-	"noteRepostB\x04\n" +
+	"noteRepost\x123\n" +
+	"\tend_theft\x18\x96\x01 \x01(\v2\x13.warden.v1.EndTheftH\x00R\bendTheftB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2156,7 +2227,10 @@ const file_command_proto_rawDesc = "" +
 	"\tRebalance\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
-	"\x06expect\x18\x02 \x01(\x04R\x06expect\"E\n" +
+	"\x06expect\x18\x02 \x01(\x04R\x06expect\"?\n" +
+	"\bEndTheft\x12#\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"E\n" +
 	"\n" +
 	"NoteRepost\x12\x1d\n" +
 	"\n" +
@@ -2208,7 +2282,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
@@ -2228,26 +2302,27 @@ var file_command_proto_goTypes = []any{
 	(*RollBack)(nil),         // 15: warden.v1.RollBack
 	(*DecideVolumes)(nil),    // 16: warden.v1.DecideVolumes
 	(*Rebalance)(nil),        // 17: warden.v1.Rebalance
-	(*NoteRepost)(nil),       // 18: warden.v1.NoteRepost
-	(*CountNodes)(nil),       // 19: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),     // 20: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),        // 21: warden.v1.ResetTime
-	(*Result)(nil),           // 22: warden.v1.Result
-	(*SnapshotHeader)(nil),   // 23: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),     // 24: warden.v1.StoredResult
-	(*AcceptIDToken)(nil),    // 25: warden.v1.AcceptIDToken
-	(*RequestRound)(nil),     // 26: warden.v1.RequestRound
-	(*BeginRound)(nil),       // 27: warden.v1.BeginRound
-	(*EndRound)(nil),         // 28: warden.v1.EndRound
-	(*HoldVolume)(nil),       // 29: warden.v1.HoldVolume
-	(*AuditObject)(nil),      // 30: warden.v1.AuditObject
-	(*Object)(nil),           // 31: warden.v1.Object
-	(Kind)(0),                // 32: warden.v1.Kind
-	(*TaskStatus)(nil),       // 33: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 34: warden.v1.NodeDescription
-	(UpdateState)(0),         // 35: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 36: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 37: warden.v1.AuditAge
+	(*EndTheft)(nil),         // 18: warden.v1.EndTheft
+	(*NoteRepost)(nil),       // 19: warden.v1.NoteRepost
+	(*CountNodes)(nil),       // 20: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 21: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 22: warden.v1.ResetTime
+	(*Result)(nil),           // 23: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 24: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 25: warden.v1.StoredResult
+	(*AcceptIDToken)(nil),    // 26: warden.v1.AcceptIDToken
+	(*RequestRound)(nil),     // 27: warden.v1.RequestRound
+	(*BeginRound)(nil),       // 28: warden.v1.BeginRound
+	(*EndRound)(nil),         // 29: warden.v1.EndRound
+	(*HoldVolume)(nil),       // 30: warden.v1.HoldVolume
+	(*AuditObject)(nil),      // 31: warden.v1.AuditObject
+	(*Object)(nil),           // 32: warden.v1.Object
+	(Kind)(0),                // 33: warden.v1.Kind
+	(*TaskStatus)(nil),       // 34: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 35: warden.v1.NodeDescription
+	(UpdateState)(0),         // 36: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 37: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 38: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2259,38 +2334,40 @@ var file_command_proto_depIdxs = []int32{
 	13, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
 	14, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
 	15, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	19, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	20, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
 	17, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	20, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	21, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	21, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	22, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
 	6,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
 	7,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
 	3,  // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
-	25, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
+	26, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
 	16, // 20: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
-	26, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
-	27, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
-	28, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
-	29, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
-	18, // 25: warden.v1.Operation.note_repost:type_name -> warden.v1.NoteRepost
-	30, // 26: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 27: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	31, // 28: warden.v1.Put.object:type_name -> warden.v1.Object
-	32, // 29: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	33, // 30: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	34, // 31: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	35, // 32: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	36, // 33: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	37, // 34: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	22, // 35: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	27, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
+	28, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
+	29, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
+	30, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
+	19, // 25: warden.v1.Operation.note_repost:type_name -> warden.v1.NoteRepost
+	18, // 26: warden.v1.Operation.end_theft:type_name -> warden.v1.EndTheft
+	31, // 27: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 28: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	32, // 29: warden.v1.Put.object:type_name -> warden.v1.Object
+	33, // 30: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	34, // 31: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	35, // 32: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	36, // 33: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	33, // 34: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
+	37, // 35: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	38, // 36: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	23, // 37: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2328,6 +2405,7 @@ func file_command_proto_init() {
 		(*Operation_EndRound)(nil),
 		(*Operation_HoldVolume)(nil),
 		(*Operation_NoteRepost)(nil),
+		(*Operation_EndTheft)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2335,7 +2413,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4860,7 +4860,11 @@ type RotateSecretRequest struct {
 	Job *RoundOptions `protobuf:"bytes,6,opt,name=job,proto3" json:"job,omitempty"`
 	// The client knows that jobs can make secrets. Only such a client may replace a secret that a
 	// maker writes or reads, because a random value there would lock a job or its clients out.
-	KnowsMakers   bool `protobuf:"varint,7,opt,name=knows_makers,json=knowsMakers,proto3" json:"knows_makers,omitempty"`
+	KnowsMakers bool `protobuf:"varint,7,opt,name=knows_makers,json=knowsMakers,proto3" json:"knows_makers,omitempty"`
+	// If set, the request has only the reference, and the call stores no value. The caller states
+	// that the stolen values have stopped working. The reference names a secret for KIND_SECRET, and
+	// a compromised node for KIND_TOMBSTONE. Requires apply version 14.
+	Revoked       Kind `protobuf:"varint,20,opt,name=revoked,proto3,enum=warden.v1.Kind" json:"revoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4944,6 +4948,13 @@ func (x *RotateSecretRequest) GetKnowsMakers() bool {
 	return false
 }
 
+func (x *RotateSecretRequest) GetRevoked() Kind {
+	if x != nil {
+		return x.Revoked
+	}
+	return Kind_KIND_UNSPECIFIED
+}
+
 type RotateSecretReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -4960,7 +4971,9 @@ type RotateSecretReply struct {
 	// The name of the job that makes the secret, or whose seed it is.
 	Job string `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`
 	// True if the secret was rotated on a schedule, and the supplied value has ended that schedule.
-	Unscheduled   bool `protobuf:"varint,8,opt,name=unscheduled,proto3" json:"unscheduled,omitempty"`
+	Unscheduled bool `protobuf:"varint,8,opt,name=unscheduled,proto3" json:"unscheduled,omitempty"`
+	// What the rotation has left to do.
+	Warnings      []string `protobuf:"bytes,20,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5056,6 +5069,13 @@ func (x *RotateSecretReply) GetUnscheduled() bool {
 		return x.Unscheduled
 	}
 	return false
+}
+
+func (x *RotateSecretReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // UpdateSecretRequest states what a secret or config should be. The reply tells whether the value
@@ -5543,6 +5563,8 @@ type StatusReply struct {
 	DataPathPort uint32 `protobuf:"varint,40,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
 	// How long the audit log keeps a record, or 0 if the cluster has no audit log yet.
 	AuditRetentionNs int64 `protobuf:"varint,85,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
+	// What a thief can still use, each with the step that ends it. notes has these lines too.
+	Stolen []string `protobuf:"bytes,150,rep,name=stolen,proto3" json:"stolen,omitempty"`
 	// The earliest expiry of a task's SVID that a node has reported, or 0.
 	IdentityExpiresNs int64 `protobuf:"varint,140,opt,name=identity_expires_ns,json=identityExpiresNs,proto3" json:"identity_expires_ns,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -5773,6 +5795,13 @@ func (x *StatusReply) GetAuditRetentionNs() int64 {
 		return x.AuditRetentionNs
 	}
 	return 0
+}
+
+func (x *StatusReply) GetStolen() []string {
+	if x != nil {
+		return x.Stolen
+	}
+	return nil
 }
 
 func (x *StatusReply) GetIdentityExpiresNs() int64 {
@@ -8293,7 +8322,7 @@ const file_control_proto_rawDesc = "" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x1b\n" +
 	"\tall_zones\x18\x05 \x01(\bR\ballZones\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"\xb4\x02\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\xdf\x02\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x123\n" +
@@ -8301,8 +8330,9 @@ const file_control_proto_rawDesc = "" +
 	"\x0fguarded_version\x18\x04 \x01(\x04R\x0eguardedVersion\x12+\n" +
 	"\x0frotate_every_ns\x18\x05 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01\x12)\n" +
 	"\x03job\x18\x06 \x01(\v2\x17.warden.v1.RoundOptionsR\x03job\x12!\n" +
-	"\fknows_makers\x18\a \x01(\bR\vknowsMakersB\x12\n" +
-	"\x10_rotate_every_ns\"\x90\x02\n" +
+	"\fknows_makers\x18\a \x01(\bR\vknowsMakers\x12)\n" +
+	"\arevoked\x18\x14 \x01(\x0e2\x0f.warden.v1.KindR\arevokedB\x12\n" +
+	"\x10_rotate_every_ns\"\xac\x02\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -8312,7 +8342,8 @@ const file_control_proto_rawDesc = "" +
 	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\x12&\n" +
 	"\x0epruned_further\x18\xdc\x01 \x01(\rR\rprunedFurther\x12\x10\n" +
 	"\x03job\x18\a \x01(\tR\x03job\x12 \n" +
-	"\vunscheduled\x18\b \x01(\bR\vunscheduled\"\xde\x02\n" +
+	"\vunscheduled\x18\b \x01(\bR\vunscheduled\x12\x1a\n" +
+	"\bwarnings\x18\x14 \x03(\tR\bwarnings\"\xde\x02\n" +
 	"\x13UpdateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12B\n" +
@@ -8351,7 +8382,7 @@ const file_control_proto_rawDesc = "" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\x04R\x04slot\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xa2\b\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xbb\b\n" +
 	"\vStatusReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -8383,7 +8414,8 @@ const file_control_proto_rawDesc = "" +
 	"\x16services_network_unset\x18\x18 \x01(\rR\x14servicesNetworkUnset\x12#\n" +
 	"\raddress_pools\x18\x19 \x03(\tR\faddressPools\x12$\n" +
 	"\x0edata_path_port\x18( \x01(\rR\fdataPathPort\x12,\n" +
-	"\x12audit_retention_ns\x18U \x01(\x03R\x10auditRetentionNs\x12/\n" +
+	"\x12audit_retention_ns\x18U \x01(\x03R\x10auditRetentionNs\x12\x17\n" +
+	"\x06stolen\x18\x96\x01 \x03(\tR\x06stolen\x12/\n" +
 	"\x13identity_expires_ns\x18\x8c\x01 \x01(\x03R\x11identityExpiresNs\"\xfa\x01\n" +
 	"\x05Facts\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x18\n" +
@@ -8968,205 +9000,206 @@ var file_control_proto_depIdxs = []int32{
 	117, // 71: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
 	117, // 72: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
 	118, // 73: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	91,  // 74: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 75: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	92,  // 76: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 77: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 78: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 79: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	73,  // 80: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 81: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 82: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 83: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 84: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 85: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 86: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 87: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 88: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 89: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 90: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 91: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 92: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 93: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 94: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 95: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 96: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	80,  // 97: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	93,  // 98: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	94,  // 99: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	94,  // 100: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	84,  // 101: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	83,  // 102: warden.v1.Event.records:type_name -> warden.v1.EventRecords
-	119, // 103: warden.v1.EventRecords.service:type_name -> warden.v1.Service
-	120, // 104: warden.v1.EventRecords.task:type_name -> warden.v1.Task
-	95,  // 105: warden.v1.EventRecords.before:type_name -> warden.v1.Object
-	4,   // 106: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 107: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 108: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 109: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 110: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 111: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 112: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 113: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 114: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 115: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	121, // 116: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 117: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 118: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 119: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 120: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	122, // 121: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 122: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 123: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 124: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 125: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 126: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 127: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 128: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 129: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 130: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 131: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 132: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 133: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 134: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 135: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 136: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 137: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 138: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 139: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 140: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 141: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 142: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 143: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 144: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 145: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 146: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 147: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 148: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 149: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 150: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	123, // 151: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	124, // 152: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	123, // 153: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	64,  // 154: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	85,  // 155: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 156: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	125, // 157: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	126, // 158: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	126, // 159: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	126, // 160: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
-	126, // 161: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
-	127, // 162: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 163: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 164: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	128, // 165: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	129, // 166: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 167: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	130, // 168: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	131, // 169: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	132, // 170: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	133, // 171: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	134, // 172: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 173: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	135, // 174: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	136, // 175: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	137, // 176: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 177: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	138, // 178: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 179: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	139, // 180: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	140, // 181: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	141, // 182: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	142, // 183: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	143, // 184: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	144, // 185: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	145, // 186: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 187: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 188: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 189: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 191: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 192: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 193: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 194: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 195: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 196: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	146, // 197: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 198: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 199: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 200: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 201: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 202: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 203: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 204: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 205: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 207: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 208: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 209: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 210: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 211: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 212: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 213: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 214: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 215: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 216: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 217: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 218: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	147, // 219: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 220: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 221: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 222: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 223: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 224: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 225: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 226: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 227: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 228: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 229: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 230: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 231: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	148, // 232: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	148, // 233: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	148, // 234: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 235: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	86,  // 236: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	149, // 237: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	150, // 238: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	151, // 239: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	151, // 240: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	151, // 241: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
-	151, // 242: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
-	152, // 243: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 244: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 245: warden.v1.Control.Events:output_type -> warden.v1.Event
-	153, // 246: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 247: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 248: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	154, // 249: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	155, // 250: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 251: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	156, // 252: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 253: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 254: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	157, // 255: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	158, // 256: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	159, // 257: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 258: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 259: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 260: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	160, // 261: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	161, // 262: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 263: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	162, // 264: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	163, // 265: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	164, // 266: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	165, // 267: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	187, // [187:268] is the sub-list for method output_type
-	106, // [106:187] is the sub-list for method input_type
-	106, // [106:106] is the sub-list for extension type_name
-	106, // [106:106] is the sub-list for extension extendee
-	0,   // [0:106] is the sub-list for field type_name
+	94,  // 74: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
+	91,  // 75: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 76: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	92,  // 77: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 78: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 79: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 80: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	73,  // 81: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 82: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 83: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 84: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 85: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 86: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 87: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 88: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 89: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 90: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 91: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 92: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 93: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 94: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 95: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 96: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 97: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	80,  // 98: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	93,  // 99: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	94,  // 100: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	94,  // 101: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	84,  // 102: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	83,  // 103: warden.v1.Event.records:type_name -> warden.v1.EventRecords
+	119, // 104: warden.v1.EventRecords.service:type_name -> warden.v1.Service
+	120, // 105: warden.v1.EventRecords.task:type_name -> warden.v1.Task
+	95,  // 106: warden.v1.EventRecords.before:type_name -> warden.v1.Object
+	4,   // 107: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 108: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 109: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 110: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 111: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 112: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 113: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 114: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 115: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 116: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	121, // 117: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 118: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 119: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 120: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 121: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	122, // 122: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 123: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 124: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 125: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 126: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 127: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 128: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 129: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 130: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 131: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 132: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 133: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 134: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 135: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 136: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 137: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 138: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 139: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 140: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 141: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 142: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 143: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 144: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 145: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 146: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 147: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 148: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 149: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 150: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 151: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	123, // 152: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	124, // 153: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	123, // 154: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	64,  // 155: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	85,  // 156: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 157: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	125, // 158: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	126, // 159: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	126, // 160: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	126, // 161: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
+	126, // 162: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
+	127, // 163: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 164: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 165: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	128, // 166: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	129, // 167: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 168: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	130, // 169: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	131, // 170: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	132, // 171: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	133, // 172: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	134, // 173: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 174: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	135, // 175: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	136, // 176: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	137, // 177: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 178: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	138, // 179: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 180: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	139, // 181: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	140, // 182: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	141, // 183: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	142, // 184: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	143, // 185: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	144, // 186: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	145, // 187: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 188: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 189: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 190: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 191: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 192: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 193: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 194: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 195: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 196: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 197: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	146, // 198: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 199: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 200: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 201: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 202: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 203: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 204: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 205: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 207: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 208: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 210: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 211: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 212: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 213: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 214: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 215: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 216: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 217: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 218: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 219: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	147, // 220: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 221: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 222: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 223: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 224: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 225: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 226: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 227: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 228: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 229: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 230: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 231: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 232: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	148, // 233: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	148, // 234: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	148, // 235: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 236: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	86,  // 237: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	149, // 238: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	150, // 239: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	151, // 240: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	151, // 241: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	151, // 242: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
+	151, // 243: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
+	152, // 244: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 245: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 246: warden.v1.Control.Events:output_type -> warden.v1.Event
+	153, // 247: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 248: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 249: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	154, // 250: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	155, // 251: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 252: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	156, // 253: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 254: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 255: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	157, // 256: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	158, // 257: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	159, // 258: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 259: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 260: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 261: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	160, // 262: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	161, // 263: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 264: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	162, // 265: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	163, // 266: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	164, // 267: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	165, // 268: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	188, // [188:269] is the sub-list for method output_type
+	107, // [107:188] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }

@@ -3923,7 +3923,10 @@ type Tombstone struct {
 	// cluster's.
 	LeftBehind bool `protobuf:"varint,20,opt,name=left_behind,json=leftBehind,proto3" json:"left_behind,omitempty"`
 	// A copy of Node.had_identity. Set by the store.
-	HadIdentity   bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
+	HadIdentity bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
+	// Set by the store if the node is compromised.
+	// Requires apply version 14.
+	Theft         *HostTheft `protobuf:"bytes,11,opt,name=theft,proto3" json:"theft,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4047,6 +4050,13 @@ func (x *Tombstone) GetHadIdentity() bool {
 		return x.HadIdentity
 	}
 	return false
+}
+
+func (x *Tombstone) GetTheft() *HostTheft {
+	if x != nil {
+		return x.Theft
+	}
+	return nil
 }
 
 type Zone struct {
@@ -8307,7 +8317,13 @@ type SecretVersion struct {
 	// If the value of a secret has certificates in PEM, when the first one expires. 0 for a version
 	// that was stored before apply version 13.
 	// Requires apply version 13.
-	NotAfterNs    int64 `protobuf:"varint,11,opt,name=not_after_ns,json=notAfterNs,proto3" json:"not_after_ns,omitempty"`
+	NotAfterNs int64 `protobuf:"varint,11,opt,name=not_after_ns,json=notAfterNs,proto3" json:"not_after_ns,omitempty"`
+	// True if an operator supplied the value of a secret. Set by the store.
+	// Requires apply version 14.
+	Supplied bool `protobuf:"varint,12,opt,name=supplied,proto3" json:"supplied,omitempty"`
+	// The serial and the expiry of the first certificate, if the value of a secret has one in PEM.
+	// Requires apply version 14.
+	Leaf          *IssuedCertificate `protobuf:"bytes,13,opt,name=leaf,proto3" json:"leaf,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8419,6 +8435,20 @@ func (x *SecretVersion) GetNotAfterNs() int64 {
 	return 0
 }
 
+func (x *SecretVersion) GetSupplied() bool {
+	if x != nil {
+		return x.Supplied
+	}
+	return false
+}
+
+func (x *SecretVersion) GetLeaf() *IssuedCertificate {
+	if x != nil {
+		return x.Leaf
+	}
+	return nil
+}
+
 // Exposure records that a version of a secret was assigned to a node. Only the store creates
 // exposures. The ID is "<node id>/<secret id>@<version>".
 type Exposure struct {
@@ -8437,7 +8467,10 @@ type Exposure struct {
 	// to one of those versions.
 	Older uint64 `protobuf:"varint,10,opt,name=older,proto3" json:"older,omitempty"`
 	// If the secret is a registry login, the name of the registry.
-	Registry      string `protobuf:"bytes,11,opt,name=registry,proto3" json:"registry,omitempty"`
+	Registry string `protobuf:"bytes,11,opt,name=registry,proto3" json:"registry,omitempty"`
+	// Set while a thief may still use the value. The exposure then outlives its secret version.
+	// Requires apply version 14.
+	Theft         *Theft `protobuf:"bytes,12,opt,name=theft,proto3" json:"theft,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8549,6 +8582,149 @@ func (x *Exposure) GetRegistry() string {
 	return ""
 }
 
+func (x *Exposure) GetTheft() *Theft {
+	if x != nil {
+		return x.Theft
+	}
+	return nil
+}
+
+// Theft describes a secret version that a compromised node had.
+type Theft struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the node, and the time of its removal.
+	Hostname  string `protobuf:"bytes,1,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	RemovedNs int64  `protobuf:"varint,2,opt,name=removed_ns,json=removedNs,proto3" json:"removed_ns,omitempty"`
+	// True unless the value is known to come from the leader or from a job.
+	Supplied bool `protobuf:"varint,3,opt,name=supplied,proto3" json:"supplied,omitempty"`
+	// A copy of SecretVersion.leaf.
+	Leaf          *IssuedCertificate `protobuf:"bytes,4,opt,name=leaf,proto3" json:"leaf,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Theft) Reset() {
+	*x = Theft{}
+	mi := &file_objects_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Theft) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Theft) ProtoMessage() {}
+
+func (x *Theft) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Theft.ProtoReflect.Descriptor instead.
+func (*Theft) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *Theft) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *Theft) GetRemovedNs() int64 {
+	if x != nil {
+		return x.RemovedNs
+	}
+	return 0
+}
+
+func (x *Theft) GetSupplied() bool {
+	if x != nil {
+		return x.Supplied
+	}
+	return false
+}
+
+func (x *Theft) GetLeaf() *IssuedCertificate {
+	if x != nil {
+		return x.Leaf
+	}
+	return nil
+}
+
+// HostTheft describes what a compromised host had besides secrets.
+type HostTheft struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The root certificate in DER, if the host was a manager and the state held the root key.
+	RootCert []byte `protobuf:"bytes,1,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
+	// The ID of the unlock key, if the host was a manager.
+	UnlockKeyId string `protobuf:"bytes,2,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	// True once an admin has said that the credentials which the cluster does not know are revoked.
+	Revoked       bool `protobuf:"varint,3,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostTheft) Reset() {
+	*x = HostTheft{}
+	mi := &file_objects_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostTheft) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostTheft) ProtoMessage() {}
+
+func (x *HostTheft) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostTheft.ProtoReflect.Descriptor instead.
+func (*HostTheft) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *HostTheft) GetRootCert() []byte {
+	if x != nil {
+		return x.RootCert
+	}
+	return nil
+}
+
+func (x *HostTheft) GetUnlockKeyId() string {
+	if x != nil {
+		return x.UnlockKeyId
+	}
+	return ""
+}
+
+func (x *HostTheft) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
+	}
+	return false
+}
+
 // LostVolume says that a slot of a service cannot return to the data of one of its volumes.
 type LostVolume struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8572,7 +8748,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8584,7 +8760,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8597,7 +8773,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -8675,7 +8851,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8687,7 +8863,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8700,7 +8876,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{60}
+	return file_objects_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -8769,7 +8945,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8781,7 +8957,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8794,7 +8970,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{61}
+	return file_objects_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Volume) GetId() string {
@@ -8931,7 +9107,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8943,7 +9119,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8956,7 +9132,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{62}
+	return file_objects_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -9489,7 +9665,7 @@ const file_objects_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
 	"\n" +
-	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xb1\x03\n" +
+	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xdd\x03\n" +
 	"\tTombstone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -9510,7 +9686,8 @@ const file_objects_proto_rawDesc = "" +
 	" \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
 	"leftBehind\x12\"\n" +
-	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\x94\x04\n" +
+	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\x12*\n" +
+	"\x05theft\x18\v \x01(\v2\x14.warden.v1.HostTheftR\x05theft\"\x94\x04\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9946,7 +10123,7 @@ const file_objects_proto_rawDesc = "" +
 	"\balphabet\x18\x02 \x01(\tR\balphabet\"?\n" +
 	"\rRegistryLogin\x12\x1a\n" +
 	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x12\n" +
-	"\x04user\x18\x02 \x01(\tR\x04user\"\xd6\x02\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\"\xa4\x03\n" +
 	"\rSecretVersion\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -9964,7 +10141,9 @@ const file_objects_proto_rawDesc = "" +
 	"\x04data\x18\n" +
 	" \x01(\fR\x04data\x12 \n" +
 	"\fnot_after_ns\x18\v \x01(\x03R\n" +
-	"notAfterNs\"\xba\x02\n" +
+	"notAfterNs\x12\x1a\n" +
+	"\bsupplied\x18\f \x01(\bR\bsupplied\x120\n" +
+	"\x04leaf\x18\r \x01(\v2\x1c.warden.v1.IssuedCertificateR\x04leaf\"\xe2\x02\n" +
 	"\bExposure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x17\n" +
@@ -9978,7 +10157,18 @@ const file_objects_proto_rawDesc = "" +
 	"\rfirst_task_id\x18\t \x01(\tR\vfirstTaskId\x12\x14\n" +
 	"\x05older\x18\n" +
 	" \x01(\x04R\x05older\x12\x1a\n" +
-	"\bregistry\x18\v \x01(\tR\bregistry\"\xf8\x01\n" +
+	"\bregistry\x18\v \x01(\tR\bregistry\x12&\n" +
+	"\x05theft\x18\f \x01(\v2\x10.warden.v1.TheftR\x05theft\"\x90\x01\n" +
+	"\x05Theft\x12\x1a\n" +
+	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x1d\n" +
+	"\n" +
+	"removed_ns\x18\x02 \x01(\x03R\tremovedNs\x12\x1a\n" +
+	"\bsupplied\x18\x03 \x01(\bR\bsupplied\x120\n" +
+	"\x04leaf\x18\x04 \x01(\v2\x1c.warden.v1.IssuedCertificateR\x04leaf\"f\n" +
+	"\tHostTheft\x12\x1b\n" +
+	"\troot_cert\x18\x01 \x01(\fR\brootCert\x12\"\n" +
+	"\runlock_key_id\x18\x02 \x01(\tR\vunlockKeyId\x12\x18\n" +
+	"\arevoked\x18\x03 \x01(\bR\arevoked\"\xf8\x01\n" +
 	"\n" +
 	"LostVolume\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\x04R\x04slot\x12\x12\n" +
@@ -10196,7 +10386,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -10281,45 +10471,47 @@ var file_objects_proto_goTypes = []any{
 	(*RegistryLogin)(nil),     // 80: warden.v1.RegistryLogin
 	(*SecretVersion)(nil),     // 81: warden.v1.SecretVersion
 	(*Exposure)(nil),          // 82: warden.v1.Exposure
-	(*LostVolume)(nil),        // 83: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 84: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 85: warden.v1.Volume
-	(*Object)(nil),            // 86: warden.v1.Object
-	nil,                       // 87: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 88: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 89: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 90: warden.v1.Node.LabelsEntry
-	nil,                       // 91: warden.v1.Zone.QuotasEntry
-	nil,                       // 92: warden.v1.Network.LabelsEntry
-	nil,                       // 93: warden.v1.Network.OptionsEntry
-	nil,                       // 94: warden.v1.Resources.GenericEntry
-	nil,                       // 95: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 96: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 97: warden.v1.Mount.LabelsEntry
-	nil,                       // 98: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 99: warden.v1.Container.SysctlsEntry
-	nil,                       // 100: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 101: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 102: warden.v1.Secret.LabelsEntry
-	nil,                       // 103: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 104: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 105: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 106: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 107: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 108: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 109: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 110: warden.v1.LogTrouble
-	(*Owned)(nil),             // 111: warden.v1.Owned
-	(*ProtectedService)(nil),  // 112: warden.v1.ProtectedService
-	(*LogForward)(nil),        // 113: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 114: warden.v1.TaskIdentity
-	(*Making)(nil),            // 115: warden.v1.Making
-	(*Schedule)(nil),          // 116: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 117: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 118: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 119: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 120: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 121: warden.v1.VolumeSlot
+	(*Theft)(nil),             // 83: warden.v1.Theft
+	(*HostTheft)(nil),         // 84: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 85: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 86: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 87: warden.v1.Volume
+	(*Object)(nil),            // 88: warden.v1.Object
+	nil,                       // 89: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 90: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 91: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 92: warden.v1.Node.LabelsEntry
+	nil,                       // 93: warden.v1.Zone.QuotasEntry
+	nil,                       // 94: warden.v1.Network.LabelsEntry
+	nil,                       // 95: warden.v1.Network.OptionsEntry
+	nil,                       // 96: warden.v1.Resources.GenericEntry
+	nil,                       // 97: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 98: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 99: warden.v1.Mount.LabelsEntry
+	nil,                       // 100: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 101: warden.v1.Container.SysctlsEntry
+	nil,                       // 102: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 103: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 104: warden.v1.Secret.LabelsEntry
+	nil,                       // 105: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 106: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 107: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 108: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 109: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 110: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 111: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 112: warden.v1.LogTrouble
+	(*Owned)(nil),             // 113: warden.v1.Owned
+	(*ProtectedService)(nil),  // 114: warden.v1.ProtectedService
+	(*LogForward)(nil),        // 115: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 116: warden.v1.TaskIdentity
+	(*Making)(nil),            // 117: warden.v1.Making
+	(*Schedule)(nil),          // 118: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 119: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 120: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 121: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 122: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 123: warden.v1.VolumeSlot
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -10331,26 +10523,26 @@ var file_objects_proto_depIdxs = []int32{
 	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	104, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	105, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	106, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	107, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	108, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	87,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	106, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	107, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	108, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	109, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	110, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	89,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
 	24,  // 15: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	29,  // 16: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	30,  // 17: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	106, // 18: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	109, // 19: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	108, // 18: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	111, // 19: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
 	4,   // 20: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	88,  // 21: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	90,  // 21: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
 	40,  // 22: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
 	36,  // 23: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	89,  // 24: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	91,  // 24: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
 	47,  // 25: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
 	35,  // 26: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	110, // 27: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	84,  // 28: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	112, // 27: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	86,  // 28: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
 	38,  // 29: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
 	37,  // 30: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
 	49,  // 31: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
@@ -10360,7 +10552,7 @@ var file_objects_proto_depIdxs = []int32{
 	1,   // 35: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 36: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 37: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	90,  // 38: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	92,  // 38: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
 	34,  // 39: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 40: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
 	39,  // 41: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
@@ -10368,123 +10560,127 @@ var file_objects_proto_depIdxs = []int32{
 	24,  // 43: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
 	1,   // 44: warden.v1.Tombstone.role:type_name -> warden.v1.Role
 	42,  // 45: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	24,  // 46: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	49,  // 47: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	48,  // 48: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	45,  // 49: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	91,  // 50: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	111, // 51: warden.v1.Zone.owned:type_name -> warden.v1.Owned
-	24,  // 52: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	10,  // 53: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	112, // 54: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
-	6,   // 55: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	24,  // 56: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	92,  // 57: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	93,  // 58: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	24,  // 59: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	24,  // 60: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 61: warden.v1.Token.role:type_name -> warden.v1.Role
-	7,   // 62: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	94,  // 63: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	95,  // 64: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	53,  // 65: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	54,  // 66: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	8,   // 67: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	63,  // 68: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	60,  // 69: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	53,  // 70: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	59,  // 71: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	58,  // 72: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	57,  // 73: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	56,  // 74: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	113, // 75: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	96,  // 76: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	114, // 77: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	115, // 78: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	9,   // 79: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	97,  // 80: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	98,  // 81: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	10,  // 82: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	99,  // 83: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	61,  // 84: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	62,  // 85: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 86: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 87: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 88: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	64,  // 89: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 90: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 91: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 92: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 93: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	100, // 94: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	55,  // 95: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	66,  // 96: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	65,  // 97: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 98: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	66,  // 99: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 100: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	69,  // 101: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	101, // 102: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	68,  // 103: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	116, // 104: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	18,  // 105: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 106: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	67,  // 107: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	72,  // 108: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	73,  // 109: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	71,  // 110: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	65,  // 111: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	117, // 112: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	83,  // 113: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	118, // 114: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	119, // 115: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	20,  // 116: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 117: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 118: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 119: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 120: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 121: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 122: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 123: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 124: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 125: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 126: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 127: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 128: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 129: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 130: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	102, // 131: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 132: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 133: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 134: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 135: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 136: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 137: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	103, // 138: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	120, // 139: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	121, // 140: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	25,  // 141: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 142: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 143: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 144: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 145: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 146: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 147: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 148: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 149: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 150: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 151: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 152: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 153: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 154: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 155: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 156: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 157: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	158, // [158:158] is the sub-list for method output_type
-	158, // [158:158] is the sub-list for method input_type
-	158, // [158:158] is the sub-list for extension type_name
-	158, // [158:158] is the sub-list for extension extendee
-	0,   // [0:158] is the sub-list for field type_name
+	84,  // 46: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	24,  // 47: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	49,  // 48: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	48,  // 49: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	45,  // 50: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	93,  // 51: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	113, // 52: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	24,  // 53: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	10,  // 54: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	114, // 55: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	6,   // 56: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	24,  // 57: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	94,  // 58: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	95,  // 59: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	24,  // 60: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	24,  // 61: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 62: warden.v1.Token.role:type_name -> warden.v1.Role
+	7,   // 63: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	96,  // 64: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	97,  // 65: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	53,  // 66: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	54,  // 67: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	8,   // 68: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	63,  // 69: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	60,  // 70: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	53,  // 71: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	59,  // 72: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	58,  // 73: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	57,  // 74: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	56,  // 75: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	115, // 76: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	98,  // 77: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	116, // 78: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	117, // 79: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	9,   // 80: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	99,  // 81: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	100, // 82: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	10,  // 83: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	101, // 84: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	61,  // 85: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	62,  // 86: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 87: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 88: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 89: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	64,  // 90: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 91: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 92: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 93: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 94: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	102, // 95: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	55,  // 96: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	66,  // 97: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	65,  // 98: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 99: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	66,  // 100: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 101: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	69,  // 102: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	103, // 103: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	68,  // 104: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	118, // 105: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 106: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 107: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	67,  // 108: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	72,  // 109: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	73,  // 110: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	71,  // 111: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	65,  // 112: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	119, // 113: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	85,  // 114: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	120, // 115: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	121, // 116: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	20,  // 117: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 118: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 119: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 120: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 121: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 122: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 123: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 124: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 125: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 126: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 127: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 128: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 129: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 130: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 131: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	104, // 132: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 133: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 134: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 135: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	42,  // 136: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	24,  // 137: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	83,  // 138: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	42,  // 139: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	23,  // 140: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 141: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	105, // 142: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	122, // 143: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	123, // 144: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	25,  // 145: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 146: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 147: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 148: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 149: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 150: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 151: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 152: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 153: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 154: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 155: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 156: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 157: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 158: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	87,  // 159: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 160: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 161: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	162, // [162:162] is the sub-list for method output_type
+	162, // [162:162] is the sub-list for method input_type
+	162, // [162:162] is the sub-list for extension type_name
+	162, // [162:162] is the sub-list for extension extendee
+	0,   // [0:162] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -10502,7 +10698,7 @@ func file_objects_proto_init() {
 	file_log_forward_proto_init()
 	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
-	file_objects_proto_msgTypes[62].OneofWrappers = []any{
+	file_objects_proto_msgTypes[64].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -10527,7 +10723,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   80,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

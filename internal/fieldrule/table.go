@@ -608,6 +608,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Uninspected}
 	case "warden.v1.Tombstone.maintainer":
 		return Rule{Since: 13}
+	case "warden.v1.Tombstone.theft":
+		return Rule{Since: 14}
 	case "warden.v1.Zone.task_policy":
 		return Rule{Since: 4}
 	case "warden.v1.Zone.offline_limit_ns":
@@ -1162,6 +1164,12 @@ func ruleOf(field string) Rule {
 		return Rule{words: Sensitive | Unaudited}
 	case "warden.v1.SecretVersion.not_after_ns":
 		return Rule{words: Private | Unaudited, Since: 13}
+	case "warden.v1.SecretVersion.supplied":
+		return Rule{words: Private | Unaudited | Uninspected, Since: 14}
+	case "warden.v1.SecretVersion.leaf":
+		return Rule{words: Private | Unaudited | Uninspected, Since: 14}
+	case "warden.v1.Exposure.theft":
+		return Rule{Since: 14}
 	case "warden.v1.Volume.id":
 		return Rule{words: Unaudited}
 	case "warden.v1.Volume.meta":
