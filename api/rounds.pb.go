@@ -32,7 +32,7 @@ const (
 	RoundCause_ROUND_CAUSE_SCHEDULE RoundCause = 0
 	// An operator has asked for the round.
 	RoundCause_ROUND_CAUSE_REQUEST RoundCause = 1
-	// The cluster was restored from a backup, so its values may be outdated.
+	// The cluster or a volume was restored from a backup, so its values may be outdated.
 	RoundCause_ROUND_CAUSE_RESTORE RoundCause = 2
 	// A compromised node had a value. Tasks on silent nodes do not delay the round.
 	RoundCause_ROUND_CAUSE_EVICTION RoundCause = 3
@@ -263,9 +263,13 @@ type Rounds struct {
 	EvictedNs int64 `protobuf:"varint,15,opt,name=evicted_ns,json=evictedNs,proto3" json:"evicted_ns,omitempty"`
 	// True if no round has succeeded since a restore. While it is true, rounds do not wait for tasks
 	// that have an older value, because such tasks may be unable to log in until a round succeeds.
-	Restored      bool `protobuf:"varint,16,opt,name=restored,proto3" json:"restored,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Restored bool `protobuf:"varint,16,opt,name=restored,proto3" json:"restored,omitempty"`
+	// True from the restore of a volume that may hold the job's passwords until the next request for
+	// a round. That request then counts as one after a restore.
+	// Requires apply version 14.
+	VolumeRestored bool `protobuf:"varint,25,opt,name=volume_restored,json=volumeRestored,proto3" json:"volume_restored,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Rounds) Reset() {
@@ -406,6 +410,13 @@ func (x *Rounds) GetEvictedNs() int64 {
 func (x *Rounds) GetRestored() bool {
 	if x != nil {
 		return x.Restored
+	}
+	return false
+}
+
+func (x *Rounds) GetVolumeRestored() bool {
+	if x != nil {
+		return x.VolumeRestored
 	}
 	return false
 }
@@ -940,7 +951,7 @@ const file_rounds_proto_rawDesc = "" +
 	"\bSchedule\x12\x19\n" +
 	"\bevery_ns\x18\x01 \x01(\x03R\aeveryNs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
-	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\"\xea\x03\n" +
+	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\"\x93\x04\n" +
 	"\x06Rounds\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\x04R\x04open\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12!\n" +
@@ -961,7 +972,8 @@ const file_rounds_proto_rawDesc = "" +
 	"\basked_ns\x18\x0e \x01(\x03R\aaskedNs\x12\x1d\n" +
 	"\n" +
 	"evicted_ns\x18\x0f \x01(\x03R\tevictedNs\x12\x1a\n" +
-	"\brestored\x18\x10 \x01(\bR\brestored\"u\n" +
+	"\brestored\x18\x10 \x01(\bR\brestored\x12'\n" +
+	"\x0fvolume_restored\x18\x19 \x01(\bR\x0evolumeRestored\"u\n" +
 	"\fRequestRound\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12+\n" +

@@ -284,7 +284,9 @@ type HoldVolume struct {
 	// With FINISH, for a move: the node that had the data. Its volume must have the same hold.
 	FromNodeId string `protobuf:"bytes,5,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
 	// With FINISH, for a restore: the slot that gets a volume without an owner. May be absent.
-	Owner         *VolumeSlot `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner *VolumeSlot `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`
+	// With FINISH, for a restore: see VolumeTransferRequest.archived_ns. Requires apply version 14.
+	ArchivedNs    int64 `protobuf:"varint,7,opt,name=archived_ns,json=archivedNs,proto3" json:"archived_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,6 +361,13 @@ func (x *HoldVolume) GetOwner() *VolumeSlot {
 		return x.Owner
 	}
 	return nil
+}
+
+func (x *HoldVolume) GetArchivedNs() int64 {
+	if x != nil {
+		return x.ArchivedNs
+	}
+	return 0
 }
 
 // VolumeLine lets guarded nodes copy a volume. A charter has one line for each pair of volume and
@@ -586,7 +595,7 @@ const file_volume_records_proto_rawDesc = "" +
 	"\n" +
 	"VolumeSlot\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12\x12\n" +
-	"\x04slot\x18\x02 \x01(\x04R\x04slot\"\xaf\x02\n" +
+	"\x04slot\x18\x02 \x01(\x04R\x04slot\"\xd0\x02\n" +
 	"\n" +
 	"HoldVolume\x12.\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1a.warden.v1.HoldVolume.StepR\x04step\x12\x17\n" +
@@ -595,7 +604,9 @@ const file_volume_records_proto_rawDesc = "" +
 	"\x04hold\x18\x04 \x01(\v2\x15.warden.v1.VolumeHoldR\x04hold\x12 \n" +
 	"\ffrom_node_id\x18\x05 \x01(\tR\n" +
 	"fromNodeId\x12+\n" +
-	"\x05owner\x18\x06 \x01(\v2\x15.warden.v1.VolumeSlotR\x05owner\"J\n" +
+	"\x05owner\x18\x06 \x01(\v2\x15.warden.v1.VolumeSlotR\x05owner\x12\x1f\n" +
+	"\varchived_ns\x18\a \x01(\x03R\n" +
+	"archivedNs\"J\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04TAKE\x10\x01\x12\t\n" +

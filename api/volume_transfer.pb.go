@@ -41,7 +41,9 @@ type VolumeTransferRequest struct {
 	// For a move: the reference to the node that gets the volumes.
 	To string `protobuf:"bytes,6,opt,name=to,proto3" json:"to,omitempty"`
 	// In a guarded zone: 32 random bytes for the nodes' statements.
-	Nonce         []byte `protobuf:"bytes,7,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Nonce []byte `protobuf:"bytes,7,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// For a restore: when the archive was made, or 0 if that is unknown.
+	ArchivedNs    int64 `protobuf:"varint,8,opt,name=archived_ns,json=archivedNs,proto3" json:"archived_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,6 +125,13 @@ func (x *VolumeTransferRequest) GetNonce() []byte {
 		return x.Nonce
 	}
 	return nil
+}
+
+func (x *VolumeTransferRequest) GetArchivedNs() int64 {
+	if x != nil {
+		return x.ArchivedNs
+	}
+	return 0
 }
 
 // RestoreVolumeInput is a message of the operator. The first has start. After the node's READY, the
@@ -394,8 +403,10 @@ type TransferOutput struct {
 	// In a move: the bytes that have been copied since the last message.
 	Copied uint64 `protobuf:"varint,4,opt,name=copied,proto3" json:"copied,omitempty"`
 	// The name of a volume whose move is committed, with the last receipt of that move.
-	Moved         string `protobuf:"bytes,5,opt,name=moved,proto3" json:"moved,omitempty"`
-	Warning       string `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"`
+	Moved   string `protobuf:"bytes,5,opt,name=moved,proto3" json:"moved,omitempty"`
+	Warning string `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"`
+	// A sentence about a further step that the manager takes.
+	Note          string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -472,11 +483,18 @@ func (x *TransferOutput) GetWarning() string {
 	return ""
 }
 
+func (x *TransferOutput) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
+}
+
 var File_volume_transfer_proto protoreflect.FileDescriptor
 
 const file_volume_transfer_proto_rawDesc = "" +
 	"\n" +
-	"\x15volume_transfer.proto\x12\twarden.v1\x1a\rcommand.proto\x1a\vguard.proto\x1a\x14volume_records.proto\"\xbb\x01\n" +
+	"\x15volume_transfer.proto\x12\twarden.v1\x1a\rcommand.proto\x1a\vguard.proto\x1a\x14volume_records.proto\"\xdc\x01\n" +
 	"\x15VolumeTransferRequest\x12\x1e\n" +
 	"\n" +
 	"references\x18\x01 \x03(\tR\n" +
@@ -488,7 +506,9 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\x04live\x18\x04 \x01(\bR\x04live\x12\x14\n" +
 	"\x05owner\x18\x05 \x01(\tR\x05owner\x12\x0e\n" +
 	"\x02to\x18\x06 \x01(\tR\x02to\x12\x14\n" +
-	"\x05nonce\x18\a \x01(\fR\x05nonce\"|\n" +
+	"\x05nonce\x18\a \x01(\fR\x05nonce\x12\x1f\n" +
+	"\varchived_ns\x18\b \x01(\x03R\n" +
+	"archivedNs\"|\n" +
 	"\x12RestoreVolumeInput\x126\n" +
 	"\x05start\x18\x01 \x01(\v2 .warden.v1.VolumeTransferRequestR\x05start\x12.\n" +
 	"\x05input\x18\x02 \x01(\v2\x18.warden.v1.TransferInputR\x05input\"\xb1\x01\n" +
@@ -512,14 +532,15 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\x06caller\x18\t \x01(\v2\x10.warden.v1.ActorR\x06caller\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x01\n" +
 	"\x0eTransferOutput\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x122\n" +
 	"\areceipt\x18\x02 \x01(\v2\x18.warden.v1.VolumeReceiptR\areceipt\x128\n" +
 	"\tstatement\x18\x03 \x01(\v2\x1a.warden.v1.SignedStatementR\tstatement\x12\x16\n" +
 	"\x06copied\x18\x04 \x01(\x04R\x06copied\x12\x14\n" +
 	"\x05moved\x18\x05 \x01(\tR\x05moved\x12\x18\n" +
-	"\awarning\x18\x06 \x01(\tR\awarningB\fZ\n" +
+	"\awarning\x18\x06 \x01(\tR\awarning\x12\x12\n" +
+	"\x04note\x18\a \x01(\tR\x04noteB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (

@@ -1246,6 +1246,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected}
 	case "warden.v1.Rounds.restored":
 		return Rule{words: Private | Uninspected}
+	case "warden.v1.Rounds.volume_restored":
+		return Rule{words: Private | Uninspected, Since: 14}
 	case "warden.v1.CollectRequest.task_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.TransferInput.start":
