@@ -23,6 +23,65 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// EmailProof says when a mail address that the provider has not called verified matches a binding.
+// An address that the provider calls unverified never matches.
+type EmailProof int32
+
+const (
+	// In a record, the same as OPTIONAL. In a request, an existing issuer keeps its setting, and a
+	// new issuer gets USERINFO if the managers can ask its userinfo endpoint.
+	EmailProof_EMAIL_PROOF_UNSPECIFIED EmailProof = 0
+	// The address matches.
+	EmailProof_EMAIL_PROOF_OPTIONAL EmailProof = 1
+	// The address matches only after the provider's userinfo endpoint has answered the manager.
+	EmailProof_EMAIL_PROOF_USERINFO EmailProof = 2
+	// The address does not match.
+	EmailProof_EMAIL_PROOF_REQUIRED EmailProof = 3
+)
+
+// Enum value maps for EmailProof.
+var (
+	EmailProof_name = map[int32]string{
+		0: "EMAIL_PROOF_UNSPECIFIED",
+		1: "EMAIL_PROOF_OPTIONAL",
+		2: "EMAIL_PROOF_USERINFO",
+		3: "EMAIL_PROOF_REQUIRED",
+	}
+	EmailProof_value = map[string]int32{
+		"EMAIL_PROOF_UNSPECIFIED": 0,
+		"EMAIL_PROOF_OPTIONAL":    1,
+		"EMAIL_PROOF_USERINFO":    2,
+		"EMAIL_PROOF_REQUIRED":    3,
+	}
+)
+
+func (x EmailProof) Enum() *EmailProof {
+	p := new(EmailProof)
+	*p = x
+	return p
+}
+
+func (x EmailProof) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (EmailProof) Descriptor() protoreflect.EnumDescriptor {
+	return file_oidc_proto_enumTypes[0].Descriptor()
+}
+
+func (EmailProof) Type() protoreflect.EnumType {
+	return &file_oidc_proto_enumTypes[0]
+}
+
+func (x EmailProof) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use EmailProof.Descriptor instead.
+func (EmailProof) EnumDescriptor() ([]byte, []int) {
+	return file_oidc_proto_rawDescGZIP(), []int{0}
+}
+
 // OIDCIssuer is an identity provider whose ID tokens the cluster verifies. Anybody who reaches a
 // manager's port and knows the name can read the record, except for keys.
 type OIDCIssuer struct {
@@ -41,7 +100,9 @@ type OIDCIssuer struct {
 	// A JSON Web Key Set. If it is not empty, the managers never contact the issuer.
 	Keys []byte `protobuf:"bytes,7,opt,name=keys,proto3" json:"keys,omitempty"`
 	// The lifetime of a login's key, or 0 for the defaults.
-	KeyTtlNs      int64 `protobuf:"varint,8,opt,name=key_ttl_ns,json=keyTtlNs,proto3" json:"key_ttl_ns,omitempty"`
+	KeyTtlNs int64 `protobuf:"varint,8,opt,name=key_ttl_ns,json=keyTtlNs,proto3" json:"key_ttl_ns,omitempty"`
+	// Requires apply version 14.
+	EmailProof    EmailProof `protobuf:"varint,9,opt,name=email_proof,json=emailProof,proto3,enum=warden.v1.EmailProof" json:"email_proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -130,6 +191,13 @@ func (x *OIDCIssuer) GetKeyTtlNs() int64 {
 		return x.KeyTtlNs
 	}
 	return 0
+}
+
+func (x *OIDCIssuer) GetEmailProof() EmailProof {
+	if x != nil {
+		return x.EmailProof
+	}
+	return EmailProof_EMAIL_PROOF_UNSPECIFIED
 }
 
 // OIDCLogin says who has got an operator's key with an ID token.
@@ -278,8 +346,12 @@ type AcceptIDToken struct {
 	IssuerUrl string `protobuf:"bytes,2,opt,name=issuer_url,json=issuerUrl,proto3" json:"issuer_url,omitempty"`
 	// See SpentIDToken.expires_ns.
 	TokenExpiresNs int64 `protobuf:"varint,3,opt,name=token_expires_ns,json=tokenExpiresNs,proto3" json:"token_expires_ns,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The run and the commit that a CI job's token names, or empty. Only the audit log keeps them,
+	// from apply version 14 on.
+	Run           string `protobuf:"bytes,4,opt,name=run,proto3" json:"run,omitempty"`
+	Commit        string `protobuf:"bytes,5,opt,name=commit,proto3" json:"commit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcceptIDToken) Reset() {
@@ -333,6 +405,20 @@ func (x *AcceptIDToken) GetTokenExpiresNs() int64 {
 	return 0
 }
 
+func (x *AcceptIDToken) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
+func (x *AcceptIDToken) GetCommit() string {
+	if x != nil {
+		return x.Commit
+	}
+	return ""
+}
+
 // OIDCRequest is the part of a JoinRequest that logs in with an ID token. A request without a token
 // asks for the issuer's record.
 type OIDCRequest struct {
@@ -342,7 +428,10 @@ type OIDCRequest struct {
 	// The name of the operator. It may be empty if the token matches only one operator.
 	Operator string `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
 	// This field is secret.
-	IdToken       string `protobuf:"bytes,3,opt,name=id_token,json=idToken,proto3" json:"id_token,omitempty"`
+	IdToken string `protobuf:"bytes,3,opt,name=id_token,json=idToken,proto3" json:"id_token,omitempty"`
+	// The token with which the manager can ask the provider's userinfo endpoint, or empty. This field
+	// is secret.
+	AccessToken   string `protobuf:"bytes,4,opt,name=access_token,json=accessToken,proto3" json:"access_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,6 +487,13 @@ func (x *OIDCRequest) GetIdToken() string {
 	return ""
 }
 
+func (x *OIDCRequest) GetAccessToken() string {
+	if x != nil {
+		return x.AccessToken
+	}
+	return ""
+}
+
 // AddIssuerRequest adds an issuer, or replaces the settings of the issuer with that name and URL.
 type AddIssuerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -448,7 +544,7 @@ var File_oidc_proto protoreflect.FileDescriptor
 const file_oidc_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"oidc.proto\x12\twarden.v1\"\xe1\x01\n" +
+	"oidc.proto\x12\twarden.v1\"\x99\x02\n" +
 	"\n" +
 	"OIDCIssuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
@@ -459,7 +555,9 @@ const file_oidc_proto_rawDesc = "" +
 	"\fredirect_url\x18\x06 \x01(\tR\vredirectUrl\x12\x12\n" +
 	"\x04keys\x18\a \x01(\fR\x04keys\x12\x1c\n" +
 	"\n" +
-	"key_ttl_ns\x18\b \x01(\x03R\bkeyTtlNs\"\x8c\x01\n" +
+	"key_ttl_ns\x18\b \x01(\x03R\bkeyTtlNs\x126\n" +
+	"\vemail_proof\x18\t \x01(\x0e2\x15.warden.v1.EmailProofR\n" +
+	"emailProof\"\x8c\x01\n" +
 	"\tOIDCLogin\x12\x18\n" +
 	"\abinding\x18\x01 \x01(\tR\abinding\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
@@ -470,18 +568,27 @@ const file_oidc_proto_rawDesc = "" +
 	"\fSpentIDToken\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x1d\n" +
 	"\n" +
-	"expires_ns\x18\x02 \x01(\x03R\texpiresNs\"\x84\x01\n" +
+	"expires_ns\x18\x02 \x01(\x03R\texpiresNs\"\xae\x01\n" +
 	"\rAcceptIDToken\x12*\n" +
 	"\x05login\x18\x01 \x01(\v2\x14.warden.v1.OIDCLoginR\x05login\x12\x1d\n" +
 	"\n" +
 	"issuer_url\x18\x02 \x01(\tR\tissuerUrl\x12(\n" +
-	"\x10token_expires_ns\x18\x03 \x01(\x03R\x0etokenExpiresNs\"\\\n" +
+	"\x10token_expires_ns\x18\x03 \x01(\x03R\x0etokenExpiresNs\x12\x10\n" +
+	"\x03run\x18\x04 \x01(\tR\x03run\x12\x16\n" +
+	"\x06commit\x18\x05 \x01(\tR\x06commit\"\x7f\n" +
 	"\vOIDCRequest\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x19\n" +
-	"\bid_token\x18\x03 \x01(\tR\aidToken\"A\n" +
+	"\bid_token\x18\x03 \x01(\tR\aidToken\x12!\n" +
+	"\faccess_token\x18\x04 \x01(\tR\vaccessToken\"A\n" +
 	"\x10AddIssuerRequest\x12-\n" +
-	"\x06issuer\x18\x01 \x01(\v2\x15.warden.v1.OIDCIssuerR\x06issuerB\fZ\n" +
+	"\x06issuer\x18\x01 \x01(\v2\x15.warden.v1.OIDCIssuerR\x06issuer*w\n" +
+	"\n" +
+	"EmailProof\x12\x1b\n" +
+	"\x17EMAIL_PROOF_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14EMAIL_PROOF_OPTIONAL\x10\x01\x12\x18\n" +
+	"\x14EMAIL_PROOF_USERINFO\x10\x02\x12\x18\n" +
+	"\x14EMAIL_PROOF_REQUIRED\x10\x03B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -496,23 +603,26 @@ func file_oidc_proto_rawDescGZIP() []byte {
 	return file_oidc_proto_rawDescData
 }
 
+var file_oidc_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_oidc_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_oidc_proto_goTypes = []any{
-	(*OIDCIssuer)(nil),       // 0: warden.v1.OIDCIssuer
-	(*OIDCLogin)(nil),        // 1: warden.v1.OIDCLogin
-	(*SpentIDToken)(nil),     // 2: warden.v1.SpentIDToken
-	(*AcceptIDToken)(nil),    // 3: warden.v1.AcceptIDToken
-	(*OIDCRequest)(nil),      // 4: warden.v1.OIDCRequest
-	(*AddIssuerRequest)(nil), // 5: warden.v1.AddIssuerRequest
+	(EmailProof)(0),          // 0: warden.v1.EmailProof
+	(*OIDCIssuer)(nil),       // 1: warden.v1.OIDCIssuer
+	(*OIDCLogin)(nil),        // 2: warden.v1.OIDCLogin
+	(*SpentIDToken)(nil),     // 3: warden.v1.SpentIDToken
+	(*AcceptIDToken)(nil),    // 4: warden.v1.AcceptIDToken
+	(*OIDCRequest)(nil),      // 5: warden.v1.OIDCRequest
+	(*AddIssuerRequest)(nil), // 6: warden.v1.AddIssuerRequest
 }
 var file_oidc_proto_depIdxs = []int32{
-	1, // 0: warden.v1.AcceptIDToken.login:type_name -> warden.v1.OIDCLogin
-	0, // 1: warden.v1.AddIssuerRequest.issuer:type_name -> warden.v1.OIDCIssuer
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	0, // 0: warden.v1.OIDCIssuer.email_proof:type_name -> warden.v1.EmailProof
+	2, // 1: warden.v1.AcceptIDToken.login:type_name -> warden.v1.OIDCLogin
+	1, // 2: warden.v1.AddIssuerRequest.issuer:type_name -> warden.v1.OIDCIssuer
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_oidc_proto_init() }
@@ -525,13 +635,14 @@ func file_oidc_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_oidc_proto_rawDesc), len(file_oidc_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_oidc_proto_goTypes,
 		DependencyIndexes: file_oidc_proto_depIdxs,
+		EnumInfos:         file_oidc_proto_enumTypes,
 		MessageInfos:      file_oidc_proto_msgTypes,
 	}.Build()
 	File_oidc_proto = out.File
