@@ -108,6 +108,7 @@ var may = map[string]string{
 	"internal/outlast":     ". api policy",
 	"internal/idtoken":     ". api internal/oidcrule",
 	"internal/charterwarn": "api guard internal/namelist",
+	"internal/makerlogin":  "",
 	"guard/ledger":         ". api guard internal/durable",
 	"guard":                ". api taskspec internal/sensitive internal/textfile",
 	"internal/records":     "api",

@@ -1,0 +1,21 @@
+// Package makerlogin tells operators how to change a maker's own login. That is a secret which the
+// job uses but does not make, such as the password of a database's admin.
+package makerlogin
+
+import "fmt"
+
+// Hint returns the steps that change the login. made names one of the secrets that the job makes.
+// If the login was stolen, the steps also replace the made values, which the thief could have set.
+func Hint(login, made string, stolen bool) string {
+	hint := fmt.Sprintf("if the server sets this password at each start, as the recipes with a start.sh do, "+
+		"run `wardenctl secret rotate --generate %[1]s`; otherwise change it in the server first, "+
+		"and run `wardenctl secret rotate %[1]s FILE`", login)
+	if stolen {
+		hint += fmt.Sprintf(". Then run `wardenctl secret rotate --job --compromised %s`, "+
+			"and if that succeeds, `wardenctl secret revoked %s`", made, login)
+	}
+	return hint + ". See " + Manual
+}
+
+// Manual names the section of the manual that has the details.
+const Manual = "docs/run/renewal.md#changing-a-makers-own-login"
