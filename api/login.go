@@ -8,9 +8,13 @@ import (
 )
 
 // LoginOfZone returns the login that the zone's nodes use, among the logins for one registry: the
-// login that names the zone, or else the one without zones, or else nil.
+// login that names the zone, or else the one without zones, or else nil. A login that awaits its
+// first value from a job does not count.
 func LoginOfZone(logins []*Secret, zone string) (found *Secret) {
 	for _, s := range logins {
+		if s.AwaitsLogin() {
+			continue
+		}
 		if slices.Contains(s.GetZones(), zone) {
 			return s
 		}
@@ -19,6 +23,12 @@ func LoginOfZone(logins []*Secret, zone string) (found *Secret) {
 		}
 	}
 	return found
+}
+
+// AwaitsLogin reports whether the secret is a registry login whose job has yet to make the first
+// user and password.
+func (s *Secret) AwaitsLogin() bool {
+	return s.GetLogin() != nil && s.GetLogin().GetUser() == "" && s.GetCurrentVersion() == 0
 }
 
 // RenewCommand returns the command that gives a registry login a new password. It names the zones,

@@ -7273,9 +7273,18 @@ type UpdateStatus struct {
 	// True if the update is a rebalance. The spec is unchanged, and existing tasks move to the nodes
 	// that the scheduler prefers.
 	// Requires apply version 4.
-	Rebalances    bool `protobuf:"varint,7,opt,name=rebalances,proto3" json:"rebalances,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rebalances bool `protobuf:"varint,7,opt,name=rebalances,proto3" json:"rebalances,omitempty"`
+	// True if the spec has worked, and the update only brings values from a round or from a rotation
+	// on a period. Service.previous is then still the release before this spec.
+	// Requires apply version 14.
+	Renews bool `protobuf:"varint,8,opt,name=renews,proto3" json:"renews,omitempty"`
+	// Set while an update brings such values. If the update fails, the tasks return to these versions
+	// of secrets and configs. They belong to the service's spec if renews is true, and otherwise to
+	// the previous spec.
+	// Requires apply version 14.
+	VersionsBefore []uint64 `protobuf:"varint,9,rep,packed,name=versions_before,json=versionsBefore,proto3" json:"versions_before,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UpdateStatus) Reset() {
@@ -7355,6 +7364,20 @@ func (x *UpdateStatus) GetRebalances() bool {
 		return x.Rebalances
 	}
 	return false
+}
+
+func (x *UpdateStatus) GetRenews() bool {
+	if x != nil {
+		return x.Renews
+	}
+	return false
+}
+
+func (x *UpdateStatus) GetVersionsBefore() []uint64 {
+	if x != nil {
+		return x.VersionsBefore
+	}
+	return nil
 }
 
 // PreviousSpec is an earlier spec of a service. secret_versions holds the version that each
@@ -8314,7 +8337,7 @@ type SecretVersion struct {
 	Config bool `protobuf:"varint,9,opt,name=config,proto3" json:"config,omitempty"`
 	// The value of a config.
 	Data []byte `protobuf:"bytes,10,opt,name=data,proto3" json:"data,omitempty"`
-	// If the value of a secret has certificates in PEM, when the first one expires. 0 for a version
+	// If the value of a secret has certificates in PEM, when their chain expires. 0 for a version
 	// that was stored before apply version 13.
 	// Requires apply version 13.
 	NotAfterNs int64 `protobuf:"varint,11,opt,name=not_after_ns,json=notAfterNs,proto3" json:"not_after_ns,omitempty"`
@@ -10027,7 +10050,7 @@ const file_objects_proto_rawDesc = "" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xde\x01\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x9f\x02\n" +
 	"\fUpdateStatus\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.warden.v1.UpdateStateR\x05state\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -10038,7 +10061,9 @@ const file_objects_proto_rawDesc = "" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x12\x1e\n" +
 	"\n" +
 	"rebalances\x18\a \x01(\bR\n" +
-	"rebalances\"\x86\x01\n" +
+	"rebalances\x12\x16\n" +
+	"\x06renews\x18\b \x01(\bR\x06renews\x12'\n" +
+	"\x0fversions_before\x18\t \x03(\x04R\x0eversionsBefore\"\x86\x01\n" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +

@@ -49,7 +49,9 @@ func (s *ServiceSpec) CheckRounds() error {
 		if slices.Contains(names[:i], name) {
 			return invalid("give the seed a name of its own", "the job names secret %s twice", name)
 		}
-		if err := taskspec.CheckTarget(m.File(name)); err != nil {
+		// The file of a registry login has the registry's name, which may include a port.
+		host, _ := taskspec.RegistryHost(m.File(name))
+		if err := taskspec.CheckTarget(m.File(name)); err != nil && host != m.File(name) {
 			return err
 		}
 		if slices.ContainsFunc(names[:i], func(other string) bool { return m.File(other) == m.File(name) }) {

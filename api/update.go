@@ -153,7 +153,7 @@ func (s *Service) Policy() *UpdatePolicy {
 	return s.GetSpec().GetUpdate()
 }
 
-// BeforeUpdate returns the spec that worked before the service's last update, with the current
+// BeforeUpdate returns the spec that a rollback restores (see RollbackTarget), with the current
 // number of replicas. If a secret or config has been rotated since then, its reference is pinned to
 // the old version, unless the reference is updated in place.
 //
@@ -161,7 +161,7 @@ func (s *Service) Policy() *UpdatePolicy {
 // version. The error is CodeNotFound if no earlier spec is known, or if that spec needs a secret or
 // config that was removed.
 func (s *Service) BeforeUpdate(has func(secretID string, version uint64) bool, current func(secretID string) uint64) (*ServiceSpec, error) {
-	p := s.GetPrevious()
+	p := s.RollbackTarget()
 	if p == nil {
 		return nil, warden.Errorf(warden.CodeNotFound, "", "the service has no earlier version that is known to have worked")
 	}
@@ -190,7 +190,7 @@ func (s *Service) BeforeUpdate(has func(secretID string, version uint64) bool, c
 // record.
 func (s *Service) PausedWithWayBack() bool {
 	status := s.GetUpdateStatus()
-	return status.GetState().Paused() && !status.GetRebalances() && s.GetPrevious() != nil && s.GetSpec().GetRun() == nil
+	return status.GetState().Paused() && !status.GetRebalances() && s.RollbackTarget() != nil && s.GetSpec().GetRun() == nil
 }
 
 // PauseHint says how to find the cause of a paused update, and how to end the pause. s must be the

@@ -1024,6 +1024,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Sensitive}
 	case "warden.v1.UpdateStatus.rebalances":
 		return Rule{words: Public, Since: 4}
+	case "warden.v1.UpdateStatus.renews":
+		return Rule{words: Private | Uninspected, Since: 14}
+	case "warden.v1.UpdateStatus.versions_before":
+		return Rule{words: Private | Uninspected, Since: 14}
 	case "warden.v1.TaskStatus.state":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.TaskStatus.message":

@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 // This file has the rules for jobs with rounds, and for the secrets that such jobs make. They apply
@@ -41,6 +42,13 @@ func ruleRounds(x *tx, old, next *api.Service) error {
 	}
 	if err := spec.CheckRounds(); err != nil {
 		return err
+	}
+	for _, name := range spec.GetTask().GetMakes().Names() {
+		file := spec.GetTask().GetMakes().File(name)
+		isLogin := x.version() >= warden.MadeLoginsVersion && x.secretNamed(name).GetLogin().GetRegistry() == file
+		if err := taskspec.CheckTarget(file); err != nil && !isLogin {
+			return err
+		}
 	}
 	for _, name := range spec.GetTask().GetMakes().Names() {
 		if other := makerOf(x.txn, name); other != nil && other.GetId() != next.GetId() {
