@@ -25,8 +25,8 @@ func (r *restorer) repeatThefts() error {
 	return r.applyAll(ops)
 }
 
-// repeatExposures records the secret versions that the backup's nodes got after the backup, so
-// that the removal of such a node lists them.
+// repeatExposures records the secret versions that nodes got after the backup, so
+// that the status and the removal of such a node list them.
 func (r *restorer) repeatExposures() error {
 	v := r.seed.View()
 	var ops []*api.Operation
@@ -44,9 +44,11 @@ func (r *restorer) repeatExposures() error {
 		// The restore may have brought a version back, and with it the need for a removed exposure.
 		// A lost version counts, too, because operators tend to enter its value again.
 		present, hasVersion := v.Node(e.NodeId) != nil, v.SecretVersion(e.SecretId, e.Version) != nil
-		// The state remembers for good which registries' passwords a compromised node had.
-		stolenLogin := e.Registry != "" && v.Tombstone(e.NodeId).GetCompromised()
-		if (present || stolenLogin) && !f.removed || hasVersion && (present || v.Tombstone(e.NodeId) != nil) {
+		// A thief's values count even if the node joined after the backup, and so has no tombstone.
+		if v.Tombstone(e.NodeId).GetCompromised() || r.Later.of(api.Kind_KIND_TOMBSTONE, e.NodeId).value("compromised") != "" {
+			e.Theft = &api.Theft{Hostname: f.value("hostname")}
+		}
+		if (present || e.Theft != nil) && (!f.removed || hasVersion) || hasVersion && v.Tombstone(e.NodeId) != nil {
 			ops = append(ops, store.Put(e, 0))
 		}
 	}

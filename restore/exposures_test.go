@@ -37,7 +37,8 @@ func TestTheExportSaysWhichSecretsNodesGot(t *testing.T) {
 		"a node had a secret of the backup":          had("present", old),
 		"a node had a secret that is lost":           had("present", lost),
 		"a removed node had a secret of the backup":  had("stolen", old),
-		"no other exposure is repeated":              len(v.Exposures()) == 3,
+		"no other exposure is repeated":              len(v.Exposures()) == 4,
+		"the thief can still use both secrets":       len(v.Stolen()) == 2 && had("stolen", lost),
 		"a theft that was noticed later still shows": v.Tombstone(retired.Id).GetCompromised(),
 	})
 }
@@ -108,4 +109,20 @@ func TestATombstoneKnowsOfAPromotionAfterTheBackup(t *testing.T) {
 		}
 	}
 	wantLines(t, report.Warnings, "manager stolen was removed as compromised", "manager retired was removed as compromised")
+}
+
+func TestTheRestoreRemembersAThiefWhoJoinedAfterTheBackup(t *testing.T) {
+	c := newCluster(t)
+	service := storetest.Service("web", warden.DefaultZone, storetest.Reference(c.secret("db")))
+	c.do(store.Put(service, 0))
+	file := c.backUp()
+
+	late := c.join("late", api.Role_ROLE_WORKER)
+	c.do(store.Put(storetest.Placed(storetest.Task(service, 1), late.Id), 0))
+	c.evict(late)
+
+	v, _ := prepare(t, input(file, c.export(1)))
+	if got := v.Stolen(); len(got) != 1 || got[0].SecretName != "db" || got[0].Theft.Hostname != "late" {
+		t.Errorf("Stolen() = %v, want db, stolen from late", got)
+	}
 }

@@ -205,6 +205,10 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 		if x.version() >= warden.RoundsVersion {
 			return Key{api.Kind_KIND_SERVICE, roundService(o)}, x.roundAction(o)
 		}
+	case *api.Operation_EndTheft:
+		if kind := of.EndTheft.GetKind(); x.version() >= warden.StolenValuesVersion && canBeStolen(kind) {
+			return Key{kind, of.EndTheft.GetId()}, "confirm revocation"
+		}
 	case *api.Operation_WithdrawJoin:
 		return Key{api.Kind_KIND_NODE, of.WithdrawJoin.GetNodeId()}, "withdraw join"
 	case *api.Operation_AcceptInvitation:
@@ -269,7 +273,7 @@ func actionOn(kind api.Kind, old, next Record, asked string) string {
 	case kind == api.Kind_KIND_EXPOSURE && old == nil:
 		return "expose secret"
 	case kind == api.Kind_KIND_EXPOSURE && next != nil:
-		return "" // Another task on the node got the same version.
+		return asked // A further task with the same version gets no record.
 	case asked == reports || asked == advances:
 		// Another operation of the command may have started an update as a side effect.
 		was, is := as[*api.Service](old).GetUpdateStatus(), as[*api.Service](next).GetUpdateStatus()

@@ -17,14 +17,14 @@ import (
 // and safe for concurrent use. A change is aborted by dropping its version.
 type db struct {
 	trees [treesMax]*btree.BTreeG[entry]
-	own   uint64 // one bit for each tree that this version may change in place
+	own   [treesMax]bool // the trees that this version may change in place
 
 	use       quota.Ledger // what the records in the trees cost their zones
 	unmetered bool         // use is not kept; only BenchmarkQuotas sets this, for its comparison
 }
 
-// treesMax limits the indexes of all tables together. It is the number of bits in db.own.
-const treesMax = 64
+// treesMax limits the indexes of all tables together.
+const treesMax = 68
 
 // degree gives the nodes of a tree 9 to 19 entries. Each change copies a path of nodes, so larger
 // nodes make writes slower. With this degree, append grows a split node to exactly its full size.
@@ -90,16 +90,16 @@ func (d *db) edit() *db { return &db{trees: d.trees, use: d.use, unmetered: d.un
 
 // commit ends the changes of d, and returns d.
 func (d *db) commit() *db {
-	d.own = 0
+	clear(d.own[:])
 	return d
 }
 
 // writable returns the tree of the index, for changes that no other version sees.
 func (d *db) writable(i *index) *btree.BTreeG[entry] {
-	if bit := uint64(1) << i.tree; d.own&bit == 0 {
+	if !d.own[i.tree] {
 		// Clone writes to its receiver, which other goroutines may be cloning too.
 		shared := *d.trees[i.tree]
-		d.trees[i.tree], d.own = shared.Clone(), d.own|bit
+		d.trees[i.tree], d.own[i.tree] = shared.Clone(), true
 	}
 	return d.trees[i.tree]
 }
@@ -181,9 +181,9 @@ func (d *db) scan(q query) iter.Seq[any] {
 		}
 		tree := d.trees[q.index.tree]
 		// Give the tree up for the time of the loop, so that a change in the loop goes to a copy.
-		if bit := uint64(1) << q.index.tree; d.own&bit != 0 {
-			d.own &^= bit
-			defer func() { d.own |= bit }()
+		if own := &d.own[q.index.tree]; *own {
+			*own = false
+			defer func() { *own = true }()
 		}
 		visit := func(e entry) bool { return yield(e.row.record) }
 		if q.to == "" {

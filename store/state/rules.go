@@ -27,7 +27,11 @@ func rulePut(x *tx, kind api.Kind, old, next Record) error {
 	case *api.Node:
 		return ruleNode(x, as[*api.Node](old), n)
 	case *api.Tombstone:
-		return ruleTombstone(x, as[*api.Tombstone](old), n)
+		err := ruleTombstone(x, as[*api.Tombstone](old), n)
+		if err == nil {
+			ruleTheft(x, as[*api.Tombstone](old), n)
+		}
+		return err
 	case *api.Zone:
 		return ruleZone(x, as[*api.Zone](old), n)
 	case *api.Token:
@@ -50,7 +54,7 @@ func rulePut(x *tx, kind api.Kind, old, next Record) error {
 		return ruleCharterItem(x, as[*api.CharterItem](old), n)
 	case *api.Exposure:
 		if old == nil && x.restores() && x.version() >= warden.RestoredExposuresVersion {
-			return ruleRestoredExposure(n)
+			return ruleRestoredExposure(x, n)
 		}
 	}
 	return warden.Errorf(warden.CodeDenied, "", "a %s cannot be written by a command: the managers maintain these records themselves", Noun(kind))
@@ -188,6 +192,9 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 		return invalid("changing the lock needs a new lock generation")
 	case relocked && next.GetAutolock() && next.GetDekGeneration() == old.GetDekGeneration():
 		return invalid("a new unlock key needs a new DEK generation")
+	}
+	if old.GetApplyVersion() < warden.StolenValuesVersion && next.GetApplyVersion() >= warden.StolenValuesVersion {
+		x.after = append(x.after, markEarlierThefts)
 	}
 	if old.GetApplyVersion() >= warden.RootsVersion {
 		if err := check.Root(old, next); err != nil {

@@ -176,6 +176,8 @@ func (g *guard) operation(op *api.Operation) error {
 			if s := g.find(api.Kind_KIND_SERVICE, id); g.version() >= max(warden.RoundsVersion, warden.AsPostedVersion) {
 				return g.write(s, s)
 			}
+		case *api.Operation_EndTheft:
+			return g.endTheft(of.EndTheft)
 		case *api.Operation_DecideVolumes:
 			if g.version() >= warden.LostVolumesVersion {
 				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.DecideVolumes.GetServiceId())), nil)

@@ -42,8 +42,12 @@ func (x *tx) restores() bool {
 }
 
 // ruleRestoredExposure checks an exposure that a restore has read from the audit log. The restored
-// state may lack its secret.
-func ruleRestoredExposure(e *api.Exposure) error {
+// state may lack its secret and its node. For a compromised node, the restore gives the host name
+// in e.Theft, and this rule completes the mark.
+func ruleRestoredExposure(x *tx, e *api.Exposure) error {
+	if e.GetTheft() != nil && x.version() >= warden.StolenValuesVersion {
+		e.Theft = theftOf(x, e, e.Theft.GetHostname(), x.now)
+	}
 	if e.GetId() != ExposureID(e.GetNodeId(), e.GetSecretId(), e.GetVersion()) {
 		return invalid("its ID does not match its node, secret and version")
 	}

@@ -162,6 +162,7 @@ func takeValues(x *tx, s *api.Service, t *api.Task) error {
 			}
 			expose(x, t, &api.SecretReference{SecretId: secret.GetId(), SecretName: secret.GetName(), Version: secret.GetCurrentVersion()})
 		}
+		endTheftsByRounds(x, s.GetSpec().GetTask().GetMakes())
 		return nil
 	})
 	return nil

@@ -225,6 +225,9 @@ func ruleSecretVersion(x *tx, kind api.Kind, old, next *api.SecretVersion) error
 	if x.find(of, next.GetSecretId()) == nil {
 		return warden.Errorf(warden.CodeNotFound, "", "there is no %s %s", Noun(of), warden.Clip(next.GetSecretId()))
 	}
+	if x.version() >= warden.StolenValuesVersion {
+		next.Supplied = !next.GetConfig() && x.maker == nil && as[*api.Secret](x.find(of, next.GetSecretId())).GetRecipe() == nil
+	}
 	if n := len(idsOf(x.txn, kind, bySecret, next.GetSecretId())); n >= warden.SecretVersionsMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the %s has %d versions, which is the limit", Noun(of), n),
 			"remove unused versions: `wardenctl "+Noun(of)+" rm NAME@VERSION`")
@@ -347,11 +350,11 @@ func exposedExists(x *tx, e *api.Exposure) bool {
 }
 
 // forgetExposures removes each of the exposures whose node and secret version were both removed. It
-// keeps the exposure of a registry login to a compromised node, because a later login may reuse the
-// same password and nobody could tell.
+// keeps those that a thief may still use. It also keeps the exposure of a registry login to a
+// compromised node, because a later login may reuse the same password and nobody could tell.
 func forgetExposures(x *tx, exposures []*api.Exposure) {
 	for _, e := range exposures {
-		if x.find(api.Kind_KIND_NODE, e.GetNodeId()) != nil || exposedExists(x, e) ||
+		if x.find(api.Kind_KIND_NODE, e.GetNodeId()) != nil || exposedExists(x, e) || e.GetTheft() != nil ||
 			e.GetRegistry() != "" && as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())).GetCompromised() {
 			continue
 		}

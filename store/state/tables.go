@@ -39,6 +39,7 @@ const (
 	byVolume  = "volume" // tasks by the IDs of the volumes that they hold
 
 	byRounds    = "rounds"   // jobs with rounds, all under the key yes
+	byStolen    = "stolen"   // exposures with a theft, all under the key yes
 	byMade      = "made"     // makers by the names of their secrets
 	byRegistry  = "registry" // logins by the host of their registry
 	byLowerName = "lower"    // like byName, but in lower case
@@ -175,6 +176,12 @@ func newSchema() [][]*index {
 			one(bySecret, func(o any) string { return o.(*api.SecretVersion).GetSecretId() }))
 	}
 	add(api.Kind_KIND_EXPOSURE, id(),
+		one(byStolen, func(o any) string {
+			if o.(*api.Exposure).GetTheft() != nil {
+				return yes
+			}
+			return ""
+		}),
 		one(byNode, func(o any) string { return o.(*api.Exposure).GetNodeId() }),
 		one(bySecret, func(o any) string { return o.(*api.Exposure).GetSecretId() }))
 	add(api.Kind_KIND_NETWORK, id(),

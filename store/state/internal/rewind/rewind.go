@@ -63,15 +63,17 @@ func Back[R Record](old R, now int64, back func(int64) int64) R {
 // certificate is not among them: it is signed, and only a new certificate changes it.
 func PastTimes(r Record) []*int64 {
 	times := []*int64{&r.GetMeta().CreatedNs, &r.GetMeta().UpdatedNs}
-	revoked := func(certificates []*api.IssuedCertificate) {
+	revoked := func(certificates ...*api.IssuedCertificate) {
 		for _, c := range certificates {
-			times = append(times, &c.RevokedNs)
+			if c != nil {
+				times = append(times, &c.RevokedNs)
+			}
 		}
 	}
 	switch r := r.(type) {
 	case *api.Cluster:
 		times = append(times, &r.LeafTtlChangedNs, &r.DekChangedNs, &r.BrakeReleasedNs)
-		revoked(r.GetOldIssuers())
+		revoked(r.GetOldIssuers()...)
 		times = append(times, &r.SharesDroppedNs)
 		if restore := r.GetRestore(); restore != nil {
 			times = append(times, &restore.KnownNs)
@@ -86,10 +88,10 @@ func PastTimes(r Record) []*int64 {
 			times = append(times, &rotation.StartedNs, &rotation.EndedNs)
 		}
 	case *api.Node:
-		revoked(r.GetIssued())
+		revoked(r.GetIssued()...)
 	case *api.Tombstone:
 		times = append(times, &r.RemovedNs)
-		revoked(r.GetIssued())
+		revoked(r.GetIssued()...)
 	case *api.Token:
 		times = append(times, &r.RevokedNs)
 	case *api.Service:
@@ -107,8 +109,14 @@ func PastTimes(r Record) []*int64 {
 		for _, state := range r.GetStates() {
 			times = append(times, &state.TimeNs)
 		}
+	case *api.SecretVersion:
+		revoked(r.GetLeaf())
 	case *api.Exposure:
 		times = append(times, &r.FirstNs, &r.LastNs)
+		if theft := r.GetTheft(); theft != nil {
+			times = append(times, &theft.RemovedNs)
+			revoked(theft.GetLeaf())
+		}
 	case *api.Operator:
 		for _, k := range r.GetKeys() {
 			times = append(times, &k.IssuedNs)
