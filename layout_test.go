@@ -162,7 +162,7 @@ var may = map[string]string{
 	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
 		"internal/browse internal/outlast policy store" + belowControl("report needs lookup guarded"),
-	"control/internal/secrets":  handlers + " internal/quota internal/sensitive internal/specrule secrets secrets/recipe",
+	"control/internal/secrets":  handlers + " internal/makerlogin internal/namelist internal/quota internal/sensitive internal/specrule secrets secrets/recipe",
 	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth internal/specrule",
 	"control/internal/networks": handlers + " internal/egress internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
@@ -220,7 +220,7 @@ var may = map[string]string{
 		"internal/sensitive dockertls discovery tokens internal/keyio backup internal/backupcmd " +
 		"internal/pasted internal/releases internal/namelist guard cmd/warden/internal/devnet",
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
-	"cmd/wardenctl": ". internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
+	"cmd/wardenctl": ". internal/makerlogin internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/idtoken internal/oidcrule internal/specrule" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +

@@ -235,6 +235,7 @@ func (w *renewing) wantEviction() {
 		if !slices.Contains(t.Spec.Env, "WARDEN_ROUND=eviction") {
 			w.t.Fatalf("the task's environment is %q, want a round of an eviction", t.Spec.Env)
 		}
+		wantText(w.t, "the stolen values", do[*api.StatusReply](w.t, w.Server, "Status", &api.StatusRequest{}).Stolen, "secret pw, stolen")
 		w.end(t, api.TaskState_TASK_COMPLETE, "pw="+value)
 	}
 	status := do[*api.StatusReply](w.t, w.Server, "Status", &api.StatusRequest{})
@@ -252,9 +253,10 @@ func TestAnEvictionWithoutRotateChangesTheNextRound(t *testing.T) {
 		t.Errorf("the steps are %q, want one for the secrets of jobs", reply.Todo)
 	}
 	w.wantStatus("job job: a compromised node had a secret of this job")
-	w.wantStatus("add `--job --compromised`")
+	w.wantStatus("a thief can still use secret pw, stolen from b: run `wardenctl secret rotate --job --compromised pw`")
 	w.request(&api.RoundOptions{})
 	w.wantEviction()
+	wantText(t, "the stolen values", do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}).Stolen, "!secret pw")
 }
 
 func TestAJobThatTakesOverAStolenSecretRunsTwice(t *testing.T) {
@@ -275,6 +277,9 @@ func TestAJobThatTakesOverAStolenSecretRunsTwice(t *testing.T) {
 	s.Spec.Task.Makes.Secrets = []string{"other", "pw"}
 	w.must("dana", "UpdateService", &api.UpdateServiceRequest{Reference: "job", Version: s.Meta.Version, Spec: s.Spec})
 	w.wantEviction()
+	// A person supplied the stolen value, so it may belong to an account that the job does not
+	// know.
+	w.wantStatus("`wardenctl secret revoked pw`")
 }
 
 func TestAnEvictionDuringARoundDiscardsItsResult(t *testing.T) {

@@ -62,7 +62,7 @@ func TestStatusReportsStolenValuesUntilTheyAreOutOfUse(t *testing.T) {
 			w.wantStatus("after a plain removal", nothing, nothing)
 			wantText(t, "the steps", w.remove("m2", true).Todo, "`wardenctl backup recipient ls`", "outside hosts", "root CA in")
 		}
-		w.wantStatus("before the rotation", nothing, "current value a compromised node had: db.")
+		w.wantStatus("before the rotation", nothing, "a thief can still use secret db, stolen from "+stolen)
 
 		do[*api.RotateSecretReply](t, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Data: []byte("new")})
 		w.wantStatus("during the update", nothing, "old value of a secret that a compromised node had: web.")
@@ -80,10 +80,11 @@ func TestStatusReportsStolenValuesUntilTheyAreOutOfUse(t *testing.T) {
 func TestStatusReportsAStolenLogin(t *testing.T) {
 	box, login := worker("box"), storetest.Secret("login")
 	login.Login = &api.RegistryLogin{Registry: "ghcr.io"}
-	seen := &api.Exposure{Id: store.ExposureID(box.Id, login.Id, 1), NodeId: box.Id, SecretId: login.Id, Version: 1, Registry: "ghcr.io"}
+	seen := &api.Exposure{Id: store.ExposureID(box.Id, login.Id, 1), NodeId: box.Id, SecretId: login.Id, SecretName: login.Name,
+		Version: 1, Registry: "ghcr.io"}
 	w := robbed{world: newWorld(t, box, login, storetest.SecretVersion(login, 1), seen), t: t}
 	w.remove("box", true)
-	w.wantStatus("after the theft", "!ghcr.io", "the password for these registries: ghcr.io.")
+	w.wantStatus("after the theft", "!ghcr.io", "a password for registry ghcr.io, stolen from box: change it at the registry")
 }
 
 func TestARemovedNodeCanBeMarkedAsCompromised(t *testing.T) {
@@ -198,7 +199,7 @@ func TestAReusedVersionNumberIsNotStolen(t *testing.T) {
 	ref.Version = 0
 	w := newRobbed(t, gone, key, storetest.SecretVersion(key, 1), lost, storetest.Service("api", "default", ref))
 	do[*api.RotateSecretReply](t, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "key", Data: []byte("new")})
-	w.wantStatus("after the rotation", "!compromised node", "!compromised node")
+	w.wantStatus("after the rotation", "!compromised node", "!a thief")
 }
 
 func TestTheRemovalOfAZoneNamesItsTokens(t *testing.T) {

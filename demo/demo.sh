@@ -224,6 +224,10 @@ on w4 swarm join --token "$PCI" "${ADDR[m1]}"
 PASSWORD=$(head -c 18 /dev/urandom | base64 | tr -dc a-zA-Z0-9)
 printf %s "$PASSWORD" | on m1 secret rotate redis-password -
 until_ok running m1 redis 1
+
+say "Redis has restarted with the new password, and w3 had no other credentials. Confirm both to end the incident"
+on m1 secret revoked redis-password
+on m1 secret revoked --node w3
 until_ok ctl m1 status
 
 say "The audit log has Alice's refusal and the nodes that had the secret, and all managers have the same log"

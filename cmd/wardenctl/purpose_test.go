@@ -62,6 +62,7 @@ var attemptsByCommand = map[string][]attempt{
 	"secret create":  {{"hidden value", "create secret [exists] secret/hidden"}},
 	"secret inspect": {onHidden("hidden", "inspect", "secret")},
 	"secret rotate":  {onHidden("hidden value", "rotate secret", "secret")},
+	"secret revoked": {onHidden("hidden", "rotate secret", "secret")},
 	"secret rm":      {onHidden("hidden", "remove secret", "secret"), onHidden("hidden@1", "remove secret", "secret")},
 	"config create":  {{"hidden value", "create config [exists] config/hidden"}},
 	"config inspect": {onHidden("hidden@1", "inspect", "config")},

@@ -22,7 +22,7 @@ func Exposures(method string, request any) (all []Exposure) {
 		}
 	}
 	rotate := func(r *api.RotateSecretRequest) {
-		if r != nil && !sealed(r.GuardedVersion, r.Data) {
+		if r != nil && r.Revoked == 0 && !sealed(r.GuardedVersion, r.Data) {
 			all = append(all, Exposure{Reference: r.Reference})
 		}
 	}

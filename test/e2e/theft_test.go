@@ -35,3 +35,54 @@ func TestATheftThatIsNoticedLate(t *testing.T) {
 	m.Ctl("service", "update", "--detach", "--secret-rm", "db@1", "--secret-add", "db", "web")
 	awaitStatus(t, m, true, "")
 }
+
+// A person's TLS key and API key are stolen. The story follows the printed steps to the end.
+func TestAnIncidentEndsWithTheStolenValues(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t)
+	m := c.Host("m")
+	m.Ctl("swarm", "init")
+	c.Host("w1").Join(m.Token("worker"), m)
+	m.CtlIn(m.Ctl("swarm", "ca"), "secret", "create", "tls", "-")
+	m.CtlIn("value", "secret", "create", "api-key", "-")
+	m.Ctl(strings.Fields("service create --detach --network host --name web --secret tls --secret api-key host sleep 1000")...)
+	testcluster.AwaitRunning(t, m, "web", 1)
+
+	out, stderr, code := m.Try("node", "rm", "--compromised", "--rotate", "--generate", "w1")
+	if t.Log(out, stderr); code != 3 || strings.Contains(out, "tls: version 2") {
+		t.Fatalf("node rm --generate with a certificate = exit %d, want 3 and no new version", code)
+	}
+	wantWords(t, "the errors", stderr, "secret tls: it holds a key or certificate in PEM", "their random ones: api-key.")
+	wantWords(t, "the report", out, "secret tls, stolen from w1 (valid certificates: serial ",
+		"an old value of secret api-key, stolen from w1: revoke the stolen value at its issuer")
+	wantRefusal(t, m, "still the current one", "secret", "revoked", "tls")
+
+	m.Ctl("service", "rm", "web")
+	m.CtlIn("another", "secret", "rotate", "tls", "-")
+	awaitStatus(t, m, true, "`wardenctl secret revoked tls`")
+	m.Ctl("secret", "revoked", "tls", "api-key")
+	m.Ctl("secret", "revoked", "--node", "w1")
+	if status := m.Ctl("status"); strings.Contains(status, "a thief") {
+		t.Errorf("status after all steps:\n%s", status)
+	}
+	wantWords(t, "the audit log", m.Ctl("audit", "ls", "--object", "api-key"), "confirm revocation")
+}
+
+func TestTheKeysOfAStolenManagerStayListed(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t)
+	m := c.Host("m")
+	m.Ctl("swarm", "init", "--autolock")
+	c.Host("m2").Join(m.Token("manager"), m)
+	testcluster.AwaitOutput(t, m, `m2 Reachable`, "node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}")
+	const root, unlock = "the root CA key, stolen from m2", "the unlock key, if it was entered on m2"
+	wantWords(t, "the report", m.Ctl("node", "rm", "--compromised", "m2"), root, unlock)
+	m.Ctl("secret", "revoked", "--node", "m2")
+	for entry, command := range map[string]string{root: "ca", unlock: "unlock-key"} {
+		awaitStatus(t, m, true, entry)
+		m.Ctl("swarm", command, "--rotate")
+		if status, _, _ := m.Try("status"); strings.Contains(status, entry) {
+			t.Errorf("status after `swarm %s --rotate`:\n%s", command, status)
+		}
+	}
+}

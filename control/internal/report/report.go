@@ -70,5 +70,11 @@ func (r Status) Expiring(name, what string) {
 	r.Unwell = append(r.Unwell, name+": "+what)
 }
 
+// Usable reports something stolen that may still work, and the step that ends it.
+func (r Status) Usable(what, step string) {
+	r.Stolen = append(r.Stolen, what+": "+step)
+	r.Notes = append(r.Notes, "a thief can still use "+what+": "+step)
+}
+
 // ProblemsMax keeps status to one screen.
 const ProblemsMax = 20

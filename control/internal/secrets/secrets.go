@@ -124,6 +124,9 @@ func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.Secr
 	if v.ApplyVersion() >= warden.RoundsVersion && !of.Guarded {
 		sv.NotAfterNs = notAfter(data)
 	}
+	if v.ApplyVersion() >= warden.StolenValuesVersion && !of.Guarded {
+		sv.Leaf = leafOf(data)
+	}
 	sv.Ciphertext, sv.WrappedKey, err = secrets.SealVersion(ks, cluster.Id, of.Id, version, data)
 	return sv, err
 }
@@ -138,6 +141,9 @@ func RotateConfig(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
 	kind := s.Kind()
 	op := "rotating " + store.Noun(kind) + " " + r.Reference
+	if r.Revoked != 0 {
+		return confirmRevoked(ctx, s, r)
+	}
 	if r.Job != nil {
 		return requestRound(ctx, s, op, r)
 	}
@@ -170,6 +176,9 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 			err = mayReplace(v, op, now)
 		} else if r.Generate != nil {
 			err = mayGenerate(v, op, now)
+		}
+		if err == nil {
+			err = keepForm(v, op, now, r)
 		}
 		if err == nil && r.RotateEveryNs != nil {
 			err = setPeriod(v, op, next, *r.RotateEveryNs, r.Generate != nil)
@@ -206,6 +215,7 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 		reply.PrunedFurther = planned.PrunedFurther
 	}
 	reply.Job = makerOf(v, v.File(done.Id)).GetSpec().GetName()
+	reply.Warnings = leftByRotation(v, v.Secret(done.Id))
 	return reply, nil
 }
 

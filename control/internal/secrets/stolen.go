@@ -2,12 +2,13 @@ package secrets
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"warden/api"
 	"warden/control/internal/report"
+	"warden/internal/makerlogin"
 	"warden/store"
 )
 
@@ -25,6 +26,13 @@ type thefts struct {
 // theftsOf costs one pass over the tombstones, and over the exposures of the compromised ones.
 func theftsOf(v *store.View) thefts {
 	all := thefts{v: v, exposed: map[string]*api.Tombstone{}}
+	add := func(e *api.Exposure, t *api.Tombstone) {
+		// After a restore, a later value can get the number of a lost version.
+		if version := v.SecretVersion(e.SecretId, e.Version); version != nil && StoredBefore(version, t) &&
+			t.RemovedNs > all.exposed[version.Id].GetRemovedNs() {
+			all.exposed[version.Id] = t
+		}
+	}
 	for _, t := range v.Tombstones() {
 		if !t.Compromised {
 			continue
@@ -33,12 +41,12 @@ func theftsOf(v *store.View) thefts {
 			all.manager = t
 		}
 		for _, e := range v.ExposuresByNode(t.Id) {
-			// After a restore, a later value can get the number of a lost version.
-			if version := v.SecretVersion(e.SecretId, e.Version); version != nil && StoredBefore(version, t) &&
-				t.RemovedNs > all.exposed[version.Id].GetRemovedNs() {
-				all.exposed[version.Id] = t
-			}
+			add(e, t)
 		}
+	}
+	// A restored cluster has no tombstone of a node that joined after the backup.
+	for _, e := range v.Stolen() {
+		add(e, &api.Tombstone{Hostname: e.Theft.Hostname, RemovedNs: e.Theft.RemovedNs})
 	}
 	return all
 }
@@ -100,51 +108,30 @@ func (t thefts) pinned(sv *api.Service) (lines []string) {
 }
 
 // MadeAdvice completes the advice to rotate stolen secrets, if a job makes some of them.
-const MadeAdvice = ". For a secret that a job makes, add `--job --compromised`"
+const MadeAdvice = ". For a secret that a job makes, add `--job --compromised`. For a job's own login, see " + makerlogin.Manual
 
-// ReportStolen reports the stolen versions that are in use. Only a pin makes the cluster unwell,
-// because it has undone a rotation or escaped one.
-func ReportStolen(r report.Status, v *store.View) {
+// ReportStolen reports the secrets that a thief can still use, and the services that have stolen
+// versions. Only a pin makes the cluster unwell, because it has undone a rotation or escaped one.
+func ReportStolen(r report.Status, v *store.View, now time.Time) {
 	t := theftsOf(v)
+	t.reportUsable(r, now)
 	if t.none() {
 		return
 	}
-	var pins []string
-	current, logins, behind := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	var pins, behind []string
 	for _, sv := range v.Services() {
 		own := t.pinned(sv)
 		pins = append(pins, own...)
-		for _, ref := range sv.GetSpec().GetTask().GetSecrets() {
-			s := v.Secret(ref.SecretId)
-			if number := s.GetCurrentVersion(); (ref.Version == 0 || ref.Version == number) && t.thief(s, number) != nil {
-				current[s.Name] = true
-			}
-		}
 		if len(own) == 0 && t.lags(sv) {
-			behind[sv.Spec.Name] = true
-		}
-	}
-	for _, s := range v.Secrets() {
-		if s.Login != nil && t.thief(s, s.CurrentVersion) != nil {
-			logins[s.Login.Registry] = true
+			behind = append(behind, sv.Spec.Name)
 		}
 	}
 	slices.Sort(pins)
+	slices.Sort(behind)
 	pins = report.First(pins, report.ProblemsMax, "and %d more pins of stolen values, which appear once you remove the pins above")
 	r.Unwell = append(r.Unwell, pins...)
-	note := func(names map[string]bool, format string) {
-		if len(names) > 0 {
-			r.Notes = append(r.Notes, fmt.Sprintf(format, report.Some(slices.Sorted(maps.Keys(names)))))
-		}
-	}
-	how := "Replace each value with `wardenctl secret rotate`"
-	if slices.ContainsFunc(slices.Collect(maps.Keys(current)), func(name string) bool { return v.Maker(name) != nil }) {
-		how += MadeAdvice
-	}
-	note(current, "services use secrets whose current value a compromised node had: %s. "+how)
-	note(logins, "a compromised node had the password for these registries: %s. Change each there, and run `wardenctl registry login`")
-	note(behind, "tasks of these services still have an old value of a secret that a compromised node had: %s. "+
-		"`wardenctl service ps` shows whether they are being replaced")
+	r.Notes = append(r.Notes, report.Line("tasks of these services still have an old value of a secret that a compromised node had: ",
+		behind, ". `wardenctl service ps` shows whether they are being replaced")...)
 }
 
 // lags reports whether a task of the service has a stolen version that is not the current one.

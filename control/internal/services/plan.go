@@ -164,7 +164,8 @@ func (p *rehearsal) try(ctx context.Context, step *api.PlanStep) outcome {
 		reply, err = secrets.CreateSecret(ctx, s, create)
 	case rotate != nil:
 		_, err = secrets.RotateSecret(ctx, s,
-			&api.RotateSecretRequest{Reference: rotate.Reference, Data: value(rotate.Data, rotate.Generate), Generate: rotate.Generate, KnowsMakers: rotate.KnowsMakers})
+			&api.RotateSecretRequest{Reference: rotate.Reference, Data: value(rotate.Data, rotate.Generate), Generate: rotate.Generate,
+				KnowsMakers: rotate.KnowsMakers, Revoked: rotate.Revoked})
 	case step.GetCreateService() != nil:
 		reply, err = CreateService(ctx, s, step.GetCreateService())
 	case step.GetUpdateService() != nil:

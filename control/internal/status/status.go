@@ -123,7 +123,10 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	r.Notes = append(r.Notes, zones.QuotaNotes(v)...)
 	reportLogs(out, v, visible, r.Nodes)
 	r.Unwell = append(r.Unwell, zones.EgressEscapes(v)...)
-	secrets.ReportStolen(out, v)
+	secrets.ReportStolen(out, v, now)
+	if v.SeesAllZones() {
+		nodes.ReportStolen(out, v)
+	}
 	renewal.Describe(ctx, s, v).Report(out)
 	volumes.Report(out, v)
 	transfers.Report(out, v, states)

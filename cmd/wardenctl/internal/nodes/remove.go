@@ -50,15 +50,19 @@ what Warden has done, and what you have to do. An admin can also pass it for a n
 leader replaces the values of generated secrets, which needs no terminal. For each other secret, the command asks for the value
 without showing it. If the answer is empty, the command creates a random value. With --generate, the command creates all these
 values without asking. A random value has 32 bytes, written as base64url text, and is not shown. Services that follow these
-secrets replace their tasks.
+secrets replace their tasks. A random value suits only a secret that no outside system has issued. A secret that holds PEM or a
+keystore never gets one: the command names that secret, and exits with 3.
 
 For a secret that a job makes, --rotate starts a round and waits for it. A job with a seed runs twice, because the outside system accepts
 the previous value for one more round. A secret that such a job uses, such as an admin's password, is only named, because a random
-value would lock the job out.`,
+value would lock the job out.
+
+A new version does not end a value that an outside system accepts. The command ends with a list of what a thief can still use, and
+"status" shows each entry until its step is done. See "secret revoked".`,
 		Example: `  wardenctl node rm worker-3
   wardenctl node rm --dry-run manager-3
   wardenctl node rm --force --compromised worker-2
-  wardenctl node rm --compromised --rotate --generate worker-2`,
+  wardenctl node rm --compromised --rotate worker-2`,
 		Args: opt.Takes(1, -1), ValidArgsFunction: c.Names(api.Kind_KIND_NODE),
 		RunE: func(cmd *cobra.Command, args []string) error { return removeNodes(c, cmd, args, &f) },
 	}
@@ -123,6 +127,9 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 			return "", WriteRemoval(c.Stdout, reply, f.compromised, f.rotate)
 		})
 	})(cmd, args)
+	if f.compromised && len(evicted) > 0 {
+		defer printUsable(c, cmd)
+	}
 	if !f.rotate || len(evicted) == 0 {
 		return err
 	}
@@ -130,6 +137,17 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 		c.Warn("a node that was not removed may get the new values, so its removal needs --rotate too")
 	}
 	return ui.Join(err, rotateSeen(c, cmd, evicted, f.generate))
+}
+
+// printUsable prints what a thief can still use.
+func printUsable(c *cli.Run, cmd *cobra.Command) {
+	if err := c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+		status, err := d.Control.Status(ctx, &api.StatusRequest{})
+		ui.WriteLines(c.Stdout, "\nA thief can still use:", status.GetStolen())
+		return err
+	})(cmd, nil); err != nil {
+		c.Warn("run `wardenctl status` to see what a thief can still use: %v", err)
+	}
 }
 
 // WriteRemoval prints the secrets and other credentials that a removed node held, the steps that

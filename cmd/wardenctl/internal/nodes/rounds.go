@@ -13,6 +13,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/secrets"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/makerlogin"
 )
 
 // This file handles the secrets of an evicted node that belong to a job, or that such a job uses.
@@ -66,8 +67,7 @@ func withoutMade(seen []*clusterhealth.SeenSecret, makers []*api.Service) (rest 
 		case job == nil && user[name] != nil && s.Current():
 			left = append(left, warden.Hint(warden.Errorf(warden.CodeDenied, "",
 				"the node had secret %s, which job %s uses to make other secrets, and that value still works", name, user[name].Spec.Name),
-				fmt.Sprintf("change the value in the outside system, then run `wardenctl secret rotate %s FILE`, "+
-					"and then `wardenctl secret rotate --job --compromised %s`", name, user[name].Spec.Task.Makes.Secrets[0])))
+				makerlogin.Hint(name, user[name].Spec.Task.Makes.Secrets[0], true)))
 		default:
 			rest = append(rest, s)
 		}

@@ -74,7 +74,7 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 	plain, jobs, logins := withoutMade(seen, makers)
 	awaitRounds := requestRounds(c, cmd, jobs)
 	renewed, failed := regenerate(c, cmd, plain)
-	made := false
+	var randomised []string
 	for _, s := range plain {
 		generated := s.Secret.GetRecipe() != nil
 		if generated && s.Current() {
@@ -118,15 +118,19 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 				fmt.Sprintf("secret %s still has the value that the node had: run `wardenctl secret rotate %s FILE`", name, name)))
 			continue
 		}
-		made = made || random
+		if random {
+			randomised = append(randomised, name)
+		}
 	}
 	failed = slices.Concat(failed, awaitRounds(), logins)
 	if len(renewed) > 0 {
 		c.Printf("Generated again, and not shown: %s.\n", ui.Clean(strings.Join(renewed, ", ")))
 		c.Println("The other side, such as a database, must learn each new value. Until then, it accepts the value that the node had.")
 	}
-	if made {
+	if len(randomised) > 0 {
 		c.Println("Random values are not shown: only tasks need them.")
+		c.Warn("these secrets had supplied values, and no outside system accepts their random ones: %s. "+
+			"If such a system has issued a value, get a new one there, and run `wardenctl secret rotate NAME FILE`", strings.Join(randomised, ", "))
 	}
 	return ui.Join(append(slices.Concat(failed, forSigners), stillPinned(c, cmd, seen))...)
 }

@@ -120,6 +120,7 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 			if reply == nil {
 				return err
 			}
+			c.WarnAll(reply.GetWarnings())
 			if reply.GetUnscheduled() {
 				c.Warn("secret %s has a supplied value, so it does not rotate by itself any more", args[0])
 			}

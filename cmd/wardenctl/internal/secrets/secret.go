@@ -24,7 +24,7 @@ import (
 
 func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("secret", "Manage secrets", "  wardenctl secret create db-password ./password.txt\n  wardenctl secret ls",
-		createCommand(c), rotateCommand(c),
+		createCommand(c), rotateCommand(c), revokedCommand(c),
 		lists(c, Secrets, "  wardenctl secret ls\n  wardenctl secret ls --filter label=team=payments -q"),
 		inspectCommand(c),
 		removes(c, Secrets, "  wardenctl secret rm db-password\n  wardenctl secret rm db-password@2"))
@@ -59,7 +59,7 @@ func rotateCommand(c *cli.Run) *cobra.Command {
 becomes a new version, which is the current one.
 
 With --generate the leader makes the value. A generated secret keeps its length and alphabet, unless you give --length or
---alphabet, and its period, unless you give --rotate-every.
+--alphabet, and its period, unless you give --rotate-every. The leader refuses --generate if the secret holds PEM or a keystore.
 
 With --job the command starts a round of the job that makes the secret (see "service create --makes"), and waits for the result.
 

@@ -1,0 +1,95 @@
+package secrets
+
+import (
+	"context"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/needs"
+	"warden/store"
+)
+
+// confirmRevoked records the caller's word that something stolen has stopped working.
+func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+	op := "marking " + warden.Clip(r.Reference) + " as revoked"
+	plan := map[api.Kind]func(*store.View, *core.Change) error{
+		api.Kind_KIND_SECRET: planRevokedSecret, api.Kind_KIND_TOMBSTONE: planRevokedHost}[r.Revoked]
+	if plan == nil || s.Kind() != api.Kind_KIND_SECRET || r.Reference == "" ||
+		len(r.Data) > 0 || r.Generate != nil || r.RotateEveryNs != nil || r.Job != nil {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "the request must name a secret or a removed node, and nothing else")
+	}
+	done, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
+		c := s.ChangeOf(r.Reference)
+		c.Audited = "confirm revocation"
+		if v.ApplyVersion() < warden.StolenValuesVersion {
+			return c, needs.Upgrade(op, "older managers keep no list of stolen values")
+		}
+		if s.Request.Effect(v) != nil {
+			c.Already = &api.Meta{}
+			return c, nil
+		}
+		err := plan(v, &c)
+		if len(c.Ops) == 0 {
+			c.Already, c.Warnings = &api.Meta{}, []string{c.Name + " is not on the list of what a thief can still use"}
+		}
+		return c, warden.Wrap(op, err)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &api.RotateSecretReply{Id: done.Id, Index: done.Index, Warnings: done.Warnings}, nil
+}
+
+func endTheft(kind api.Kind, id string) *api.Operation {
+	return &api.Operation{Of: &api.Operation_EndTheft{EndTheft: &api.EndTheft{Kind: kind, Id: id}}}
+}
+
+// planRevokedSecret ends the thefts of the secret that c names. The secret may have been removed.
+func planRevokedSecret(v *store.View, c *core.Change) error {
+	all := theftsOf(v).usable()
+	u := all[c.Name]
+	if u == nil {
+		id, err := v.Resolve(api.Kind_KIND_SECRET, c.Name)
+		if err != nil {
+			return err
+		}
+		if u = all[v.Secret(id).Name]; u == nil {
+			return nil
+		}
+	}
+	if u.current {
+		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the stolen value is still the current one"), u.step(v))
+	}
+	if job := loginUser(v, u.secret); !job.GetRounds().Settled() {
+		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "job %s logs in with this secret, and still owes a round, "+
+			"so the server may lack the new value", job.Spec.Name), u.step(v))
+	}
+	c.ID = u.secret.GetId()
+	for _, e := range u.exposures {
+		c.Ops = append(c.Ops, endTheft(api.Kind_KIND_EXPOSURE, e.Id))
+	}
+	return nil
+}
+
+// planRevokedHost ends the theft of the other credentials of the host that c names.
+func planRevokedHost(v *store.View, c *core.Change) error {
+	found := false
+	for _, t := range v.Tombstones() {
+		if t.Theft == nil || t.Id != c.Name && !strings.EqualFold(t.Hostname, c.Name) {
+			continue
+		}
+		if found = true; !t.Theft.Revoked {
+			c.ID, c.Ops = t.Id, append(c.Ops, endTheft(api.Kind_KIND_TOMBSTONE, t.Id))
+		}
+	}
+	const hint = "`wardenctl status` shows the command with the node's ID"
+	switch {
+	case !found:
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "no node with this name or ID was removed as compromised"), hint)
+	case len(c.Ops) > 1:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "several compromised nodes had this name"), hint)
+	}
+	return nil
+}

@@ -1,0 +1,171 @@
+package secrets
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/lookup"
+	"warden/control/internal/report"
+	"warden/internal/makerlogin"
+	"warden/internal/namelist"
+	"warden/store"
+)
+
+// This file lists the secrets that a thief can still use, each with the step that ends the theft.
+// store/state/rules_theft.go says how a value enters and leaves the list.
+
+// usable is one entry of the list. It covers all stolen values of the secrets with one name.
+type usable struct {
+	name      string
+	secret    *api.Secret // nil if the secret was removed
+	hosts     []string
+	exposures []*api.Exposure // those with a Theft
+	current   bool            // the current value is among the stolen ones
+}
+
+// usable returns the entries by the names of their secrets. A stolen value that is still the
+// current one has an entry even if the store has not marked it.
+func (t thefts) usable() map[string]*usable {
+	all := map[string]*usable{}
+	add := func(name, host string) *usable {
+		if all[name] == nil {
+			all[name] = &usable{name: name, secret: t.v.SecretByName(name)}
+		}
+		all[name].hosts = append(all[name].hosts, host)
+		return all[name]
+	}
+	for _, e := range t.v.Stolen() {
+		u := add(e.SecretName, e.Theft.Hostname)
+		u.exposures = append(u.exposures, e)
+	}
+	if t.none() {
+		return all
+	}
+	for _, s := range t.v.Secrets() {
+		if thief := t.thief(s, s.CurrentVersion); thief != nil {
+			add(s.Name, thief.Hostname).current = true
+		}
+	}
+	return all
+}
+
+// reportUsable adds the list to the status. The entries that do not fit share one line.
+func (t thefts) reportUsable(r report.Status, now time.Time) {
+	all := t.usable()
+	names := slices.Sorted(maps.Keys(all))
+	for i, name := range names {
+		if i == report.ProblemsMax {
+			const namesMax = 200
+			r.Usable("these secrets: "+namelist.Some(names[i:], namesMax), "their steps appear once you have done those above")
+			break
+		}
+		r.Usable(all[name].describe(t.v, now), all[name].step(t.v))
+	}
+}
+
+// describe names the stolen values, their hosts and their certificates.
+func (u *usable) describe(v *store.View, now time.Time) string {
+	registry := u.secret.GetLogin().GetRegistry()
+	var certificates []string
+	for _, e := range u.exposures {
+		registry = cmp.Or(registry, e.Registry)
+		if leaf := stolenLeaf(v, e); leaf.GetNotAfterNs() > now.UnixNano() {
+			certificates = append(certificates, fmt.Sprintf("serial %X until %s", leaf.Serial, warden.FormatTime(time.Unix(0, leaf.NotAfterNs))))
+		}
+	}
+	what := "secret " + u.name
+	switch {
+	case registry != "":
+		what = "a password for registry " + registry
+	case u.secret == nil:
+		what = "the removed " + what
+	case !u.current:
+		what = "an old value of " + what
+	}
+	what += ", stolen from " + report.Some(slices.Compact(slices.Sorted(slices.Values(u.hosts))))
+	if slices.Sort(certificates); len(certificates) > 0 {
+		what += " (valid certificates: " + strings.Join(slices.Compact(certificates), ", ") + ")"
+	}
+	return what
+}
+
+// stolenLeaf returns the certificate in a stolen value, or nil. Release 0.4 stored only the expiry,
+// so the function opens such a value to read the serial.
+func stolenLeaf(v *store.View, e *api.Exposure) *api.IssuedCertificate {
+	version := v.SecretVersion(e.SecretId, e.Version)
+	if version.GetNotAfterNs() == 0 || version.Leaf != nil {
+		return e.Theft.Leaf
+	}
+	value, _ := lookup.StoredValue(v, version) // After an error, the entry only lacks the serial.
+	defer clear(value)
+	return leafOf(value)
+}
+
+// step says what ends the theft.
+func (u *usable) step(v *store.View) string {
+	supplied := slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool { return e.Theft.Supplied })
+	job, user := v.Maker(u.name), loginUser(v, u.secret)
+	seeded := job.GetSpec().GetTask().GetMakes().GetSeed() != "" && !supplied
+	rounds := "run `wardenctl secret rotate --job --compromised " + u.name + "`"
+	confirm := ", and then run `wardenctl secret revoked " + u.name + "`"
+	revoke := "revoke the stolen value at its issuer" + confirm
+	if !supplied && u.secret.GetRecipe() != nil {
+		revoke = "make sure that no database or other system accepts the stolen value" + confirm
+	}
+	switch {
+	case seeded && !job.Rounds.Settled() && job.Rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION:
+		return "wait for the rounds of job " + job.Spec.Name
+	case seeded && (!u.current || NeedsEviction(v)(job)):
+		return rounds
+	case seeded:
+		return "the rounds of job " + job.Spec.Name + " keep this value. If it is not confidential, " +
+			"store it again with `wardenctl secret rotate " + u.name + " FILE`" + confirm
+	case user != nil && u.current:
+		return "job " + user.Spec.Name + " logs in with it; " + makerlogin.Hint(u.name, user.Spec.Task.Makes.Secrets[0], true)
+	case user != nil:
+		return "make sure that the server refuses the stolen value, run `wardenctl secret rotate --job --compromised " +
+			user.Spec.Task.Makes.Secrets[0] + "`" + confirm + ". See " + makerlogin.Manual
+	case !u.current:
+		return revoke
+	case job != nil:
+		return rounds + ", " + revoke
+	case u.secret.Login != nil:
+		return "change it at the registry, run `" + u.secret.RenewCommand() + "`" + confirm
+	case u.secret.Guarded:
+		return "once the zone has a new key, run `wardenctl secret rotate " + u.name + " FILE`, " + revoke
+	case u.secret.RotateEveryNs != 0 && len(u.exposures) == 0:
+		return "run `wardenctl secret rotate --generate " + u.name + "`"
+	case u.secret.Recipe != nil:
+		return "run `wardenctl secret rotate --generate " + u.name + "`, " + revoke
+	}
+	return "store a new value with `wardenctl secret rotate " + u.name + " FILE`, " + revoke
+}
+
+// loginUser returns a maker that uses the secret as its own login, or nil. s may be nil.
+func loginUser(v *store.View, s *api.Secret) *api.Service {
+	for sv := range v.ServicesBySecret(s.GetId()) {
+		if sv.Spec.Task.Makes != nil && v.Maker(s.GetName()) == nil {
+			return sv
+		}
+	}
+	return nil
+}
+
+// leftByRotation returns warnings about what a new value of the secret leaves to do. s may be nil.
+func leftByRotation(v *store.View, s *api.Secret) (warnings []string) {
+	if user := loginUser(v, s); user != nil && s.Recipe != nil {
+		warnings = append(warnings, fmt.Sprintf("job %s logs in with this secret, so its rounds fail unless the server takes the new value too. See %s",
+			user.Spec.Name, makerlogin.Manual))
+	}
+	u := &usable{name: s.GetName(), secret: s}
+	if u.exposures = slices.DeleteFunc(v.Stolen(), func(e *api.Exposure) bool { return e.SecretId != s.GetId() }); len(u.exposures) > 0 {
+		warnings = append(warnings, "a thief can still use an old value of secret "+u.name+": "+u.step(v))
+	}
+	return warnings
+}
