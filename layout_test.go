@@ -211,7 +211,7 @@ var may = map[string]string{
 	"guard/signer":       ". api guard internal/records internal/durable internal/filelock internal/textfile",
 	"discovery":          ". advertise internal/textfile internal/pasted",
 	"internal/textfile":  ".",
-	"dashboard":          ". api clusterhealth convergence dockerspec dockerview policy internal/plainhttp internal/quota",
+	"dashboard":          ". internal/makerlogin api clusterhealth convergence dockerspec dockerview policy internal/plainhttp internal/quota",
 	"internal/collector": "",
 	"internal/cpulevel":  "",
 	"cmd/warden": ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane " +

@@ -151,6 +151,14 @@ func TestASilentNodeKeepsItsSecrets(t *testing.T) {
 	})
 }
 
+func TestTheRotationOfAMakersLoginLeadsToTheManual(t *testing.T) {
+	admin, s := storetest.Secret("admin"), &scene{}
+	s.makers = map[string]*api.Service{"url": storetest.Service("job", "default", storetest.Reference(admin))}
+	if got := s.rotation(admin).Text; !strings.Contains(got, "renewal.md") {
+		t.Errorf("rotation(admin).Text = %q, want a link to the manual", got)
+	}
+}
+
 // The removal warns of a secret that was removed and created again, so the page does too.
 func TestTheftOfAnEarlierSecret(t *testing.T) {
 	n, secret := worker("a", "default"), storetest.Secret("key")

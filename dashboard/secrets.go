@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"warden/api"
+	"warden/internal/makerlogin"
 	"warden/policy"
 )
 
@@ -129,6 +130,8 @@ func (s *scene) rotation(secret *api.Secret) step {
 	}
 	if job := s.makers[secret.GetName()]; job != nil {
 		st = s.step("Start a round of the job "+job.GetSpec().GetName(), "secret rotate --job %s", reference(secret.GetName(), secret.GetId()))
+	} else if s.isMakersLogin(secret) {
+		st.Text = "A job logs in with this secret, so first read " + makerlogin.Manual + ". " + st.Text
 	}
 	// A change needs the right in every zone of the secret, or in the cluster if it names none.
 	zones := secret.GetZones()
@@ -137,4 +140,14 @@ func (s *scene) rotation(secret *api.Secret) step {
 	}
 	missing := slices.IndexFunc(zones, func(zone string) bool { return !s.holds(policy.Deploy, zone) })
 	return s.needing(policy.Deploy, zones[max(0, missing)], st)
+}
+
+// isMakersLogin reports whether a job that makes secrets uses this secret.
+func (s *scene) isMakersLogin(secret *api.Secret) bool {
+	for _, job := range s.makers {
+		if slices.ContainsFunc(job.GetSpec().GetTask().GetSecrets(), func(r *api.SecretReference) bool { return r.SecretId == secret.GetId() }) {
+			return true
+		}
+	}
+	return false
 }

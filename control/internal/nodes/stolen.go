@@ -33,12 +33,13 @@ func ReportStolen(r report.Status, v *store.View) {
 			further = append(further, t.Hostname)
 			continue
 		}
-		kinds := "passwords in variables, configs and volumes; " + hostFiles(t.WasManager)
+		kinds := "passwords in variables, configs and volumes; join tokens of other zones; " + hostFiles(t.WasManager)
 		if t.WasManager && c.GetRootPlace() == api.RootPlace_ROOT_PLACE_HSM {
 			kinds = "the PIN of the HSM; " + kinds
 		}
 		r.Usable("any other credential that was on "+t.Hostname+" ("+kinds+")",
-			"replace those that the host had, and then run `wardenctl secret revoked --node "+t.Id+"`")
+			"replace those that the host had, give `wardenctl swarm ca crl` to outside programs that trust node certificates, "+
+				"and then run `wardenctl secret revoked --node "+t.Id+"`")
 	}
 	add := func(what string, hosts []string, step string) {
 		if slices.Sort(hosts); len(hosts) > 0 {
