@@ -2,9 +2,7 @@ package backup
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -84,7 +82,7 @@ func (s *Schedule) Run(ctx context.Context) {
 }
 
 func (s *Schedule) loop(ctx context.Context) {
-	watch := s.Store.Watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_OPERATOR)
+	watch := s.Store.Watch(markedKinds...)
 	defer watch.Close()
 	for warden.Sleep(ctx, settle) {
 		// Without a leader, copies of a stale state would displace the older backups.
@@ -183,25 +181,4 @@ func (s *Schedule) write(ctx context.Context, v *store.View, path string) error 
 	s.Logger.Info("wrote a backup", "file", path, "bytes", summary.Bytes, "audit_complete", !summary.AuditIncomplete)
 	s.Note(store.System("backup", s.NodeID), summary.Note(s.ClusterID, false))
 	return nil
-}
-
-// markOf returns a checksum of the things whose change makes an older backup restore badly: the
-// CAs, the removed and the compromised nodes, the operators and their grants, the backup keys, and
-// the number of recoveries. A file's name has the mark, so a manager also notices what changed
-// while it was down.
-func markOf(v *store.View) string {
-	c, sum := v.Cluster(), sha256.New()
-	fmt.Fprintln(sum, c.RootCert, c.IssuingCert, c.GetRootRotation().UnderWay(), c.AuditEpoch, c.BackupKeyIDs(), len(v.Tombstones()))
-	for _, t := range v.Tombstones() {
-		if t.Compromised {
-			fmt.Fprintln(sum, t.Id)
-		}
-	}
-	for _, o := range v.Operators() {
-		fmt.Fprintln(sum, o.Id)
-		for _, g := range o.Grants {
-			fmt.Fprintln(sum, g.Text())
-		}
-	}
-	return fmt.Sprintf("%.4x", sum.Sum(nil))
 }

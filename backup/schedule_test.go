@@ -151,3 +151,34 @@ func TestATheftThatIsNoticedLateCausesABackup(t *testing.T) {
 	s.restart()
 	s.at("0101", "0100 0101+")
 }
+
+// wantBackupAfter fails unless a change makes the schedule write a backup before the next period.
+func (s *scheduled) wantBackupAfter(t *testing.T, change func()) {
+	t.Helper()
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	check(t, backup.Round(s.schedule, t.Context(), now))
+	check(t, os.RemoveAll(s.dir))
+	change()
+	check(t, backup.Round(s.schedule, t.Context(), now))
+	if files := s.files(); len(files) != 1 || !strings.HasSuffix(files[0], "-change.age") {
+		t.Errorf("after the change, the folder has %q, want one backup", files)
+	}
+}
+
+func TestEverySettingOfAZoneCausesABackup(t *testing.T) {
+	s := newScheduled(t)
+	s.WalkZoneSettings(t, s.wantBackupAfter)
+}
+
+func TestIssuersAndDefaultQuotasCauseABackup(t *testing.T) {
+	s := newScheduled(t)
+	for _, change := range []func(*api.Cluster){
+		func(c *api.Cluster) { c.OidcIssuers = []*api.OIDCIssuer{{Name: "corp", Url: "https://id.example"}} },
+		func(c *api.Cluster) { c.OidcIssuers = nil },
+		func(c *api.Cluster) { c.DefaultQuotas = map[string]int64{"tasks": 7} },
+	} {
+		c := api.Clone(s.View().Cluster())
+		change(c)
+		s.wantBackupAfter(t, func() { storetest.Propose(t, s.Store, store.Put(c, c.Meta.Version)) })
+	}
+}

@@ -43,6 +43,10 @@ type fate struct {
 	zones   []string // of the object, after the last change
 	// rechained is true if a zone has got a new chain in place of an earlier one.
 	rechained bool
+	// egress has 1 for each entry that a zone's egress list has gained since the backup, and -1 for
+	// each entry that the list has lost. A record has only the entries that its command has
+	// changed.
+	egress map[string]int
 }
 
 // value returns the first value of a field, or "". f may be nil.
@@ -147,7 +151,19 @@ func (l *Later) add(line []byte) error {
 	return nil
 }
 
+// egressSigns says how each field of a record changes fate.egress.
+var egressSigns = map[string]int{"egress_added": 1, "egress_removed": -1}
+
 func (f *fate) take(field *api.AuditField) {
+	if sign := egressSigns[field.Name]; sign != 0 {
+		if f.egress == nil {
+			f.egress = map[string]int{}
+		}
+		for _, entry := range field.Values {
+			f.egress[entry] += sign
+		}
+		return
+	}
 	names := field.Values
 	if name, isOld := strings.CutPrefix(field.Name, "old_"); isOld {
 		names = []string{name}

@@ -3,6 +3,7 @@ package restore
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -17,13 +18,14 @@ const outdatedMax = 1_000
 // person sets.
 var settings = map[api.Kind][]string{
 	api.Kind_KIND_CLUSTER: {"cert_expiry_seconds", "autolock", "auto_unlock", "backup_recipients", "address_pools", "data_path_port", "placement_strategy",
-		"audit_retention_seconds", "oidc_issuers", "default_quotas"},
+		"audit_retention_seconds", "oidc_issuers", "default_quotas", "trust_domain", "identity_ttl_seconds", "identity_issuer",
+		"heartbeat_seconds"},
 	api.Kind_KIND_NODE: {"availability", "labels", "added_addresses"},
 }
 
 // noise lists the fields whose changes are no loss, or are reported in other words.
 var noise = []string{"keys", "next_keys", "update_state", "current_version", "generated", "recipe", "platforms", "charter_entries", "charter_pin",
-	"issued_key", "issued_for", "issued_until", "removed_keys"}
+	"issued_key", "issued_for", "issued_until", "removed_keys", "egress_entries"}
 
 // outdatedFiles returns the secrets and configs of the backup that got another value afterwards,
 // and those that an earlier restore has left outdated.
@@ -100,10 +102,23 @@ func (f *fate) lostChanges() string {
 		}
 		if values := f.fields[name]; len(values) > 0 && name != "labels" {
 			name += "=" + strings.Join(values, ",")
+		} else if f.Kind == api.Kind_KIND_ZONE {
+			name += "=none" // The records of a zone have all its values.
 		}
 		changes = append(changes, name)
 	}
-	return strings.Join(changes, ", ")
+	return strings.Join(append(changes, f.egressChanges()...), ", ")
+}
+
+// egressChanges names the entries in which a zone's last egress list differs from the backup's.
+func (f *fate) egressChanges() (changes []string) {
+	for _, name := range slices.Sorted(maps.Keys(egressSigns)) {
+		entries := slices.DeleteFunc(slices.Sorted(maps.Keys(f.egress)), func(entry string) bool { return f.egress[entry] != egressSigns[name] })
+		if len(entries) > 0 {
+			changes = append(changes, name+"="+strings.Join(entries, ","))
+		}
+	}
+	return changes
 }
 
 // warn reports what can keep nodes from returning, lose data, or let a thief back in.

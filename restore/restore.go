@@ -20,7 +20,6 @@ import (
 	"context"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"warden"
@@ -90,7 +89,7 @@ func Prepare(ctx context.Context, in Input) (*store.Seed, Report, error) {
 		return nil, Report{}, err
 	}
 	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatThefts, r.repeatRemovals, r.repeatExposures,
-		r.lockOperatorsOut, r.requestRounds, func() error { return r.takeOver(ctx) }} {
+		r.repeatIssuerRemovals, r.lockOperatorsOut, r.requestRounds, func() error { return r.takeOver(ctx) }} {
 		if err := step(); err != nil {
 			return nil, Report{}, err
 		}
@@ -135,23 +134,6 @@ func (r *restorer) raiseVersion() error {
 
 func (r *restorer) revokeTokens() error {
 	return r.applyAll(store.RevokeTokens(r.seed.View(), r.Now.UnixNano(), func(*api.Token) bool { return true }))
-}
-
-// lockOperatorsOut removes all keys, bound subjects and bindings of claims, because any of them may
-// have been taken away after the backup.
-func (r *restorer) lockOperatorsOut() error {
-	var ops []*api.Operation
-	for _, o := range r.seed.View().Operators() {
-		next := api.Clone(o)
-		next.Keys, next.Subjects, next.OidcBindings = nil, nil, nil
-		if len(o.OidcBindings) > 0 {
-			r.Warnings = append(r.Warnings, "operator "+o.Name+" has lost its OIDC bindings. Check the issuers in `wardenctl oidc ls`, "+
-				"and add the bindings that still hold with `wardenctl operator update "+o.Name+" --oidc-add`: "+strings.Join(o.OidcBindings, "; "))
-		}
-		ops = append(ops, store.Put(next, o.Meta.Version))
-	}
-	r.Operators = len(ops)
-	return r.applyAll(ops)
 }
 
 // requestRounds makes each maker run after the resume, because the outside system may have got

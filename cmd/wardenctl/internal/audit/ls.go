@@ -221,6 +221,9 @@ func auditRow(r *api.AuditRecord, o *api.AuditObject, hostnames map[string]strin
 // longHash matches an ID or a hash, and its group is the part that a table shows.
 var longHash = regexp.MustCompile(`\b([0-9a-z]{12})(?:[0-9a-z]{13}|[0-9a-f]{52})\b`)
 
+// changeFields lists the fields that describe a change itself, and so have no old value.
+var changeFields = []string{"changed", "variables", "labels", "removed_keys", "egress_added", "egress_removed"}
+
 // auditDetails returns the fields of an object as NAME=VALUE, or as NAME=OLD->NEW. Unless whole is
 // set, an update shows only what it has changed, and IDs and hashes are shortened. Pure.
 func auditDetails(o *api.AuditObject, whole bool) string {
@@ -240,8 +243,7 @@ func auditDetails(o *api.AuditObject, whole bool) string {
 			value = cmp.Or(strings.Join(o.Field("old_"+name), ","), "none") + "->" + value
 		case isOld:
 			name = f.GetName()
-		case !whole && o.GetChange() == "update" && name != "changed" && name != "variables" && name != "labels" && name != "removed_keys" &&
-			!strings.HasPrefix(name, "issued_"):
+		case !whole && o.GetChange() == "update" && !slices.Contains(changeFields, name) && !strings.HasPrefix(name, "issued_"):
 			continue
 		}
 		if !whole && len(value) >= 25 && name != "hostname" {
