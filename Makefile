@@ -215,6 +215,8 @@ format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 #     test reads.
 #  4. Add a section to docs/operate/upgrading.md. An intended difference from a release also needs a
 #     line with its reason in tools/compat/accepted.txt.
+#  5. Add the release to test/upgrade, with a story and its stored files, and set lastRelease in
+#     test/life.
 RELEASES := d63bde1 be0a581 28744471 caa155bd
 compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt) ## compares names, flags, columns and fields with the releases
 	bin/tools/compat $(RELEASES)

@@ -58,11 +58,18 @@ func (c *secured) store(dir string) {
 	c.start(m)
 }
 
-// TestStoredFiles opens the files that the third release left on a guarded node and on an
-// operator's machine. The release wrote them in TestUpgradeWithGuardedZone, with the flag -write.
+// TestStoredFiles opens the files that a release left on a guarded node and on an operator's
+// machine. The releases wrote them in TestUpgradeWithGuardedZone and TestUpgradeWithRenewals, with
+// the flag -write.
 func TestStoredFiles(t *testing.T) {
 	t.Parallel()
-	dir := copyStored(t, "testdata/third-release")
+	for _, release := range []string{"third-release", "fourth-release"} {
+		t.Run(release, func(t *testing.T) { openStoredFiles(t, filepath.Join("testdata", release)) })
+	}
+}
+
+func openStoredFiles(t *testing.T, stored string) {
+	dir := copyStored(t, stored)
 	in := func(name string) string { return filepath.Join(dir, name) }
 
 	zone, err := signer.OpenZone(in("operator/charters"), "pci")

@@ -7,6 +7,7 @@ const (
 	firstRelease  = "d63bde1"  // apply version 1
 	secondRelease = "be0a581"  // apply version 4, with the log's journal
 	thirdRelease  = "28744471" // apply version 12
+	fourthRelease = "caa155bd" // apply version 13
 )
 
 // released returns the folder with the programs of a release.

@@ -35,18 +35,13 @@ func (c *secured) mixRounds() (upgraded func()) {
 	c.t.Helper()
 	m := c.m[0]
 	m.Tool = ""
-	create := func(name, node, script string, flags ...string) {
-		c.t.Helper()
-		args := []string{"service", "create", "--detach", "--name", name, "--constraint", "node.hostname==" + node, "--stop-grace-period", "0s"}
-		m.Ctl(append(append(args, flags...), "host", "sh", "-c", script)...)
-	}
 	m.Ctl("node", "update", "--availability", "active", "m1") // No other node can run a maker.
-	create("waiter", "w1", "echo value >/run/next/awaited", "--makes", "awaited")
-	create("ticker", "w1", "echo $WARDEN_ROUND", "--every", "1s")
-	create("counter", "m1", "echo $(($(cat /run/secrets/count || echo 0) + 1)) >/run/next/count", "--makes", "count")
+	c.create("waiter", "w1", "echo value >/run/next/awaited", "--makes", "awaited")
+	c.create("ticker", "w1", "echo $WARDEN_ROUND", "--every", "1s")
+	c.create("counter", "m1", "echo $(($(cat /run/secrets/count || echo 0) + 1)) >/run/next/count", "--makes", "count")
 	testcluster.AwaitOutput(c.t, m, `Pending.*--makes.*its warden is older`, "service", "ps", "--no-trunc", "waiter")
 	testcluster.AwaitOutput(c.t, m, `(?m)^count 1$`, "secret", "ls", "--format", "{{.Name}} {{.Version}}")
-	create("follower", "w1", "cat /run/secrets/count; exec sleep 100000", "--secret", "count")
+	c.create("follower", "w1", "cat /run/secrets/count; exec sleep 100000", "--secret", "count")
 	testcluster.AwaitOutput(c.t, m, `^1\n$`, "service", "logs", "--raw", "follower")
 	m.Ctl("secret", "rotate", "--job", "count")
 	testcluster.AwaitOutput(c.t, m, `(?m)^2$`, "service", "logs", "--raw", "follower")

@@ -18,9 +18,9 @@ import (
 
 var shareText = regexp.MustCompile(`WDNSHR-1-[0-9a-z-]+`)
 
-// secured is a cluster of the third release that is being upgraded. Its managers are locked with
-// shares. It has a backup key, a service with an identity on the worker w1, and a stack in the
-// guarded zone pci on the worker g1. The operator dana is an admin, and signs for that zone.
+// secured is a cluster of the third or a later release that is being upgraded. Its managers are
+// locked with shares. It has a backup key, a service with an identity on the worker w1, and a stack
+// in the guarded zone pci on the worker g1. The operator dana is an admin, and signs for that zone.
 type secured struct {
 	*cluster
 	w, g *testcluster.Host
@@ -52,7 +52,7 @@ func (o *operator) Ctl(args ...string) string {
 // then the wardenctl of its operator. No task is replaced, and all keys and files keep working.
 func TestUpgradeWithGuardedZone(t *testing.T) {
 	t.Parallel()
-	c := newSecured(t)
+	c := newSecured(t, thirdRelease)
 	m := c.m
 	if *write {
 		c.store("testdata/third-release")
@@ -136,9 +136,9 @@ func (c *secured) awaitHostName(service string) {
 	})
 }
 
-func newSecured(t *testing.T) *secured {
+func newSecured(t *testing.T, release string) *secured {
 	testcluster.Root(t)
-	c := &secured{cluster: &cluster{Cluster: testcluster.New(t), t: t, old: released(t, thirdRelease)}, dir: t.TempDir()}
+	c := &secured{cluster: &cluster{Cluster: testcluster.New(t), t: t, old: released(t, release)}, dir: t.TempDir()}
 	for _, name := range []string{"m1", "m2", "m3"} {
 		c.m = append(c.m, c.HostOf(c.old, name))
 	}
@@ -236,15 +236,22 @@ func (c *secured) rotate(value string) {
 func (c *secured) replicate() {
 	c.t.Helper()
 	m, old := c.m[0], c.m[2]
+	c.electNewManager()
+	c.rotate("beside an old manager")
+	m.Ctl("service", "create", "--detach=false", "--name", "job", "--mode", "replicated-job", "--identity", "--secret", "session", "host", "true")
+	awaitSameRecords(c.t, m.Sock, old.Sock, api.Kind_KIND_OPERATOR)
+	testcluster.AwaitSuccess(c.t, &c.dana, "audit", "verify")
+	m.Ctl("service", "rm", "job")
+}
+
+// electNewManager restarts the old manager m3 until another manager leads.
+func (c *secured) electNewManager() {
+	c.t.Helper()
+	m, old := c.m[0], c.m[2]
 	for strings.TrimSpace(awaitStatus(c.t, m, "--format", "{{.Leader}}")) == old.Name {
 		old.Stop()
 		testcluster.AwaitOutput(c.t, m, `^m[12]\n`, "status", "--format", "{{.Leader}}")
 		c.start(old)
 		c.well(m, 5)
 	}
-	c.rotate("beside an old manager")
-	m.Ctl("service", "create", "--detach=false", "--name", "job", "--mode", "replicated-job", "--identity", "--secret", "session", "host", "true")
-	awaitSameRecords(c.t, m.Sock, old.Sock, api.Kind_KIND_OPERATOR)
-	testcluster.AwaitSuccess(c.t, &c.dana, "audit", "verify")
-	m.Ctl("service", "rm", "job")
 }
