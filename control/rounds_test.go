@@ -341,7 +341,7 @@ func TestARollbackDoesNotMixTheValuesOfTwoRounds(t *testing.T) {
 	storetest.Propose(t, w.store, storetest.Report(w.placed("app"), api.TaskState_TASK_RUNNING))
 	w.request(&api.RoundOptions{})
 	w.end(w.placed("job"), api.TaskState_TASK_COMPLETE, "cert=two", "pw=two")
-	if got := w.store.View().ServiceByName("app").GetPrevious().GetSecretVersions(); !slices.Equal(got, []uint64{1, 1}) {
+	if got := w.store.View().ServiceByName("app").Fallback().GetSecretVersions(); !slices.Equal(got, []uint64{1, 1}) {
 		t.Errorf("a rollback returns to the versions %v, want both values of the first round", got)
 	}
 }

@@ -126,7 +126,7 @@ func roundStatus(s *api.Service) *swarm.UpdateStatus {
 // because there is no earlier spec to protect. The caller should then call NoteFailures.
 func MayFailUnnoticed(line *api.Line, shown *swarm.UpdateStatus) bool {
 	s := line.GetObject().GetService()
-	return shown != nil && shown.State == swarm.UpdateStateUpdating && s.GetPrevious() == nil && !line.GetRollout().Complete() &&
+	return shown != nil && shown.State == swarm.UpdateStateUpdating && s.Fallback() == nil && !line.GetRollout().Complete() &&
 		!s.GetUpdateStatus().GetSteady() && s.Policy().GetFailureAction() != api.FailureAction_FAILURE_ACTION_CONTINUE
 }
 

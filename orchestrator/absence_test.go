@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store"
+	"warden/store/storetest"
 )
 
 const (
@@ -275,4 +276,31 @@ func TestUpdateThatNeverRanKeepsAnAbsentTask(t *testing.T) {
 	if got := b.s.View().Task(id); got.GetDesiredState() == api.TaskState_TASK_RUNNING {
 		t.Errorf("after the return, the outdated task is %v, want it to be replaced", got)
 	}
+}
+
+// A release waits for the tasks that the brake holds, but a new value of a secret does not.
+func TestBrakeDelaysNoRotation(t *testing.T) {
+	b := newBed(t)
+	secret := storetest.Secret("db")
+	b.apply(store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0))
+	follow := storetest.Reference(secret)
+	follow.Version = 0
+	web := three(b, func(s *api.Service) { s.Spec.Task.Secrets = []*api.SecretReference{follow} })
+	silent := b.wanted(web)[0].NodeId
+	b.absent[silent] = api.Absence_ABSENCE_BRAKED
+	b.becomes(silent, nodeDown)
+	b.update(web)
+	b.pass(time.Minute)
+	b.wantRolled(web, "running running")
+
+	next := api.Clone(b.s.View().Secret(secret.Id))
+	next.CurrentVersion = 2
+	b.apply(store.Put(storetest.SecretVersion(secret, 2), 0), store.Put(next, next.Meta.Version))
+	b.settle()
+	b.wantRolled(web, "stopping>pending* running")
+	b.stopAll(web)
+	b.settle()
+	b.report(b.wanted(web)[0], api.TaskState_TASK_RUNNING)
+	b.pass(time.Minute)
+	b.wantRolled(web, "running* stopping>pending*")
 }

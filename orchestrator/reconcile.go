@@ -229,7 +229,7 @@ func (r *reconciler) want(s *api.Service) *want {
 	if state := s.GetUpdateStatus().GetState(); state.Paused() {
 		w.paused = true
 		if spec := r.cluster.previous(s); spec != nil && state == api.UpdateState_UPDATE_PAUSED && !s.GetUpdateStatus().GetRebalances() {
-			w.ask(spec, s.GetPrevious().GetSpecVersion())
+			w.ask(spec, s.Fallback().GetSpecVersion())
 			return w
 		}
 	}
@@ -328,7 +328,7 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 		r.closeRound(w, used)
 	}
 	r.rebalance(w, used)
-	r.roll(w, used, replicas)
+	r.roll(w, used, replicas, vacated)
 	for _, x := range used {
 		r.refresh(w, x.current)
 		r.refresh(w, x.older)

@@ -61,7 +61,11 @@ func (b *bed) apply(ops ...*api.Operation) {
 // try applies the operations as one command, which may be refused.
 func (b *bed) try(ops ...*api.Operation) *api.Result {
 	b.t.Helper()
-	c := storetest.Command(ops...)
+	return b.tryCommand(storetest.Command(ops...))
+}
+
+func (b *bed) tryCommand(c *api.Command) *api.Result {
+	b.t.Helper()
 	c.TimeNs = b.now.UnixNano()
 	data, err := proto.Marshal(c)
 	if err != nil {

@@ -55,11 +55,11 @@ func (r *reconciler) judge(w *want, slots []slot) {
 		}
 		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_PAUSED, Message: r.whyFailed(why)})
 	case w.policy.GetFailureAction() == api.FailureAction_FAILURE_ACTION_ROLLBACK:
-		w.ask(works, w.service.GetPrevious().GetSpecVersion())
+		w.ask(works, w.service.Fallback().GetSpecVersion())
 		r.ends = append(r.ends, Step{{Of: &api.Operation_RollBack{RollBack: &api.RollBack{ServiceId: w.service.GetId(), Expect: w.service.GetMeta().GetVersion(), Message: r.whyFailed(why)}}}})
 	default:
 		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_PAUSED, Message: r.whyFailed(why)})
-		w.ask(works, w.service.GetPrevious().GetSpecVersion())
+		w.ask(works, w.service.Fallback().GetSpecVersion())
 	}
 	w.paused = true
 }
@@ -264,7 +264,7 @@ func (r *reconciler) whyFailed(t *api.Task) string {
 // configs or networks is unavailable. Files that are replaced in place get their current version,
 // because they are not part of an update.
 func (c *cluster) previous(s *api.Service) *api.TaskSpec {
-	p := s.GetPrevious()
+	p := s.Fallback()
 	refs := p.GetSpec().GetTask().Files()
 	if p == nil || len(refs) != len(p.GetSecretVersions()) || c.closed(p.GetSpec().GetTask()) != nil {
 		return nil
@@ -298,7 +298,11 @@ func (c *cluster) previous(s *api.Service) *api.TaskSpec {
 // roll also waits until the first new tasks have run for the monitor period, and for the update's
 // delay after the latest new task came up. With parallelism 0, it replaces all tasks at once. A
 // paused update replaces none. roll pauses the update if the zone forbids the new spec.
-func (r *reconciler) roll(w *want, used []*slot, replicas int) {
+//
+// vacated is the number of slots whose tasks the brake holds. They count as down, unless the update
+// replaces a value of a secret: that value may be stolen or about to expire, and rounds wait for
+// it.
+func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 	if w.paused {
 		return
 	}
@@ -354,6 +358,9 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 	if room == 0 {
 		room, last = len(older), 0
 	} else {
+		if vacated > 0 && slices.ContainsFunc(older, w.hasOlderSecret) {
+			down -= vacated
+		}
 		room = max(0, room-down)
 		if !steady && p.young > 0 {
 			r.wake(w.service, p.young)
@@ -393,6 +400,16 @@ func (r *reconciler) roll(w *want, used []*slot, replicas int) {
 		// Check again after the monitor period, as progress does.
 		r.wake(w.service, r.in.Now+int64(w.policy.Monitor()))
 	}
+}
+
+// hasOlderSecret reports whether the slot's task has an older version of a secret than a new task
+// would get.
+func (w *want) hasOlderSecret(x *slot) bool {
+	return slices.ContainsFunc(x.current.GetSpec().GetSecrets(), func(has *api.SecretReference) bool {
+		return slices.ContainsFunc(w.spec.GetSecrets(), func(r *api.SecretReference) bool {
+			return r.GetSecretId() == has.GetSecretId() && r.GetTarget() == has.GetTarget() && r.GetVersion() > has.GetVersion()
+		})
+	})
 }
 
 // forbidden returns why the spec's zone accepts no new tasks of the service, or "" if it does.

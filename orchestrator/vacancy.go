@@ -28,7 +28,7 @@ func (r *reconciler) findVacancies(w *want, slots []slot) {
 		return
 	}
 	homeless, older, serves := r.survey(w, slots)
-	before, version := r.cluster.previous(w.service), w.service.GetPrevious().GetSpecVersion()
+	before, version := r.cluster.previous(w.service), w.service.Fallback().GetSpecVersion()
 	switch {
 	case len(older) > 0:
 		before, version = older[0].GetSpec(), older[0].GetSpecVersion()

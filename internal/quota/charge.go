@@ -109,7 +109,8 @@ func virtualIPs(spec *api.ServiceSpec) int64 {
 // can roll back by itself.
 func mayReturn(s *api.Service) bool {
 	status := s.GetUpdateStatus()
-	return s.GetPrevious() != nil && !status.GetRebalances() && (status.GetState().Ongoing() || status.GetState().Paused())
+	return s.GetPrevious() != nil && !status.GetRebalances() && !status.GetRenews() &&
+		(status.GetState().Ongoing() || status.GetState().Paused())
 }
 
 // perTask returns the amounts in which the tasks of the spec count.

@@ -31,7 +31,7 @@ func Peak(old, next *api.Service) *api.QuotaPeak {
 // the zone z. That is so if the service would roll back to a spec that no longer counts, and that
 // spec asks for more of a limited resource than the current one.
 func RevivesPrevious(c *api.Cluster, z *api.Zone, old, next *api.Service) bool {
-	if next.GetPrevious() == nil || next.Previous != old.GetPrevious() || mayReturn(old) {
+	if next.GetPrevious() == nil || next.Previous != old.GetPrevious() || mayReturn(old) || next.GetUpdateStatus().GetRenews() {
 		return false
 	}
 	was, is := asked(next.Previous.Spec, next.Spec.GetReplicas()), asked(next.Spec, next.Spec.GetReplicas())

@@ -51,6 +51,10 @@ func (s *sight) veiledService(r *api.Service) *api.Service {
 	}
 	if !s.view.has(was) {
 		r = api.Shallow(r)
+		if status := r.GetUpdateStatus(); len(status.GetVersionsBefore()) > 0 && !status.GetRenews() {
+			r.UpdateStatus = api.Shallow(status)
+			r.UpdateStatus.VersionsBefore = nil
+		}
 		r.Previous = &api.PreviousSpec{SpecVersion: r.Previous.GetSpecVersion(), Spec: &api.ServiceSpec{Name: r.GetSpec().GetName(), Task: &api.TaskSpec{Zone: was}}}
 	}
 	return r

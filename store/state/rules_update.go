@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 
 	"warden"
@@ -23,7 +22,9 @@ func ruleUpdate(x *tx, old, next *api.Service) {
 	}
 	resumed := next.GetUpdateStatus() == nil && old.GetUpdateStatus().GetState().Paused()
 	next.UpdateStatus, next.Previous = old.GetUpdateStatus(), old.GetPrevious()
-	if old.GetSpecVersion() != next.GetSpecVersion() || resumed {
+	if resumed && old.GetSpecVersion() == next.GetSpecVersion() && unprovenRenewal(old.GetUpdateStatus()) {
+		beginRenewal(x, old, next)
+	} else if old.GetSpecVersion() != next.GetSpecVersion() || resumed {
 		beginUpdate(x, old, next)
 		// A resumed rebalancing has not changed the spec, so the previous spec stays as it was.
 		if resumed && old.GetUpdateStatus().GetRebalances() && old.GetSpecVersion() == next.GetSpecVersion() {
@@ -38,6 +39,12 @@ func ruleUpdate(x *tx, old, next *api.Service) {
 func updateFollowers(x *tx, secretID string) {
 	if x.version() < warden.UpdatesVersion {
 		return
+	}
+	if x.renewing() {
+		x.after = append(x.after, func(x *tx) error {
+			renewPrevious(x, secretID)
+			return nil
+		})
 	}
 	replaces := func(r *api.SecretReference) bool {
 		return r.GetSecretId() == secretID && r.GetVersion() == 0 && (x.version() < warden.RefreshVersion || !r.InPlace())
@@ -55,7 +62,11 @@ func updateFollowers(x *tx, secretID string) {
 			continue
 		}
 		next := api.Shallow(s)
-		beginUpdate(x, s, next)
+		if x.renewing() {
+			beginRenewal(x, s, next)
+		} else {
+			beginUpdate(x, s, next)
+		}
 		// No quota refuses a rotation, so a failure of this update must not lead to a larger spec.
 		if x.version() >= warden.QuotasVersion && quota.RevivesPrevious(x.cluster(), x.zoneNamed(s.GetSpec().GetTask().GetZone()), s, next) {
 			next.Previous = nil
@@ -68,14 +79,18 @@ func updateFollowers(x *tx, secretID string) {
 // spec of old is known to work, it becomes the previous spec, which is the target of a rollback.
 // Otherwise the earlier previous spec is kept.
 func beginUpdate(x *tx, old, next *api.Service) {
-	status := old.GetUpdateStatus()
-	if old != nil && (status == nil || status.GetRebalances() || !status.GetState().Paused() && (status.GetSteady() || proven(x, old) || mayFallBack(x, old, next))) {
-		next.Previous = &api.PreviousSpec{Spec: old.GetSpec(), SpecVersion: old.GetSpecVersion()}
-		for _, r := range old.GetSpec().GetTask().Files() {
-			next.Previous.SecretVersions = append(next.Previous.SecretVersions, cmp.Or(r.GetVersion(), x.currentVersion(r.GetSecretId())))
-		}
+	if old != nil && hasWorked(x, old, next) {
+		next.Previous = &api.PreviousSpec{Spec: old.GetSpec(), SpecVersion: old.GetSpecVersion(), SecretVersions: versionsOfSpec(x, old.GetSpec())}
 	}
 	next.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_UPDATING, Index: x.index, StartedNs: x.now}
+	overtakeRenewal(old, next)
+}
+
+// hasWorked reports whether the update to next may return to the spec of old.
+func hasWorked(x *tx, old, next *api.Service) bool {
+	status := old.GetUpdateStatus()
+	return status == nil || status.GetRebalances() ||
+		!status.GetState().Paused() && (status.GetSteady() || status.GetRenews() || proven(x, old) || mayFallBack(x, old, next))
 }
 
 // proven reports whether a task has been running the service's current spec for the monitor period
@@ -140,7 +155,11 @@ func rebalance(x *tx, r *api.Rebalance) (uint64, error) {
 func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 	op := "rolling back service " + warden.Clip(r.GetServiceId())
 	old := x.service(r.GetServiceId())
-	spec, err := old.BeforeUpdate(func(id string, version uint64) bool {
+	target := old.RollbackTarget()
+	if x.cmd.GetActor().GetKind() == "system" { // The update has failed.
+		target = old.Fallback()
+	}
+	spec, err := (&api.Service{Spec: old.GetSpec(), Previous: target}).BeforeUpdate(func(id string, version uint64) bool {
 		return x.find(api.Kind_KIND_SECRET_VERSION, SecretVersionID(id, version)) != nil || x.find(api.Kind_KIND_CONFIG_VERSION, SecretVersionID(id, version)) != nil
 	}, x.currentVersion)
 	if err != nil {
@@ -159,6 +178,9 @@ func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 		done.Previous = nil
 	}
 	done.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_ROLLING_BACK, Index: x.index, StartedNs: x.now, Message: warden.Cut(r.GetMessage(), statusTextMax)}
+	if old.GetUpdateStatus().GetRenews() && target != old.GetPrevious() {
+		undoRenewal(old, done)
+	}
 	done.UpdateStatus = x.confinedMessage(done, old.GetSpec())
 	x.amend(api.Kind_KIND_SERVICE, done)
 	return version, nil
@@ -205,6 +227,7 @@ func advanceUpdate(x *tx, a *api.AdvanceUpdate) {
 	}
 	next := api.Shallow(old)
 	next.UpdateStatus = &api.UpdateStatus{State: status.GetState(), Index: status.GetIndex(), StartedNs: status.GetStartedNs(), Steady: status.GetSteady() || a.GetSteady(), Message: status.GetMessage(), Rebalances: status.GetRebalances()}
+	next.UpdateStatus.Renews, next.UpdateStatus.VersionsBefore = status.GetRenews(), status.GetVersionsBefore()
 	switch state := a.GetState(); {
 	case state == status.GetState():
 	case state.Ends(status.GetState()):
@@ -212,6 +235,9 @@ func advanceUpdate(x *tx, a *api.AdvanceUpdate) {
 			next.UpdateStatus.Message = warden.Cut(a.GetMessage(), statusTextMax)
 		} else if x.version() >= warden.QuotasVersion && !status.GetRebalances() {
 			next.QuotaPeak = nil
+		}
+		if !state.Paused() {
+			next.UpdateStatus.VersionsBefore = nil
 		}
 		next.UpdateStatus.State, next.UpdateStatus.EndedNs = state, x.now
 	default:

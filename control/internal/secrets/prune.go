@@ -59,10 +59,12 @@ func UnusedVersions(v *store.View, of *api.Secret, rollbacks map[string]bool) []
 func RollbackVersions(v *store.View) map[string]bool {
 	ids := map[string]bool{}
 	for _, sv := range v.Services() {
-		versions := sv.GetPrevious().GetSecretVersions()
-		for i, r := range sv.GetPrevious().GetSpec().GetTask().Files() {
-			if i < len(versions) {
-				ids[store.SecretVersionID(r.SecretId, versions[i])] = true
+		for _, p := range []*api.PreviousSpec{sv.GetPrevious(), sv.Fallback()} {
+			versions := p.GetSecretVersions()
+			for i, r := range p.GetSpec().GetTask().Files() {
+				if i < len(versions) {
+					ids[store.SecretVersionID(r.SecretId, versions[i])] = true
+				}
 			}
 		}
 	}

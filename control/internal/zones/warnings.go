@@ -65,8 +65,8 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 // spec is one of them.
 func specsInUse(v *store.View, s *api.Service) []*api.TaskSpec {
 	specs := []*api.TaskSpec{s.GetSpec().GetTask()}
-	if state := s.GetUpdateStatus().GetState(); s.GetPrevious() != nil && (state.Ongoing() || state.Paused()) {
-		specs = append(specs, s.GetPrevious().GetSpec().GetTask())
+	if state := s.GetUpdateStatus().GetState(); s.Fallback() != nil && (state.Ongoing() || state.Paused()) {
+		specs = append(specs, s.Fallback().GetSpec().GetTask())
 	}
 	for _, t := range v.TasksByService(s.GetId()) {
 		if !t.GetStatus().GetState().Ended() {

@@ -207,6 +207,9 @@ func rollbackCommand(c *cli.Run) *cobra.Command {
 config that was rotated since is pinned to the version that the tasks had then; "service update --secret-add NAME" lets the
 service follow it again. The command warns if a node that was removed as compromised had that version.
 
+A renewal by a job or by --rotate-every is no such update: the service returns to its previous release, and keeps following
+the secret. If the update that brought the renewed value is paused, the command pins the earlier value instead.
+
 The --rollback flags of "service create" and "service update" say how tasks are replaced meanwhile.`,
 		Example:           "  wardenctl service rollback web",
 		Args:              opt.Takes(1, 1),
