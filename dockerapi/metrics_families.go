@@ -45,7 +45,7 @@ var secretFamilies = []family[*api.Line]{
 		}},
 	{"warden_secret_failed_rounds", "Rounds of the secret's maker that have failed since the last success.",
 		func(l *api.Line) (float64, bool) { return float64(l.Renewal.GetFailures()), renews(l) }},
-	{"warden_secret_not_after_timestamp_seconds", "When the first certificate in the current value expires.",
+	{"warden_secret_not_after_timestamp_seconds", "When the certificate chain in the current value expires.",
 		func(l *api.Line) (float64, bool) { return moment(l.Renewal.GetNotAfterNs()) }},
 	{"warden_secret_services", "Services that use the secret.",
 		func(l *api.Line) (float64, bool) { return float64(l.Users.GetServices()), true }},

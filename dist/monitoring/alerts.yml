@@ -100,7 +100,7 @@ groups:
         annotations: {summary: 'A secret that renews itself is older than your longest period. Run `wardenctl secret ls`.'}
       # The alert fires in the last quarter of the time between a certificate's renewal and its
       # expiry, but at most 14 days before the expiry. The second half covers a secret that the
-      # scraping operator does not see.
+      # scraping operator does not see, and an old version that is still in use.
       - alert: WardenSecretExpires
         expr: |
           max without (instance) (
@@ -112,7 +112,7 @@ groups:
               == ignoring (job, secret, shard) group_left max without (instance) (warden_cluster_secret_not_after_timestamp_seconds))
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: 'The certificate in {{ or $labels.secret "a secret" }} expires within 14 days. Run `wardenctl secret ls`.'}
+        annotations: {summary: 'The certificate in {{ or $labels.secret "a secret" }} expires within 14 days. Run `wardenctl status`.'}
 
   - name: warden-daemons
     rules:

@@ -182,3 +182,21 @@ func TestPrivateRegistry(t *testing.T) {
 		})
 	}
 }
+
+// A job makes the first login of its zone, although another zone has the registry's name.
+func TestAMadeLoginPullsAnImage(t *testing.T) {
+	testcluster.Root(t)
+	p := newPrivate(t)
+	m := testcluster.New(t).Host("m1")
+	m.Ctl("swarm", "init", "--availability", "active")
+	m.Ctl("zone", "create", "other")
+	m.CtlIn(canary, "registry", "login", "--zone", "other", "--username", "ci", "--password-stdin", p.host)
+	m.CtlIn("ci:"+canary, "secret", "create", "token", "-")
+	m.Ctl("service", "create", "--detach=false", "--name", "job", "--secret", "token", "--makes", "https://"+p.host,
+		"host", "cp", "/run/secrets/token", "/run/next/"+p.host)
+	m.Ctl("service", "create", "--name", "app", "--restart-condition", "none", "--network", "none", p.push("1", "swarm"))
+	testcluster.AwaitCount(t, m, "Manage the cluster", 1, "service", "logs", "--raw", "app")
+	m.Ctl("secret", "rotate", "--job", p.host)
+	m.Ctl("service", "update", "--makes-rm", p.host, "--every", "30d", "job")
+	m.Ctl("registry", "logout", "--zone", "default", p.host)
+}

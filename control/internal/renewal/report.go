@@ -8,7 +8,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/clusterhealth"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
 	"warden/control/internal/secrets"
@@ -79,6 +78,7 @@ func (d *Describer) Report(out report.Status) {
 			notes = append(notes, fmt.Sprintf("job %s: a compromised node had a secret of this job, and that value may still work: "+
 				"run `wardenctl secret rotate --job --compromised %s`", s.Spec.Name, s.Spec.Task.Makes.Secrets[0]))
 		}
+		notes = append(notes, secrets.MistakenLogins(d.v, s)...)
 		switch text, bad := d.trouble(s); {
 		case bad:
 			unwell = append(unwell, "job "+s.Spec.Name+": "+text)
@@ -91,15 +91,7 @@ func (d *Describer) Report(out report.Status) {
 			unwell = append(unwell, fmt.Sprintf("secret %s: its rotation was due at %s; `wardenctl secret rotate --generate %[1]s` shows the cause",
 				s.Name, moment(due)))
 		}
-		if version := usedCertificate(d.v, s); version != nil {
-			end, verb := version.NotAfterNs, "expires"
-			if end <= d.now {
-				verb = "expired"
-			}
-			if end-d.now <= int64(clusterhealth.SecretWarning(version)) {
-				expiring = append(expiring, fmt.Sprintf("secret %s: its certificate %s at %s", s.Name, verb, moment(end)))
-			}
-		}
+		expiring = append(expiring, d.expiring(s)...)
 	}
 	first := func(lines []string) []string {
 		slices.Sort(lines)
@@ -147,19 +139,6 @@ func (d *Describer) late(due int64) bool {
 
 func moment(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
 
-// usedCertificate returns the secret's current version if that has a certificate and a service
-// uses the secret. Otherwise it returns nil.
-func usedCertificate(v *store.View, s *api.Secret) *api.SecretVersion {
-	version := v.SecretVersion(s.Id, s.CurrentVersion)
-	if version.GetNotAfterNs() == 0 {
-		return nil
-	}
-	for range v.ServicesBySecret(s.Id) {
-		return version
-	}
-	return nil
-}
-
 // AddFacts adds the statistics of renewals to f. It makes one pass over the secrets.
 func AddFacts(f *api.ClusterFacts, v *store.View) {
 	earliest := func(least *int64, ns int64) {
@@ -180,6 +159,8 @@ func AddFacts(f *api.ClusterFacts, v *store.View) {
 			earliest(&f.RenewedNs, v.SecretVersion(s.Id, s.CurrentVersion).GetMeta().GetCreatedNs())
 		}
 		earliest(&f.RenewalDueNs, secretDue(v, s))
-		earliest(&f.SecretNotAfterNs, usedCertificate(v, s).GetNotAfterNs())
+		for _, u := range usedCertificates(v, s) {
+			earliest(&f.SecretNotAfterNs, u.version.NotAfterNs)
+		}
 	}
 }

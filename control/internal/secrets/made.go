@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"slices"
 
@@ -23,8 +21,9 @@ import (
 // decides when a secret is renewed.
 
 // PlanMade adds to c the operations that give a maker its secrets. A missing secret is created
-// without a value. A secret without zones is limited to the maker's zone.
-func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.TaskSpec) error {
+// without a value. A secret without zones is limited to the maker's zone. logins is the result of
+// NameLogins.
+func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.TaskSpec, logins map[string]*api.Secret) error {
 	var ops []*api.Operation
 	for _, name := range t.GetMakes().Names() {
 		now, isSeed := v.SecretByName(name), name == t.Makes.Seed
@@ -32,6 +31,9 @@ func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.Tas
 		if now == nil {
 			if err := lookup.CheckCase(v, op, api.Kind_KIND_SECRET, name); err != nil {
 				return err
+			}
+			if next = cmp.Or(logins[name], next); !isSeed {
+				c.Warnings = append(c.Warnings, newMadeWarnings(v, c.Name, next)...)
 			}
 		} else if next = api.Clone(now); len(now.Zones) == 0 {
 			next.Zones = []string{t.Zone}
@@ -77,6 +79,10 @@ func checkFirstValue(op string, kind api.Kind, r *api.CreateSecretRequest) error
 // mayMake refuses to hand a secret to the job with the ID. now is the secret's record or nil, and
 // next is the record as the job would leave it.
 func mayMake(v *store.View, jobID string, now, next *api.Secret, zone string, isSeed bool) error {
+	if now.GetLogin() != nil && len(now.Zones) > 1 {
+		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "the login for registry %s serves several zones, "+
+			"but a job makes secrets only for its own zone", now.Login.Registry), "log in with --zone "+zone+" and another password")
+	}
 	if err := next.MayBeMade(zone, isSeed); err != nil || now == nil {
 		return err
 	}
@@ -115,7 +121,7 @@ func requestRound(ctx context.Context, s *core.Call, op string, r *api.RotateSec
 	}
 	done, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Reference)
-		id, err := v.Resolve(api.Kind_KIND_SECRET, r.Reference)
+		id, err := resolveMade(v, op, r.Reference)
 		if err != nil {
 			return c, err
 		}
@@ -215,24 +221,4 @@ func Renew(s *core.Server, v *store.View, of *api.Secret, data []byte) ([]*api.O
 	var c core.Change
 	err := addVersion(s.Guards(), &c, v, op, next, data, asked)
 	return c.Ops, err
-}
-
-// notAfter returns when the first certificate in a PEM text expires, or 0 if there is none. By
-// convention that certificate is the leaf.
-func notAfter(data []byte) int64 {
-	// Decoding starts at the certificate, so that it makes no copy of a key.
-	at := bytes.Index(data, []byte("-----BEGIN CERTIFICATE-----"))
-	if at < 0 {
-		return 0
-	}
-	block, _ := pem.Decode(data[at:])
-	if block == nil || block.Type != "CERTIFICATE" {
-		return 0
-	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	// Unix nanoseconds end in the year 2262, and a certificate "without expiry" ends in 9999.
-	if err != nil || cert.NotAfter.Year() > 2200 || cert.NotAfter.Unix() <= 0 {
-		return 0
-	}
-	return cert.NotAfter.UnixNano()
 }

@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/secrets"
 	"warden/internal/browse"
 	"warden/store"
 )
@@ -43,6 +44,9 @@ func ExplainPlacement(ctx context.Context, s *core.Call, r *api.ExplainPlacement
 		}
 		if v.ServiceByName(service.Spec.Name) != nil {
 			return nil, warden.Errorf(warden.CodeExists, op, "a service named %s exists", service.Spec.Name)
+		}
+		if _, err := secrets.NameLogins(v, op, service.Spec.Task, func(string) string { return warden.NewID() }); err != nil {
+			return nil, err
 		}
 		if err := checkService(v, op, service.Spec, nil); err != nil {
 			return nil, err

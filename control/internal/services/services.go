@@ -56,11 +56,15 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a service with this name exists"),
 				"choose another name, or remove that service")
 		}
+		logins, err := nameLogins(s, v, op, spec)
+		if err != nil {
+			return c, err
+		}
 		if err := checkService(v, op, spec, nil); err != nil {
 			return c, err
 		}
 		service.VolumesHeld = r.Recreated && volumes.HoldsRecreated(v, service)
-		err = secrets.PlanMade(s, &c, v, op, spec.Task)
+		err = secrets.PlanMade(s, &c, v, op, spec.Task, logins)
 		return c, err
 	})
 	if err == nil {
@@ -101,6 +105,10 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 		if err := cmp.Or(s.PlaceSpec(next.Spec), s.CheckNothingHidden(now.Spec.Task, next.Spec.Task)); err != nil {
 			return c, warden.Wrap(op, err)
 		}
+		logins, err := nameLogins(s, v, op, next.Spec)
+		if err != nil {
+			return c, err
+		}
 		if err := checkService(v, op, next.Spec, now.Spec.Task); err != nil {
 			return c, err
 		}
@@ -108,7 +116,8 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 			c.Already = now.Meta
 		}
 		c.Ops, c.Warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
-		if err = secrets.PlanMade(s, &c, v, op, next.Spec.Task); err == nil && r.NoteRepost && v.ApplyVersion() >= warden.AsPostedVersion {
+		err = secrets.PlanMade(s, &c, v, op, next.Spec.Task, logins)
+		if err == nil && r.NoteRepost && v.ApplyVersion() >= warden.AsPostedVersion {
 			noteRepost(&c, now, next)
 		}
 		return c, err

@@ -115,12 +115,12 @@ func registryListCommand(c *cli.Run) *cobra.Command {
 			}
 			now := time.Now()
 			return flags.Print(c, ui.Listing{
-				Fields: []string{"ID", "Registry", "User", "Zones", "CreatedAt", "UpdatedAt"},
+				Fields: []string{"ID", "Registry", "User", "Zones", "CreatedAt", "UpdatedAt", "Name"},
 				Shown:  []string{"Registry", "User", "Zones", "UpdatedAt"},
 				Rows: found.Only(cli.IsLogin).Rows(func(line *api.Line) ui.Row {
 					s := line.GetObject().GetSecret()
 					return ui.Row{"ID": s.GetId(), "Registry": s.GetLogin().GetRegistry(), "User": s.GetLogin().GetUser(),
-						"Zones":     strings.Join(s.GetZones(), ","),
+						"Zones": strings.Join(s.GetZones(), ","), "Name": s.GetName(),
 						"CreatedAt": ui.Ago(s.GetMeta().GetCreatedNs(), now), "UpdatedAt": ui.Ago(s.GetMeta().GetUpdatedNs(), now)}
 				}),
 			})
@@ -190,10 +190,11 @@ func chooseLogins(logins []*api.Secret, registry string, zones []string, allZone
 		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no login for registry %s%s", registry, where), see)
 	}
 	for _, zone := range zones {
-		s := api.LoginOfZone(logins, zone)
-		switch {
-		case len(s.GetZones()) == 0:
+		i := slices.IndexFunc(logins, func(s *api.Secret) bool { return slices.Contains(s.GetZones(), zone) })
+		if i < 0 {
 			return nil, missing(" that names zone " + warden.Clip(zone))
+		}
+		switch s := logins[i]; {
 		case slices.ContainsFunc(s.GetZones(), func(z string) bool { return !slices.Contains(zones, z) }):
 			return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "", "the login for registry %s is for %s", registry, loginZones(s)),
 				"name all these zones, or repeat `wardenctl registry login` with the same password and only the zones that keep the login")

@@ -3,6 +3,7 @@ package services
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -20,7 +21,9 @@ give one round as soon as possible. "service update --force" starts a round, and
 
 With --makes NAME, what the job writes to ` + warden.NextDir + `/NAME becomes the next version of that secret, if the job exits with 0.
 The job finds the present value in ` + warden.SecretsDir + `. --seed gives each round a new random value, such as the next password. The
-first round begins at once. A failed round is repeated, so the job must be able to run twice. These flags imply --mode replicated-job.`
+first round begins at once. A failed round is repeated, so the job must be able to run twice. These flags imply --mode replicated-job.
+
+With --makes https://REGISTRY, the job makes its zone's login for that registry. It writes USER:PASSWORD to ` + warden.NextDir + `/REGISTRY.`
 
 // roundsChange holds the flags for a job's schedule, and for the secrets that the job makes.
 type roundsChange struct {
@@ -60,7 +63,10 @@ func (u *serviceChange) repeat(spec *api.ServiceSpec) (missing []string) {
 	r := &u.rounds
 	m, at := cmp.Or(spec.Task.Makes, &api.Making{}), cmp.Or(spec.Schedule, &api.Schedule{})
 	for _, name := range r.makesRemove {
-		missing = append(missing, drop(&m.Secrets, func(made string) bool { return made == name }, "secret "+name+" to make")...)
+		// The file of a registry login has the registry's name.
+		isSecret, registry := slices.Contains(m.Secrets, name), strings.TrimPrefix(name, "https://")
+		named := func(made string) bool { return made == name || !isSecret && m.File(made) == registry }
+		missing = append(missing, drop(&m.Secrets, named, "secret "+name+" to make")...)
 	}
 	if m.Secrets = slices.Concat(m.Secrets, r.makesAdd); len(m.Secrets) == 0 {
 		m = &api.Making{}

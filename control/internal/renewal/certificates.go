@@ -1,0 +1,86 @@
+package renewal
+
+import (
+	"fmt"
+	"slices"
+
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/control/internal/report"
+	"warden/control/internal/secrets"
+	"warden/store"
+)
+
+// This file finds the certificates in secrets that are in use, and reports those that expire.
+
+// usedCertificate is a version of a secret that has a certificate and is in use.
+type usedCertificate struct {
+	version *api.SecretVersion
+	asking  []string // the services whose new tasks get the version
+	holding []string // for an old version, the services whose tasks have it
+}
+
+// usedCertificates returns the secret's certificates that services pin or follow, or that tasks
+// still have. It reads the tasks only if an old version has a certificate.
+func usedCertificates(v *store.View, s *api.Secret) (used []*usedCertificate) {
+	byNumber, hasOld := map[uint64]*usedCertificate{}, false
+	for _, version := range v.SecretVersions(s.Id) {
+		if version.NotAfterNs != 0 {
+			u := &usedCertificate{version: version}
+			byNumber[version.Version], used = u, append(used, u)
+			hasOld = hasOld || version.Version != s.CurrentVersion
+		}
+	}
+	if len(used) == 0 {
+		return nil
+	}
+	for sv := range v.ServicesBySecret(s.Id) {
+		for _, n := range secrets.VersionsOf(s, sv.Spec.Task) {
+			if u := byNumber[n]; u != nil {
+				u.asking = append(u.asking, sv.Spec.Name)
+			}
+		}
+	}
+	if hasOld {
+		for t := range v.TasksBySecret(s.Id) {
+			if !t.Holds() || t.DesiredState != api.TaskState_TASK_RUNNING {
+				continue
+			}
+			for _, n := range secrets.VersionsOf(s, t.Spec) {
+				if u := byNumber[n]; u != nil && n != s.CurrentVersion && !slices.Contains(u.holding, t.ServiceName) {
+					u.holding = append(u.holding, t.ServiceName)
+				}
+			}
+		}
+	}
+	return slices.DeleteFunc(used, func(u *usedCertificate) bool { return len(u.asking)+len(u.holding) == 0 })
+}
+
+// expiring returns a line of the status for each certificate of the secret that is in use and needs
+// attention.
+func (d *Describer) expiring(s *api.Secret) (lines []string) {
+	for _, u := range usedCertificates(d.v, s) {
+		end, number := u.version.NotAfterNs, u.version.Version
+		if end-d.now > int64(clusterhealth.SecretWarning(u.version)) {
+			continue
+		}
+		what := "certificate expires at " + moment(end)
+		if end <= d.now {
+			what = "certificate expired at " + moment(end)
+		}
+		slices.Sort(u.asking)
+		slices.Sort(u.holding)
+		switch {
+		case number == s.CurrentVersion:
+			lines = append(lines, fmt.Sprintf("secret %s: its %s", s.Name, what))
+		case len(u.asking) > 0:
+			lines = append(lines, fmt.Sprintf("secret %[1]s@%[2]d, pinned by %[3]s: its %[4]s. Follow the current version with "+
+				"`wardenctl service update --secret-rm %[1]s@%[2]d --secret-add %[1]s %[5]s`, and repeat the options of the file if it has any",
+				s.Name, number, report.Some(u.asking), what, u.asking[0]))
+		default:
+			lines = append(lines, fmt.Sprintf("secret %s@%d, which tasks of %s still have: its %s; see `wardenctl service ps %s`",
+				s.Name, number, report.Some(u.holding), what, u.holding[0]))
+		}
+	}
+	return lines
+}
