@@ -532,6 +532,12 @@ func (c *controlled) follow(changed map[store.Key]bool, was, is map[store.Key]st
 				t.Fatalf("%v became %v", s, r)
 			}
 		case *api.Exposure:
+			// A removed node gets nothing, but its theft changes exposures. A manager knew all
+			// secrets.
+			gone := v.Tombstone(r.NodeId)
+			if gone.GetCompromised() && (from != nil || gone.WasManager) {
+				continue
+			}
 			if s := v.Secret(r.SecretId); !mayEnter(s, v.Node(r.NodeId).GetZone()) {
 				t.Fatalf("%v went to %v", s, v.Node(r.NodeId))
 			}

@@ -68,17 +68,22 @@ func onlyNext(from, to store.Record) bool {
 	return proto.Equal(was, is)
 }
 
-// noted reports whether only how far an update is has changed in the record: then its version
-// stays.
+// noted reports whether only the progress of an update or the state of a theft has changed in the
+// record. Such a change keeps the record's version.
 func noted(from, to store.Record) bool {
-	was, ok := from.(*api.Service)
-	is, also := to.(*api.Service)
-	if !ok || !also {
+	was := proto.Clone(from)
+	switch was := was.(type) {
+	case *api.Service:
+		is := to.(*api.Service)
+		was.UpdateStatus, was.Previous = is.UpdateStatus, is.Previous
+	case *api.Exposure:
+		was.Theft = to.(*api.Exposure).Theft
+	case *api.Tombstone:
+		was.Theft = to.(*api.Tombstone).Theft
+	default:
 		return false
 	}
-	was = api.Clone(was)
-	was.UpdateStatus, was.Previous = is.UpdateStatus, is.Previous
-	return proto.Equal(was, is)
+	return proto.Equal(was, to)
 }
 
 // mayEnter reports whether the secret's zones have this one.

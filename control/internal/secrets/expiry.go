@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"crypto/x509"
 	"encoding/pem"
+
+	"warden"
+	"warden/api"
 )
 
 // This file finds out when the certificate in a secret stops working.
@@ -33,6 +36,15 @@ func notAfter(data []byte) int64 {
 		return 0
 	}
 	return end.UnixNano()
+}
+
+// leafOf returns the serial and the expiry of the first certificate in a PEM text, or nil.
+func leafOf(data []byte) *api.IssuedCertificate {
+	all := certificatesIn(data)
+	if len(all) == 0 {
+		return nil
+	}
+	return &api.IssuedCertificate{Serial: all[0].SerialNumber.Bytes(), NotAfterNs: warden.Nanos(all[0].NotAfter)}
 }
 
 // issuerAmong returns the certificate of cert's issuer that expires last, or nil. It compares names

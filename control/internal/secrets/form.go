@@ -2,9 +2,7 @@ package secrets
 
 import (
 	"bytes"
-	"crypto/x509"
 	"encoding/asn1"
-	"encoding/pem"
 	"regexp"
 
 	"warden"
@@ -57,23 +55,4 @@ func isSequence(value []byte) bool {
 	var members []asn1.RawValue
 	rest, err := asn1.Unmarshal(value, &members)
 	return err == nil && len(rest) == 0 && len(members) > 1 && (members[0].Tag == asn1.TagInteger || members[0].Tag == asn1.TagSequence)
-}
-
-// leafOf returns the serial and the expiry of the first certificate in a PEM text, or nil if there
-// is none. By convention that certificate is the leaf.
-func leafOf(data []byte) *api.IssuedCertificate {
-	// Decoding starts at the certificate, so that it makes no copy of a key.
-	at := bytes.Index(data, []byte("-----BEGIN CERTIFICATE-----"))
-	if at < 0 {
-		return nil
-	}
-	block, _ := pem.Decode(data[at:])
-	if block == nil || block.Type != "CERTIFICATE" {
-		return nil
-	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return nil
-	}
-	return &api.IssuedCertificate{Serial: cert.SerialNumber.Bytes(), NotAfterNs: warden.Nanos(cert.NotAfter)}
 }
