@@ -265,7 +265,8 @@ func removeCommand(c *cli.Run) *cobra.Command {
 		Use:     "rm STACK...",
 		Aliases: []string{"remove", "down"},
 		Short:   "Remove stacks",
-		Long: `Remove the services of stacks, and then their secrets, configs and networks. Volumes and external objects stay.
+		Long: `Remove the services of stacks, and then their secrets, configs and networks. Volumes and external objects stay. If a service
+with a volume uses a secret that Warden or a job has made, the data may need that value. The command then warns, and asks at a terminal.
 
 At a terminal, or with --detach=false, the command waits until the tasks have stopped. A stack that does not exist causes only a warning.`,
 		Example:           "  wardenctl stack rm shop\n  wardenctl stack rm --detach=false shop blog",
@@ -278,6 +279,9 @@ At a terminal, or with --detach=false, the command waits until the tasks have st
 		}
 		var services []string
 		err := c.Each(args, func(name string) (string, error) {
+			if err := askAboutPasswords(ctx, c, d, name); err != nil {
+				return "", err
+			}
 			removed := 0
 			failed := deleteStack(ctx, c, d, name, func(ch *stack.Change) {
 				if removed++; ch.Kind == api.Kind_KIND_SERVICE && ch.ID != "" {
@@ -306,6 +310,7 @@ At a terminal, or with --detach=false, the command waits until the tasks have st
 	})
 	c.SignFlags(cmd)
 	wait.AddForService(c, cmd)
+	cmd.Flags().Lookup("yes").Usage = "do not ask before destroying secrets, or before signing in a guarded zone"
 	cmd.Flags().Lookup("detach").Usage = "return at once; this is the default without a terminal. --detach=false waits until all tasks have stopped"
 	return cmd
 }
