@@ -148,7 +148,8 @@ var may = map[string]string{
 	"internal/backoff":     ".",
 	"agent": ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host" +
 		" agent/internal/logforward agent/internal/transfer executor/mounts internal/egress",
-	"agent/internal/transfer":   ". api taskspec guard backup/backupkey executor/mounts internal/durable internal/volumetar",
+	"agent/internal/transfer":   ". api taskspec guard backup/backupkey executor/mounts internal/durable internal/volumetar internal/volumelabel",
+	"internal/volumelabel":      "backup/backupkey",
 	"internal/volumetar":        ".",
 	"agent/internal/logforward": ". internal/egress api executor taskspec internal/durable",
 	"orchestrator":              ". internal/fieldrule api store scheduler taskspec internal/tally",
@@ -180,7 +181,7 @@ var may = map[string]string{
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
 	"control/internal/status": handlers + " clusterhealth guard internal/shellword internal/tally scheduler" +
 		belowControl("renewal secrets networks volumes nodes zones cluster authority transfers"),
-	"control/internal/transfers": handlers + " backup/backupkey guard internal/shellword scheduler" + belowControl("volumes"),
+	"control/internal/transfers": handlers + " backup/backupkey guard internal/makerlogin internal/shellword scheduler" + belowControl("volumes"),
 	"control/internal/gencalls":  "api internal/callrule",
 
 	"internal/allowance":  ".",
@@ -224,7 +225,7 @@ var may = map[string]string{
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/idtoken internal/oidcrule internal/specrule" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
-		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
+		"internal/volumelabel internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",
 
 	"executor/internal/runner":  ". executor executor/confine executor/health executor/internal/copier internal/drain internal/unixsocket",

@@ -99,6 +99,21 @@ func ruleRenewal(x *tx, old, next *api.Secret) error {
 	return nil
 }
 
+// tryLogin requests a round of each maker that follows the secret, so that a login that does not
+// work is noticed at once. A value that another job has made is left out: that job has tried it,
+// and two jobs could otherwise start each other forever.
+func tryLogin(x *tx, login *api.Secret) {
+	owner := makerOf(x.txn, login.GetName())
+	if x.version() < warden.MakerLoginsVersion || login.GetConfig() || owner != nil && x.cmd.GetActor().GetKind() == "system" {
+		return
+	}
+	for _, s := range followers(x, login.GetId()) {
+		if m := s.GetSpec().GetTask().GetMakes(); m != nil && s.GetId() != owner.GetId() {
+			setRounds(x, s, s.GetRounds().Requested(api.RoundCause_ROUND_CAUSE_REQUEST, false, m, x.now))
+		}
+	}
+}
+
 func setRounds(x *tx, s *api.Service, r *api.Rounds) {
 	if r != s.GetRounds() {
 		s = api.Shallow(s)
@@ -123,6 +138,7 @@ func stepRound(x *tx, o *api.Operation) error {
 		return invalid("the cause of the round is unknown")
 	case request != nil:
 		r = r.Requested(request.GetCause(), request.GetNewSeed(), m, x.now)
+		r.VolumeRestored = r.VolumeRestored && request.GetCause() != api.RoundCause_ROUND_CAUSE_RESTORE
 	case begin != nil:
 		r = r.Begun(begin.GetId(), x.now)
 	default:

@@ -68,6 +68,7 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 	case next.GetCurrentVersion() > old.GetCurrentVersion():
 		x.after = append(x.after, func(x *tx) error { return checkFollowers(x, kind, next.GetId()) })
 		updateFollowers(x, next.GetId())
+		tryLogin(x, next)
 	}
 	return nil
 }
@@ -174,8 +175,14 @@ func ruleDeleteSecret(x *tx, kind api.Kind, old *api.Secret) error {
 	for _, v := range list[*api.SecretVersion](x.txn, versionsOf(kind), bySecret, old.GetId()) {
 		x.remove(versionsOf(kind), v)
 	}
-	forgetExposures(x, list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, bySecret, old.GetId()))
-	return nil
+	forget := func(x *tx) error {
+		forgetExposures(x, list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, bySecret, old.GetId()))
+		return nil
+	}
+	if x.version() >= warden.MakerLoginsVersion {
+		x.after = append(x.after, forget) // Some exposures stay until the secret is gone.
+	}
+	return forget(x)
 }
 
 // secretUsers names the users of one version of a secret or config: the services that pin the
@@ -350,11 +357,12 @@ func exposedExists(x *tx, e *api.Exposure) bool {
 }
 
 // forgetExposures removes each of the exposures whose node and secret version were both removed. It
-// keeps those that a thief may still use. It also keeps the exposure of a registry login to a
-// compromised node, because a later login may reuse the same password and nobody could tell.
+// keeps those that a thief may still use, or could use after the restore of a volume. It also keeps
+// the exposure of a registry login to a compromised node, because a later login may reuse the same
+// password and nobody could tell.
 func forgetExposures(x *tx, exposures []*api.Exposure) {
 	for _, e := range exposures {
-		if x.find(api.Kind_KIND_NODE, e.GetNodeId()) != nil || exposedExists(x, e) || e.GetTheft() != nil ||
+		if x.find(api.Kind_KIND_NODE, e.GetNodeId()) != nil || exposedExists(x, e) || e.GetTheft() != nil || mayReturn(x, e) ||
 			e.GetRegistry() != "" && as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())).GetCompromised() {
 			continue
 		}

@@ -57,10 +57,14 @@ func holdVolume(x *tx, h *api.HoldVolume) error {
 			next.ServiceName, next.Slot = old.ServiceName, old.Slot
 		}
 	}
-	if err == nil {
-		x.store(api.Kind_KIND_VOLUME, old, next)
+	if err != nil {
+		return err
 	}
-	return err
+	x.store(api.Kind_KIND_VOLUME, old, next)
+	if h.GetStep() == api.HoldVolume_FINISH && h.GetFromNodeId() == "" && x.version() >= warden.MakerLoginsVersion {
+		distrustRestored(x, next, h.GetArchivedNs())
+	}
+	return nil
 }
 
 func hasHold(v *api.Volume, h *api.HoldVolume) bool {

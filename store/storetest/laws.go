@@ -86,7 +86,7 @@ func CheckLaws(t interface {
 	}
 	for _, e := range v.Exposures() {
 		if e.Theft == nil && v.Node(e.NodeId) == nil && v.SecretVersion(e.SecretId, e.Version) == nil &&
-			(e.Registry == "" || !v.Tombstone(e.NodeId).GetCompromised()) {
+			(e.Registry == "" && v.Secret(e.SecretId) == nil || !v.Tombstone(e.NodeId).GetCompromised()) {
 			t.Fatalf("exposure %s has outlived both its node and its secret version", e.Id)
 		}
 	}

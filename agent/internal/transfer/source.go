@@ -5,7 +5,7 @@ import (
 
 	"filippo.io/age"
 
-	"warden/backup/backupkey"
+	"warden/internal/volumelabel"
 )
 
 // An archive's header begins with a stanza that names the folder from which the archive was made.
@@ -18,10 +18,10 @@ import (
 // fromBackup is the source of restored data. It differs from each mounts.Stored.ID.
 const fromBackup = "backup"
 
-// naming is a recipient that puts the source's stanza before its own stanzas.
+// naming is a recipient that puts the label's stanza before its own stanzas.
 type naming struct {
 	age.Recipient
-	source string // may be empty
+	label volumelabel.Label
 }
 
 // WrapWithLabels implements age.RecipientWithLabels.
@@ -31,19 +31,5 @@ func (n naming) WrapWithLabels(key []byte) (own []*age.Stanza, labels []string, 
 	} else {
 		own, err = n.Wrap(key)
 	}
-	return slices.Insert(own, 0, &age.Stanza{Type: backupkey.VolumeStanza, Args: []string{"v1"}, Body: []byte(n.source)}), labels, err
-}
-
-// noting is an identity that also reads the source from the archive's header.
-type noting struct {
-	age.Identity
-	source *string
-}
-
-// Unwrap implements age.Identity.
-func (n noting) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
-	if len(stanzas) > 0 && stanzas[0].Type == backupkey.VolumeStanza {
-		*n.source = string(stanzas[0].Body)
-	}
-	return n.Identity.Unwrap(stanzas)
+	return slices.Insert(own, 0, n.label.Stanza()), labels, err
 }

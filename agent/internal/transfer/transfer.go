@@ -17,6 +17,7 @@ import (
 	"hash"
 	"io"
 	"slices"
+	"time"
 
 	"filippo.io/age"
 
@@ -25,6 +26,7 @@ import (
 	"warden/backup/backupkey"
 	"warden/executor/mounts"
 	"warden/internal/durable"
+	"warden/internal/volumelabel"
 	"warden/internal/volumetar"
 	"warden/taskspec"
 )
@@ -97,7 +99,7 @@ func (t *Transfer) send(stored mounts.Stored) error {
 		return err
 	}
 	out := &sender{stream: t.Stream, sum: t.newSum()}
-	recipients[0] = naming{recipients[0], stored.ID}
+	recipients[0] = naming{recipients[0], volumelabel.Label{Source: stored.ID, Time: time.Now()}}
 	plain, err := age.Encrypt(out, recipients...)
 	if err != nil {
 		return warden.Recode(warden.CodeInvalid, "encrypting the archive", err)
@@ -180,7 +182,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	}
 	in := &receiver{stream: t.Stream, sum: t.newSum()}
 	plain, err := in.decrypt(own)
-	if err == nil && keep && in.source != old.CopyOf {
+	if err == nil && keep && in.label.Source != old.CopyOf {
 		return errOtherData
 	}
 	if err == nil {
@@ -192,7 +194,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 		maker, err = t.Permit.verify(in.sum.Sum(nil), in.last.GetStatement(), recipient, old.Maker)
 	}
 	if err == nil {
-		err = next.Commit(ctx, in.source, origin, maker)
+		err = next.Commit(ctx, in.label.Source, origin, maker)
 	}
 	if err != nil {
 		return err
@@ -207,7 +209,7 @@ type receiver struct {
 	sum    hash.Hash          // may be nil
 	last   *api.TransferInput // the newest message, without the data that was read
 	err    error              // why the stream has broken
-	source string             // of the archive; set by decrypt
+	label  volumelabel.Label  // of the archive; set by decrypt
 }
 
 func (r *receiver) next() error {
@@ -244,9 +246,9 @@ func (r *receiver) decrypt(own age.Identity) (plain io.Reader, err error) {
 			key, err = io.ReadAll(plain)
 		}
 		defer clear(key)
-		own, r.source = age.NewInjectedFileKeyIdentity(key), fromBackup
+		own, r.label.Source = age.NewInjectedFileKeyIdentity(key), fromBackup
 	} else {
-		own = noting{own, &r.source}
+		own = r.label.Reading(own)
 	}
 	if err == nil {
 		plain, err = age.Decrypt(r, own)

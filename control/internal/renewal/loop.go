@@ -160,6 +160,9 @@ func (l *loop) step(ctx context.Context, key store.Key) (next int64, err error) 
 	if secrets.NeedsEviction(v)(s) {
 		return 0, l.propose(ctx, "request round", []*api.Operation{evict(s)})
 	}
+	if s.Rounds.VolumeRestored {
+		return 0, l.propose(ctx, "request round", []*api.Operation{request(s, api.RoundCause_ROUND_CAUSE_RESTORE)})
+	}
 	if len(holders(v, s, now, l.ready)) > 0 {
 		if l.waits[key] = waited; waited == 0 {
 			l.waits[key] = now

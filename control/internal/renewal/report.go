@@ -108,6 +108,9 @@ func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
 	switch scheduled, err := scheduleDue(s); {
 	case err != nil:
 		return err.Error(), true
+	case rounds.VolumeRestored && rounds.Settled() && s.Spec.Task.Makes != nil:
+		return "a restored volume may hold older passwords than this job has made: run `wardenctl secret rotate --job " +
+			s.Spec.Task.Makes.Secrets[0] + "`", true
 	case s.Spec.Suspended():
 		return "it is scaled to 0, so no round begins", !rounds.Settled()
 	case rounds.Failures > 0:
@@ -128,6 +131,8 @@ func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
 		return "the round that began at " + moment(rounds.BegunNs) + " still runs, and delays the next one", true
 	case !r.Running && d.late(r.DueNs):
 		return "its round was due at " + moment(r.DueNs) + ", and has not begun; the leader's log says why", true
+	case rounds.Cause == api.RoundCause_ROUND_CAUSE_RESTORE && s.Spec.Task.Makes.GetSeed() != "" && !d.v.Held():
+		return "older passwords may work until its rounds after the restore have ended", false
 	}
 	return "", false
 }

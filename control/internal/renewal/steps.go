@@ -72,7 +72,11 @@ func finish(c *core.Server, v *store.View, s *api.Service, t *api.Task, values [
 
 // evict returns the operation that gives up the open round, and requests the rounds of an eviction.
 func evict(s *api.Service) *api.Operation {
-	return &api.Operation{Of: &api.Operation_RequestRound{RequestRound: &api.RequestRound{ServiceId: s.Id, Cause: api.RoundCause_ROUND_CAUSE_EVICTION}}}
+	return request(s, api.RoundCause_ROUND_CAUSE_EVICTION)
+}
+
+func request(s *api.Service, cause api.RoundCause) *api.Operation {
+	return &api.Operation{Of: &api.Operation_RequestRound{RequestRound: &api.RequestRound{ServiceId: s.Id, Cause: cause}}}
 }
 
 // fail returns the operation that ends the open round as failed.

@@ -154,26 +154,30 @@ func (j *job) restore(from RestoreStream) error {
 	if err != nil {
 		return err
 	}
-	err = j.holding([]*api.Volume{volume}, func(h *hold) error {
-		stored, err := j.upload(node, &api.TransferStart{Volume: volume.Name, Labels: volume.Labels, Replace: volume.Meta != nil}, from)
+	var stored *api.TransferOutput
+	err = j.holding([]*api.Volume{volume}, func(h *hold) (err error) {
+		stored, err = j.upload(node, &api.TransferStart{Volume: volume.Name, Labels: volume.Labels, Replace: volume.Meta != nil}, from)
 		if err != nil {
 			return err
 		}
 		ops := h.steps(api.HoldVolume_FINISH)
 		ops[0].GetHoldVolume().Owner = owner
-		if err := h.finish(ops); err != nil {
-			return err
+		if j.Seen().ApplyVersion() >= warden.MakerLoginsVersion {
+			ops[0].GetHoldVolume().ArchivedNs = j.request.ArchivedNs
 		}
-		return j.send(stored)
+		return h.finish(ops)
 	})
 	if err != nil {
 		return err
 	}
+	err = j.send(stored) // The makers run even if the operator has left.
 	for _, text := range warnings {
 		j.warn(text)
 	}
+	j.warnOfSecrets(volume)
 	j.awaitTasks(node.Id, volume.Name)
-	return nil
+	j.runMakers(volume)
+	return err
 }
 
 // destination returns the volume that a restore replaces, or a new one without Meta.

@@ -20,6 +20,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/backupcmd"
 	"warden/internal/durable"
+	"warden/internal/volumelabel"
 )
 
 func backupCommand(c *cli.Run) *cobra.Command {
@@ -126,6 +127,9 @@ func restoreCommand(c *cli.Run) *cobra.Command {
 		Long: `Replace the data of a volume with a backup, or with any tar archive that age has encrypted. The tasks that use the volume
 are stopped meanwhile. The node keeps the old data until the whole archive is on its disk, so it needs room for both.
 
+Old data can hold old passwords. The command therefore runs the jobs that renew the passwords of the volume's services, and
+names the secrets that have changed since the backup.
+
 If the volume's node is lost, remove that node, and name another one with --node. The task that lost the volume then starts there.
 
 ` + backupcmd.KeyHelp + ` The key stays on this machine: the node gets only the key of this one file.`,
@@ -152,7 +156,8 @@ If the volume's node is lost, remove that node, and name another one with --node
 // archive is an encrypted file, with the key that opens only this file.
 type archive struct {
 	*os.File
-	key []byte
+	key   []byte
+	label volumelabel.Label
 }
 
 func openArchive(cmd *cobra.Command, path string, identities []string) (a *archive, err error) {
@@ -173,6 +178,9 @@ func openArchive(cmd *cobra.Command, path string, identities []string) (a *archi
 				err = warden.Errorf(warden.CodeWrongKey, "", "the key does not open the file: %w", err)
 			}
 		}
+	}
+	if err == nil {
+		_, err = age.DecryptHeader(header, a.label.Reading(age.NewInjectedFileKeyIdentity(a.key)))
 	}
 	if err != nil {
 		a.Close()
@@ -199,6 +207,9 @@ func (a *archive) keyFor(recipient string) ([]byte, error) {
 
 func (t *transfer) restore(ctx context.Context, volume string, file *archive) error {
 	t.request.References = []string{volume}
+	if made := file.label.Time; !made.IsZero() {
+		t.request.ArchivedNs = made.UnixNano()
+	}
 	line := &api.VolumeLine{Volume: volume, To: t.request.Node}
 	if t.zone != nil {
 		sum := sha256.New()

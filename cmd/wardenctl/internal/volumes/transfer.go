@@ -101,6 +101,9 @@ func (t *transfer) follow(stream outputs, take func(*api.TransferOutput) error, 
 			return nil
 		case err != nil:
 			return api.Unfinished(err)
+		case out.Note != "":
+			t.progress.End()
+			t.say("%s", out.Note)
 		case out.Warning == "":
 			if err := take(out); err != nil {
 				return err

@@ -1,0 +1,44 @@
+// Package volumelabel writes and reads the first stanza in the age header of a volume's archive.
+// age authenticates the stanza, but does not encrypt it. Its arguments are "v1" and the time in
+// RFC 3339. Readers ignore further arguments, and an archive of release 0.4 has no time.
+package volumelabel
+
+import (
+	"time"
+
+	"filippo.io/age"
+
+	"warden/backup/backupkey"
+)
+
+// Label describes an archive. A field that the archive lacks is zero.
+type Label struct {
+	Source string    // the ID of the folder from which the archive was made
+	Time   time.Time // when the node began to read that folder
+}
+
+// Stanza returns the label as a stanza.
+func (l Label) Stanza() *age.Stanza {
+	return &age.Stanza{Type: backupkey.VolumeStanza, Args: []string{"v1", l.Time.UTC().Format(time.RFC3339Nano)}, Body: []byte(l.Source)}
+}
+
+// Reading returns an identity that works like key, and also reads the archive's label into l. The
+// label is authentic once age has accepted the header.
+func (l *Label) Reading(key age.Identity) age.Identity { return reading{key, l} }
+
+type reading struct {
+	key   age.Identity
+	label *Label
+}
+
+// Unwrap implements age.Identity.
+func (r reading) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
+	if len(stanzas) > 0 && stanzas[0].Type == backupkey.VolumeStanza {
+		r.label.Source = string(stanzas[0].Body)
+		if args := stanzas[0].Args; len(args) > 1 {
+			// A malformed time counts as unknown.
+			r.label.Time, _ = time.Parse(time.RFC3339Nano, args[1])
+		}
+	}
+	return r.key.Unwrap(stanzas)
+}

@@ -1,0 +1,81 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// A database keeps its passwords in its volume, so a restore brings older passwords back. This file
+// finds the secrets and the makers that a restore concerns.
+
+// VolumeSecrets returns the secrets of the services that use the volume, sorted by name.
+func (v *View) VolumeSecrets(volume *api.Volume) []*api.Secret {
+	return volumeSecrets(v.txn(), volume, v.ApplyVersion())
+}
+
+// VolumeMakers returns the jobs with a seed that make or use one of the VolumeSecrets.
+func (v *View) VolumeMakers(volume *api.Volume) []*api.Service {
+	return seededMakers(v.txn(), v.VolumeSecrets(volume))
+}
+
+func volumeSecrets(db source, volume *api.Volume, version uint32) (secrets []*api.Secret) {
+	node := first[*api.Node](db, api.Kind_KIND_NODE, byID, volume.GetNodeId())
+	for _, slot := range slotsOn(db, node, version)[volume.GetName()] {
+		for _, r := range slot.GetSpec().GetSecrets() {
+			if s := first[*api.Secret](db, api.Kind_KIND_SECRET, byID, r.GetSecretId()); s != nil {
+				secrets = append(secrets, s)
+			}
+		}
+	}
+	slices.SortFunc(secrets, func(a, b *api.Secret) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	return slices.CompactFunc(secrets, func(a, b *api.Secret) bool { return a.GetId() == b.GetId() })
+}
+
+func seededMakers(db source, secrets []*api.Secret) (jobs []*api.Service) {
+	seen := map[string]bool{}
+	for _, secret := range secrets {
+		for _, s := range append(list[*api.Service](db, api.Kind_KIND_SERVICE, bySecret, secret.GetId()), makerOf(db, secret.GetName())) {
+			if s.GetSpec().GetTask().GetMakes().GetSeed() != "" && !seen[s.GetId()] {
+				seen[s.GetId()], jobs = true, append(jobs, s)
+			}
+		}
+	}
+	return jobs
+}
+
+// distrustRestored marks the makers of a restored volume, and reopens the thefts that ended after
+// the archive was made. It starts no round, because the caller may lack the right to run the job.
+// archivedNs is 0 if the archive's time is unknown.
+func distrustRestored(x *tx, volume *api.Volume, archivedNs int64) {
+	secrets := volumeSecrets(x.txn, volume, x.version())
+	for _, job := range seededMakers(x.txn, secrets) {
+		r := api.Clone(job.GetRounds())
+		r.Serial++
+		r.VolumeRestored = true
+		setRounds(x, job, r)
+	}
+	for _, s := range secrets {
+		for _, e := range list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, bySecret, s.GetId()) {
+			if e.GetTheft() == nil && mayReturn(x, e) && e.GetMeta().GetUpdatedNs() > archivedNs {
+				reopenTheft(x, e)
+			}
+		}
+	}
+}
+
+// mayReturn reports whether the exposure is of a stolen value that a restored volume could revive.
+func mayReturn(x *tx, e *api.Exposure) bool {
+	return x.version() >= warden.MakerLoginsVersion && x.find(api.Kind_KIND_SECRET, e.GetSecretId()) != nil &&
+		as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())).GetCompromised()
+}
+
+// reopenTheft lists a stolen value again. A certificate stays revoked, whatever the volume holds.
+func reopenTheft(x *tx, e *api.Exposure) {
+	thief, next := as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())), api.Shallow(e)
+	if next.Theft = theftOf(x, e, thief.GetHostname(), thief.GetRemovedNs()); next.Theft != nil && next.Theft.Leaf == nil {
+		x.mark(api.Kind_KIND_EXPOSURE, next)
+	}
+}
