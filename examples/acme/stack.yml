@@ -5,6 +5,8 @@
 #   wardenctl secret ls                      # shows when the certificate expires
 #   wardenctl secret rotate --job site_tls   # gets a new certificate at once
 #
+# After a leak, add --compromised. The job then also revokes the earlier certificates.
+#
 # The first deploy starts http, waits for the first certificate, and then starts https.
 services:
   # This service needs no certificate. It passes the CA's challenges to the job.

@@ -11,7 +11,13 @@ if [ -e /run/secrets/password ]; then present=$(</run/secrets/password); fi
 
 # A client that read its file just before the last change gets a moment to finish its login.
 sleep 1
-until mariadb-admin --host db --user root --connect-timeout 10 --silent ping >/dev/null; do sleep 1; done
+
+# After a change of the admin's password, the old server may still run for a moment.
+for _ in {1..10}; do
+  until mariadb-admin --host db --user root --connect-timeout 10 --silent ping >/dev/null; do sleep 1; done
+  if mariadb --host db --user root --connect-timeout 10 --execute 'DO 1' 2>/dev/null; then break; fi
+  sleep 1
+done
 
 # hashed prints an expression for the hash of a password, which may have any characters.
 hashed() { echo "PASSWORD(FROM_BASE64('$(printf %s "$1" | base64 --wrap 0)'))"; }
@@ -29,11 +35,11 @@ SET @change = CONCAT('ALTER USER app IDENTIFIED VIA mysql_native_password USING 
 EXECUTE IMMEDIATE @change;
 SQL
   # A session outlives its password, and the server does not say which password a session used. An
-  # eviction therefore ends all sessions that began before the change. Short sessions get 3 s to
-  # finish. A session may have set another password meanwhile, so the script repeats the change.
-  # A thief who keeps changing the password can outlast this. Lock the account by hand if the
-  # server's log shows such changes.
-  if [ "$WARDEN_ROUND" = eviction ]; then
+  # eviction or a restore therefore ends all sessions that began before the change. Short sessions
+  # get 3 s to finish. A session may have set another password meanwhile, so the script repeats the
+  # change. A thief who keeps changing the password can outlast this. Lock the account by hand if
+  # the server's log shows such changes.
+  if [ "$WARDEN_ROUND" = eviction ] || [ "$WARDEN_ROUND" = restore ]; then
     cat <<'SQL'
 SET @last = (SELECT MAX(id) FROM information_schema.processlist);
 DO SLEEP(3);

@@ -4,11 +4,18 @@
 #   wardenctl service logs --follow shop_app
 #   wardenctl secret rotate --job shop_password # changes the password at once
 #
+# To change the admin's password, which restarts the database, run:
+#
+#   wardenctl secret rotate --generate shop_admin
+#
 # A user of MariaDB can have two passwords, so the user app has the newest password and the previous
 # one.
 services:
   db:
     image: ${MARIADB_IMAGE:-mariadb:10.11}
+    entrypoint: [bash, /start.sh]
+    command: [mariadbd]
+    configs: [start.sh]
     environment:
       MARIADB_ROOT_PASSWORD_FILE: /run/secrets/admin
     secrets: [admin]
@@ -50,12 +57,13 @@ volumes:
   data:
 
 configs:
+  start.sh: {file: ./start.sh}
   rotate.sh: {file: ./rotate.sh}
   client.sh: {file: ./client.sh}
 
 secrets:
-  # `stack rm` destroys this value, but keeps the volume. For data that must outlive the stack,
-  # create the secret with `wardenctl secret create --generate`, and declare it external.
+  # `stack rm` destroys this value, but keeps the volume. The next deploy generates another value,
+  # and start.sh gives it to the database.
   admin:
     x-warden: {generate: true}
   password: # of the user app, for the database app

@@ -12,7 +12,13 @@ if grep -qs '^postgresql://app_a:' /run/secrets/url; then user=app_b; fi
 
 # A client that read its file just before the last change gets a moment to finish its login.
 sleep 1
-until pg_isready --quiet; do sleep 1; done
+
+# After a change of the admin's password, the old server may still run for a moment.
+for _ in {1..10}; do
+  until pg_isready --quiet; do sleep 1; done
+  if psql --no-psqlrc --command '' 2>/dev/null; then break; fi
+  sleep 1
+done
 
 {
   # Both users act as the role app, which therefore owns all tables.
@@ -22,9 +28,13 @@ SELECT 'CREATE DATABASE app OWNER app' WHERE NOT EXISTS (SELECT FROM pg_database
 SELECT 'CREATE ROLE $user IN ROLE app' WHERE to_regrole('$user') IS NULL \gexec
 ALTER ROLE $user SET role = app;
 SQL
-  # A session outlives its password, and could set another password. An eviction has two rounds, and
-  # each round ends the sessions of one user.
-  if [ "$WARDEN_ROUND" = eviction ]; then
+  # A volume that is older than the stack has a password for app_b that the cluster does not know.
+  if [ ! -e /run/secrets/url ]; then
+    echo "SELECT 'ALTER ROLE app_b NOLOGIN' WHERE to_regrole('app_b') IS NOT NULL \gexec"
+  fi
+  # A session outlives its password, and could set another password. An eviction or a restore has
+  # two rounds, and each round ends the sessions of one user.
+  if [ "$WARDEN_ROUND" = eviction ] || [ "$WARDEN_ROUND" = restore ]; then
     echo "ALTER ROLE $user NOLOGIN;"
     echo "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = '$user';"
   fi

@@ -4,11 +4,18 @@
 #   wardenctl service logs --follow shop_app
 #   wardenctl secret rotate --job shop_url      # changes the password at once
 #
+# To change the admin's password, which restarts the database, run:
+#
+#   wardenctl secret rotate --generate shop_admin
+#
 # A user of PostgreSQL has only one password, so two users take turns. The secret "url" has the
 # user's name and the password together, so a client never sees a pair that does not match.
 services:
   db:
     image: ${POSTGRES_IMAGE:-postgres:15}
+    entrypoint: [bash, /start.sh]
+    command: [postgres]
+    configs: [start.sh]
     environment:
       POSTGRES_PASSWORD_FILE: /run/secrets/admin
     secrets: [admin]
@@ -49,12 +56,13 @@ volumes:
   data:
 
 configs:
+  start.sh: {file: ./start.sh}
   rotate.sh: {file: ./rotate.sh}
   client.sh: {file: ./client.sh}
 
 secrets:
-  # `stack rm` destroys this value, but keeps the volume. For data that must outlive the stack,
-  # create the secret with `wardenctl secret create --generate`, and declare it external.
+  # `stack rm` destroys this value, but keeps the volume. The next deploy generates another value,
+  # and start.sh gives it to the database.
   admin:
     x-warden: {generate: true}
   url: # postgresql://USER:PASSWORD@db/app

@@ -194,7 +194,9 @@ func makeLayer(root string, packages []string, entrypoint string) error {
 	}
 	if script, err := entrypoints.ReadFile("testdata/entrypoints/" + entrypoint); err == nil {
 		path := filepath.Join(root, "usr/local/bin/entrypoint")
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, script, 0o755)); err != nil {
+		// The recipes call this name.
+		official := filepath.Join(root, "usr/local/bin/docker-entrypoint.sh")
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, script, 0o755), os.Link(path, official)); err != nil {
 			return err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +24,7 @@ const jobLabel = "job=yes"
 
 // TestDatabaseRecipes deploys the databases of examples/, and changes their passwords under steady
 // logins. It kills the job, its node and the leader at each step of a round, and evicts two nodes.
+// It then changes the admin's password, restores the volume, and deploys the stack anew.
 func TestDatabaseRecipes(t *testing.T) {
 	t.Parallel()
 	for _, recipe := range sqlRecipes {
@@ -52,6 +52,8 @@ func TestDatabaseRecipes(t *testing.T) {
 			d.evictJob()
 			d.checkLogins()
 			d.checkPasswords()
+			d.recoverAdmin()
+			d.redeploy()
 		})
 	}
 }
@@ -74,6 +76,7 @@ type rotatingDatabase struct {
 	// home runs the database and the clients. jobs runs the job, and spare is there to be evicted.
 	home, jobs, spare *bed.Host
 	jobPID            string // on the host jobs
+	deploy            func()
 	snapshots         []passwordSnapshot
 	// the lines of the clients and of the job, with their tasks and times
 	logged map[string]bool
@@ -102,7 +105,10 @@ func deployDatabase(t *testing.T, recipe sqlRecipe) *rotatingDatabase {
 	// constraints to the services.
 	d.m.Ctl("node", "update", "--availability", "pause", d.jobs.Name)
 	d.m.Ctl("node", "update", "--availability", "pause", d.spare.Name)
-	shell(t, d.m, folder, recipe.imageVariable+"="+image+" LOGIN_PAUSE=0.1 wardenctl stack deploy --detach --timeout 3m -c stack.yml shop")
+	d.deploy = func() {
+		shell(t, d.m, folder, recipe.imageVariable+"="+image+" LOGIN_PAUSE=0.1 wardenctl stack deploy --detach --timeout 3m -c stack.yml shop")
+	}
+	d.deploy()
 	d.m.Ctl("service", "update", "--detach", "--constraint-add", "node.hostname=="+d.home.Name, "shop_app")
 	d.m.Ctl("service", "update", "--detach", "--constraint-add", "node.labels.job==yes", "shop_rotate")
 	d.m.Ctl("service", "create", "--detach", "--name", "in-place", "--constraint", "node.hostname=="+d.home.Name, "--network", "shop_back",
@@ -120,7 +126,7 @@ func deployDatabase(t *testing.T, recipe sqlRecipe) *rotatingDatabase {
 // sql runs a statement as the admin, and returns the words of its result.
 func (d *rotatingDatabase) sql(statement string) []string {
 	d.t.Helper()
-	command := slices.Concat([]string{"service", "exec", "shop_db"}, strings.Fields(d.admin), []string{statement})
+	command := []string{"service", "exec", "shop_db", "sh", "-c", d.admin + ` "$1"`, "sh", statement}
 	return strings.Fields(testcluster.AwaitSuccess(d.t, d.m, command...))
 }
 
@@ -331,11 +337,7 @@ func (d *rotatingDatabase) evict(h *bed.Host) (out string, code int) {
 	}
 	for version, password := range d.seeds()[last-1:] {
 		version += last - 1
-		_, stderr, code := d.m.Try("service", "exec", "in-place", "sh", "-c", d.login, "sh", "SELECT 1", password)
-		refused := code != 0 && regexp.MustCompile("authentication failed|Access denied").MatchString(stderr)
-		if version <= last && !refused || version > last && code != 0 {
-			t.Errorf("a login with version %d = exit %d, want success only above version %d:\n%s", version, code, last, stderr)
-		}
+		d.wantLogin(fmt.Sprint("with version ", version), d.login, password, version > last)
 	}
 	return out, code
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -134,13 +135,14 @@ func (s *outsideStory) get(address, url, root string) (string, *x509.Certificate
 	return string(body), r.TLS.PeerCertificates[0], err
 }
 
-// startPebble starts an ACME server that finds the node under every name, and that validates each
-// order. It returns the root of the certificates. The servers end with the outside machine.
+// startPebble starts an ACME server that finds the node under every name, and that reuses each
+// valid authorization. It returns the root of the certificates. The servers end with the outside
+// machine.
 func (s *outsideStory) startPebble(t *testing.T) (root string) {
 	s.run(t, `echo '{"pebble": {"listenAddress": ":14000", "managementListenAddress": ":15000", "certificate": "cert.pem",
 		"privateKey": "key.pem", "httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": 7776000}}' >pebble.json
 		pebble-challtestsrv -defaultIPv4 `+s.m.IP+` -defaultIPv6 '' -http01 '' -https01 '' -tlsalpn01 '' >dns.log 2>&1 &
-		PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=0 pebble -config pebble.json -dnsserver 127.0.0.1:8053 >pebble.log 2>&1 &`)
+		PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=100 pebble -config pebble.json -dnsserver 127.0.0.1:8053 >pebble.log 2>&1 &`)
 	address := s.outside.IP + ":15000"
 	testcluster.Await(t, limit, func() (err error) {
 		root, _, err = s.get(address, "https://"+address+"/roots/0", s.ca)
@@ -171,10 +173,23 @@ func (s *outsideStory) acme(t *testing.T) {
 			t.Fatalf("the versions of the certificate and the account = %s, want %s", got, want)
 		}
 	}
+	var replaced []*x509.Certificate
+	// statuses wants the CA's word on each replaced certificate, and then on the present one.
+	statuses := func(want ...string) {
+		t.Helper()
+		for i, leaf := range append(slices.Clip(replaced), served.Load()) {
+			address := s.outside.IP + ":15000"
+			got, _, err := s.get(address, fmt.Sprintf("https://%s/cert-status-by-serial/%x", address, leaf.SerialNumber), s.ca)
+			if !strings.Contains(got, `"`+want[i]+`"`) {
+				t.Errorf("the status of certificate %d = %s, %v, want %s", i+1, got, err, want[i])
+			}
+		}
+	}
 	// renewed waits until nginx serves a certificate with another key than before.
 	renewed := func(renew func()) {
 		t.Helper()
 		old := served.Load()
+		replaced = append(replaced, old)
 		renew()
 		testcluster.Until(t, "a certificate with a new key", func() bool {
 			return string(served.Load().RawSubjectPublicKeyInfo) != string(old.RawSubjectPublicKeyInfo)
@@ -210,13 +225,28 @@ func (s *outsideStory) acme(t *testing.T) {
 	deploy("updated service site_acme", "CHECK_EVERY=1s")
 	s.awaitSuccesses(t, "site_acme", 2)
 	versions("1 1")
+	deploy("updated service site_acme") // Further scheduled rounds would displace the logs.
 	renewed(func() { s.ctl(t, "secret", "rotate", "--job", "site_tls") })
 	versions("2 1")
+	statuses("Valid", "Valid")
+	out, stderr, _ := s.m.Try("service", "logs", "site_acme")
+	if log := out + stderr; !strings.Contains(log, "Trying to solve") || strings.Contains(log, "skipping challenge") {
+		t.Errorf("want a challenge for each certificate, so that the account's key alone gets none:\n%s", log)
+	}
 	renewed(func() { s.ctl(t, "secret", "rotate", "--job", "--compromised", "site_tls") })
 	versions("3 2")
+	statuses("Revoked", "Revoked", "Valid")
+	testcluster.AwaitOutput(t, s.m, "the earlier certificates are revoked", "service", "logs", "site_acme")
+
+	// The CA does not know this key, as if a thief had changed the account's key. pebble lets no
+	// other account revoke.
+	shell(t, s.m, "/", "openssl ecparam -name prime256v1 -genkey -noout | wardenctl secret rotate site_account -")
+	renewed(func() { s.ctl(t, "secret", "rotate", "--job", "--compromised", "site_tls") })
+	statuses("Revoked", "Revoked", "Valid", "Valid")
+	testcluster.AwaitOutput(t, s.m, "NOT REVOKED", "service", "logs", "site_acme")
 	renewed(func() { deploy("updated service site_acme", "CHECK_EVERY=1s", "RENEW_DAYS=91") })
-	if got := s.secret(t, "site_account", "Version"); got != "2" {
-		t.Errorf("the account has version %s after a renewal on schedule, want 2", got)
+	if got := s.secret(t, "site_account", "Version"); got != "4" {
+		t.Errorf("the account has version %s after a renewal on schedule, want 4", got)
 	}
 	if now := s.ctl(t, "service", "ps", "-q", "site_https"); now != task {
 		t.Errorf("nginx has the tasks %q, want only its first task %s", now, task)

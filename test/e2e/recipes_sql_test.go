@@ -18,9 +18,10 @@ type sqlRecipe struct {
 	folder, program, image, imageVariable string
 	made                                  string // the secret that the job makes
 
-	// admin is a command in the database's task that takes a statement as its last argument. login
-	// is a script in a client's task that runs the statement $1 with the password $2.
-	admin, login string
+	// admin is a shell command in the database's task that takes a statement as its last argument.
+	// login is a script in a client's task that runs the statement $1 with the password $2.
+	// adminLogin is like login, for the admin.
+	admin, login, adminLogin string
 
 	// The admin runs these statements. logAll turns on the log of all statements. readLog returns
 	// that log, or is empty if the log is the task's output.
@@ -40,28 +41,30 @@ type sqlRecipe struct {
 
 var sqlRecipes = []sqlRecipe{{
 	folder: "postgresql", program: "pg_ctlcluster", image: "postgres", imageVariable: "POSTGRES_IMAGE", made: "url",
-	admin:     "psql -U postgres -qtAc",
-	login:     `export PGPASSWORD=$2; psql -h db -U app_a -c "$1" app || psql -h db -U app_b -c "$1" app`,
-	logAll:    "ALTER ROLE postgres SET log_statement = 'all'",
-	lock:      "BEGIN; LOCK pg_authid IN SHARE MODE; SELECT pg_sleep(600)",
-	blocked:   "SELECT pid FROM pg_locks WHERE NOT granted AND mode = 'RowExclusiveLock'",
-	sleep:     "SELECT pg_sleep(600)",
-	sleepers:  "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'",
-	kill:      "SELECT pg_terminate_backend(%s)",
-	verifiers: "SELECT rolpassword FROM pg_authid WHERE rolname LIKE 'app%'",
-	verifies:  verifiesSCRAM,
+	admin:      "psql -U postgres -qtAc",
+	adminLogin: `PGPASSWORD=$2 psql -h db -U postgres -c "$1"`,
+	login:      `export PGPASSWORD=$2; psql -h db -U app_a -c "$1" app || psql -h db -U app_b -c "$1" app`,
+	logAll:     "ALTER ROLE postgres SET log_statement = 'all'",
+	lock:       "BEGIN; LOCK pg_authid IN SHARE MODE; SELECT pg_sleep(600)",
+	blocked:    "SELECT pid FROM pg_locks WHERE NOT granted AND mode = 'RowExclusiveLock'",
+	sleep:      "SELECT pg_sleep(600)",
+	sleepers:   "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'",
+	kill:       "SELECT pg_terminate_backend(%s)",
+	verifiers:  "SELECT rolpassword FROM pg_authid WHERE rolname LIKE 'app%'",
+	verifies:   verifiesSCRAM,
 }, {
 	folder: "mariadb", program: "mariadbd", image: "mariadb", imageVariable: "MARIADB_IMAGE", made: "password",
-	admin:     "mariadb -u root -BNe",
-	login:     `MYSQL_PWD=$2 mariadb -h db -u app --skip-reconnect -e "$1" app`,
-	logAll:    "SET GLOBAL log_output = 'TABLE', general_log = 1",
-	readLog:   "SELECT argument FROM mysql.general_log",
-	lock:      "LOCK TABLES mysql.global_priv READ; SELECT SLEEP(600)",
-	blocked:   "SELECT id FROM information_schema.processlist WHERE state LIKE 'Waiting for table%' AND info LIKE 'CREATE USER%'",
-	sleep:     "SELECT SLEEP(600)",
-	sleepers:  "SELECT id FROM information_schema.processlist WHERE info = 'SELECT SLEEP(600)'",
-	kill:      "KILL %s",
-	verifiers: "SHOW CREATE USER app",
+	admin:      "MYSQL_PWD=$(cat /run/secrets/admin) mariadb -u root -BNe",
+	adminLogin: `MYSQL_PWD=$2 mariadb -h db -u root --skip-reconnect -e "$1"`,
+	login:      `MYSQL_PWD=$2 mariadb -h db -u app --skip-reconnect -e "$1" app`,
+	logAll:     "SET GLOBAL log_output = 'TABLE', general_log = 1",
+	readLog:    "SELECT argument FROM mysql.general_log",
+	lock:       "LOCK TABLES mysql.global_priv READ; SELECT SLEEP(600)",
+	blocked:    "SELECT id FROM information_schema.processlist WHERE state LIKE 'Waiting for table%' AND info LIKE 'CREATE USER%'",
+	sleep:      "SELECT SLEEP(600)",
+	sleepers:   "SELECT id FROM information_schema.processlist WHERE info = 'SELECT SLEEP(600)'",
+	kill:       "KILL %s",
+	verifiers:  "SHOW CREATE USER app",
 	verifies: func(verifier, password string) bool {
 		once := sha1.Sum([]byte(password))
 		return verifier == fmt.Sprintf("*%X", sha1.Sum(once[:]))
