@@ -43,6 +43,7 @@ var wholeViews = map[string]string{
 	"publishes":       "says that a service publishes a port in a visible zone",
 	"loginZones":      "says that the registry's one login is taken",
 	"newLoginName":    "says that the name is taken",
+	"registryMeant":   "says that a login has taken the name",
 	"Charter":         "reads the charter of a zone in which the caller may deploy",
 	"ReadCharter":     "reads the charter of a zone in which the caller may deploy",
 	"PushCharter":     "reads the charter of a zone in which the caller may deploy",
