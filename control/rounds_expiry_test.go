@@ -72,3 +72,14 @@ func TestTheStatusNamesAnOldCertificateThatIsInUse(t *testing.T) {
 	w.must("dana", "RemoveService", &api.ReferenceRequest{Reference: "app"})
 	w.until("no certificate is in use", func(v *store.View) bool { return control.ClusterFacts(v, time.Now()).SecretNotAfterNs == 0 })
 }
+
+// Release 0.4 stored only the expiry of the leaf.
+func TestTheChainOfAnOlderVersionCounts(t *testing.T) {
+	w := newRenewing(t)
+	past, future := time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
+	chain := slices.Concat(certificateBy(t, "leaf", "ca", future), certificateBy(t, "ca", "root", past))
+	secret, version := storetest.Sealed(t, w.store.View().Cluster(), "tls", string(chain))
+	version.NotAfterNs = future.UnixNano()
+	storetest.Propose(t, w.store, store.Put(secret, 0), store.Put(version, 0), store.Put(storetest.Service("app", "pci", storetest.Reference(secret)), 0))
+	w.wantStatus("secret tls: its certificate expired")
+}

@@ -53,7 +53,11 @@ func usedCertificates(v *store.View, s *api.Secret) (used []*usedCertificate) {
 			}
 		}
 	}
-	return slices.DeleteFunc(used, func(u *usedCertificate) bool { return len(u.asking)+len(u.holding) == 0 })
+	used = slices.DeleteFunc(used, func(u *usedCertificate) bool { return len(u.asking)+len(u.holding) == 0 })
+	for _, u := range used {
+		u.version = secrets.WithChain(v, u.version)
+	}
+	return used
 }
 
 // expiring returns a line of the status for each certificate of the secret that is in use and needs

@@ -65,7 +65,7 @@ func (d *Describer) Secret(s *api.Secret) *api.Renewal {
 		r.Job, r.Seed = job.Spec.Name, job.Spec.Task.Makes.Seed == s.Name
 	}
 	version := d.v.SecretVersion(s.Id, s.CurrentVersion)
-	r.RenewedNs, r.NotAfterNs = version.GetMeta().GetCreatedNs(), version.GetNotAfterNs()
+	r.RenewedNs, r.NotAfterNs = version.GetMeta().GetCreatedNs(), secrets.WithChain(d.v, version).GetNotAfterNs()
 	return r
 }
 

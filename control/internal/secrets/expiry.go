@@ -7,6 +7,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/control/internal/lookup"
+	"warden/store"
 )
 
 // This file finds out when the certificate in a secret stops working.
@@ -45,6 +47,22 @@ func leafOf(data []byte) *api.IssuedCertificate {
 		return nil
 	}
 	return &api.IssuedCertificate{Serial: all[0].SerialNumber.Bytes(), NotAfterNs: warden.Nanos(all[0].NotAfter)}
+}
+
+// WithChain returns the version with its leaf and the expiry of its chain. Release 0.4 stored only
+// the leaf's expiry, so the function opens such a version. version may be nil.
+func WithChain(v *store.View, version *api.SecretVersion) *api.SecretVersion {
+	if version.GetNotAfterNs() == 0 || version.Leaf != nil {
+		return version
+	}
+	value, err := lookup.StoredValue(v, version)
+	if err != nil {
+		return version
+	}
+	defer clear(value)
+	version = api.Shallow(version)
+	version.Leaf, version.NotAfterNs = leafOf(value), notAfter(value)
+	return version
 }
 
 // issuerAmong returns the certificate of cert's issuer that expires last, or nil. It compares names

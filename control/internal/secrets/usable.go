@@ -10,7 +10,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/internal/makerlogin"
 	"warden/internal/namelist"
@@ -75,7 +74,11 @@ func (u *usable) describe(v *store.View, now time.Time) string {
 	var certificates []string
 	for _, e := range u.exposures {
 		registry = cmp.Or(registry, e.Registry)
-		if leaf := stolenLeaf(v, e); leaf.GetNotAfterNs() > now.UnixNano() {
+		leaf := e.Theft.Leaf
+		if version := v.SecretVersion(e.SecretId, e.Version); leaf == nil && version.GetLeaf() == nil {
+			leaf = WithChain(v, version).GetLeaf()
+		}
+		if leaf.GetNotAfterNs() > now.UnixNano() {
 			certificates = append(certificates, fmt.Sprintf("serial %X until %s", leaf.Serial, warden.FormatTime(time.Unix(0, leaf.NotAfterNs))))
 		}
 	}
@@ -93,18 +96,6 @@ func (u *usable) describe(v *store.View, now time.Time) string {
 		what += " (valid certificates: " + strings.Join(slices.Compact(certificates), ", ") + ")"
 	}
 	return what
-}
-
-// stolenLeaf returns the certificate in a stolen value, or nil. Release 0.4 stored only the expiry,
-// so the function opens such a value to read the serial.
-func stolenLeaf(v *store.View, e *api.Exposure) *api.IssuedCertificate {
-	version := v.SecretVersion(e.SecretId, e.Version)
-	if version.GetNotAfterNs() == 0 || version.Leaf != nil {
-		return e.Theft.Leaf
-	}
-	value, _ := lookup.StoredValue(v, version) // After an error, the entry only lacks the serial.
-	defer clear(value)
-	return leafOf(value)
 }
 
 // step says what ends the theft.
