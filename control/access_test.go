@@ -143,7 +143,7 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		s.Spec.Task.Zone = zone
 		return &api.UpdateServiceRequest{Reference: name, Version: s.Meta.Version, Spec: s.Spec}
 	}
-	const denied, lab, admin = warden.CodeDenied, "`wardenctl operator update dana --grant-add deployer:lab`", "--grant-add admin`"
+	const denied, lab, admin = warden.CodeDenied, "`wardenctl operator update dana --grant-add deployer:lab --for 1h`", "the grant admin is missing"
 	w.cluster.calls = nil
 	index := w.store.View().Index()
 	for _, c := range []struct {
@@ -156,7 +156,7 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		{"stranger", "WhoAmI", &api.WhoAmIRequest{}, denied, "was removed"},
 		{"ada", "ResetTime", &api.ResetTimeRequest{}, denied, "own socket"},
 		{"max", "CreateZone", &api.CreateZoneRequest{Name: "new"}, denied, "max may not create zones: the grant admin is missing"},
-		{"max", "CheckAudit", &api.CheckAuditRequest{}, denied, "--grant-add auditor`"},
+		{"max", "CheckAudit", &api.CheckAuditRequest{}, denied, "--grant-add auditor --for 1h`"},
 		{"vic", "CreateService", inZone("lab"), denied, "vic may not create services: the grant deployer:lab is missing"},
 		{"vic", "RemoveService", ref("pci-web"), denied, "deployer:pci"},
 		{"vic", "Exec", &api.ExecStart{Reference: w.tasks["pci-web"], Command: []string{"true"}}, denied, "deployer:pci"},

@@ -44,8 +44,8 @@ func Permit(name string, grants []*api.Grant, action, zone string) error {
 }
 
 // Require returns nil if the grants give the named operator the right in the zone. An empty
-// zone asks for the right in the whole cluster. The refusal names the missing grant, and its hint
-// names the command that gives it. Errors: CodeDenied.
+// zone asks for the right in the whole cluster. The refusal names the missing grant.
+// Errors: CodeDenied.
 func Require(name string, grants []*api.Grant, right Right, zone string) error {
 	if Holds(grants, right, zone) {
 		return nil
@@ -68,8 +68,14 @@ func Require(name string, grants []*api.Grant, right Right, zone string) error {
 // sentence "alice may not …". The refusal names the least powerful role that would help.
 func Refuse(name, what string, right Right, zone string) error {
 	grant := LeastGrant(right, zone)
-	return warden.Hint(warden.Errorf(warden.CodeDenied, "", "%s may not %s: the grant %s is missing", name, what, grant.Text()),
-		fmt.Sprintf("an admin can give it with `wardenctl operator update %s --grant-add %s`", name, grant.Text()))
+	err := warden.Errorf(warden.CodeDenied, "", "%s may not %s: the grant %s is missing", name, what, grant.Text())
+	// People paste hints, and an operator may stand for a whole team. So no hint makes an admin,
+	// or gives a grant for good.
+	if grant.Role == Admin {
+		return warden.Hint(err, "ask an admin to do this for you")
+	}
+	return warden.Hint(err, fmt.Sprintf("ask somebody who has that grant. An admin can also lend it to everybody who logs in as %s: "+
+		"`wardenctl operator update %[1]s --grant-add %s --for 1h`", name, grant.Text()))
 }
 
 // LeastGrant returns the grant of the least powerful role that gives the right in the zone. An

@@ -85,7 +85,8 @@ func TestWhoMayCallWhat(t *testing.T) {
 	}
 }
 
-// The grant that a refusal names is enough, and the refusal speaks of no method.
+// The grant that a refusal names is enough, and the refusal speaks of no method. No hint makes an
+// admin, or gives a grant for good.
 func TestARefusalNamesTheGrantThatHelps(t *testing.T) {
 	helps := func(check func([]*api.Grant) error) {
 		t.Helper()
@@ -93,7 +94,12 @@ func TestARefusalNamesTheGrantThatHelps(t *testing.T) {
 		if err == nil || strings.Contains(warden.HintOf(err), "ssh://") {
 			return
 		}
-		_, text, _ := strings.Cut(strings.TrimSuffix(warden.HintOf(err), "`"), "`wardenctl operator update alice --grant-add ")
+		_, text, offers := strings.Cut(strings.TrimSuffix(warden.HintOf(err), " --for 1h`"), "`wardenctl operator update alice --grant-add ")
+		if text == policy.Admin {
+			t.Errorf("the refusal %q has the hint %q, which makes an admin", err, warden.HintOf(err))
+		} else if !offers {
+			text = policy.Admin
+		}
 		if warden.CodeOf(err) != warden.CodeDenied || !strings.Contains(err.Error(), "the grant "+text+" is missing") ||
 			strings.Contains(err.Error(), "/") || check([]*api.Grant{grant(text)}) != nil {
 			t.Errorf("the refusal %q has the hint %q, want one that helps", err, warden.HintOf(err))

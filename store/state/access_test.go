@@ -178,8 +178,8 @@ func (e estate) ways() map[string]way {
 	}
 	forged := evictionOf(e.node("w1"))
 	forged[0].GetPut().GetObject().GetTombstone().KeyHashes = [][]byte{e.pci.KeyHash}
-	const drainer = "--grant-add drainer:pci`"
-	const deployer, maintainer, admin = "--grant-add deployer:pci`", "--grant-add maintainer:pci`", "--grant-add admin`"
+	const drainer = "--grant-add drainer:pci --for 1h`"
+	const deployer, maintainer, admin = "--grant-add deployer:pci --for 1h`", "--grant-add maintainer:pci --for 1h`", "the grant admin is missing"
 	const worker = api.Role_ROLE_WORKER
 	return map[string]way{
 		"a service":                    {ops{store.Put(storetest.Service("new", "default", follows(e.secret("shared"))), 0)}, ""},

@@ -107,7 +107,10 @@ func (v *View) guard(a *api.Actor) *guard {
 }
 
 func checkActing(a *api.Actor, o *api.Operator, now int64) error {
-	const hint = "ask an admin for a new invitation: `wardenctl operator invite NAME`"
+	hint := "ask an admin for a new invitation: `wardenctl operator invite NAME`"
+	if a.GetPerson() != "" { // An invitation would outlast the person's account at the provider.
+		hint = "log in again with `wardenctl login --oidc ISSUER`"
+	}
 	switch key := o.Key(a.GetKeyId()); {
 	case o == nil:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "operator %s was removed", warden.Clip(a.GetName())), hint)

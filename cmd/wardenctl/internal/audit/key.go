@@ -37,7 +37,7 @@ so use a replaced key only for an export that this manager could not write to.`,
 			case len(keys) == 0:
 				// An operator who is limited to zones gets the record without them.
 				return warden.Hint(warden.Errorf(warden.CodeDenied, "reading the audit key", "the grant auditor is missing"),
-					"an admin can give it with `wardenctl operator update NAME --grant-add auditor`, or send you the key")
+					"ask an auditor or an admin to send you the key")
 			}
 			if !all {
 				keys = keys[len(keys)-1:]

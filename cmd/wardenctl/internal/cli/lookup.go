@@ -107,7 +107,7 @@ func (d *Daemon) Cluster(ctx context.Context) (*api.Cluster, error) {
 	c, err := d.ClusterBasics(ctx)
 	if err == nil && d.Remote != nil && c.GetIssuingGeneration() == 0 {
 		return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "reading the cluster's settings", "the grant auditor or admin is missing"),
-			"an admin can give it with `wardenctl operator update NAME --grant-add auditor`")
+			"ask an auditor or an admin to do this for you")
 	}
 	return c, err
 }
