@@ -2,12 +2,14 @@ package state
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strconv"
 
 	"warden"
 	"warden/api"
 	"warden/audit"
+	"warden/policy"
 	"warden/store/state/internal/check"
 	"warden/store/state/internal/describe"
 )
@@ -305,15 +307,29 @@ func changeOf(old, next Record) string {
 }
 
 // deniedCodes are the codes with which the rules refuse an actor or a credential. Other failures,
-// such as conflicts and invalid values, get no record.
+// such as conflicts and invalid values, get no record unless they are a boundError.
 var deniedCodes = []warden.Code{warden.CodeDenied, warden.CodeEvicted, warden.CodeWrongZone, warden.CodeWrongKey, warden.CodeWrongRole,
 	warden.CodeUnknownToken, warden.CodeRevoked, warden.CodeExpired, warden.CodeUsedUp}
 
+// boundError marks a refusal at a bound that an admin has set, such as a quota. The refusal gets a
+// record, although its code is that of an ordinary mistake.
+type boundError struct {
+	error
+	bound string // for the record's field "refused"
+}
+
+func (e boundError) Unwrap() error { return e.error }
+
 // refusalRecords returns the record of a command that the rules denied. The record lists the
-// objects that the command names, without fields, because no rule has vouched for their values.
+// objects that the command names, without their facts, because no rule has vouched for their
+// values.
 func (x *tx) refusalRecords(cause error) []*api.AuditRecord {
 	code := warden.CodeOf(cause)
-	if !slices.Contains(deniedCodes, code) || x.oldCluster().GetApplyVersion() < warden.AuditVersion {
+	version := x.oldCluster().GetApplyVersion()
+	met, atBound := errors.AsType[boundError](cause)
+	// Warden repeats its own commands every few seconds, and would fill the log.
+	atBound = atBound && version >= warden.AuditDetailsVersion && x.cmd.GetActor().GetKind() != policy.KindSystem
+	if !slices.Contains(deniedCodes, code) && !atBound || version < warden.AuditVersion {
 		return nil
 	}
 	r := x.newRecord(x.cmd.GetActor(), x.cmd.GetAction())
@@ -331,6 +347,9 @@ func (x *tx) refusalRecords(cause error) []*api.AuditRecord {
 		_, wanted := Unwrap(op.GetPut().GetObject())
 		o := x.identify(k, old, wanted)
 		o.Version = metaOf(old).GetVersion()
+		if atBound {
+			o.Fields = []*api.AuditField{{Name: "refused", Values: []string{met.bound}}}
+		}
 		r.Action, r.Objects = cmp.Or(r.Action, action), append(r.Objects, o)
 	}
 	if r.Action == "" {

@@ -92,7 +92,11 @@ func TestWaysAroundAProtectedService(t *testing.T) {
 		case name == "use its allowance":
 			code = warden.CodeWrongZone
 		}
-		wantOutcome(t, name, base.fork(t).alice.commit(way.ops...), code, way.text)
+		e := base.fork(t)
+		wantOutcome(t, name, e.alice.commit(way.ops...), code, way.text)
+		if way.text == shares {
+			e.wantRefused("protection")
+		}
 	}
 	if err := base.s.View().AuthoriseExec(base.alice.actor(), task); warden.CodeOf(err) != warden.CodeDenied {
 		t.Errorf("AuthoriseExec(a protected task) = %v, want a denial", err)

@@ -55,7 +55,16 @@ func (w team) fits(operations ...*api.Operation) {
 func (w team) exceeds(text string, operations ...*api.Operation) {
 	w.t.Helper()
 	wantOutcome(w.t, "the change", w.dan.commit(operations...), warden.CodeTooLarge, text)
+	w.wantRefused("quota")
 	storetest.CheckQuotaUse(w.t, w.s.View())
+}
+
+// wantRefused requires that the last command has left one record, which names the bound.
+func (w *world) wantRefused(bound string) {
+	w.t.Helper()
+	if r := audited(w.t, w.s); len(r) != 1 || r[0].Code == "" || fmt.Sprint(r[0].Objects[0].Field("refused")) != "["+bound+"]" {
+		w.t.Fatalf("the records = %s, want one with refused=%s", w.s.Audited(), bound)
+	}
 }
 
 func (w team) uses(r quota.Resource, want int64) {
@@ -279,6 +288,13 @@ func TestQuotasWaitForTheirVersion(t *testing.T) {
 	wantOutcome(t, "changing a quota", w.admin(put(w.s.View().Zone("team"), func(z *api.Zone) { z.Quotas = nil })), warden.CodeInvalid, "")
 	w.ok(put(w.s.View().Cluster(), func(c *api.Cluster) { c.ApplyVersion = warden.QuotasVersion }))
 	wantOutcome(t, "a service", w.admin(w.create("b", sized(1, 0))), warden.CodeTooLarge, "the use is 1")
+	w.wantActions()
+	w.ok(put(w.s.View().Cluster(), func(c *api.Cluster) { c.ApplyVersion = warden.AuditDetailsVersion }))
+	w.admin(w.create("b", sized(1, 0)))
+	w.wantRefused("quota")
+	renewal := store.Command(store.System("renewal", ""), w.create("b", sized(1, 0)))
+	wantOutcome(t, "a command that Warden repeats", w.command(renewal), warden.CodeTooLarge, "")
+	w.wantActions()
 	for _, bad := range []limits{{"task": 1}, {"tasks": -2}, {"memory": quota.LimitMax + 1}} {
 		wantOutcome(t, fmt.Sprint(bad), w.admin(put(w.s.View().Zone("team"), func(z *api.Zone) { z.Quotas = bad })), warden.CodeInvalid, "quota")
 	}

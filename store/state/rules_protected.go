@@ -64,7 +64,10 @@ func ruleProtected(x *tx, z *api.Zone, changed *api.Service) {
 			}
 			err = cmp.Or(err, check.AdminsWrote(s, policy, v.File, v.Maker), check.VolumesApart(s, policy, others))
 		}
-		return err
+		if err != nil {
+			return boundError{err, "protection"}
+		}
+		return nil
 	})
 }
 

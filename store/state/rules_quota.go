@@ -63,7 +63,7 @@ func checkQuotas(x *tx) error {
 			return nil
 		}
 		if err := cmd.Admit(rise, c, z); err != nil {
-			return refusePut(subject.Kind, subject.ID, err)
+			return refusePut(subject.Kind, subject.ID, boundError{err, "quota"})
 		}
 	}
 	return nil

@@ -71,7 +71,7 @@ func ruleRename(x *tx, old, next *api.Service) error {
 	}
 	for _, s := range []*api.Service{old, next} {
 		if p := protection(x.txn, x.version(), s.GetSpec().GetTask().GetZone()); p.Protects(name) || p.Protects(old.GetSpec().GetName()) {
-			return invalid("a container cannot take or give up the name of a protected service")
+			return boundError{invalid("a container cannot take or give up the name of a protected service"), "protection"}
 		}
 	}
 	for _, t := range tasks {

@@ -192,12 +192,17 @@ func removeInTrial(ctx context.Context, s *core.Call, reference string) (*api.Ch
 func (p *rehearsal) audit(step *api.PlanStep, err error) {
 	s := p.real
 	rule, req := callOf(step)
-	if !s.Limited() || req == nil {
+	if req == nil {
 		return
 	}
 	action, kind := s.Rule.Action, core.KindOf(rule)
 	_, ruled := errors.AsType[core.Ruling](err)
 	switch code := warden.CodeOf(err); {
+	case !s.Limited():
+		// Quotas and the rules for protected services bind admins too, and have these codes.
+		if ruled && (code == warden.CodeTooLarge || code == warden.CodeInUse) && s.Seen().ApplyVersion() >= warden.AuditDetailsVersion {
+			s.Refused(action, err, s.Named(kind, req))
+		}
 	case code == warden.CodeDenied, code == warden.CodeExists, ruled:
 		s.Refused(action, err, s.Named(kind, req))
 	case code == warden.CodeNotFound:
