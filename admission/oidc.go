@@ -2,6 +2,7 @@ package admission
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -52,7 +53,11 @@ func (o *OIDC) Answer(ctx context.Context, a join.Admission, r *api.OIDCRequest,
 	if err != nil {
 		return nil, err
 	}
-	login := &api.OIDCLogin{Binding: issuer.Name, Subject: token.Subject, Name: token.Claims.Name(), Browser: token.Browser, TokenHash: token.Hash[:]}
+	claims, unproven := o.claims(ctx, issuer, token, r.AccessToken)
+	login := &api.OIDCLogin{Binding: issuer.Name, Subject: token.Subject, Name: claims.Name(), Browser: token.Browser, TokenHash: token.Hash[:]}
+	if unproven != nil {
+		delete(claims, "email")
+	}
 	actor := &api.Actor{Kind: "oidc", Name: issuer.Name, Person: login.Person(), Via: cfg.NodeID, Address: a.IP.String()}
 	refuse := func(err error) (*api.JoinGrant, error) {
 		o.Refused(actor, err)
@@ -63,15 +68,15 @@ func (o *OIDC) Answer(ctx context.Context, a join.Admission, r *api.OIDCRequest,
 	if oidcrule.SameIssuer(issuer.Url, identity.Issuer(c)) || strings.HasPrefix(token.Subject, "spiffe://"+identity.TrustDomain(c)+"/") {
 		return refuse(warden.Errorf(warden.CodeDenied, "", "the tokens of this cluster's tasks cannot log in"))
 	}
-	operator, binding, err := oidcrule.Match(cfg.Store.View().Operators(), issuer.Name, token.Claims, r.Operator)
+	operator, binding, err := oidcrule.Match(cfg.Store.View().Operators(), issuer.Name, claims, r.Operator)
 	if err != nil {
 		if err := o.catchUp(ctx); err != nil {
 			return nil, err
 		}
-		operator, binding, err = oidcrule.Match(cfg.Store.View().Operators(), issuer.Name, token.Claims, r.Operator)
+		operator, binding, err = oidcrule.Match(cfg.Store.View().Operators(), issuer.Name, claims, r.Operator)
 	}
 	if err != nil {
-		return refuse(err)
+		return refuse(explain(err, unproven))
 	}
 	login.Binding, actor.Kind, actor.Name, actor.Id = binding, "operator", operator.Name, operator.Id
 	if v := cfg.Store.View(); v.IDTokenSpent(login.TokenHash) {
@@ -82,6 +87,9 @@ func (o *OIDC) Answer(ctx context.Context, a join.Admission, r *api.OIDCRequest,
 	}
 	actor.KeyId, actor.KeyHash = warden.NewID()[warden.IDLength-tokens.IDLength:], a.KeyHash[:]
 	accept := &api.AcceptIDToken{Login: login, IssuerUrl: issuer.Url, TokenExpiresNs: token.Expires.UnixNano()}
+	if !token.Browser {
+		accept.Run, accept.Commit = claims.Run(), claims.Commit()
+	}
 	res, err := cfg.Propose(ctx, store.NamedCommand("log in", actor, &api.Operation{Of: &api.Operation_AcceptIdToken{AcceptIdToken: accept}}))
 	if err == nil {
 		err = o.Registrar.Seen(ctx, res)
@@ -93,6 +101,38 @@ func (o *OIDC) Answer(ctx context.Context, a join.Admission, r *api.OIDCRequest,
 		return grant, nil
 	}
 	return nil, warden.Errorf(warden.CodeDenied, "", "the key has ended just after the login")
+}
+
+// claims returns a copy of the token's claims, completed with the provider's userinfo. If unproven
+// is not nil, it says why the mail address must match no binding. Other bindings still match.
+func (o *OIDC) claims(ctx context.Context, issuer *api.OIDCIssuer, token *idtoken.Verified,
+	accessToken string) (claims oidcrule.Claims, unproven error) {
+	var info oidcrule.Claims
+	var failure error
+	if token.Browser && token.Claims.NeedsUserinfo() {
+		info, failure = o.Verifier.Userinfo(ctx, issuer, token, accessToken)
+	}
+	if warden.CodeOf(failure) == warden.CodeUnavailable {
+		// The cause can name hosts of the managers' network, and the caller may be a stranger.
+		o.Registrar.cfg.Logger.Warn("failed to ask the userinfo of an OIDC issuer", "issuer", issuer.Name, "error", failure)
+		failure = warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager's request for the provider's userinfo has failed"),
+			"try again. The manager's log tells an admin why")
+	}
+	claims = token.Claims.WithUserinfo(info)
+	if err := oidcrule.CheckEmail(issuer, claims, info); err != nil {
+		return claims, cmp.Or(failure, err)
+	}
+	return claims, nil
+}
+
+// explain adds to the refusal of a token why its mail address has not counted. unproven may be nil.
+// The result does not tell whether the address is bound.
+func explain(refusal, unproven error) error {
+	if unproven == nil || warden.CodeOf(refusal) != warden.CodeDenied {
+		return refusal
+	}
+	return warden.Hint(warden.Errorf(warden.CodeOf(unproven), "", "%v; its mail address is not proven, because %v", refusal, unproven),
+		cmp.Or(warden.HintOf(unproven), "if the address is bound, verify it at the provider. Otherwise "+warden.HintOf(refusal)))
 }
 
 func (o *OIDC) catchUp(ctx context.Context) error {

@@ -238,7 +238,8 @@ func Start(cfg Config) (*Manager, error) {
 		NodeUsage: (&peers.Samples{Peers: m.peers, Own: m.dispatcher.Usage, Claim: claim}).Usage,
 		Forecast:  m.forecast, Reconcile: func(ctx context.Context) error { return m.newOrchestrator().Once(ctx) },
 		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send, TendWorkloadCA: m.keys.TendWorkloadCA, IDTokens: &m.idTokens,
-		Audit: control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
+		HasUserinfo: m.idTokens.HasUserinfo,
+		Audit:       control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
 		OpenTransfer: (&peers.Transfers{Peers: m.peers, Own: m.dispatcher.OpenTransfer}).Open,
 	})
 	m.backups = &backup.Schedule{

@@ -42,6 +42,9 @@ type OIDCLogin struct {
 	// hash.
 	Token   string
 	Request func(ctx context.Context, issuer *api.OIDCIssuer, clusterID string, keyHash [32]byte) (string, error)
+	// AccessToken, if not nil, is called once the ID token is there. It returns the token with
+	// which the manager can ask the provider whether a mail address is verified, or "".
+	AccessToken func() string
 }
 
 // LoginOIDC is like Login, with an ID token in place of an invitation. It never stores the token,
@@ -196,6 +199,9 @@ func (l OIDCLogin) ask(ctx context.Context, der []byte, at places) (*api.JoinGra
 		}
 	}
 	request := &api.OIDCRequest{Issuer: l.Issuer, Operator: l.Operator, IdToken: l.Token}
+	if l.AccessToken != nil {
+		request.AccessToken = l.AccessToken()
+	}
 	return askInCrowd(ctx, der, at, func(ctx context.Context, address string, key crypto.Signer) (*api.JoinGrant, error) {
 		return join.LoginOIDC(ctx, address, l.RootHash, request, key, nil)
 	})

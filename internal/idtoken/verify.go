@@ -4,13 +4,12 @@
 //
 // Invariants:
 //   - Every answer of a provider is limited in size and time.
-//   - A token that this package requests is bound to one cluster and one key, so it is useless to
-//     anybody else who sees it.
+//   - An ID token that this package requests is bound to one cluster and one key, so it is useless
+//     to anybody else who sees it.
 //   - No error contains a token.
 package idtoken
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -97,9 +96,8 @@ func (v *Verifier) Verify(ctx context.Context, issuer *api.OIDCIssuer, token str
 	var payload json.RawMessage
 	t := &Verified{Subject: id.Subject, Expires: id.IssuedAt.Add(oidcrule.TokenAgeMax)}
 	if err = id.Claims(&payload); err == nil {
-		decoder := json.NewDecoder(bytes.NewReader(payload))
-		decoder.UseNumber()
-		t.Hash, err = sha256.Sum256(payload), errors.Join(decoder.Decode(&t.Claims), oidcrule.CheckSubject(t.Subject))
+		t.Claims, err = decodeClaims(payload)
+		t.Hash, err = sha256.Sum256(payload), errors.Join(err, oidcrule.CheckSubject(t.Subject))
 	}
 	if id.Expiry.Before(t.Expires) {
 		t.Expires = id.Expiry

@@ -132,7 +132,7 @@ func (b Binding) Matches(c Claims) bool {
 // find returns the claim with the name, or else follows a path such as realm_access.roles. A mail
 // address that the provider calls unverified counts as absent, because anybody can enter one.
 func (c Claims) find(name string) any {
-	if verified, told := c["email_verified"]; name == "email" && told && textOf(verified) != "true" {
+	if told, verified := c.emailVerdict(); name == "email" && told && !verified {
 		return nil
 	}
 	if v, found := c[name]; found {
@@ -161,10 +161,20 @@ func textOf(v any) string {
 
 // Name returns the mail address or user name of the person who has logged in or has started the
 // job, or "".
-func (c Claims) Name() string {
-	for _, claim := range []string{"email", "preferred_username", "actor", "user_login"} {
-		if name := textOf(c.find(claim)); name != "" && warden.CheckText("", name, nameBytesMax) == nil {
-			return name
+func (c Claims) Name() string { return c.first("email", "preferred_username", "actor", "user_login") }
+
+// Run returns the run of a job on GitHub, Buildkite, GitLab or Bitbucket, or "". Buildkite comes
+// before GitLab, because its pipeline_id is the same in every run.
+func (c Claims) Run() string { return c.first("run_id", "build_number", "pipeline_id", "pipelineUuid") }
+
+// Commit returns the commit for which a job runs, or "".
+func (c Claims) Commit() string { return c.first("sha", "build_commit", "commitSha") }
+
+// first returns the first of the claims that is short and printable, or "".
+func (c Claims) first(names ...string) string {
+	for _, name := range names {
+		if text := textOf(c.find(name)); text != "" && warden.CheckText("", text, nameBytesMax) == nil {
+			return text
 		}
 	}
 	return ""

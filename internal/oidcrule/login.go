@@ -61,7 +61,8 @@ func Match(operators []*api.Operator, issuer string, c Claims, as string) (found
 			whose = "operator " + as
 		}
 		return nil, "", warden.Hint(warden.Errorf(warden.CodeDenied, "", "the ID token of %q matches no binding of %s", textOf(c["sub"]), whose),
-			fmt.Sprintf("an admin binds claims with `wardenctl operator update %s --oidc-add %s:CLAIM=VALUE`. The token has the claims %s",
+			fmt.Sprintf("an admin binds claims with `wardenctl operator update %s --oidc-add %s:CLAIM=VALUE`, which gives the operator's grants "+
+				"to everybody who matches. The token has the claims %s",
 				cmp.Or(as, "NAME"), issuer, strings.Join(slices.Sorted(maps.Keys(c)), ", ")))
 	}
 	return found, binding, nil

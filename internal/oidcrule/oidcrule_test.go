@@ -122,3 +122,51 @@ func TestLimitsOfLogins(t *testing.T) {
 		t.Errorf("a login after the tokens' expiry = %v, with %d spent tokens", err, len(o.SpentIdTokens))
 	}
 }
+
+func TestWhenAMailAddressCounts(t *testing.T) {
+	const address, always = "boss@example.org", "optional userinfo required"
+	for _, c := range []struct {
+		token, info Claims
+		want        string // the settings with which the address counts
+	}{
+		{Claims{"email_verified": true}, nil, always},
+		{Claims{"xms_edov": true}, nil, always},
+		{Claims{"xms_edov": "1"}, nil, always},
+		{Claims{"xms_edov": false}, nil, ""},
+		{Claims{"xms_edov": false, "email_verified": true}, nil, ""},
+		{Claims{"email_verified": nil}, nil, ""},
+		{Claims{"email_verified": "false"}, Claims{"email": address, "email_verified": true}, ""},
+		{Claims{}, Claims{"email": address, "email_verified": true}, always},
+		{Claims{}, Claims{"email": address, "email_verified": false}, ""},
+		{Claims{}, Claims{"email": address}, "optional userinfo"},
+		{Claims{}, Claims{"email": "eve@example.org", "email_verified": true}, "optional"},
+		{Claims{}, Claims{"sub": "7"}, "optional"},
+		{Claims{}, nil, "optional"},
+	} {
+		c.token["email"] = address
+		for n := range api.EmailProof_name {
+			issuer := &api.OIDCIssuer{EmailProof: api.EmailProof(n)}
+			if err := CheckEmail(issuer, c.token.WithUserinfo(c.info), c.info); (err == nil) != strings.Contains(c.want, EmailProofWord(issuer)) {
+				t.Errorf("CheckEmail(%s, %v, %v) = %v, want nil only for %q", issuer.EmailProof, c.token, c.info, err, c.want)
+			}
+		}
+	}
+}
+
+func TestWeaknesses(t *testing.T) {
+	c := &api.Cluster{OidcIssuers: []*api.OIDCIssuer{{Name: "forge"}, {Name: "corp", ClientId: "c"},
+		{Name: "strict", ClientId: "c", EmailProof: api.EmailProof_EMAIL_PROOF_REQUIRED}}}
+	for want, bindings := range map[string][]string{
+		"stranger's project": {"forge:environment=production,environment_action=start", "forge:groups_direct=shop", "forge:actor=alice"},
+		"--email-proof":      {"corp:email=a@example.org", "corp:email=a@example.org,groups=staff"},
+		"let users choose":   {"strict:preferred_username=a@example.org"},
+		"": {"forge:groups_direct=shop,project_id=42", "forge:sub=repo:shop", "corp:groups=shop", "corp:email=a@example.org,oid=7",
+			"corp:email=a@example.org,email_verified=true", "strict:email=a@example.org"},
+	} {
+		for _, b := range bindings {
+			if got := strings.Join(Weaknesses(c, "shop", []string{b}), ""); !strings.Contains(got, want) || want == "" && got != "" {
+				t.Errorf("Weaknesses(%s) = %q, want %q", b, got, want)
+			}
+		}
+	}
+}

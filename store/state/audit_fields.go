@@ -99,6 +99,9 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 			f.Issued(as[*api.Cluster](old).GetWorkloadCa(), c.GetWorkloadCa())
 		}
 		f.Logins(as[*api.Operator](old), as[*api.Operator](next))
+		if k.Kind == api.Kind_KIND_OPERATOR && x.version() >= warden.AuditDetailsVersion {
+			f.Job(x.cmd)
+		}
 		if z := as[*api.Zone](next); z != nil {
 			f.EgressChanges(as[*api.Zone](old), z, x.version())
 		}

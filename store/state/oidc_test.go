@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -35,8 +36,8 @@ func (p *invitee) logIn(token []byte) *api.Result {
 
 func (p *invitee) repeat(token []byte) *api.Result {
 	return p.send(p.hash, &api.Operation{Of: &api.Operation_AcceptIdToken{AcceptIdToken: &api.AcceptIDToken{IssuerUrl: corpURL,
-		TokenExpiresNs: p.w.now + int64(time.Hour),
-		Login:          &api.OIDCLogin{Binding: shopBinding, Subject: "7", TokenHash: token, Browser: p.browser}}}})
+		TokenExpiresNs: p.w.now + int64(time.Hour), Run: "901", Commit: "c0ffee",
+		Login: &api.OIDCLogin{Binding: shopBinding, Subject: "7", TokenHash: token, Browser: p.browser}}}})
 }
 
 func TestAnIDTokenCountsOnce(t *testing.T) {
@@ -140,4 +141,19 @@ func TestOIDCWaitsForItsVersion(t *testing.T) {
 	wantOutcome(t, "a login", ops.logIn(storetest.Hash()), warden.CodeDenied, "was removed")
 	wantOutcome(t, "an invitation", ops.accept(ops.invitation(0), storetest.Hash()), "", "")
 	wantOutcome(t, "a login over that key", ops.repeat(storetest.Hash()), warden.CodeInvalid, "unknown kind")
+}
+
+func TestDetailsOfLoginsWaitForTheirVersion(t *testing.T) {
+	for version, want := range map[uint32]bool{warden.AuditDetailsVersion - 1: false, warden.AuditDetailsVersion: true} {
+		w := newWorldOf(t, version)
+		check := func(text string) {
+			if record := string(slices.Concat(w.s.Audited()...)); strings.Contains(record, text) != want {
+				t.Errorf("the record of version %d = %s, want %s in it: %t", version, record, text, want)
+			}
+		}
+		wantOutcome(t, "the login", newBound(w, "ci", grantOf("auditor")).logIn(storetest.Hash()), "", "")
+		check(`"run":["901"],"commit":["c0ffee"]`)
+		w.ok(w.setIssuers(&api.OIDCIssuer{Name: "corp", Url: corpURL, EmailProof: api.EmailProof_EMAIL_PROOF_REQUIRED}))
+		check("email-proof=required")
+	}
 }

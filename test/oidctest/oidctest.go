@@ -1,5 +1,5 @@
-// Package oidctest is an OpenID provider for tests of CI jobs and of faults. It has no pages for a
-// browser; test/dashboard logs in at a real provider.
+// Package oidctest is an OpenID provider for tests of CI jobs, claims and faults. It has no pages
+// for a browser; test/dashboard logs in at a real provider.
 package oidctest
 
 import (
@@ -25,6 +25,11 @@ const Bearer = "the-runner's-token"
 type Provider struct {
 	URL     string
 	Fetches atomic.Int32 // requests for the configuration
+
+	// HasUserinfo says whether the configuration names the userinfo endpoint.
+	HasUserinfo atomic.Bool
+
+	visits sync.Map // a visit for each code of Approve
 
 	mu    sync.Mutex // guards key and fault
 	key   jose.JSONWebKey
@@ -103,7 +108,14 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case fault != nil:
 		fault(w, r)
 	case discovers:
-		json.NewEncoder(w).Encode(map[string]string{"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/login"})
+		about := map[string]string{"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/login",
+			"token_endpoint": p.URL + "/token"}
+		if p.HasUserinfo.Load() {
+			about["userinfo_endpoint"] = p.URL + "/userinfo"
+		}
+		json.NewEncoder(w).Encode(about)
+	case r.URL.Path == "/token", r.URL.Path == "/userinfo":
+		p.serveVisit(w, r)
 	case r.URL.Path == "/keys":
 		w.Write(p.Keys())
 	case r.URL.Path == "/job" && r.Header.Get("Authorization") == "Bearer "+Bearer:

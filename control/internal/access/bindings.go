@@ -8,7 +8,9 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/needs"
+	"warden/control/internal/report"
 	"warden/internal/oidcrule"
+	"warden/policy"
 	"warden/store"
 )
 
@@ -42,11 +44,30 @@ func changedBindings(s *core.Call, v *store.View, o *api.Operator, add, remove [
 		}
 		if b.AdmitsAnybody() {
 			return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "any user of the provider can get a token that matches %s", b),
-				"add a claim that names the owner, such as groups, sub, repository_id or project_id")
+				"add a claim that names the owner, such as groups or sub for people, and repository_id or project_id for jobs")
 		}
 		next = append(next, b.String())
 	}
 	slices.Sort(next)
 	next = slices.Compact(next)
 	return next, oidcrule.CheckBindings(v.Cluster(), next)
+}
+
+// bindingWarnings warns of the new bindings that may admit strangers, and of a change that makes
+// more than one person an admin. now is nil for a new operator.
+func bindingWarnings(v *store.View, now, next *api.Operator) []string {
+	var added, shared []string
+	for _, text := range next.OidcBindings {
+		if !slices.Contains(now.GetOidcBindings(), text) {
+			added = append(added, text)
+		} else if b, _ := oidcrule.ParseBinding(text); !b.IsPersonal() {
+			shared = append(shared, text)
+		}
+	}
+	warnings := oidcrule.Weaknesses(v.Cluster(), next.Name, added)
+	if len(shared) > 0 && policy.Holds(next.Grants, policy.Administer, "") && !policy.Holds(now.GetGrants(), policy.Administer, "") {
+		warnings = append(warnings, fmt.Sprintf("everybody who matches %s is now an admin. If you meant one person, "+
+			"run `wardenctl operator update %s --grant-rm admin`, and create an operator for that person", report.Some(shared), next.Name))
+	}
+	return warnings
 }

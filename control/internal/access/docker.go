@@ -49,7 +49,8 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}
-		c.Ops, c.Warnings = []*api.Operation{store.Put(o, 0)}, grantWarnings(v, nil, o.Grants)
+		c.Ops = []*api.Operation{store.Put(o, 0)}
+		c.Warnings = append(grantWarnings(v, nil, o.Grants), bindingWarnings(v, nil, o)...)
 		return c, nil
 	})
 }

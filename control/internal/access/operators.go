@@ -54,7 +54,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 					fmt.Sprintf("`wardenctl operator inspect %s` shows the IDs", now.Name))
 			}
 		}
-		c.Warnings = slices.Concat(grantWarnings(v, now.Grants, next.Grants), lastingWarnings(next, r))
+		c.Warnings = slices.Concat(grantWarnings(v, now.Grants, next.Grants), lastingWarnings(next, r), bindingWarnings(v, now, next))
 		if len(c.Ops) == 0 && len(next.Keys) == len(now.Keys) && slices.Equal(now.OidcBindings, next.OidcBindings) &&
 			api.SameGrants(now.Grants, next.Grants) && slices.Equal(now.Subjects, next.Subjects) {
 			c.Already = now.Meta

@@ -28,26 +28,53 @@ func AddIssuer(ctx context.Context, s *core.Call, r *api.AddIssuerRequest) (*api
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	added = api.Shallow(added)
+	asked := added.EmailProof
+	var usual, before api.EmailProof
 	plan := func(c *api.Cluster) (bool, error) {
 		old := c.OIDCIssuer(added.Name)
 		if old != nil && old.Url != added.Url {
 			return false, warden.Hint(warden.Errorf(warden.CodeExists, op, "the name stands for %s", old.Url),
 				fmt.Sprintf("choose another name, or first run `wardenctl oidc rm %s`, which removes its bindings", old.Name))
 		}
+		// A script that repeats the command without the setting must not weaken the issuer.
+		before, added.EmailProof = oidcrule.EmailProofOf(old), cmp.Or(asked, old.GetEmailProof(), usual)
 		c.OidcIssuers = append(slices.DeleteFunc(c.OidcIssuers, func(i *api.OIDCIssuer) bool { return i == old }), added)
 		slices.SortFunc(c.OidcIssuers, func(a, b *api.OIDCIssuer) int { return cmp.Compare(a.Name, b.Name) })
 		return !proto.Equal(old, added),
-			cmp.Or(needs.OIDC.Check(op, c.ApplyVersion), checkOwnIssuer(op, c), warden.Wrap(op, oidcrule.CheckIssuers(c.OidcIssuers)))
+			cmp.Or(needs.OIDC.Check(op, c.ApplyVersion), needs.EmailProof.CheckIf(asked != 0, op, c.ApplyVersion),
+				checkOwnIssuer(op, c), warden.Wrap(op, oidcrule.CheckIssuers(c.OidcIssuers)))
 	}
 	// The cheap refusals come before the request to the provider.
-	if changed, err := plan(api.Clone(s.Seen().Cluster())); changed && err == nil && len(added.Keys) == 0 && s.IDTokens != nil {
+	v, err := s.Fresh(ctx)
+	if err != nil {
+		return nil, err
+	}
+	changed, err := plan(api.Clone(v.Cluster()))
+	if err != nil {
+		return nil, err
+	}
+	if changed && len(added.Keys) == 0 && s.IDTokens != nil {
 		if err := s.IDTokens.Probe(ctx, added.Url); err != nil {
 			// A transient code would make the client repeat the call at other managers.
 			return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%v", err), cmp.Or(warden.HintOf(err),
 				"check the URL. Managers need a route or HTTPS_PROXY to the provider, and must trust its CA; otherwise give --keys"))
 		}
 	}
-	return Change(ctx, s, s.Rule.Action, plan)
+	if changed {
+		if usual, err = usualEmailProof(ctx, s, v.Cluster(), r.Issuer); err != nil {
+			return nil, warden.Wrap(op, err)
+		}
+	}
+	reply, err := Change(ctx, s, s.Rule.Action, plan)
+	if err != nil {
+		return nil, err
+	}
+	reply.Warnings = append(reply.Warnings, WeakBindings(s.Seen(), added.Name)...)
+	if added.EmailProof > before {
+		reply.Warnings = append(reply.Warnings, earlierMailLogins(s.Seen(), added.Name)...)
+	}
+	return reply, nil
 }
 
 // checkOwnIssuer refuses a cluster that would accept the tokens of its own tasks for logins. A

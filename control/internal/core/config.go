@@ -114,6 +114,9 @@ type Config struct {
 	TendWorkloadCA func(context.Context) error
 	// IDTokens has the keys of the OIDC issuers. If the field is nil, no issuer is contacted.
 	IDTokens IssuerKeys
+	// HasUserinfo asks whether the OIDC issuer with the URL has a userinfo endpoint. If the field
+	// is nil, no issuer has one.
+	HasUserinfo func(ctx context.Context, url string) (bool, error)
 	// Audit may be left empty.
 	Audit AuditConfig
 }

@@ -27,6 +27,7 @@ var (
 	Operators   = Feature{warden.OperatorsVersion, "a cluster can have operators when all managers are upgraded"}
 	DockerTLS   = Feature{warden.DockerTLSVersion, "a cluster can have subjects and exported keys when all managers are upgraded"}
 	OIDC        = Feature{warden.OIDCVersion, "logins with OIDC become available when all managers are upgraded"}
+	EmailProof  = Feature{warden.MailProofVersion, "older managers would not ask for proof of a mail address"}
 	Setuid      = Feature{warden.PrivilegesVersion, "set-uid programs can be allowed when all managers are upgraded"}
 	SecretEnv   = Feature{warden.SecretEnvVersion, "older managers would ignore the rule for secrets as environment variables"}
 	LogForward  = Feature{warden.LogForwardVersion, "logs can be forwarded when all managers are upgraded"}

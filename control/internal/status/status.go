@@ -139,6 +139,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 		r.Unwell = append(r.Unwell, cluster.KeyAlarms(ctx, s, v)...)
 	}
 	r.Unwell = append(r.Unwell, cluster.IssuerTroubles(s, c)...)
+	r.Notes = append(r.Notes, cluster.WeakBindings(v, "")...)
 	authority.Report(out, v, now)
 	authority.ReportEarlyCA(out, v, now)
 	r.Notes = slices.Concat(r.Notes, nearLimits(v, now), nodes.StaleFolders(v, now))

@@ -33,6 +33,8 @@ in the browser, which --timeout does not count.`
 type oidcFlags struct {
 	issuer, as, rootHash, tokenFile string
 	noOpen                          bool
+
+	accessToken string // set by a login with a browser
 }
 
 func (f *oidcFlags) add(cmd *cobra.Command) {
@@ -50,7 +52,8 @@ func (f *oidcFlags) add(cmd *cobra.Command) {
 
 func (f *oidcFlags) login(c *cli.Run, cmd *cobra.Command, name string, addresses []string) error {
 	ctx := cmd.Context()
-	l := remote.OIDCLogin{Issuer: plainName(f.issuer), Operator: plainName(f.as), Addresses: addresses, Request: f.request(c)}
+	l := remote.OIDCLogin{Issuer: plainName(f.issuer), Operator: plainName(f.as), Addresses: addresses, Request: f.request(c),
+		AccessToken: func() string { return f.accessToken }}
 	err := warden.CheckName("issuer", l.Issuer)
 	if err == nil && cmd.Flags().Changed("as") {
 		err = warden.CheckName("operator", l.Operator)
@@ -158,7 +161,7 @@ func (f *oidcFlags) request(c *cli.Run) func(context.Context, *api.OIDCIssuer, s
 		defer c.Signing.Deadline.Pause()()
 		remove := func() {}
 		defer func() { remove() }()
-		return checkedToken(idtoken.FromBrowser(ctx, issuer, target, func(address string, port int) {
+		token, access, err := idtoken.FromBrowser(ctx, issuer, target, func(address string, port int) {
 			fmt.Fprintf(c.Stderr, "Log in with your browser at this address:\n%s\n", ui.Clean(address))
 			if os.Getenv("SSH_CONNECTION") != "" {
 				fmt.Fprintf(c.Stderr, "If the browser runs on another machine, first run there: ssh -N -L %d:localhost:%[1]d THIS-HOST\n", port)
@@ -169,6 +172,8 @@ func (f *oidcFlags) request(c *cli.Run) func(context.Context, *api.OIDCIssuer, s
 					c.Warn("opening the browser: %v", err)
 				}
 			}
-		}))
+		})
+		f.accessToken = access
+		return checkedToken(token, err)
 	}
 }

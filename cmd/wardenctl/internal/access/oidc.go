@@ -26,7 +26,7 @@ logins.`
 func OIDCCommand(c *cli.Run) *cobra.Command {
 	return opt.Group("oidc", "Manage the identity providers with which people and CI jobs log in",
 		"  wardenctl oidc add corp --issuer https://id.example.org --client-id warden\n  wardenctl oidc ls",
-		oidcAddCommand(c), oidcListCommand(c), oidcRemoveCommand(c))
+		oidcAddCommand(c), oidcListCommand(c), oidcUpdateCommand(c), oidcRemoveCommand(c))
 }
 
 func needsOIDC(ctx context.Context, d *cli.Daemon) error {
@@ -49,7 +49,10 @@ People need --client-id: register Warden at the provider as a public (native) cl
 serves CI jobs. To use one provider for both, add it under two names.
 
 Managers fetch the provider's keys, through HTTPS_PROXY if the daemon has it. With --keys they contact nobody, and you repeat this
-command when the keys change. Repeating it with the same name and URL replaces all other settings, and keeps the bindings.`,
+command when the keys change. Repeating it with the same name and URL replaces all other settings, and keeps the bindings and
+--email-proof.
+
+` + emailProofHelp,
 		Example: `  wardenctl oidc add corp --issuer https://id.example.org --client-id warden
   wardenctl oidc add gitlab --issuer https://gitlab.example.org --keys jwks.json --ttl 1h`,
 		Args:              opt.Takes(1, 1),
@@ -74,6 +77,9 @@ command when the keys change. Repeating it with the same name and URL replaces a
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			if err := needsOIDC(ctx, d); err != nil {
+				return err
+			}
+			if err := d.NeedsIf(ctx, issuer.EmailProof != 0, warden.MailProofVersion, "--email-proof"); err != nil {
 				return err
 			}
 			if err := c.Outcome(d.Control.AddIssuer(ctx, &api.AddIssuerRequest{Issuer: issuer})); err != nil {
@@ -101,6 +107,7 @@ command when the keys change. Repeating it with the same name and URL replaces a
 	flags.StringVar(&issuer.RedirectUrl, "redirect", "", "loopback `URL` to which the browser returns (default "+oidcrule.DefaultRedirect+", any port)")
 	flags.StringVar(&keyFile, "keys", "", "`FILE` with the provider's JSON Web Key Set, for managers that cannot reach it")
 	opt.Var(flags, &ttl, "ttl", "duration", "lifetime of a login, at most 12h (default 12h for people, 15m for jobs)", opt.ParseDuration)
+	addEmailProof(cmd, &issuer.EmailProof)
 	cmd.RegisterFlagCompletionFunc("keys", opt.FileNames)
 	return cmd
 }
@@ -151,7 +158,7 @@ func oidcListCommand(c *cli.Run) *cobra.Command {
 				}
 				row := ui.Row{"Name": i.GetName(), "URL": i.GetUrl(), "Client": i.GetClientId(), "Keys": "fetched",
 					"Audience": idtoken.Audience(cluster.GetId()), "Login": login(i.GetName()), "Scopes": strings.Join(i.GetScopes(), ","),
-					"Redirect": "", "JobTTL": oidcrule.KeyTTL(i, false).String(), "PersonTTL": ""}
+					"Redirect": "", "JobTTL": oidcrule.KeyTTL(i, false).String(), "PersonTTL": "", "EmailProof": oidcrule.EmailProofWord(i)}
 				if len(i.GetKeys()) > 0 {
 					row["Keys"] = "given"
 				}
@@ -162,7 +169,7 @@ func oidcListCommand(c *cli.Run) *cobra.Command {
 				rows = append(rows, row)
 			}
 			return flags.Print(c, ui.Listing{Key: "Name", Rows: ui.RowsOf(rows), Shown: []string{"Name", "URL", "Client", "Keys", "Audience"},
-				Fields: []string{"Name", "URL", "Client", "Keys", "Audience", "Login", "Scopes", "Redirect", "JobTTL", "PersonTTL"}})
+				Fields: []string{"Name", "URL", "Client", "Keys", "Audience", "Login", "Scopes", "Redirect", "JobTTL", "PersonTTL", "EmailProof"}})
 		}),
 	})
 }

@@ -21,7 +21,7 @@ func OperatorCommand(c *cli.Run) *cobra.Command {
 	return opt.Group("operator", "Manage the people and programs that use the cluster from their own machines",
 		"  wardenctl operator invite alice --role deployer --zone prod\n  wardenctl operator ls",
 		operatorInviteCommand(c), operatorCreateCommand(c), operatorListCommand(c), operatorInspectCommand(c), operatorUpdateCommand(c),
-		operatorRemoveCommand(c))
+		operatorLogoutCommand(c), operatorRemoveCommand(c))
 }
 
 // trimmed returns the words without the spaces around them.

@@ -222,7 +222,7 @@ func auditRow(r *api.AuditRecord, o *api.AuditObject, hostnames map[string]strin
 var longHash = regexp.MustCompile(`\b([0-9a-z]{12})(?:[0-9a-z]{13}|[0-9a-f]{52})\b`)
 
 // changeFields lists the fields that describe a change itself, and so have no old value.
-var changeFields = []string{"changed", "variables", "labels", "removed_keys", "egress_added", "egress_removed"}
+var changeFields = []string{"changed", "variables", "labels", "removed_keys", "egress_added", "egress_removed", "run", "commit"}
 
 // auditDetails returns the fields of an object as NAME=VALUE, or as NAME=OLD->NEW. Unless whole is
 // set, an update shows only what it has changed, and IDs and hashes are shortened. Pure.

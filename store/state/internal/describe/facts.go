@@ -139,7 +139,7 @@ func (f *Facts) Cluster(c *api.Cluster, held bool) {
 		f.workloadCA(c.GetWorkloadCa())
 	}
 	if c.GetApplyVersion() >= warden.OIDCVersion {
-		f.Add("oidc_issuers", Texts(c.GetOidcIssuers(), issuerText)...)
+		f.Add("oidc_issuers", Texts(c.GetOidcIssuers(), func(i *api.OIDCIssuer) string { return issuerText(i, c.GetApplyVersion()) })...)
 	}
 	if c.GetApplyVersion() >= warden.AudiencesVersion {
 		f.Add("identity_issuer", c.GetIdentityIssuer())

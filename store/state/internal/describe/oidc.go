@@ -3,7 +3,9 @@ package describe
 import (
 	"encoding/hex"
 
+	"warden"
 	"warden/api"
+	"warden/internal/oidcrule"
 )
 
 // Logins adds the keys from ID tokens that a change of an operator has added or removed. The field
@@ -38,14 +40,28 @@ func (f *Facts) Logins(old, next *api.Operator) {
 	f.Add("removed_keys", removed...)
 }
 
+// Job adds the run and the commit of the CI job that logs in with the command, if there is one.
+func (f *Facts) Job(cmd *api.Command) {
+	for _, op := range cmd.GetOperations() {
+		if login := op.GetAcceptIdToken(); login != nil {
+			f.Add("run", login.GetRun())
+			f.Add("commit", login.GetCommit())
+			return
+		}
+	}
+}
+
 // issuerText returns what decides whose tokens an issuer admits.
-func issuerText(i *api.OIDCIssuer) string {
+func issuerText(i *api.OIDCIssuer, version uint32) string {
 	text := i.GetName() + "=" + i.GetUrl()
 	if i.GetClientId() != "" {
 		text += " client=" + i.GetClientId()
 	}
 	if len(i.GetKeys()) > 0 {
 		text += " keys=" + digestText(i.GetKeys())
+	}
+	if i.GetEmailProof() != 0 && version >= warden.MailProofVersion {
+		text += " email-proof=" + oidcrule.EmailProofWord(i)
 	}
 	return text
 }
