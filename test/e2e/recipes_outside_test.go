@@ -160,12 +160,16 @@ func (s *outsideStory) acme(t *testing.T) {
 			"EMAIL=admin@example.test", "ACME_SERVER=https://"+s.outside.IP+":14000/dir", "ACME_CA="+s.ca)...)
 	}
 	var served atomic.Pointer[x509.Certificate]
+	var seen sync.Map // After a reload, the old workers of nginx answer for another moment.
 	ask := func() error {
 		_, leaf, err := s.get(s.m.IP+":443", "https://www.example.test/", root)
-		if err == nil {
+		if err != nil {
+			return err
+		}
+		if _, old := seen.LoadOrStore(string(leaf.Raw), true); !old {
 			served.Store(leaf)
 		}
-		return err
+		return nil
 	}
 	versions := func(want string) {
 		t.Helper()
