@@ -174,3 +174,20 @@ func TestWhoMayConfirmARevocation(t *testing.T) {
 	w.must("ada", "RotateSecret", host)
 	wantText(t, "the list", w.must("ada", "Status", &api.StatusRequest{}).(*api.StatusReply).Stolen, "!pci-1")
 }
+
+// A job without a seed may or may not revoke what it replaces, so its rounds end no theft.
+func TestAnOldValueOfAJobWithoutASeedNeedsARoundAndAConfirmation(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Makes.Seed, s.Task.Constraints = "", []string{"node.hostname==a"} }))
+	w.succeed("one")
+	node := w.follow().NodeId
+	w.must("dana", "RemoveService", &api.ReferenceRequest{Reference: "app"})
+	w.request(&api.RoundOptions{})
+	w.succeed("two")
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: node, Compromised: true})
+	w.wantStatus("an old value of secret pw, stolen from b: run `wardenctl secret rotate --job --compromised pw`")
+	w.request(&api.RoundOptions{Eviction: true})
+	w.succeed("three")
+	w.wantStatus("stolen from b: unless `wardenctl service logs job` shows")
+	w.must("dana", "RotateSecret", revokedSecret("pw"))
+}

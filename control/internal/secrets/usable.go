@@ -122,10 +122,15 @@ func (u *usable) step(v *store.View) string {
 	case user != nil:
 		return "make sure that the server refuses the stolen value, run `wardenctl secret rotate --job --compromised " +
 			user.Spec.Task.Makes.Secrets[0] + "`" + confirm + ". See " + makerlogin.Manual
+	// In the round of an eviction, a job can revoke its older values, as the ACME recipe does.
+	case job != nil && (u.current || slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool {
+		return e.Theft.RemovedNs > job.Rounds.GetEvictedNs()
+	})):
+		return rounds + ", " + revoke
+	case job != nil && !supplied:
+		return "unless `wardenctl service logs " + job.Spec.Name + "` shows that the job has done so, " + revoke
 	case !u.current:
 		return revoke
-	case job != nil:
-		return rounds + ", " + revoke
 	case u.secret.Login != nil:
 		return "change it at the registry, run `" + u.secret.RenewCommand() + "`" + confirm
 	case u.secret.Guarded:
