@@ -125,7 +125,7 @@ func (o *OIDC) claims(ctx context.Context, issuer *api.OIDCIssuer, token *idtoke
 	return claims, nil
 }
 
-// explain adds to the refusal of a token why its mail address has not counted. unproven may be nil.
+// explain extends a refusal with the reason why the mail address was ignored. unproven may be nil.
 // The result does not tell whether the address is bound.
 func explain(refusal, unproven error) error {
 	if unproven == nil || warden.CodeOf(refusal) != warden.CodeDenied {

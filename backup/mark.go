@@ -40,9 +40,9 @@ func markOf(v *store.View) string {
 	return fmt.Sprintf("%.4x", sum.Sum(nil))
 }
 
-// settingsOf returns a zone without the fields that are not settings, so that a new field counts as
-// a setting. A charter grows with each deploy and `zone push` brings it back, so the result only
-// says whether the zone is guarded.
+// settingsOf returns the settings of a zone. It clears the other fields, so that a field that is
+// added to api.Zone counts as a setting. A charter grows with each deploy and `zone push` brings it
+// back, so the result only says whether the zone is guarded.
 func settingsOf(z *api.Zone) *api.Zone {
 	settings := api.Shallow(z)
 	settings.Id, settings.Meta, settings.Name = "", nil, ""

@@ -300,8 +300,8 @@ func (c *cluster) previous(s *api.Service) *api.TaskSpec {
 // paused update replaces none. roll pauses the update if the zone forbids the new spec.
 //
 // vacated is the number of slots whose tasks the brake holds. They count as down, unless the update
-// replaces a value of a secret: that value may be stolen or about to expire, and rounds wait for
-// it.
+// replaces a value of a secret. The old value may be stolen or about to expire, and the next round
+// waits until no task has it.
 func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 	if w.paused {
 		return

@@ -25,8 +25,8 @@ func (r *restorer) repeatThefts() error {
 	return r.applyAll(ops)
 }
 
-// repeatExposures records the secret versions that nodes got after the backup, so
-// that the status and the removal of such a node list them.
+// repeatExposures records the secret versions that nodes got after the backup, so that `status` and
+// `node rm --compromised` list them.
 func (r *restorer) repeatExposures() error {
 	v := r.seed.View()
 	var ops []*api.Operation

@@ -5,7 +5,7 @@
 #   wardenctl secret ls                      # shows when the certificate expires
 #   wardenctl secret rotate --job site_tls   # gets a new certificate at once
 #
-# After a leak, add --compromised. The job then also revokes the earlier certificates.
+# After a leak, add --compromised to `secret rotate`. The job then revokes the earlier certificates.
 #
 # The first deploy starts http, waits for the first certificate, and then starts https.
 services:

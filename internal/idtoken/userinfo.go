@@ -34,7 +34,8 @@ func (v *Verifier) Userinfo(ctx context.Context, issuer *api.OIDCIssuer, token *
 		return nil, warden.Errorf(warden.CodeDenied, "", "managers do not contact an issuer with --keys")
 	case accessToken == "":
 		return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the login has no access token for the provider's userinfo"),
-			"log in with a browser and a current wardenctl. If you did, the tokens are too large: make the provider put fewer groups into them")
+			"log in with a browser and a current wardenctl. "+
+				"If you did that already, the tokens are too large: make the provider put fewer groups into them")
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()

@@ -26,8 +26,8 @@ func (c Claims) emailVerdict() (told, verified bool) {
 	return told, told
 }
 
-// NeedsUserinfo reports whether a token with these claims leaves a question open that the
-// provider's userinfo endpoint may answer. Only then does a manager get the access token.
+// NeedsUserinfo reports whether the claims have a mail address, but do not say whether it is
+// verified. Only then does a manager get the access token, to ask the userinfo endpoint.
 func (c Claims) NeedsUserinfo() bool {
 	told, _ := c.emailVerdict()
 	return c["email"] != nil && !told

@@ -98,8 +98,8 @@ func withVersion(p *api.PreviousSpec, secretID string, version uint64) *api.Prev
 	return p
 }
 
-// undoRenewal completes the rollback of a renewal from old to done. The previous release stays, and
-// loses the values that have failed.
+// undoRenewal completes the rollback of a renewal from old to done. The previous release stays, but
+// its secrets return to the versions that the rollback has pinned.
 func undoRenewal(old, done *api.Service) {
 	before := old.GetUpdateStatus().GetVersionsBefore()
 	done.Previous = old.GetPrevious()

@@ -8,8 +8,8 @@ import (
 	"warden/api"
 )
 
-// A database keeps its passwords in its volume, so a restore brings older passwords back. This file
-// finds the secrets and the makers that a restore concerns.
+// This file finds the secrets and the makers that the restore of a volume affects. A database keeps
+// its passwords in its volume, so a restore brings older passwords back.
 
 // VolumeSecrets returns the secrets of the services that use the volume, sorted by name.
 func (v *View) VolumeSecrets(volume *api.Volume) []*api.Secret {

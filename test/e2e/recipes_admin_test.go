@@ -8,7 +8,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// This file ends TestDatabaseRecipes. A thief has the admin's password at this point.
+// This file has the last steps of TestDatabaseRecipes, after the theft of the admin's password.
 
 // recoverAdmin changes the admin's password, and then restores the volume from before the change.
 func (d *rotatingDatabase) recoverAdmin() {
@@ -64,8 +64,8 @@ func (d *rotatingDatabase) recoverAdmin() {
 	}
 }
 
-// confirmRevoked wants the status to name the admin's old password until an operator confirms its
-// end.
+// confirmRevoked wants the status to name the admin's old password until an operator confirms that
+// it is revoked.
 func (d *rotatingDatabase) confirmRevoked() {
 	d.t.Helper()
 	for _, want := range []bool{true, false} {

@@ -178,7 +178,7 @@ func (s *outsideStory) acme(t *testing.T) {
 		}
 	}
 	var replaced []*x509.Certificate
-	// statuses wants the CA's word on each replaced certificate, and then on the present one.
+	// statuses checks the CA's status of each replaced certificate, and then of the present one.
 	statuses := func(want ...string) {
 		t.Helper()
 		for i, leaf := range append(slices.Clip(replaced), served.Load()) {

@@ -10,8 +10,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// The rounds of an eviction replace the tasks of the healthy nodes, although the brake holds
-// others.
+// The rounds of an eviction replace the tasks of the healthy nodes, although the brake holds the
+// tasks of other nodes.
 func TestEvictionWhileTheBrakeIsOn(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

@@ -53,8 +53,8 @@ func changedBindings(s *core.Call, v *store.View, o *api.Operator, add, remove [
 	return next, oidcrule.CheckBindings(v.Cluster(), next)
 }
 
-// bindingWarnings warns of the new bindings that may admit strangers, and of a change that makes
-// more than one person an admin. now is nil for a new operator.
+// bindingWarnings warns of the new bindings that may admit strangers, and of a new admin grant for
+// an operator that already had a binding for a group or a project. now is nil for a new operator.
 func bindingWarnings(v *store.View, now, next *api.Operator) []string {
 	var added, shared []string
 	for _, text := range next.OidcBindings {

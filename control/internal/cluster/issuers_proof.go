@@ -18,8 +18,8 @@ import (
 // weakBindingsMax bounds the warnings of WeakBindings.
 const weakBindingsMax = 20
 
-// usualEmailProof checks the setting that a request has for the issuer. It returns the setting for
-// the case that neither the request nor the stored issuer has one. Errors: CodeInvalid.
+// usualEmailProof checks the requested setting, i.EmailProof. It returns the default, which applies
+// if neither the request nor the stored issuer has a setting. Errors: CodeInvalid.
 func usualEmailProof(ctx context.Context, s *core.Call, c *api.Cluster, i *api.OIDCIssuer) (api.EmailProof, error) {
 	if api.EmailProof_name[int32(i.EmailProof)] == "" {
 		return 0, warden.Errorf(warden.CodeInvalid, "", "the setting for the proof of mail addresses is unknown")
@@ -56,7 +56,8 @@ func WeakBindings(v *store.View, issuer string) (lines []string) {
 	return lines
 }
 
-// earlierMailLogins warns if a mail address has got a key before the issuer became stricter.
+// earlierMailLogins warns of the valid keys that mail bindings admitted before the issuer became
+// stricter.
 func earlierMailLogins(v *store.View, issuer string) []string {
 	var last int64
 	for _, o := range v.Operators() {

@@ -242,7 +242,7 @@ func (l *loop) commit(ctx context.Context, t *api.Task) error {
 func (l *loop) propose(ctx context.Context, action string, ops []*api.Operation) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeFor)
 	defer cancel()
-	// The store tells a renewal from an operator's rotation by this actor.
+	// The store uses this actor to tell a renewal from an operator's rotation.
 	_, err := l.server.Store.Propose(ctx, store.NamedCommand(action, store.System("renewal", l.server.NodeID), ops...))
 	return err
 }

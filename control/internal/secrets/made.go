@@ -81,7 +81,8 @@ func checkFirstValue(op string, kind api.Kind, r *api.CreateSecretRequest) error
 func mayMake(v *store.View, jobID string, now, next *api.Secret, zone string, isSeed bool) error {
 	if now.GetLogin() != nil && len(now.Zones) > 1 {
 		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "the login for registry %s serves several zones, "+
-			"but a job makes secrets only for its own zone", now.Login.Registry), "log in with --zone "+zone+" and another password")
+			"but a job makes secrets only for its own zone", now.Login.Registry),
+			"give the zone its own login: run `wardenctl registry login` with --zone "+zone+" and another password")
 	}
 	if err := next.MayBeMade(zone, isSeed); err != nil || now == nil {
 		return err

@@ -61,7 +61,7 @@ func registryMeant(v *store.View, name, zone string) string {
 	case registry != name, s != nil && (s.Login == nil || slices.Contains(s.Zones, zone)):
 		return ""
 	case len(v.Logins(registry)) > 0 || v.Whole().Login(registry) != nil:
-		// A taken name is no secret from any caller.
+		// The whole view reveals only that the name is taken, which any caller may learn.
 		return registry
 	}
 	return ""
@@ -92,7 +92,7 @@ func resolveMade(v *store.View, op, ref string) (id string, err error) {
 		"add the zone, as in "+taskspec.LoginReference(registry, made[0].GetSecret().Zones[0]))
 }
 
-// fileEndings are the endings with which the name of a secret is clearly no host.
+// fileEndings are the endings that mark a secret's name as a file name rather than a host.
 var fileEndings = strings.Fields(".cer .cert .conf .crt .env .jks .json .key .p12 .pass .password .pem .pfx .pub .secret .token .txt .yaml .yml")
 
 // newMadeWarnings returns the warnings about a secret that is created for the job.

@@ -11,7 +11,7 @@ import (
 	"warden/store"
 )
 
-// confirmRevoked records the caller's word that something stolen has stopped working.
+// confirmRevoked records the caller's confirmation that something stolen has stopped working.
 func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
 	op := "marking " + warden.Clip(r.Reference) + " as revoked"
 	plan := map[api.Kind]func(*store.View, *core.Change) error{

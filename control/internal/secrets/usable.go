@@ -128,7 +128,7 @@ func (u *usable) step(v *store.View) string {
 	})):
 		return rounds + ", " + revoke
 	case job != nil && !supplied:
-		return "unless `wardenctl service logs " + job.Spec.Name + "` shows that the job has done so, " + revoke
+		return "unless `wardenctl service logs " + job.Spec.Name + "` shows that the job has revoked it, " + revoke
 	case !u.current:
 		return revoke
 	case u.secret.Login != nil:
@@ -153,7 +153,7 @@ func loginUser(v *store.View, s *api.Secret) *api.Service {
 	return nil
 }
 
-// leftByRotation returns warnings about what a new value of the secret leaves to do. s may be nil.
+// leftByRotation returns warnings about the steps that remain after a rotation. s may be nil.
 func leftByRotation(v *store.View, s *api.Secret) (warnings []string) {
 	if user := loginUser(v, s); user != nil && s.Recipe != nil {
 		warnings = append(warnings, fmt.Sprintf("job %s logs in with this secret, so its rounds fail unless the server takes the new value too. See %s",

@@ -19,7 +19,7 @@ If the ID token does not say whether the address is verified, --email-proof deci
 
   required  the provider's userinfo must call the address verified
   userinfo  the provider's userinfo must have the address; the default for a new issuer that has userinfo
-  optional  the address also matches if userinfo is not asked`
+  optional  the address also matches without an answer from userinfo`
 
 func addEmailProof(cmd *cobra.Command, proof *api.EmailProof) {
 	opt.Var(cmd.Flags(), proof, "email-proof", "string", "proof that a bound mail address needs: required, userinfo or optional",

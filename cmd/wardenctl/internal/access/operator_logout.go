@@ -28,7 +28,7 @@ shows them after a login with OIDC. A user name also ends the keys of the CI job
 ends all keys and invitations of that operator.
 
 The connections of the keys end, and the join tokens that were minted with them are revoked. Grants, bindings and subjects stay, so
-first remove the person at the identity provider. The command fails if a PERSON has no key, after it has ended the other keys.`,
+first remove the person at the identity provider. If a PERSON has no key, the command ends the keys of the others, and then fails.`,
 		Example:           "  wardenctl operator logout alice@example.org\n  wardenctl operator logout corp:00u1a2b3 alice",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -86,7 +86,8 @@ func keysOf(person string, all []*api.Operator, invited map[string][]*api.Token)
 	named := func(l *api.OIDCLogin) bool {
 		return l != nil && person != "" && (person == account(l) || person == l.Person() || strings.EqualFold(person, l.GetName()))
 	}
-	// A person can change the name between two logins. The subject of a job names no person.
+	// A person's name can change between two logins, so keys also match by subject. That holds only
+	// for logins with a browser, because a job's subject names no person.
 	accounts := map[string]bool{}
 	for _, o := range all {
 		for _, k := range o.GetKeys() {

@@ -57,8 +57,8 @@ For a secret that a job makes, --rotate starts a round and waits for it. A job w
 the previous value for one more round. A secret that such a job uses, such as an admin's password, is only named, because a random
 value would lock the job out.
 
-A new version does not end a value that an outside system accepts. The command ends with a list of what a thief can still use, and
-"status" shows each entry until its step is done. See "secret revoked".`,
+After a rotation, an outside system may still accept the stolen value. With --compromised, the command therefore lists what a thief
+can still use, with the steps to take. "status" shows each entry until its step is done. See "secret revoked".`,
 		Example: `  wardenctl node rm worker-3
   wardenctl node rm --dry-run manager-3
   wardenctl node rm --force --compromised worker-2

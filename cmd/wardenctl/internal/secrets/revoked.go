@@ -17,10 +17,10 @@ func revokedCommand(c *cli.Run) *cobra.Command {
 		Use:   "revoked NAME...",
 		Short: "Confirm that a stolen value has stopped working",
 		Long: `Confirm that the stolen values of a secret have stopped working. After "node rm --compromised", "status" lists what a
-thief can still use. A new version does not end a stolen value, because a database or another system may still accept that value.
+thief can still use. A rotation is not enough, because a database or another system may still accept the stolen value.
 
 This command revokes nothing. First rotate or remove the secret, and revoke the stolen value at its issuer. The command then takes
-the secret off the list, and the audit log records who has said so.
+the secret off the list, and the audit log records who has confirmed it.
 
 With --node, each NAME is a removed node. You confirm that you have replaced the other credentials on its host, such as passwords
 in variables. Only an admin can do this, or confirm a secret that was removed.`,

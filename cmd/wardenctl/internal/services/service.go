@@ -204,11 +204,11 @@ func rollbackCommand(c *cli.Run) *cobra.Command {
 		Use:   "rollback SERVICE",
 		Short: "Undo the last update of a service",
 		Long: `Undo the last update of a service: its spec is again what worked before. The number of tasks stays. A secret or
-config that was rotated since is pinned to the version that the tasks had then; "service update --secret-add NAME" lets the
-service follow it again. The command warns if a node that was removed as compromised had that version.
+config that an operator has rotated since is pinned to the version that the tasks had then; "service update --secret-add NAME"
+lets the service follow it again. The command warns if a node that was removed as compromised had that version.
 
-A renewal by a job or by --rotate-every is no such update: the service returns to its previous release, and keeps following
-the secret. If the update that brought the renewed value is paused, the command pins the earlier value instead.
+A renewal by a job or by --rotate-every does not count as an update: the service returns to its previous release, and keeps
+following the secret. If the update that brought the renewed value is paused, the command pins the earlier value instead.
 
 The --rollback flags of "service create" and "service update" say how tasks are replaced meanwhile.`,
 		Example:           "  wardenctl service rollback web",
