@@ -41,6 +41,7 @@ type foreignRule struct {
 	scope     scope
 	verdict   verdict
 	target    string // the chain of a jump or a goto
+	outDevice string // the output device that the rule requires, if any
 	logs      bool
 	namesOurs bool // the rule matches Warden's devices by their common prefix
 	handle    uint64

@@ -24,10 +24,11 @@ const partTime = 300 * time.Millisecond
 // the same for one task as for thousands, so each pass handles all requests that arrived during the
 // previous pass. The work of a failed pass is kept until a later pass succeeds.
 type cutter struct {
-	netns   string
-	isStale func(f connection, host map[uint32]bool) bool // Host.isStale
-	mu      sync.Mutex                                    // guards the fields below
-	next    *sweep                                        // the pending requests, or nil
+	netns     string
+	isStale   func(f connection, host map[uint32]bool) bool // Host.isStale
+	isRefused func(f connection, host map[uint32]bool) bool // Host.isRefused
+	mu        sync.Mutex                                    // guards the fields below
+	next      *sweep                                        // the pending requests, or nil
 	// the work that the last pass may have left undone
 	failed  sweep
 	isAtIt  bool
@@ -50,8 +51,21 @@ type sweep struct {
 	// If recheck is set, the pass checks the flows against the rules. A packet in flight can
 	// recreate a stale flow, so a pass that finds a stale flow is repeated once, after partTime.
 	recheck, isRepetition bool
-	isStale               func(connection) bool // set at the start of a pass that checks flows
+	// If judge is set too, the pass checks every connection against all rules; see judge.go.
+	judge  bool
+	fateOf func(connection) fate // set at the start of a pass that checks flows
 }
+
+// A fate is what a pass does with a conntrack entry.
+type fate int
+
+const (
+	fateKept fate = iota
+	fateDeleted
+	// A forbidden connection to a program of the host gets markBarred. If its entry were deleted,
+	// the program's next packet would reopen it, because the host may connect to tasks.
+	fateBarred
+)
 
 // cut schedules a pass in the background. It copies the maps of p, so the caller may reuse them.
 func (c *cutter) cut(p sweep) {
@@ -66,6 +80,7 @@ func (c *cutter) cut(p sweep) {
 	maps.Copy(c.next.overdue, p.overdue)
 	if p.recheck {
 		c.next.recheck, c.next.isRepetition = true, c.next.isRepetition && p.isRepetition
+		c.next.judge = c.next.judge || p.judge
 	}
 }
 
@@ -142,6 +157,7 @@ func (c *cutter) run() {
 		maps.Copy(p.gone, c.failed.gone)
 		if c.failed.recheck {
 			p.recheck, p.isRepetition = true, false
+			p.judge = p.judge || c.failed.judge
 		}
 		c.mu.Unlock()
 		err := inside(c.netns, func() error { return c.pass(*p) })
@@ -150,7 +166,7 @@ func (c *cutter) run() {
 			c.failed, c.failures = sweep{}, 0
 		} else {
 			maps.Copy(fresh, c.failed.gone) // cutNow may have settled an address meanwhile.
-			c.failed, c.failures = sweep{gone: fresh, recheck: p.recheck}, c.failures+1
+			c.failed, c.failures = sweep{gone: fresh, recheck: p.recheck, judge: p.judge}, c.failures+1
 		}
 		c.mu.Unlock()
 	}
@@ -160,14 +176,17 @@ func (c *cutter) run() {
 // follow-up pass if one is needed.
 func (c *cutter) pass(p sweep) error {
 	var unlisted error
-	later := sweep{isRepetition: true}
+	later := sweep{isRepetition: true, judge: p.judge}
 	if p.recheck {
 		var host map[uint32]bool
 		host, unlisted = hostAddresses()
-		p.isStale = func(f connection) bool {
-			is := unlisted == nil && c.isStale(f, host)
-			later.recheck = later.recheck || is && !p.isRepetition
-			return is
+		p.fateOf = func(f connection) fate {
+			if unlisted != nil {
+				return fateKept
+			}
+			its := c.fateOf(f, host, p.judge)
+			later.recheck = later.recheck || its != fateKept && !p.isRepetition
+			return its
 		}
 	}
 	cuts, waiting, err := p.read()
@@ -181,6 +200,19 @@ func (c *cutter) pass(p sweep) error {
 	return err
 }
 
+// fateOf checks a connection against the rules. host has the addresses of the host.
+func (c *cutter) fateOf(f connection, host map[uint32]bool, judge bool) fate {
+	switch {
+	case c.isStale(f, host):
+		return fateDeleted
+	case !judge || !c.isRefused(f, host):
+		return fateKept
+	case host[f.to]:
+		return fateBarred
+	}
+	return fateDeleted
+}
+
 // wait returns when no pass runs or is planned. The caller must not hold Host.mu.
 func (c *cutter) wait() { c.passes.Wait() }
 
@@ -188,7 +220,7 @@ func (c *cutter) wait() { c.passes.Wait() }
 const cutsAtOnce = 64
 
 // read scans the conntrack table of the calling thread's network namespace. It returns the messages
-// that delete connections, and the unanswered connections to parting addresses.
+// that delete or bar connections, and the unanswered connections to parting addresses.
 //
 // Each message identifies its connection by the tuple whose source is the task's address. The
 // client's tuple would be ambiguous: before the kernel reads the message, the client may have
@@ -198,12 +230,18 @@ const cutsAtOnce = 64
 func (p sweep) read() (cuts []*batch, waiting map[string]bool, err error) {
 	found, waiting := 0, map[string]bool{}
 	err = connections(func(c connection) {
-		tuple := uint16(nl.CTA_TUPLE_REPLY)
+		tuple, request := uint16(nl.CTA_TUPLE_REPLY), uint16(nl.IPCTNL_MSG_CT_DELETE)
+		its := fateKept
+		if p.recheck {
+			its = p.fateOf(c)
+		}
 		switch {
 		case p.gone[c.to], !c.answered && len(p.overdue) > 0 && p.overdue[c.name()]:
 		case p.gone[c.from]:
 			tuple = nl.CTA_TUPLE_ORIG
-		case p.recheck && p.isStale(c):
+		case its == fateDeleted:
+		case its == fateBarred:
+			request = nl.IPCTNL_MSG_CT_NEW // without NLM_F_CREATE, this changes the entry
 		default:
 			if !c.answered && p.parting[c.to] {
 				waiting[c.name()] = true
@@ -215,7 +253,10 @@ func (p sweep) read() (cuts []*batch, waiting map[string]bool, err error) {
 		}
 		found++
 		t := cuts[len(cuts)-1]
-		at := t.header(unix.NFNL_SUBSYS_CTNETLINK<<8|nl.IPCTNL_MSG_CT_DELETE, 0, unix.AF_INET, 0)
+		at := t.header(unix.NFNL_SUBSYS_CTNETLINK<<8|request, 0, unix.AF_INET, 0)
+		if request == nl.IPCTNL_MSG_CT_NEW {
+			t.number(nl.CTA_MARK, markBarred)
+		}
 		for kind, content := range attributes(c.message) {
 			switch kind {
 			case tuple:
@@ -256,6 +297,7 @@ type connection struct {
 	protocol                               byte
 	mark                                   uint32
 	answered                               bool
+	isExpected                             bool // see statusExpected
 	// the raw netlink attributes; valid only during the callback
 	message []byte
 }
@@ -289,6 +331,7 @@ func connections(each func(connection)) error {
 				c.mark = bigEndian(tuple)
 			case nl.CTA_STATUS:
 				c.answered = bigEndian(tuple)&statusAnswered != 0
+				c.isExpected = bigEndian(tuple)&statusExpected != 0
 			}
 		}
 		if c.from != 0 && c.to != 0 {

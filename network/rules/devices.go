@@ -126,6 +126,9 @@ func (h *Host) passDevice() error {
 	}); err != nil {
 		return err
 	}
+	if err := h.latch(link); err != nil {
+		return err
+	}
 	if err := h.rt.LinkSetUp(link); err != nil {
 		return err
 	}
@@ -163,6 +166,9 @@ func (h *Host) Tunnel(device string) error {
 func (h *Host) tunnel(link netlink.Link) error {
 	name := link.Attrs().Name
 	if err := h.address(link); err != nil {
+		return err
+	}
+	if err := h.latch(link); err != nil {
 		return err
 	}
 	return inside(h.cfg.Netns, func() error {
@@ -239,6 +245,9 @@ func (h *Host) connect(l Local, netns string) error {
 		return warden.Errorf(warden.CodeUnavailable, "", "the node has no address from the address pools yet")
 	case len(l.Networks) > attachments:
 		return warden.Errorf(warden.CodeTooLarge, "", "the task is in %d networks; the limit is %d", len(l.Networks), attachments)
+	}
+	if h.awaitsOrders(address) {
+		h.cutter.cut(sweep{recheck: true, judge: true}) // the pass waits for h.mu
 	}
 	isReused := false
 	for _, old := range h.cluster.locals {
@@ -320,6 +329,9 @@ func (h *Host) plug(l *local) error {
 		return setAll(sysctl{"ipv6/conf/" + name + "/disable_ipv6", 1}, sysctl{conf + "accept_redirects", 0}, sysctl{conf + "send_redirects", 0},
 			sysctl{conf + "arp_ignore", 8}, sysctl{conf + "route_localnet", 1})
 	}); err != nil {
+		return err
+	}
+	if err := h.latch(link); err != nil {
 		return err
 	}
 	if err := h.rt.LinkSetAlias(link, aliasOurs+l.TaskID); err != nil {

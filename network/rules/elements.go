@@ -39,6 +39,7 @@ const (
 	setTakenAt      // an address of the host . a published port that another program uses there
 	setOutsideHosts // the outside addresses that tasks may reach on all ports, as ranges
 	setOutsidePorts // outside address . protocol . port that tasks may reach, as ranges
+	setBridges      // the bridges of the host's plain containers
 	setsCount
 )
 
@@ -99,6 +100,7 @@ var sets = [setsCount]set{
 	setTakenAt:      {name: "taken_at", key: []kind{kindAddress, kindProtocol, kindPort}},
 	setOutsideHosts: {name: "outside_hosts", key: []kind{kindAddress}, isRanges: true},
 	setOutsidePorts: {name: "outside_ports", key: []kind{kindAddress, kindProtocol, kindPort}, hasEnds: true},
+	setBridges:      {name: "bridges", key: []kind{kindIndex}},
 }
 
 // A key or value uses as many parts as its set declares. The remaining parts are 0.

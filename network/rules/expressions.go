@@ -114,6 +114,7 @@ func ct(key expr.CtKey) exprs { return exprs{&expr.Ct{Key: key, Register: r0}} }
 func state(bits uint32) exprs { return rule(ct(expr.CtKeySTATE), masked(expr.CmpOpNeq, bits, 0)) }
 func notOpen() exprs          { return rule(ct(expr.CtKeySTATE), masked(expr.CmpOpEq, open, 0)) }
 func translated() exprs       { return rule(ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0)) }
+func untranslated() exprs     { return rule(ct(expr.CtKeySTATUS), masked(expr.CmpOpEq, statusDNAT, 0)) }
 func direction(d byte) exprs {
 	return append(ct(expr.CtKeyDIRECTION), equalTo([]byte{d}))
 }
@@ -136,6 +137,10 @@ func setCtMark() exprs {
 // direction.
 func setZone() exprs {
 	return exprs{&expr.Ct{Key: expr.CtKeyZONE, Register: r0, SourceRegister: true}}
+}
+
+func packetMark(value uint32) exprs {
+	return exprs{&expr.Meta{Key: expr.MetaKeyMARK, Register: r0}, equal(r0, value)}
 }
 
 func setMark() exprs {

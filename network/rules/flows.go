@@ -53,11 +53,15 @@ func hostAddresses() (map[uint32]bool, error) {
 }
 
 // isStale reports whether a flow contradicts the rules. host has the addresses of the host. A flow
-// of any protocol is stale if the egress list forbids it. Apart from that, only UDP flows that
+// of any protocol is stale if the egress list forbids it. So is a barred flow that the rules allow.
+// Apart from that, only UDP flows that
 // concern a virtual IP, a published port or another node can be stale.
 func (h *Host) isStale(f connection, host map[uint32]bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if f.mark == markBarred && host[f.to] && h.inPools(f.from) && h.allowsInput(f) {
+		return true // the zone has opened the port meanwhile
+	}
 	if forbidden := h.isForbidden(f, host); forbidden || f.protocol != unix.IPPROTO_UDP {
 		return forbidden
 	}
@@ -87,7 +91,7 @@ func (h *Host) isStale(f connection, host map[uint32]bool) bool {
 func (h *Host) answersHere(f connection, host map[uint32]bool) bool {
 	called := key{unix.IPPROTO_UDP, f.calledPort}
 	switch {
-	case !h.has(setSelf, key{f.from, f.from}):
+	case !h.isLocal(f.from):
 		return host[f.called] && !h.isTaken(f.called, called)
 	case h.has(setInternal, key{f.from}), host[f.called] && h.has(setTaken, called) && h.has(setHostPorts, called):
 		return false

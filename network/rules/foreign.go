@@ -174,6 +174,9 @@ func (p *ruleParser) narrow(s scope) {
 }
 
 func (p *ruleParser) compare(f field, isEqual bool, value []byte) {
+	if f == fieldOutDevice && isEqual {
+		p.outDevice = unix.ByteSliceToString(value)
+	}
 	switch {
 	// This condition matches all of Warden's packets, so it does not narrow the scope.
 	case f == fieldFamily && isEqual && bytes.Equal(value, []byte{unix.NFPROTO_IPV4}):

@@ -80,7 +80,7 @@ func (h *Host) glance(seen uint32) uint32 {
 	}
 	now, err := h.filter.now()
 	if err == nil && (now != seen && now != h.filter.generation || h.filter.hasWrongOwner()) {
-		err = h.filter.mend(h.elements, h.loadFilter)
+		err = h.mendFilter()
 	}
 	if err != nil {
 		return seen

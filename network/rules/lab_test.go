@@ -238,6 +238,8 @@ func paths(l *lab) {
 	}
 	l.try("a1", both, "10.99.0.2:9999", refused)
 	l.try("a1", both, "10.192.2.1:9999", refused)
+
+	l.judgeAgrees()
 }
 
 // TestPassedOnceInTheTable checks that a passed-on connection uses one conntrack entry on each

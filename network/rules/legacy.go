@@ -17,16 +17,7 @@ import (
 // and ufw create such rules on hosts that use iptables-legacy. Warden leaves the fix to the
 // operator, because the kernel can replace a legacy table only as a whole.
 func legacy(netns string) (*api.NetworkFinding, error) {
-	var chains foreignChains
-	err := inside(netns, func() error {
-		names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
-		// Check first that the table exists, because querying it would create it.
-		if err != nil || !slices.Contains(strings.Fields(string(names)), "filter") {
-			return ignore(err, os.ErrNotExist)
-		}
-		chains, err = legacyChains()
-		return ignore(err, unix.EAGAIN) // another program is changing the table
-	})
+	chains, err := readLegacy(netns)
 	var commands []string
 	for _, base := range chains.bases() {
 		at, refuses := chains.catchAll(base)
@@ -52,6 +43,21 @@ func legacy(netns string) (*api.NetworkFinding, error) {
 		Text:  "the legacy iptables rules of this host drop the packets of tasks",
 		Hint:  "run " + strings.Join(commands, " and "),
 	}, nil
+}
+
+// readLegacy returns the chains of the legacy table "filter", or nil if there is no such table.
+func readLegacy(netns string) (foreignChains, error) {
+	var chains foreignChains
+	err := inside(netns, func() error {
+		names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
+		// Check first that the table exists, because querying it would create it.
+		if err != nil || !slices.Contains(strings.Fields(string(names)), "filter") {
+			return ignore(err, os.ErrNotExist)
+		}
+		chains, err = legacyChains()
+		return ignore(err, unix.EAGAIN) // another program is changing the table
+	})
+	return chains, err
 }
 
 // These constants describe the kernel's interface to legacy iptables; see
@@ -148,6 +154,9 @@ func legacyRule(entry, target []byte, starts map[int]*foreignChain) foreignRule 
 	}
 	if binary.NativeEndian.Uint16(entry[80:]) != 0 {
 		p.narrow(scopeGeneric)
+	}
+	if inverted := entry[83]; inverted == 0 {
+		p.outDevice = unix.ByteSliceToString(out)
 	}
 	p.namesOurs = unix.ByteSliceToString(in) == oursWildcard || unix.ByteSliceToString(out) == oursWildcard
 	for matches := entry[entrySize:]; len(matches) >= targetSize; matches = matches[binary.NativeEndian.Uint16(matches):] {

@@ -27,7 +27,7 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 	err := firstError(
 		func() error { return h.mendDevices(ctx) },
 		func() error { return h.filter.mendEgress(h.loadFilter) },
-		func() error { return h.filter.mend(h.elements, h.loadFilter) },
+		h.mendFilter,
 		func() error { return h.sync() },
 		h.watch,
 	)
@@ -77,6 +77,11 @@ func (h *Host) mendDevices(ctx context.Context) error {
 	}
 	for _, l := range h.cluster.locals {
 		link := there[taskDevice(l.address)]
+		if link != nil {
+			if err := h.latch(link); err != nil {
+				return err
+			}
+		}
 		if link != nil && link.Attrs().MTU == h.taskMTU(l) && link.Attrs().Flags&unix.IFF_UP != 0 || l.netns == "" {
 			continue
 		}

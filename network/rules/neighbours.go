@@ -36,7 +36,9 @@ func (f *filter) openNeighbours() (isSettled bool) {
 		return false
 	}
 	f.firewalld.see(a.tables)
+	f.engineBridges = nil
 	for _, t := range a.tables {
+		f.engineBridges = append(f.engineBridges, t.chains.engineBridges()...)
 		if t.refusal != nil && !t.isFirewalld() {
 			f.blocked = append(f.blocked, t.findings()...)
 		}

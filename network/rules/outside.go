@@ -52,7 +52,7 @@ func (e *elements) replace(set int, next map[key]value) {
 // egress list does not allow. Like the chain outside, it looks at the destination after NAT. host
 // has the addresses of the host. The caller holds h.mu.
 func (h *Host) isForbidden(f connection, host map[uint32]bool) bool {
-	if h.egress == nil || !h.has(setSelf, key{f.from, f.from}) || host[f.to] || h.inPools(f.to) {
+	if h.egress == nil || !h.isLocal(f.from) || host[f.to] || h.inPools(f.to) {
 		return false
 	}
 	return !h.egress.Allows(egress.Call(netip.AddrPortFrom(to4(f.to), uint16(f.toPort)), egress.Protocol(f.protocol)))

@@ -24,10 +24,11 @@ const (
 	tableBack    = 7101 // a default route through VXLAN, for replies to passed-on clients
 	// tableBackTo plus a node's number is a table with a default route back to that node. These
 	// tables replace tableBack if the kernel cannot run egressProgram.
-	tableBackTo  = 0x77000000
-	priorityPass = 7090
-	priorityPool = 7091
-	priorityBack = 7092
+	tableBackTo   = 0x77000000
+	priorityLatch = 7089
+	priorityPass  = 7090
+	priorityPool  = 7091
+	priorityBack  = 7092
 )
 
 // backAddress is the next hop of tableBack. egressProgram replaces its MAC address with that of the
@@ -466,7 +467,7 @@ func overlaps(routes []netlink.Route, pools []netip.Prefix) (found []netip.Prefi
 func (h *Host) policy() error {
 	var want []*netlink.Rule
 	if !h.filter.isBlind {
-		want = append(want, rule4(priorityBack, tableBack, markPassed, markMask, nil))
+		want = append(want, latchRule(), rule4(priorityBack, tableBack, markPassed, markMask, nil))
 	} else {
 		for _, number := range h.routes.passers {
 			want = append(want, rule4(priorityBack, tableBackTo|int(number), passMark(number), ^uint32(0), nil))

@@ -17,8 +17,9 @@
 //	h.Mend(ctx)                         // regularly, and when other programs change the network
 //
 // Invariants: open connections survive changes of the filter, except the connections of tasks that
-// are gone, and those that the zone's egress list forbids. The filter drops all task traffic that
-// no rule allows.
+// are gone, and those that the zone's egress list forbids. A load of the whole table also ends
+// those that any other rule forbids (judge.go). The filter drops all task traffic that no rule
+// allows, and tasks can send nothing while the table is missing (latch.go).
 package rules
 
 import (
@@ -107,7 +108,7 @@ func New(cfg Config) (*Host, error) {
 	h := &Host{cfg: cfg, mtu: tunnelMTU, filter: newFilter(cfg.Netns, cfg.NoEgress)}
 	h.filter.isSigned = cfg.Signed
 	h.clear()
-	h.cutter.netns, h.cutter.isStale = cfg.Netns, h.isStale
+	h.cutter.netns, h.cutter.isStale, h.cutter.isRefused = cfg.Netns, h.isStale, h.isRefused
 	err := inside(cfg.Netns, func() (err error) {
 		h.rt.Handle, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err
@@ -187,12 +188,12 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 }
 
 // begin resets the desired state for new settings. It keeps the local tasks, setClosed,
-// setTaken and setTakenAt.
+// setBridges, setTaken and setTakenAt.
 func (h *Host) begin(own settings, s *api.NetworkSettings) {
 	locals, had := h.cluster.locals, h.elements.has
 	h.clear()
 	h.own = own
-	for _, set := range []int{setClosed, setTaken, setTakenAt} {
+	for _, set := range []int{setClosed, setBridges, setTaken, setTakenAt} {
 		h.elements.has[set] = had[set]
 	}
 	h.pools(s.GetPools())
@@ -312,6 +313,9 @@ func (h *Host) load() error {
 	if err := h.devices(); err != nil {
 		return err
 	}
+	if err := h.findBridges(); err != nil {
+		return err
+	}
 	if err := h.loadFilter(); err != nil {
 		return err
 	}
@@ -332,8 +336,8 @@ func (h *Host) loadFilter() error {
 	err := h.filter.load(h.own.bytes(), h.elements)
 	if err == nil {
 		h.filter.openNeighbours()
-		// Flows may have begun while the rules were missing or different.
-		h.cutter.cut(sweep{recheck: true})
+		// Connections may have begun while the rules were missing or different.
+		h.cutter.cut(sweep{recheck: true, judge: true})
 	} else if h.cfg.Signed {
 		err = errors.Join(err, h.shut())
 	}

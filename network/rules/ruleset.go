@@ -28,14 +28,17 @@ const (
 
 // Warden stores these values in the lowest byte of a connection's or a packet's mark.
 const (
-	markPort   = 0xd6 // the connection arrived at a published port of this node
-	markPassed = 0xd7 // another node passed the connection on; the upper bytes hold its number
-	markPass   = 0xd8 // the packet must leave through the VXLAN device
-	markMask   = 0xff
+	markBarred     = 0xd4 // the rules forbid this open connection to the host; see fateBarred
+	markUnfiltered = 0xd5 // the table has not seen the packet; see latch.go
+	markPort       = 0xd6 // the connection arrived at a published port of this node
+	markPassed     = 0xd7 // another node passed the connection on; the upper bytes hold its number
+	markPass       = 0xd8 // the packet must leave through the VXLAN device
+	markMask       = 0xff
 )
 
 // These are bits of a connection's conntrack status.
 const (
+	statusExpected = 1 << 0 // a conntrack helper, such as that for FTP, announced the connection
 	statusAnswered = 1 << 1
 	statusDNAT     = 1 << 5 // the destination address was translated
 )
@@ -59,7 +62,7 @@ type chain struct {
 
 // ruleset returns the chains for a node whose address in the pools is own. The chains never change;
 // only the elements of the sets do. The comment beside each rule shows the rule in the syntax of
-// nft.
+// nft. judge.go mirrors the rules that admit a connection.
 func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 	const (
 		defragment, raw, mangle, dstnat, filter, srcnat = -400, -300, -150, -100, 0, 100
@@ -77,6 +80,8 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		// This chain runs before the kernel joins fragments. Otherwise a task with a raw socket
 		// could have its own fragment joined to a datagram of another task.
 		{hook("senders", nftables.ChainTypeFilter, pre, defragment-1), []exprs{
+			// nft: meta mark 0xd5 meta mark set 0
+			rule(packetMark(markUnfiltered), number(0), setMark()),
 			// nft: iifname "wdt*" iifname . ip saddr != @tasks drop
 			rule(iif(tasks), deviceAndSource(), notIn(setTasks), drop()),
 		}},
@@ -155,6 +160,8 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(iif(tunnels), protocol(unix.IPPROTO_ICMP), from(setGateways), accept()),
 			// nft: iifname "wdt*" meta l4proto . th dport @host_ports accept
 			rule(iif(tasks), called(), in(setHostPorts), accept()),
+			// nft: iifname "wd*" ct mark 0xd4 goto refuse
+			rule(iif(ours), ctMark(markBarred), goTo("refuse")),
 			// nft: iifname "wdt*" ct state != { established, related } goto refuse
 			rule(iif(tasks), notOpen(), goTo("refuse")),
 			// Refuse a task of another node that connects to an unpublished port:
@@ -168,11 +175,13 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		{hook("output", nftables.ChainTypeFilter, out, filter), []exprs{
 			// nft: oifname "wdf*" udp dport 7790 meta skuid != 4294967295 drop
 			rule(oif(tunnels), udpPort(passPort), fromProgram(), drop()),
+			// nft: oifname "wd*" ct mark 0xd4 ct state established goto refuse
+			rule(oif(ours), ctMark(markBarred), state(expr.CtStateBitESTABLISHED), goTo("refuse")),
 			// Skip packets after DNAT, because their oifname is still the device of the old route:
 			//
 			//	ct status & dnat == 0 oifname "wdx0"
 			//	  meta mark & 0xff != { 0xd7, 0xd8 } goto nowhere
-			rule(ct(expr.CtKeySTATUS), masked(expr.CmpOpEq, statusDNAT, 0), nowhere(), goTo("nowhere")),
+			rule(untranslated(), nowhere(), goTo("nowhere")),
 		}},
 		{hook("forward", nftables.ChainTypeFilter, fwd, filter), []exprs{
 			// nft: iif @closed oif @closed drop
@@ -182,6 +191,13 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(syn(), jump("segments")),               // nft: tcp flags syn jump segments
 			rule(state(expr.CtStateBitINVALID), drop()), // nft: ct state invalid drop
 			rule(nowhere(), goTo("nowhere")),
+			// Tasks and plain containers reach each other only at published ports. These rules also
+			// see open connections, because a new bridge enters the set with a delay.
+			//
+			// nft: oif @bridges ct status & dnat == 0 goto refuse
+			rule(index(expr.MetaKeyOIF), in(setBridges), untranslated(), goTo("refuse")),
+			// nft: iif @bridges ct status & dnat == 0 drop
+			rule(index(expr.MetaKeyIIF), in(setBridges), untranslated(), drop()),
 			rule(state(open), accept()), // nft: ct state established,related accept
 			// nft: iifname "wdx0" oifname "wdt*" ip saddr != @pools ip saddr != @sources ip daddr .
 			// meta l4proto . th dport @published accept

@@ -36,8 +36,9 @@ type filter struct {
 	generation  uint32            // the ruleset's generation when the table was last correct
 	nextLarge   time.Time         // when large sets are next verified
 	// The next fields concern other firewalls.
-	firewalld *firewalld
-	blocked   []*api.NetworkFinding // the problems that openNeighbours could not fix
+	firewalld     *firewalld
+	blocked       []*api.NetworkFinding // the problems that openNeighbours could not fix
+	engineBridges []string              // the bridges that the rules of a Docker Engine name
 }
 
 func newFilter(netns string, isBlind bool) filter {

@@ -1,0 +1,109 @@
+package rules
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+	"warden/api"
+)
+
+// The ruleset checks only the first packet of a connection. A connection may have begun while the
+// table was missing, or while an outdated copy from a saved ruleset stood in for it. So after each
+// load of the table, the cutter ends the connections that the rules would refuse.
+//
+// This file mirrors the chains input and forward, without the rules that check every packet.
+// TestPaths and TestForbiddenConnectionsEndWithTheReload compare the two.
+
+// isRefused reports whether the rules would refuse a connection if it began now. host has the
+// addresses of the host.
+func (h *Host) isRefused(f connection, host map[uint32]bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case host[f.from], f.isExpected:
+		return false
+	case host[f.to]:
+		return !h.allowsInput(f)
+	}
+	return !h.allowsForward(f, host) && !h.awaitsOrders(f.from) && !h.awaitsOrders(f.to)
+}
+
+// allowsInput mirrors the chain input.
+func (h *Host) allowsInput(f connection) bool {
+	switch {
+	case h.isLocal(f.from):
+		return h.has(setHostPorts, key{uint32(f.protocol), f.toPort})
+	case h.isRemote(f.from):
+		return f.protocol == unix.IPPROTO_ICMP && h.has(setGateways, key{f.from})
+	}
+	return true
+}
+
+// allowsForward mirrors the chain forward, and the chains that it calls.
+func (h *Host) allowsForward(f connection, host map[uint32]bool) bool {
+	isInternal := h.has(setInternal, key{f.from})
+	switch {
+	case h.callsPort(f, host):
+		return !isInternal
+	case h.isLocal(f.to):
+		isPassed := f.mark&markMask == markPassed || h.has(setGateways, key{f.from})
+		return isPassed && h.has(setPublished, key{f.to, uint32(f.protocol), f.toPort}) || h.sharesNetwork(f.to, f.from)
+	case !h.isLocal(f.from):
+		return !h.isRemote(f.from) && !h.isRemote(f.to)
+	case h.inPools(f.to):
+		callsNode := f.called != f.to && h.has(setGateways, key{f.to})
+		return callsNode && !isInternal || h.sharesNetwork(f.from, f.to)
+	}
+	return !isInternal && !h.has(setNodes, key{f.to}) && !to4(f.to).IsLinkLocalUnicast() && !h.isForbidden(f, host)
+}
+
+// callsPort reports whether a published port led a connection to a task whose service still
+// publishes that port. The task need not be ready.
+func (h *Host) callsPort(f connection, host map[uint32]bool) bool {
+	if f.called == f.to || h.inPools(f.called) && !host[f.called] {
+		return false
+	}
+	c, called := h.cluster, key{uint32(f.protocol), f.calledPort}
+	service := cmp.Or(c.known[f.to].service, c.unlisted[f.to])
+	return slices.ContainsFunc(c.portsOf(service), func(p *api.PortConfig) bool {
+		return published(p) == called && p.GetTarget() == f.toPort
+	})
+}
+
+// sharesNetwork reports whether other is a member of a network of the local task.
+func (h *Host) sharesNetwork(task, other uint32) bool {
+	for i := uint32(0); ; i++ {
+		network, ok := h.elements.has[setNetworks][key{task, i}]
+		if !ok || h.has(setMembers, key{network[0], other}) {
+			return ok
+		}
+	}
+}
+
+// isLocal reports whether a task of this node has the address.
+func (h *Host) isLocal(address uint32) bool { return h.has(setSelf, key{address, address}) }
+
+// isRemote reports whether the address lies behind a tunnel. Other addresses in the pools may
+// belong to a LAN of the host.
+func (h *Host) isRemote(address uint32) bool {
+	return h.inPools(address) && anyPrefix(address, func(p netip.Prefix) bool {
+		return strings.HasPrefix(h.routes.has[route{tableNodes, p}].device, tunnels[:3])
+	})
+}
+
+// awaitsOrders reports whether the address belongs to a task that an earlier process of a guarded
+// node attached. The task's networks are unknown, so its connections are judged after Attach.
+func (h *Host) awaitsOrders(address uint32) bool {
+	if !h.cfg.Signed || !h.isLocal(address) {
+		return false
+	}
+	for _, l := range h.cluster.locals {
+		if l.address == address {
+			return l.netns == ""
+		}
+	}
+	return false
+}

@@ -1,0 +1,62 @@
+package rules
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// `nft flush ruleset` removes Warden's table unless the table has an owner. The latch stops the
+// traffic of tasks until the table is back, even if no process of Warden runs:
+//
+//  1. A BPF program sets markUnfiltered on each packet that arrives on one of Warden's devices.
+//  2. The table's first rule clears that mark.
+//  3. A policy rule discards the packets that still have it.
+//
+// The kernel finds the route to the host's own addresses before it reaches the policy rule. Such
+// packets fail the reverse-path check instead, which uses the mark because of src_valid_mark.
+//
+// The packets are dropped silently, so TCP sends them again. A kernel that cannot run the program
+// has no latch.
+
+func latchProgram() []instruction {
+	return []instruction{
+		{bpfSet, 0x02, 0, markUnfiltered},
+		{bpfStore, 0x21, bpfMark, 0}, // the packet's mark = r2
+		{bpfSet, 0x00, 0, bpfGoOn},
+		{unix.BPF_JMP | unix.BPF_EXIT, 0, 0, 0},
+	}
+}
+
+// latchRule returns the policy rule `fwmark 0xd5 blackhole`.
+func latchRule() *netlink.Rule {
+	r := rule4(priorityLatch, unix.RT_TABLE_UNSPEC, markUnfiltered, ^uint32(0), nil)
+	r.Type = unix.FR_ACT_BLACKHOLE
+	return r
+}
+
+// latch sets up or repairs the latch of one device. It ignores a device that has vanished with its
+// task.
+func (h *Host) latch(link netlink.Link) error {
+	if h.filter.isBlind {
+		return nil
+	}
+	name := link.Attrs().Name
+	err := inside(h.cfg.Netns, func() error {
+		conf := "ipv4/conf/" + name + "/"
+		if err := setAll(sysctl{conf + "src_valid_mark", 1}, sysctl{conf + "rp_filter", 2}); err != nil {
+			return err
+		}
+		if has, _ := hasProgram(link, netlink.HANDLE_MIN_INGRESS); has {
+			return nil
+		}
+		_, err := attachProgram(link, netlink.HANDLE_MIN_INGRESS, latchProgram())
+		return err
+	})
+	if err = ignore(err, os.ErrNotExist, unix.ENODEV); err != nil {
+		return fmt.Errorf("making %s depend on the packet filter: %w", name, err)
+	}
+	return nil
+}
