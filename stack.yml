@@ -2,7 +2,8 @@
 #
 # The image "host" stands for the programs of the node, so the nodes need python3 and curl.
 # Then try `curl localhost:8000` and `wardenctl service logs shop_visitor`. Under `warden dev`,
-# use a node's address from its output instead of localhost.
+# use a node's address from its output instead of localhost. Everyone who reaches a node can call
+# that port, even if the node's firewall denies incoming traffic.
 services:
   web:
     image: host

@@ -86,7 +86,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		Example: `  wardenctl swarm init --autolock
   wardenctl swarm join-token worker
   wardenctl secret create db-password ./password.txt
-  wardenctl service create --name db --secret db-password host redis-server
+  wardenctl service create --name app --secret db-password registry.example/app
   wardenctl status`,
 		SilenceUsage:               true,
 		SilenceErrors:              true,

@@ -17,7 +17,7 @@ import (
 // outside, on every node, also while they are updated.
 func TestPage(t *testing.T) {
 	testcluster.Root(t)
-	testcluster.Need(t, "haproxy", "nginx", "redis-server", "redis-cli", "curl", "python3")
+	testcluster.Need(t, "haproxy", "nginx", "curl", "python3")
 	page, err := os.ReadFile("../../docs/run/proxy.md")
 	if err != nil {
 		t.Fatal(err)
@@ -27,10 +27,7 @@ func TestPage(t *testing.T) {
 	client := b.Client("client")
 	run := func(text string) {
 		for _, line := range regexp.MustCompile(`(?m)^wardenctl (.*)$`).FindAllStringSubmatch(text, -1) {
-			args := strings.Fields(strings.ReplaceAll(line[1], "''", "\x00"))
-			for i, a := range args {
-				args[i] = strings.Trim(a, "\x00")
-			}
+			args := strings.Fields(line[1])
 			if last := len(args) - 1; args[0] == "config" { // its file is on the page
 				args[last] = write(t, filepath.Base(args[last]))
 			}
@@ -57,7 +54,7 @@ func TestPage(t *testing.T) {
 	m[0].Ctl("service", "scale", "--detach=false", "shop=2", "proxy=2")
 	for _, at := range w {
 		answers("Directory listing", "curl", "-sSf", "--fail-early", "-m", "5", "-H", shop, "-H", "Connection: close", "http://"+at.IP+"/?[1-16]")
-		answers("PONG", "redis-cli", "-h", at.IP, "ping")
+		answers("404", "curl", "-sI", "-m", "5", "-H", shop, "-o", "/dev/null", "-w", "%{http_code}", "http://"+at.IP+"/etc/passwd")
 	}
 
 	var failed []string
@@ -88,5 +85,32 @@ func TestPage(t *testing.T) {
 	run(text)
 	for _, at := range w {
 		answers("Directory listing", "curl", "-sS", "-m", "5", "-H", shop, "http://"+at.IP+"/")
+	}
+}
+
+// TestNetworksPage runs the first example of docs/run/networks.md. The database must ask for its
+// password, and the published server must not give that password away.
+func TestNetworksPage(t *testing.T) {
+	testcluster.Root(t)
+	testcluster.Need(t, "redis-server", "redis-cli", "curl", "python3")
+	page, err := os.ReadFile("../../docs/run/networks.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, w := bed.New(t).Cluster(1, 1)
+	if out, err := m[0].Shell(t.TempDir(), "set -e"+strings.Split(string(page), "```")[1]); err != nil {
+		t.Fatalf("the example fails: %v: %s", err, out)
+	}
+	for command, want := range map[string]string{
+		"redis-cli -h db ping": "NOAUTH",
+		"REDISCLI_AUTH=$(cat /run/secrets/db-password) redis-cli -h db ping": "PONG",
+		"curl -sI " + w[0].IP + "/run/secrets/db-password":                   "404 File not found",
+	} {
+		testcluster.Await(t, time.Minute, func() error {
+			if out, stderr, _ := m[0].Try("service", "exec", "web", "sh", "-c", command); !strings.Contains(out, want) {
+				return fmt.Errorf("%s = %q, %q, want %q", command, out, stderr, want)
+			}
+			return nil
+		})
 	}
 }

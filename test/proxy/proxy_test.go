@@ -2,7 +2,6 @@ package proxy_test
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/netns"
 	"warden/test/testcluster"
 )
 
@@ -23,39 +21,6 @@ func TestHAProxy(t *testing.T) {
 	if _, err := w.get("8080", "db.example.org"); err == nil {
 		t.Error("the database has a host name")
 	}
-
-	// The database is behind its virtual IP.
-	var l net.Listener
-	if err := netns.Do(w.netns, func() (err error) {
-		l, err = net.Listen("tcp4", "127.1.1.1:6379")
-		return err
-	}); err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	go func() { // ends with l
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			_, _ = c.Write([]byte("+PONG"))
-			c.Close()
-		}
-	}()
-	testcluster.Await(t, 10*time.Second, func() error {
-		var c net.Conn
-		if err := netns.Do(w.netns, func() (err error) {
-			c, err = net.Dial("tcp4", "127.0.0.1:6380")
-			return err
-		}); err != nil {
-			return err
-		}
-		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(5 * time.Second))
-		_, err := c.Read(make([]byte, 5))
-		return err
-	})
 }
 
 func TestNginx(t *testing.T) {
@@ -66,6 +31,12 @@ func TestNginx(t *testing.T) {
 	w.take(&api.NetworkScope{Id: id("web"), Index: w.index + 1, PutServices: []*api.ServiceEndpoint{{ServiceId: id("blog"), Name: "blog", VirtualIp: "127.1.0.2"}}})
 	w.tell("web", "blog", "127.2.0.9", true)
 	w.sees("8080", "blog.example.org", "127.2.0.9")
+	w.serve("127.2.0.10", "8000")
+	w.take(&api.NetworkScope{Id: id("web"), Index: w.index + 1, PutServices: []*api.ServiceEndpoint{{ServiceId: id("admin"), Name: "admin"}}})
+	w.tell("web", "admin", "127.2.0.10", true)
+	if _, err := w.get("8080", "admin.example.org"); err == nil {
+		t.Error("a service that the file does not list has a host name")
+	}
 	w.serve("127.2.1.2", "8000")
 	w.tell("data", "db", "127.2.1.2", true)
 	if _, err := w.get("8080", "db.example.org"); err == nil {
@@ -129,6 +100,8 @@ func TestFollow(t *testing.T) {
 		}
 		return err
 	})
+	// HAProxy would refuse a second backend for shop.
+	h.Ctl("service", "create", "--name", "shop", "--label", "proxy", "--replicas", "0", "host", "true")
 	h.Ctl("service", "create", "--name", "blog", "--label", "proxy", "host", "sleep", "1000")
 	testcluster.Await(t, time.Minute, current("shop blog"))
 	if _, err := exec.LookPath("haproxy"); err == nil {

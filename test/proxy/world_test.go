@@ -176,7 +176,12 @@ func (w *world) get(port, host string) (string, error) {
 			return c, err
 		},
 	}}
-	r, err := client.Get("http://" + host + "/")
+	request, err := http.NewRequest(http.MethodGet, "http://"+host+"/", nil)
+	if err != nil {
+		return "", err
+	}
+	request.Header.Set("X-Forwarded-For", "192.0.2.66") // the proxy must not pass this claim on
+	r, err := client.Do(request)
 	if err != nil {
 		return "", err
 	}

@@ -40,8 +40,9 @@ later backup to it. Whoever has this key and a backup has every secret and key t
 If the cluster has a backup key already, choose --add or --rotate. Earlier backups still need the earlier key.
 
 ` + keyio.Help,
-		Example: "  wardenctl backup key\n  wardenctl backup key --shares 5 --threshold 3\n  wardenctl backup key --rotate --quiet > new.key",
-		Args:    opt.Takes(0, 0),
+		Example: "  wardenctl backup key\n  wardenctl backup key --shares 5 --threshold 3\n" +
+			"  (umask 077; set -C; wardenctl backup key --rotate --quiet > new.key)",
+		Args: opt.Takes(0, 0),
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if add && request.Replace {
 				return opt.Usage(cmd, "use either --add or --rotate, not both")

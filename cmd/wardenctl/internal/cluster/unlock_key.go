@@ -39,7 +39,7 @@ anything else. Keep the old key until all managers are sealed under the new one.
 also works on a locked manager.`,
 		Example: `  wardenctl swarm unlock-key
   wardenctl swarm unlock-key --rotate
-  wardenctl swarm unlock-key --rotate -q > /media/usb/unlock-key
+  (umask 077; set -C; wardenctl swarm unlock-key --rotate -q > /media/usb/new-unlock-key)
   wardenctl swarm unlock-key --rotate --shares 3 --threshold 2 --share-to alice.pub --share-to bob.pub --share-to carol.pub
   wardenctl swarm unlock-key --verify`,
 		Args: opt.Takes(0, 0),

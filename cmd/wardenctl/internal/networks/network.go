@@ -23,7 +23,7 @@ import (
 
 func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("network", "Manage networks",
-		"  wardenctl network create backend\n  wardenctl service create --name db --network backend host redis-server",
+		"  wardenctl network create backend\n  wardenctl service create --name app --network backend registry.example/app",
 		createCommand(c), listCommand(c), inspectCommand(c), removeCommand(c), checkCommand(c), rotateTunnelKeysCommand(c))
 }
 

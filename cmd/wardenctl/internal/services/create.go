@@ -43,8 +43,8 @@ each other by name. Without these flags, tasks of the image "host" use the netwo
 
 A constraint compares node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.KEY or
 engine.labels.KEY with a value, by == or !=. A node must match all constraints.` + mountHelp + roundsHelp + taskIdentityHelp,
-		Example: `  wardenctl service create --name web --replicas 3 -p 80:8080 host python3 -m http.server 8080
-  wardenctl service create --name db --zone pci --network backend --secret source=db-password,target=password,mode=0440 host redis-server
+		Example: `  wardenctl service create --name web --replicas 3 -p 80:8080 host python3 -m http.server 8080 --directory /usr/share/doc
+  wardenctl service create --name app --zone pci --network backend --secret source=db-password,target=password,mode=0440 registry.example/app
   wardenctl service create --name backup --schedule "30 4 * * *" --time-zone Europe/Berlin host /usr/local/bin/backup
   wardenctl service create --name db-login --secret db-admin --makes db-password --seed db-seed --every 30d host /usr/local/bin/rotate
   wardenctl service create --name job --restart-condition on-failure --constraint node.labels.disk==ssd --reserve-memory 512m host /usr/bin/job`,

@@ -45,7 +45,7 @@ the failed task has printed, and "service rollback" goes back. Any "service upda
 
 0 removes a reservation, a limit or a delay.`,
 		Example: `  wardenctl service update --env-add MODE=fast --secret-add db-password@4 web
-  wardenctl service update --update-parallelism 2 --update-delay 30s web -- python3 -m http.server 8081
+  wardenctl service update --update-parallelism 2 --update-delay 30s web -- python3 -m http.server 8080 --directory /usr/share/doc
   wardenctl service update --force web
   wardenctl service update web`,
 		Args:              updateArgs,

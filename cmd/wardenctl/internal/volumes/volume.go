@@ -20,7 +20,7 @@ import (
 
 func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("volume", "Manage volumes, which keep the data of tasks on their nodes",
-		"  wardenctl service create --name db --mount source=data,target=/var/lib/postgresql/data postgres:17\n  wardenctl volume ls",
+		"  wardenctl service create --name app --mount source=data,target=/data registry.example/app\n  wardenctl volume ls",
 		createCommand(c), confirmCommand(c), listCommand(c), inspectCommand(c), removeCommand(c),
 		backupCommand(c), restoreCommand(c), moveCommand(c))
 }

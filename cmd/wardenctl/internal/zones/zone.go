@@ -51,7 +51,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 		Example: `  wardenctl zone create pci
   wardenctl zone create --hardened prod
   wardenctl zone create --host-network forbid --host-port 53/udp pci
-  wardenctl zone create --confinement strict --image registry.example/pci/* pci
+  wardenctl zone create --confinement strict --image 'registry.example/pci/*' pci
   wardenctl zone create --offline-limit 12h shops`,
 		Args: opt.Takes(1, 1),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
@@ -120,7 +120,7 @@ a share that the egress list forbids is stopped.` + protectHelp + ownedHelp +
 			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + quotaHelp + rulesHelp,
 		Example: `  wardenctl zone update --host-network forbid pci
   wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci
-  wardenctl zone update --egress listed --egress-add 10.1.2.3:5432 --egress-add 0.0.0.0/0:443 pci
+  wardenctl zone update --egress listed --egress-add 10.1.2.3:5432 --egress-add 192.0.2.0/24:443 pci
   wardenctl zone update --cap-add NET_ADMIN default
   wardenctl zone update --protect shop-logs --bind-mount-add /var/log shop
   wardenctl zone update --name-prefix-add shop --port-range-add 8000-8099 shop
