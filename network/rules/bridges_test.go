@@ -1,8 +1,12 @@
 package rules
 
 import (
+	"os"
+	"slices"
 	"strings"
 	"testing"
+
+	"warden/test/wire"
 )
 
 // TestEngineBridges puts a container on a bridge of node b, and publishes its port 80 as 8000.
@@ -46,5 +50,17 @@ func TestEngineBridges(t *testing.T) {
 			l.restoreTable("b")
 			l.try("b1", "tcp", "172.17.0.2:80", c.want)
 		})
+	}
+}
+
+func TestEngineBridgesInLegacyIptables(t *testing.T) {
+	wire.NeedRoot(t)
+	if _, err := os.Stat("/proc/net/ip_tables_names"); err != nil {
+		t.Skip("needs a kernel with legacy iptables")
+	}
+	const text = "*filter\n:DOCKER - [0:0]\n-A FORWARD -o chosen -j DOCKER\n-A FORWARD ! -o other -j DOCKER\nCOMMIT\n"
+	chains, err := readLegacy(loadRules(t, text, "+", []string{"iptables-legacy-restore"}))
+	if got := chains.engineBridges(); err != nil || !slices.Equal(got, []string{"chosen"}) {
+		t.Errorf("engineBridges() = %q, %v, want only chosen", got, err)
 	}
 }

@@ -72,7 +72,7 @@ func TestAGuardedNodeClosesAfterARefusedChange(t *testing.T) {
 }
 
 func TestAGuardedNodeWithoutStateReplacesADeletedFilter(t *testing.T) {
-	l := newLab(t, Config{Signed: true, unwatched: true})
+	l := newLab(t, Config{Signed: true, unwatched: true, NoEgress: true}) // without a latch
 	old := l.hosts["b"]
 	if err := old.filter.remove(); err != nil {
 		t.Fatal(err)

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	protobuf "google.golang.org/protobuf/proto"
 	"warden/api"
 )
 
@@ -156,7 +155,7 @@ func TestHostCannotReopenAForbiddenFlow(t *testing.T) {
 		t.Error("the flow is still open")
 	}
 
-	settings := protobuf.CloneOf(l.states["b"].Settings)
+	settings := api.Clone(l.states["b"].Settings)
 	settings.HostPorts = []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_UDP, Port: 9000}}
 	l.take("b", &api.NetworkSet{Settings: settings})
 	l.hosts["b"].cutter.wait()

@@ -33,12 +33,15 @@ func TestNodeIsRemovedDuringARestart(t *testing.T) {
 				must(t, err)
 				l.restart("a")
 			}
-			restartAfter(&api.NetworkScope{Id: red, RemoveTasks: []string{"b1"}},
-				&api.NetworkScope{Id: network.PortsScope("default"), RemoveTasks: []string{"b1"}})
+			// The task leaves the node's subset, and keeps running.
+			large := api.Clone(l.states["a"].Ports().Services[web])
+			large.Subsets = 2
+			restartAfter(&api.NetworkScope{Id: network.PortsScope("default"), PutServices: []*api.ServiceEndpoint{large}, RemoveTasks: []string{"b1"}})
 			if !l.isConnected("a", b1) {
 				t.Fatal("the connection was cut while the task's node was a peer")
 			}
-			restartAfter(&api.NetworkScope{Id: network.PeersScope("default"), RemovePeers: []string{"b"}})
+			restartAfter(&api.NetworkScope{Id: red, RemoveTasks: []string{"b1"}},
+				&api.NetworkScope{Id: network.PeersScope("default"), RemovePeers: []string{"b"}})
 			if l.isConnected("a", b1) {
 				t.Error("a connection to the removed node is still open")
 			}

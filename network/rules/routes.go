@@ -25,7 +25,7 @@ const (
 	// tableBackTo plus a node's number is a table with a default route back to that node. These
 	// tables replace tableBack if the kernel cannot run egressProgram.
 	tableBackTo   = 0x77000000
-	priorityLatch = 7089
+	priorityLatch = 7090 // no packet matches both this rule and the next one
 	priorityPass  = 7090
 	priorityPool  = 7091
 	priorityBack  = 7092

@@ -339,6 +339,27 @@ func TestNetworkBesideTheHost(t *testing.T) {
 			t.Errorf("a task of an internal network reaches the outside: %+v", a)
 		}
 	}
+
+	// Without its process, the table has no owner, and stays away after a flush.
+	h := hosts[1]
+	task := servers(t, hosts[1:2], "out", 1)[0]
+	h.Kill()
+	h.KillPart("internal-network")
+	testcluster.Await(t, limit, func() error {
+		h.FlushRules()
+		if out, err := h.Run("nft", "list", "tables"); err != nil || strings.Contains(out, "warden") {
+			return fmt.Errorf("the tables after a flush = %s, %v", out, err)
+		}
+		return nil
+	})
+	if a, err := task.Call("tcp", h.IP+":82"); err == nil {
+		t.Errorf("a task reaches its host while the table is missing: %+v", a)
+	}
+	h.Start()
+	testcluster.Await(t, limit, func() error {
+		_, err := task.Call("tcp", client.IP+":81")
+		return err
+	})
 }
 
 // TestNetworkUnderFaults: tunnels come back when their process is killed, the process that keeps
