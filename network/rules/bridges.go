@@ -49,7 +49,7 @@ func (h *Host) findBridges() error {
 	return nil
 }
 
-// leadsOutside reports whether a bridge has a port that is no container's, such as a network card.
+// leadsOutside reports whether a bridge has a port other than a veth, such as a network card.
 // Tasks may need such a bridge to reach other hosts.
 func leadsOutside(bridge netlink.Link, all []netlink.Link) bool {
 	return slices.ContainsFunc(all, func(port netlink.Link) bool {

@@ -54,8 +54,8 @@ func hostAddresses() (map[uint32]bool, error) {
 
 // isStale reports whether a flow contradicts the rules. host has the addresses of the host. A flow
 // of any protocol is stale if the egress list forbids it. So is a barred flow that the rules allow.
-// Apart from that, only UDP flows that
-// concern a virtual IP, a published port or another node can be stale.
+// Apart from that, only UDP flows that concern a virtual IP, a published port or another node can
+// be stale.
 func (h *Host) isStale(f connection, host map[uint32]bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

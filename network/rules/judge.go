@@ -15,7 +15,7 @@ import (
 // load of the table, the cutter ends the connections that the rules would refuse.
 //
 // This file mirrors the chains input and forward, without the rules that check every packet.
-// TestPaths and TestForbiddenConnectionsEndWithTheReload compare the two.
+// TestPaths and TestForbiddenConnectionsEndWithTheReload compare its verdicts with the kernel's.
 
 // isRefused reports whether the rules would refuse a connection if it began now. host has the
 // addresses of the host.

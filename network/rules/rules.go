@@ -19,7 +19,8 @@
 // Invariants: open connections survive changes of the filter, except the connections of tasks that
 // are gone, and those that the zone's egress list forbids. A load of the whole table also ends
 // those that any other rule forbids (judge.go). The filter drops all task traffic that no rule
-// allows, and tasks can send nothing while the table is missing (latch.go).
+// allows. If the kernel runs BPF programs, tasks can send nothing while the table is missing
+// (latch.go).
 package rules
 
 import (
