@@ -54,10 +54,10 @@ func (o *OIDC) Answer(ctx context.Context, a join.Admission, r *api.OIDCRequest,
 		return nil, err
 	}
 	claims, unproven := o.claims(ctx, issuer, token, r.AccessToken)
-	login := &api.OIDCLogin{Binding: issuer.Name, Subject: token.Subject, Name: claims.Name(), Browser: token.Browser, TokenHash: token.Hash[:]}
 	if unproven != nil {
 		delete(claims, "email")
 	}
+	login := &api.OIDCLogin{Binding: issuer.Name, Subject: token.Subject, Name: claims.Name(), Browser: token.Browser, TokenHash: token.Hash[:]}
 	actor := &api.Actor{Kind: "oidc", Name: issuer.Name, Person: login.Person(), Via: cfg.NodeID, Address: a.IP.String()}
 	refuse := func(err error) (*api.JoinGrant, error) {
 		o.Refused(actor, err)

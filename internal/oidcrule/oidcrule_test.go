@@ -159,6 +159,7 @@ func TestWeaknesses(t *testing.T) {
 	for want, bindings := range map[string][]string{
 		"stranger's project": {"forge:environment=production,environment_action=start", "forge:groups_direct=shop", "forge:actor=alice"},
 		"--email-proof":      {"corp:email=a@example.org", "corp:email=a@example.org,groups=staff"},
+		"every user":         {"corp:xms_edov=true"},
 		"let users choose":   {"strict:preferred_username=a@example.org"},
 		"": {"forge:groups_direct=shop,project_id=42", "forge:sub=repo:shop", "corp:groups=shop", "corp:email=a@example.org,oid=7",
 			"corp:email=a@example.org,email_verified=true", "strict:email=a@example.org"},

@@ -2,6 +2,7 @@ package oidcrule
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"warden/api"
@@ -30,6 +31,11 @@ var (
 
 func (b Binding) hasAny(names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return b.Claims[name] != "" })
+}
+
+// narrows reports whether a claim can tell some users of a provider from the others.
+func narrows(claim string) bool {
+	return !slices.Contains(commonClaims, claim) && !slices.Contains(proofClaims, claim)
 }
 
 // IsPersonal reports whether the binding names one account, as opposed to a group or a project.
@@ -61,6 +67,8 @@ func Weaknesses(c *api.Cluster, operator string, bindings []string) (warnings []
 				replace("has no claim that is known to name an owner, so a job in a stranger's project may match it. "+
 					"Add project_id, repository_id or sub", text+",CLAIM=VALUE")
 			}
+		case !slices.ContainsFunc(slices.Collect(maps.Keys(b.Claims)), narrows):
+			replace("matches every user with a verified mail address. Bind sub, oid or a group instead", b.Issuer+":sub=SUBJECT")
 		case b.TrustsEmail() && issuer.GetEmailProof() != api.EmailProof_EMAIL_PROOF_REQUIRED:
 			warnings = append(warnings, emailWarning(issuer))
 		case b.hasAny(userNameClaims...) && !b.hasAny("email"):

@@ -104,6 +104,7 @@ func TestOIDCMailAddresses(t *testing.T) {
 	s.browse("corp", silent, idClaims{"sub": "7"}, "does not have that address")
 	s.browse("corp", silent, nil, "userinfo has failed")
 	s.browse("corp", idClaims{"sub": "7", "email": mail, "groups": "staff"}, nil, "as staff, until")
+	s.says("operator inspect staff", mail, false) // An unproven address does not name the login.
 	s.browse("corp", silent, silent, "as boss, until")
 	if err := s.withoutAccessToken("corp", silent); !strings.Contains(fmt.Sprint(err), "no access token") {
 		t.Errorf("a login that skips userinfo at a new issuer = %v, want a refusal", err)

@@ -118,7 +118,9 @@ func waysBack(o *api.Operator, invitations []*api.Token, ended []string) (warnin
 	if len(o.GetOidcBindings()) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the person can log in as %s again while the provider's tokens match one of its bindings", o.GetName()))
 	}
-	keyStays := func(k *api.OperatorKey) bool { return k.GetOidc() == nil && !slices.Contains(ended, k.GetId()) }
+	keyStays := func(k *api.OperatorKey) bool { // An exported key ends with its parent.
+		return k.GetOidc() == nil && k.GetParentId() == "" && !slices.Contains(ended, k.GetId())
+	}
 	invitationStays := func(t *api.Token) bool { return !slices.Contains(ended, t.GetId()) }
 	if len(o.GetSubjects()) > 0 || slices.ContainsFunc(o.GetKeys(), keyStays) || slices.ContainsFunc(invitations, invitationStays) {
 		warnings = append(warnings, fmt.Sprintf("operator %s also has keys, invitations or subjects whose holder is unknown. "+
