@@ -166,3 +166,31 @@ func TestARestoreReopensATheft(t *testing.T) {
 		t.Error("the ended theft has outlived its secret")
 	}
 }
+
+// Only the client has the secret, but the database keeps the password in its volume.
+func TestARestoreReopensTheTheftOfAClientsPassword(t *testing.T) {
+	w := withLogin(t)
+	w.addDatabase()
+	w.must("dana", "CreateNetwork", &api.CreateNetworkRequest{Name: "back"})
+	w.must("dana", "CreateSecret", &api.CreateSecretRequest{Name: "client", Data: []byte("old")})
+	w.create(&api.ServiceSpec{Name: "app", Replicas: 1, Task: &api.TaskSpec{Image: "host", Command: []string{"true"}, Zone: "pci",
+		Constraints: []string{"node.hostname==a"}, Secrets: []*api.SecretReference{{SecretName: "client"}}}})
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.placed("app").NodeId, Compromised: true})
+	for _, service := range []string{"db", "app"} {
+		w.respecify(service, func(s *api.ServiceSpec) {
+			s.Task.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{{NetworkName: "back"}}}
+		})
+	}
+	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "client", Data: []byte("new")})
+	w.must("dana", "RotateSecret", revokedSecret("client"))
+	wantText(t, "the restore", w.restoreData(1), "stolen passwords may work again")
+	w.wantStatus("an old value of secret client")
+}
+
+func TestASuspendedMakerTriesNoLogin(t *testing.T) {
+	w := withLogin(t)
+	w.must("dana", "ScaleService", &api.ScaleServiceRequest{Reference: "job"})
+	if w.changeLogin("second"); !w.rounds().Settled() {
+		t.Error("a job that is scaled to 0 owes a round, which makes the status unwell")
+	}
+}

@@ -191,3 +191,39 @@ func TestAnOldValueOfAJobWithoutASeedNeedsARoundAndAConfirmation(t *testing.T) {
 	w.wantStatus("stolen from b: unless `wardenctl service logs job` shows")
 	w.must("dana", "RotateSecret", revokedSecret("pw"))
 }
+
+func TestRoundsEndNeitherACertificateNorAValueFromBeforeTheJob(t *testing.T) {
+	onA := func(s *api.ServiceSpec) { s.Task.Constraints = []string{"node.hostname==a"} }
+	for name, expose := range map[string]func(w *renewing){
+		"certificate": func(w *renewing) {
+			w.create(makerSpec(onA))
+			w.succeed(string(selfSignedPEM(w.t)))
+			w.follow()
+		},
+		"before the job": func(w *renewing) {
+			w.must("dana", "CreateSecret", &api.CreateSecretRequest{Name: "pw", Generate: &api.SecretRecipe{}})
+			w.follow()
+			w.create(makerSpec(onA))
+			w.succeed("one")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newRenewing(t)
+			expose(w)
+			w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.nodes["b"].Id, Compromised: true})
+			w.request(&api.RoundOptions{Eviction: true})
+			w.wantEviction()
+			w.wantStatus("`wardenctl secret revoked pw`")
+		})
+	}
+}
+
+func TestAStolenValueThatItsJobKeepsHasAnotherStep(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Makes.Seed, s.Task.Constraints = "", []string{"node.hostname==a"} }))
+	w.succeed("same")
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.follow().NodeId, Compromised: true})
+	w.request(&api.RoundOptions{Eviction: true})
+	w.succeed("same")
+	w.wantStatus("job job has kept this value")
+}

@@ -10,8 +10,9 @@ import (
 	"warden/store"
 )
 
-// repeatThefts marks the nodes that were removed before the backup, and found to be compromised
-// after it. It must precede repeatRemovals, which forgets the registry logins of unmarked nodes.
+// repeatThefts records the thefts after the backup whose nodes the backup lacks, because they were
+// removed before it or joined after it. It must precede repeatRemovals, which forgets the exposures
+// of unmarked nodes.
 func (r *restorer) repeatThefts() error {
 	var ops []*api.Operation
 	for _, t := range r.seed.View().Tombstones() {
@@ -22,7 +23,32 @@ func (r *restorer) repeatThefts() error {
 			r.Repeated = append(r.Repeated, fmt.Sprintf("marked the removed node %s (%s) as compromised", t.Hostname, t.Id))
 		}
 	}
+	for _, f := range r.Later.order {
+		if !r.stolenSince(f) || r.backup.Node(f.ID) != nil || r.backup.Tombstone(f.ID) != nil {
+			continue
+		}
+		t := &api.Tombstone{Id: f.ID, Hostname: f.name, Role: api.Role_ROLE_WORKER, Compromised: true, WasManager: r.wasManager(f)}
+		if f.value("role") == api.Role_ROLE_MANAGER.Word() {
+			t.Role = api.Role_ROLE_MANAGER
+		}
+		if len(f.zones) > 0 {
+			t.Zone = f.zones[0]
+		}
+		ops = append(ops, store.Put(t, 0))
+	}
 	return r.applyAll(ops)
+}
+
+// stolenSince reports whether f is the tombstone of a node that became compromised after the
+// backup.
+func (r *restorer) stolenSince(f *fate) bool {
+	return f.Kind == api.Kind_KIND_TOMBSTONE && f.value("compromised") != "" && !r.backup.Tombstone(f.ID).GetCompromised()
+}
+
+// wasManager reports whether the node of the tombstone f has ever been a manager.
+func (r *restorer) wasManager(f *fate) bool {
+	return r.backup.Node(f.ID).GetWasManager() || r.backup.Tombstone(f.ID).GetWasManager() ||
+		f.value("role") == api.Role_ROLE_MANAGER.Word() || r.Later.of(api.Kind_KIND_NODE, f.ID).touched("role")
 }
 
 // repeatExposures records the secret versions that nodes got after the backup, so that `status` and
@@ -44,11 +70,8 @@ func (r *restorer) repeatExposures() error {
 		// The restore may have brought a version back, and with it the need for a removed exposure.
 		// A lost version counts, too, because operators tend to enter its value again.
 		present, hasVersion := v.Node(e.NodeId) != nil, v.SecretVersion(e.SecretId, e.Version) != nil
-		// A thief's values count even if the node joined after the backup, and so has no tombstone.
-		if v.Tombstone(e.NodeId).GetCompromised() || r.Later.of(api.Kind_KIND_TOMBSTONE, e.NodeId).value("compromised") != "" {
-			e.Theft = &api.Theft{Hostname: f.value("hostname")}
-		}
-		if (present || e.Theft != nil) && (!f.removed || hasVersion) || hasVersion && v.Tombstone(e.NodeId) != nil {
+		gone := v.Tombstone(e.NodeId)
+		if (present || gone.GetCompromised()) && !f.removed || hasVersion && (present || gone != nil) {
 			ops = append(ops, store.Put(e, 0))
 		}
 	}

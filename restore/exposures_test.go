@@ -126,3 +126,30 @@ func TestTheRestoreRemembersAThiefWhoJoinedAfterTheBackup(t *testing.T) {
 		t.Errorf("Stolen() = %v, want db, stolen from late", got)
 	}
 }
+
+func TestTheRestoreRemembersAStolenManagerThatJoinedAfterTheBackup(t *testing.T) {
+	c := newCluster(t)
+	c.secret("db")
+	file := c.backUp()
+	manager, worker := c.join("manager", api.Role_ROLE_MANAGER), c.join("worker", api.Role_ROLE_WORKER)
+	c.evict(manager)
+	c.evict(worker)
+
+	v, _ := prepare(t, input(file, c.export(1)))
+	wantAll(t, map[string]bool{
+		"the root key is stolen":    len(v.Tombstone(manager.Id).GetTheft().GetRootCert()) > 0,
+		"the secret is stolen":      len(v.Stolen()) == 1,
+		"the worker was no manager": v.Tombstone(worker.Id).GetCompromised() && !v.Tombstone(worker.Id).WasManager,
+	})
+}
+
+func TestAConfirmationAfterTheBackupIsNoNewTheft(t *testing.T) {
+	c := newCluster(t)
+	manager := c.join("manager", api.Role_ROLE_MANAGER)
+	c.evict(manager)
+	file := c.backUp()
+	c.do(&api.Operation{Of: &api.Operation_EndTheft{EndTheft: &api.EndTheft{Kind: api.Kind_KIND_TOMBSTONE, Id: manager.Id}}})
+	if _, report := prepare(t, input(file, c.export(1))); strings.Contains(strings.Join(report.Warnings, ""), "as compromised") {
+		t.Errorf("the warnings are %q, want none about the theft", report.Warnings)
+	}
+}

@@ -161,7 +161,7 @@ func (r *restorer) warn() {
 		}
 	}
 	for _, f := range r.Later.order {
-		if f.Kind != api.Kind_KIND_TOMBSTONE || f.value("compromised") == "" {
+		if !r.stolenSince(f) {
 			continue
 		}
 		names := stolen[f.ID]
@@ -169,8 +169,7 @@ func (r *restorer) warn() {
 			names = append(names, e.SecretName)
 		}
 		slices.Sort(names)
-		if r.backup.Node(f.ID).GetWasManager() || r.backup.Tombstone(f.ID).GetWasManager() ||
-			f.value("role") == api.Role_ROLE_MANAGER.Word() || r.Later.of(api.Kind_KIND_NODE, f.ID).touched("role") {
+		if r.wasManager(f) {
 			add("manager %s was removed as compromised, and knew every secret and key of the backup. "+
 				"Rotate all secrets%s and the root CA", cmp.Or(f.name, f.ID), unguarded)
 		} else if push := r.pushFor(f); push != "" {

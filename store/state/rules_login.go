@@ -56,7 +56,7 @@ func (g *guard) keepLogins(x *tx) error {
 			continue
 		}
 		old := first[*api.Secret](x.base, key.Kind, byID, key.ID)
-		if old.GetLogin() == nil || old.AwaitsLogin() {
+		if old.GetLogin() == nil || x.version() >= warden.MadeLoginsVersion && old.AwaitsLogin() {
 			continue
 		}
 		registry := old.GetLogin().GetRegistry()

@@ -208,6 +208,11 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 		return err
 	}
 	node := x.node(next.GetId())
+	// A restore also records the theft of a node that joined after the backup.
+	if node == nil && x.restores() && x.version() >= warden.StolenValuesVersion {
+		next.RemovedNs = x.now
+		return nil
+	}
 	if node == nil {
 		return warden.Errorf(warden.CodeNotFound, "", "there is no such node")
 	}

@@ -41,12 +41,11 @@ func (x *tx) restores() bool {
 	return x.cmd.GetActor().GetKind() == "system" && x.cmd.GetActor().GetName() == "restore"
 }
 
-// ruleRestoredExposure checks an exposure that a restore has read from the audit log. The restored
-// state may lack its secret and its node. For a compromised node, the restore gives the host name
-// in e.Theft, and this rule completes the mark.
+// ruleRestoredExposure checks an exposure that a restore has read from the audit log, and marks it
+// if its node is compromised. The restored state may lack its secret.
 func ruleRestoredExposure(x *tx, e *api.Exposure) error {
-	if e.GetTheft() != nil && x.version() >= warden.StolenValuesVersion {
-		e.Theft = theftOf(x, e, e.Theft.GetHostname(), x.now)
+	if t := as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())); t.GetTheft() != nil {
+		e.Theft = theftOf(x, e, t)
 	}
 	if e.GetId() != ExposureID(e.GetNodeId(), e.GetSecretId(), e.GetVersion()) {
 		return invalid("its ID does not match its node, secret and version")

@@ -108,7 +108,7 @@ func tryLogin(x *tx, login *api.Secret) {
 		return
 	}
 	for _, s := range followers(x, login.GetId()) {
-		if m := s.GetSpec().GetTask().GetMakes(); m != nil && s.GetId() != owner.GetId() {
+		if m := s.GetSpec().GetTask().GetMakes(); m != nil && s.GetId() != owner.GetId() && !s.GetSpec().Suspended() {
 			setRounds(x, s, s.GetRounds().Requested(api.RoundCause_ROUND_CAUSE_REQUEST, false, m, x.now))
 		}
 	}

@@ -39,7 +39,7 @@ func ruleTheft(x *tx, old, next *api.Tombstone) {
 	}
 	for _, e := range list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, byNode, next.GetId()) {
 		e = api.Shallow(e)
-		if e.Theft = theftOf(x, e, next.GetHostname(), next.GetRemovedNs()); e.Theft != nil {
+		if e.Theft = theftOf(x, e, next); e.Theft != nil {
 			x.mark(api.Kind_KIND_EXPOSURE, e)
 		}
 	}
@@ -81,11 +81,16 @@ func exposeToManager(x *tx, t *api.Tombstone) {
 }
 
 // theftOf returns the mark for an exposure to a compromised node, or nil if the value needs none.
-func theftOf(x *tx, e *api.Exposure, hostname string, removedNs int64) *api.Theft {
+func theftOf(x *tx, e *api.Exposure, t *api.Tombstone) *api.Theft {
 	s := as[*api.Secret](x.find(api.Kind_KIND_SECRET, e.GetSecretId()))
 	v := as[*api.SecretVersion](x.find(api.Kind_KIND_SECRET_VERSION, SecretVersionID(e.GetSecretId(), e.GetVersion())))
-	theft := &api.Theft{Hostname: hostname, RemovedNs: removedNs, Leaf: v.GetLeaf(),
-		Supplied: v.GetSupplied() || s.GetRecipe() == nil && makerOf(x.txn, s.GetName()) == nil}
+	// A removed version, and one of release 0.4, does not say who supplied it. But no job has made
+	// a value that is older than the job.
+	job := makerOf(x.txn, s.GetName())
+	beforeJob := func(ns int64) bool { return ns != 0 && ns < job.GetMeta().GetCreatedNs() }
+	made := job != nil && !beforeJob(v.GetMeta().GetCreatedNs()) && !beforeJob(e.GetFirstNs())
+	theft := &api.Theft{Hostname: t.GetHostname(), RemovedNs: t.GetRemovedNs(), Leaf: v.GetLeaf(),
+		Supplied: v.GetSupplied() || s.GetRecipe() == nil && !made}
 	// A secret with a period is shared only by tasks, so its value ends when no task has it.
 	if !theft.Supplied && s.GetRotateEveryNs() != 0 || endedByRounds(x, e, theft) {
 		return nil
@@ -94,11 +99,12 @@ func theftOf(x *tx, e *api.Exposure, hostname string, removedNs int64) *api.Thef
 }
 
 // endedByRounds reports whether a job with a seed has replaced the value in the outside system.
-// That system accepts the previous value too, so this takes two rounds.
+// That system accepts the previous value too, so this takes two rounds. A certificate stays valid
+// after its replacement.
 func endedByRounds(x *tx, e *api.Exposure, theft *api.Theft) bool {
 	s := as[*api.Secret](x.find(api.Kind_KIND_SECRET, e.GetSecretId()))
 	job := makerOf(x.txn, s.GetName())
-	if theft.GetSupplied() || job.GetSpec().GetTask().GetMakes().GetSeed() == "" || !job.GetRounds().Settled() {
+	if theft.GetSupplied() || theft.GetLeaf() != nil || job.GetSpec().GetTask().GetMakes().GetSeed() == "" || !job.GetRounds().Settled() {
 		return false
 	}
 	// After a restore, the stolen version can have a higher number than its successor.

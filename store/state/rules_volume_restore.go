@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/indexkey"
 )
 
 // This file finds the secrets and the makers that the restore of a volume affects. A database keeps
@@ -50,20 +51,34 @@ func seededMakers(db source, secrets []*api.Secret) (jobs []*api.Service) {
 // the archive was made. It starts no round, because the caller may lack the right to run the job.
 // archivedNs is 0 if the archive's time is unknown.
 func distrustRestored(x *tx, volume *api.Volume, archivedNs int64) {
-	secrets := volumeSecrets(x.txn, volume, x.version())
-	for _, job := range seededMakers(x.txn, secrets) {
+	for _, job := range seededMakers(x.txn, volumeSecrets(x.txn, volume, x.version())) {
 		r := api.Clone(job.GetRounds())
 		r.Serial++
 		r.VolumeRestored = true
 		setRounds(x, job, r)
 	}
-	for _, s := range secrets {
-		for _, e := range list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, bySecret, s.GetId()) {
+	for _, id := range passwordsIn(x, volume) {
+		for _, e := range list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, bySecret, id) {
 			if e.GetTheft() == nil && mayReturn(x, e) && e.GetMeta().GetUpdatedNs() > archivedNs {
 				reopenTheft(x, e)
 			}
 		}
 	}
+}
+
+// passwordsIn returns the IDs of the secrets that a server may keep in the volume. These are the
+// server's own secrets, and those of the services that share a network with it.
+func passwordsIn(x *tx, volume *api.Volume) (ids []string) {
+	for _, slot := range slotsOn(x.txn, x.node(volume.GetNodeId()), x.version())[volume.GetName()] {
+		ids = append(ids, indexkey.SecretIDs(slot.GetSpec())...)
+		for _, network := range slot.GetSpec().NetworkIDs() {
+			for client := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byNetwork, network) {
+				ids = append(ids, indexkey.SecretIDs(client.GetSpec().GetTask())...)
+			}
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // mayReturn reports whether the exposure is of a stolen value that a restored volume could revive.
@@ -75,7 +90,7 @@ func mayReturn(x *tx, e *api.Exposure) bool {
 // reopenTheft lists a stolen value again. A certificate stays revoked, whatever the volume holds.
 func reopenTheft(x *tx, e *api.Exposure) {
 	thief, next := as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())), api.Shallow(e)
-	if next.Theft = theftOf(x, e, thief.GetHostname(), thief.GetRemovedNs()); next.Theft != nil && next.Theft.Leaf == nil {
+	if next.Theft = theftOf(x, e, thief); next.Theft != nil && next.Theft.Leaf == nil {
 		x.mark(api.Kind_KIND_EXPOSURE, next)
 	}
 }

@@ -27,7 +27,7 @@ func keepForm(v *store.View, op string, s *api.Secret, r *api.RotateSecretReques
 	// A value that cannot be opened is of no use to tasks, so anything may replace it.
 	if form := formOf(value); err == nil && form != "" {
 		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "it holds %s, so programs could not read a random value", form),
-			"get a new key or certificate, and give its file in place of --generate")
+			"get a new key or certificate, and supply it instead of a random value")
 	}
 	return nil
 }

@@ -26,13 +26,6 @@ type thefts struct {
 // theftsOf costs one pass over the tombstones, and over the exposures of the compromised ones.
 func theftsOf(v *store.View) thefts {
 	all := thefts{v: v, exposed: map[string]*api.Tombstone{}}
-	add := func(e *api.Exposure, t *api.Tombstone) {
-		// After a restore, a later value can get the number of a lost version.
-		if version := v.SecretVersion(e.SecretId, e.Version); version != nil && StoredBefore(version, t) &&
-			t.RemovedNs > all.exposed[version.Id].GetRemovedNs() {
-			all.exposed[version.Id] = t
-		}
-	}
 	for _, t := range v.Tombstones() {
 		if !t.Compromised {
 			continue
@@ -41,12 +34,12 @@ func theftsOf(v *store.View) thefts {
 			all.manager = t
 		}
 		for _, e := range v.ExposuresByNode(t.Id) {
-			add(e, t)
+			// After a restore, a later value can get the number of a lost version.
+			if version := v.SecretVersion(e.SecretId, e.Version); version != nil && StoredBefore(version, t) &&
+				t.RemovedNs > all.exposed[version.Id].GetRemovedNs() {
+				all.exposed[version.Id] = t
+			}
 		}
-	}
-	// A restored cluster has no tombstone of a node that joined after the backup.
-	for _, e := range v.Stolen() {
-		add(e, &api.Tombstone{Hostname: e.Theft.Hostname, RemovedNs: e.Theft.RemovedNs})
 	}
 	return all
 }

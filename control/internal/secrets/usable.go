@@ -102,7 +102,8 @@ func (u *usable) describe(v *store.View, now time.Time) string {
 func (u *usable) step(v *store.View) string {
 	supplied := slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool { return e.Theft.Supplied })
 	job, user := v.Maker(u.name), loginUser(v, u.secret)
-	seeded := job.GetSpec().GetTask().GetMakes().GetSeed() != "" && !supplied
+	certified := slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool { return e.Theft.Leaf != nil })
+	seeded := job.GetSpec().GetTask().GetMakes().GetSeed() != "" && !supplied && !certified
 	rounds := "run `wardenctl secret rotate --job --compromised " + u.name + "`"
 	confirm := ", and then run `wardenctl secret revoked " + u.name + "`"
 	revoke := "revoke the stolen value at its issuer" + confirm
@@ -114,9 +115,9 @@ func (u *usable) step(v *store.View) string {
 		return "wait for the rounds of job " + job.Spec.Name
 	case seeded && (!u.current || NeedsEviction(v)(job)):
 		return rounds
-	case seeded:
-		return "the rounds of job " + job.Spec.Name + " keep this value. If it is not confidential, " +
-			"store it again with `wardenctl secret rotate " + u.name + " FILE`" + confirm
+	case job != nil && u.current && job.Rounds.Settled() && !NeedsEviction(v)(job):
+		return "job " + job.Spec.Name + " has kept this value. Change it at its source, and " + rounds +
+			". If it is not confidential, store it again with `wardenctl secret rotate " + u.name + " FILE`" + confirm
 	case user != nil && u.current:
 		return "job " + user.Spec.Name + " logs in with it; " + makerlogin.Hint(u.name, user.Spec.Task.Makes.Secrets[0], true)
 	case user != nil:

@@ -19,9 +19,14 @@ import (
 // roundsFor is how long a restore waits for the makers.
 const roundsFor = time.Minute
 
-// warnOfSecrets names the secrets of the volume's services that have changed since the archive.
+// warnOfSecrets names the secrets of the volume's services that have changed since the archive. It
+// also warns of a theft since then.
 func (j *job) warnOfSecrets(volume *api.Volume) {
 	v, archived := j.Seen(), j.request.ArchivedNs
+	if slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool { return t.Compromised && t.RemovedNs > archived }) {
+		j.warn("the archive may be older than the removal of a compromised node, so stolen passwords may work again. " +
+			"See `wardenctl status`, and change the passwords that services keep in variables or configs")
+	}
 	var changed []string
 	for _, s := range v.VolumeSecrets(volume) {
 		stored := v.SecretVersion(s.Id, s.CurrentVersion).GetMeta().GetCreatedNs()
