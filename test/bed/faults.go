@@ -232,10 +232,16 @@ func (h *Host) KillPart(verb string) {
 // Engine too, as the restart of a firewall does.
 func (h *Host) FlushRules() {
 	h.b.t.Helper()
+	h.ReloadFirewall("")
+}
+
+// ReloadFirewall replaces the host's rules with a ruleset in one step, as nftables.service does.
+func (h *Host) ReloadFirewall(ruleset string) {
+	h.b.t.Helper()
 	h.b.note("flush the rules of %s", h.Name)
 	h.b.mu.Lock()
 	defer h.b.mu.Unlock()
-	if _, err := h.Run("nft", "flush", "ruleset"); err != nil {
+	if _, err := h.ns.run("flush ruleset\n"+ruleset, "nft", "-f", "-"); err != nil {
 		h.b.t.Fatal(err)
 	}
 	h.b.apply([]*Host{h}) // the bed's own

@@ -6,16 +6,23 @@
 // upgrade. From then on, two secrets renew themselves every few seconds (rounds_test.go), tasks
 // print lines for a syslog receiver (logs_test.go), and the managers are asked for the usage of
 // tasks (usage_test.go). An episode has up to three overlapping events (events_test.go,
-// keys_test.go, removal_test.go, restore_test.go and volumes_test.go). When the events are over, an
-// operator does what `status` and the manual say (operator_test.go). Once the cluster has settled,
-// the verdicts (verdicts_test.go) compare what users saw (watch_test.go) with what the events
-// explain (excuses_test.go). The story has no Docker Engine and no images, and its reboots lose no
-// unsynced writes.
+// egress_test.go, keys_test.go, passwords_test.go, removal_test.go, restore_test.go and
+// volumes_test.go). When the events are over, an operator does what `status` and the manual say
+// (operator_test.go). Once the cluster has settled, the verdicts (verdicts_test.go) compare what
+// users saw (watch_test.go) with what the events explain (excuses_test.go). The story has no Docker
+// Engine and no images, and its reboots lose no unsynced writes.
 //
 // The verdicts check that no stored row is lost or missing from a backup, nothing broke without a
-// cause, `status` told the truth, removed nodes get nothing, no old secret returned, each line
-// arrived or has a gap, each task has figures, and nothing keeps growing. `make test-stories` also
-// damages the cluster on purpose, and checks that each verdict objects.
+// cause, `status` told the truth, removed nodes get nothing, no old secret returned, no forbidden
+// connection stayed open, each line arrived or has a gap, each task has figures, and nothing keeps
+// growing. `make test-stories` also damages the cluster on purpose, and checks that each verdict
+// objects.
+//
+// A thief keeps the secrets, keys, identities and tokens of evicted hosts and removed operators,
+// and tries them after every later episode (thief_test.go, loot_test.go). `status` must name
+// whatever still works. The thief does not use a guarded zone's key, and signs nothing with a
+// manager's CAs. After each episode, a CI job also signs on and meets its zone's quota
+// (signon_test.go).
 //
 // To cover a new feature, add a row to one of these tables: services, events, advice or verdicts.
 //

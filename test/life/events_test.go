@@ -60,14 +60,15 @@ var events = []event{
 	{"full disk", func(s *story, r *rand.Rand) func() { return s.fill(pick(r, s.all)) }},
 	{"full disk of the database", func(s *story, _ *rand.Rand) func() { return s.fill(s.seen.dbHost()) }},
 	{"wrong clock", wrongClock},
-	{"the managers' clocks jump", func(s *story, _ *rand.Rand) func() {
-		s.later = append(s.later, event{"jump ahead, and reset the time", resetTime})
-		return nil
-	}},
+	{"the managers' clocks jump", afterwards("jump ahead, and reset the time", resetTime)},
 	{"stop the log receiver", stopReceiver},
+	{"reload a firewall", reloadFirewall},
+	{"widen the egress list", widenEgress},
 
 	{"back up the database", backUpDatabase},
 	{"move the database", moveDatabase},
+	{"restore the database", afterwards("restore the last archive", restoreDatabase)},
+	{"a bad release", afterwards("deploy, renew and roll back", rollBack)},
 
 	{"rotate secrets", rotateSecrets},
 	{"request rounds", requestRounds},
@@ -89,7 +90,16 @@ var events = []event{
 	{"evict a guarded host", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.members(vault)), stolen) }},
 	{"evict a manager", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.managers), stolen) }},
 	{"remove an operator", removeOperator},
+	{"end the thefts", afterwards("follow the notes of status", endThefts)},
 	{"lose all managers", loseAllManagers},
+}
+
+// afterwards returns an event's begin function that only adds an episode with another event.
+func afterwards(name string, begin func(*story, *rand.Rand) func()) func(*story, *rand.Rand) func() {
+	return func(s *story, _ *rand.Rand) (end func()) {
+		s.later = append(s.later, event{name, begin})
+		return nil
+	}
 }
 
 func one(m *machine) []*machine { return []*machine{m} }
@@ -300,7 +310,7 @@ var upgrade = event{"upgrade", func(s *story, r *rand.Rand) (end func()) {
 		s.must("", within(settleTime, s.tend))
 	}
 	s.client.Programs = programs
-	s.createRounds() // The first round waits for an upgraded worker.
+	s.createRounds() // The first rounds run on old workers.
 	for _, i := range r.Perm(len(s.workers)) {
 		replace(s.workers[i])
 	}

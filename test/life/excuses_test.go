@@ -24,27 +24,30 @@ func paths(from, to []*machine) (all []path) {
 // settled, so that no verdict depends on the speed of the machine. Excuses follow from the events
 // and the manual, never from what the product reports.
 type excuses struct {
-	lost    map[*machine]bool // the host was switched off or removed, with its tasks
-	joins   map[*machine]bool // the removed host ends its old tasks, and joins again
-	silent  map[*machine]bool // the worker may have had no manager
-	away    map[*machine]bool // the worker may have been silent while others of its zone were not
-	full    map[*machine]bool
-	apart   map[path]bool // has both directions, even if only one was cut
-	updated map[*service]bool
-	stopped map[*service]bool // all tasks may have been stopped at once
-	copies  int               // backups and moves of the database's volume, which hinder each other
+	lost     map[*machine]bool // the host was switched off or removed, with its tasks
+	joins    map[*machine]bool // the removed host ends its old tasks, and joins again
+	silent   map[*machine]bool // the worker may have had no manager
+	away     map[*machine]bool // the worker may have been silent while others of its zone were not
+	full     map[*machine]bool
+	reloaded map[*machine]bool // the host has lacked Warden's table for a moment
+	apart    map[path]bool     // has both directions, even if only one was cut
+	updated  map[*service]bool
+	stopped  map[*service]bool // all tasks may have been stopped at once
+	// backups and moves of the database's volume, which hinder each other
+	copies int
 
 	managers bool // something happened to a manager, so commands may fail
 	visits   bool // the operator has work on workers, so commands may fail
 	rows     bool // a command said that the database loses its volume
 	oldData  bool // the target of a move may have the data of an earlier database
 	restored bool // the cluster went back to a password that the server may have forgotten
+	egress   bool // the egress list has allowed the forbidden port
 	hurried  bool // an eviction or a jump of the time lets rounds begin without the silent nodes
 }
 
 func newExcuses() excuses {
 	set := func() map[*machine]bool { return map[*machine]bool{} }
-	return excuses{lost: set(), joins: set(), silent: set(), away: set(), full: set(), apart: map[path]bool{},
+	return excuses{lost: set(), joins: set(), silent: set(), away: set(), full: set(), reloaded: set(), apart: map[path]bool{},
 		updated: map[*service]bool{}, stopped: map[*service]bool{}}
 }
 
@@ -112,7 +115,7 @@ func (s *story) explainsFailedCopy() bool {
 // explainsFailure says whether the events explain that a call on a route has failed.
 func (s *story) explainsFailure(r *route, f facts) bool {
 	x := s.excuses
-	if x.lost[r.via] || x.joins[r.via] || x.stopped[r.service] {
+	if x.lost[r.via] || x.joins[r.via] || x.reloaded[r.via] || x.stopped[r.service] {
 		return true
 	}
 	// A node without a manager does not learn that tasks have been replaced.
@@ -120,6 +123,6 @@ func (s *story) explainsFailure(r *route, f facts) bool {
 		return true
 	}
 	return slices.ContainsFunc(s.workers, func(w *machine) bool {
-		return f.ranOn(r.service, w) && (x.lost[w] || x.apart[path{r.via.Host, w.Host}] || x.full[w] && r.service.hasVolume)
+		return f.ranOn(r.service, w) && (x.lost[w] || x.reloaded[w] || x.apart[path{r.via.Host, w.Host}] || x.full[w] && r.service.hasVolume)
 	})
 }

@@ -32,12 +32,12 @@ func TestYear(t *testing.T) {
 	s := newStory(t)
 	// A silent node is down after 12 s.
 	s.tell("cut the managers off + remove an operator for 16s")
-	s.tell("unplug the database + wrong clock + stop the log receiver for 16s")
+	s.tell("unplug the database + wrong clock + stop the log receiver + widen the egress list for 16s")
 	s.tell("back up the database + reboot the database + full disk + reboot a manager + the managers' clocks jump for 1s")
 	s.tell("rotate secrets + a hundred days + remove the host of the database for 0s")
-	s.tell("move the database for 0s")
+	s.tell("reload a firewall + move the database for 0s")
 	s.tell("rotate the root CA + rotate the workload CA + evict a guarded host for 0s")
-	s.tell("evict a manager + lose all managers for 0s")
+	s.tell("evict a manager + lose all managers + end the thefts + restore the database + a bad release for 0s")
 	s.sabotage()
 }
 

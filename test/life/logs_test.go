@@ -40,9 +40,8 @@ type line struct {
 
 // syslog is the receiver, with the lines that it expects. Any goroutine may call its methods.
 type syslog struct {
-	// Only the test's goroutine uses these two fields.
-	stop  func()          // nil while the receiver is away
-	isOld map[writer]bool // the last release has started the task
+	// Only the test's goroutine uses this field.
+	stop func() // nil while the receiver is away
 
 	mu       sync.Mutex // guards the fields below
 	numbered int
@@ -56,12 +55,6 @@ type syslog struct {
 var forwardLogs = event{"forward the logs", func(s *story, _ *rand.Rand) (end func()) {
 	l := &s.syslog
 	l.due, l.printed, l.heard = map[int]line{}, map[writer]time.Time{}, map[writer]time.Time{}
-	l.isOld = map[writer]bool{}
-	for _, m := range s.workers {
-		for _, server := range printers(m) {
-			l.isOld[writer{m, server.Task}] = true
-		}
-	}
 	s.receiveLogs()
 	s.t.Cleanup(func() {
 		if l.stop != nil {
@@ -212,14 +205,10 @@ func (s *story) judgeLines(facts) error {
 
 // linesArrived returns an error if a line from before a moment is still due. The end of a log
 // may be missing without a gap: on a removed host, on a disk that had no room to note the loss, and
-// in the last moments before a host went down. The last release's supervisor of a task notes no
-// loss at all.
+// in the last moments before a host went down.
 func (s *story) linesArrived(before time.Time) error {
 	l, x := &s.syslog, s.excuses
 	l.forget(func(due line) bool {
-		if l.isOld[due.writer] && x.full[due.host] {
-			return true
-		}
 		isLast := l.printed[due.writer].Sub(due.at) < callTime
 		return due.at.After(l.heard[due.writer]) && (due.host.isRemoved || x.full[due.host] || x.lost[due.host] && isLast)
 	})

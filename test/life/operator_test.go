@@ -40,13 +40,17 @@ func (s *story) save(name string, args ...string) (string, error) {
 }
 
 func (s *story) asThrough(wrapper []string, operator string, args []string) (string, error) {
-	argv := []string{"env", "WARDEN_CONFIG=" + s.path(operator), "WARDEN_HOST=", "WARDEN_CONTEXT=",
-		filepath.Join(s.client.Programs, "wardenctl")}
-	out, err := s.client.Run(slices.Concat(wrapper, argv, args)...)
+	out, err := s.client.Run(slices.Concat(wrapper, s.wardenctl(operator), args)...)
 	if err != nil {
 		err = fmt.Errorf("%s: wardenctl %s: %s", operator, strings.Join(args, " "), strings.TrimSpace(out))
 	}
 	return out, err
+}
+
+// wardenctl returns the start of a command that uses the contexts of an operator.
+func (s *story) wardenctl(operator string) []string {
+	return []string{"env", "WARDEN_CONFIG=" + s.path(operator), "WARDEN_HOST=", "WARDEN_CONTEXT=",
+		filepath.Join(s.client.Programs, "wardenctl")}
 }
 
 // login runs the line that `operator invite` has printed.
@@ -111,10 +115,8 @@ func (s *story) rotateWith(wardenctl func(args ...string) (string, error), secre
 	}
 }
 
-// lockedWords matches the advice for unlocking a manager, as either the previous release or the
-// current release words it.
-var lockedWords = regexp.MustCompile("unlock it with `wardenctl swarm unlock`" +
-	`(?: and the key|, which asks for the unlock key whose ID is) (\w+)`)
+// lockedWords matches the advice for unlocking a manager.
+var lockedWords = regexp.MustCompile("unlock it with `wardenctl swarm unlock`" + `, which asks for the unlock key whose ID is (\w+)`)
 
 // advice lists everything that the operator does about an unwell host. Each row has words that
 // `status` prints on that host, and the step that `status` or docs/operate/failures.md names for

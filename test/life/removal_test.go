@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -13,16 +14,19 @@ const (
 	stolen = "--compromised"
 )
 
-// remove runs `node rm` with the flag that how holds, and replaces the keys and secrets that the
-// host knew. If the host's daemon is stopped first, its tasks live on. The host comes back in a
-// later episode.
+// remove runs `node rm` with the flag that how holds, and replaces some of the keys and secrets
+// that the host knew. The others wait for the event "end the thefts". If the host's daemon is
+// stopped first, its tasks live on. The host comes back in a later episode.
 func (s *story) remove(r *rand.Rand, m *machine, how string) (end func()) {
-	isStopped := r.IntN(2) == 0
+	isStopped, isPrompt := r.IntN(2) == 0, r.IntN(2) == 0
 	if len(s.later) > 0 || len(s.take(m)) == 0 {
 		return nil
 	}
 	s.note("event: %s is removed with %s; its daemon is stopped first: %t", m, how, isStopped)
 	s.excuses.lost[m], m.isRemoved = true, true
+	if how == stolen {
+		s.robHost(m)
+	}
 	if isStopped {
 		s.stopDaemon(m)
 	}
@@ -49,7 +53,7 @@ func (s *story) remove(r *rand.Rand, m *machine, how string) (end func()) {
 		s.do(s.rotate(shop, "daily"))
 	case m.zone == vault:
 		rotateZoneKey(s, r)
-	case how == stolen:
+	case how == stolen && isPrompt:
 		rootCA.begin(s, r)
 		unlockKey.begin(s, r)
 		rotateSecrets(s, r)
@@ -82,6 +86,7 @@ func (s *story) rejoin(m *machine, how string) {
 		s.t.Fatalf("verdict: %s\n%v", removedGetNothing, err)
 	}
 	s.excuses.joins[m] = true
+	s.seen.change(func() { clear(s.seen.had[m]) })
 	s.seen.admit(m)
 	s.must(s.join(m, s.mintToken(m)))
 	m.isRemoved = false
@@ -116,28 +121,33 @@ func (s *story) join(m *machine, token string) (string, error) {
 	return result(m.Try(args...))
 }
 
-// removeOperator invites an operator, who works once and is then removed.
+var joinToken = regexp.MustCompile(`WDN\w+-1-\S+`)
+
+// removeOperator invites an operator, who also signs on, mints a join token, and is then removed.
 func removeOperator(s *story, _ *rand.Rand) (end func()) {
 	s.invited++
 	name := fmt.Sprintf("temp%d", s.invited)
 	s.note("event: the operator %s comes and goes", name)
-	var printed string
+	var printed, token string
 	s.do(func() (err error) {
-		if printed, err = s.as(admin, "operator", "invite", name, "--role", "deployer", "--zone", shop); strings.Contains(printed, "[exists]") {
+		if printed, err = s.as(admin, "operator", "invite", name, "--role", "maintainer", "--zone", shop); strings.Contains(printed, "[exists]") {
 			printed, err = s.as(admin, "operator", "invite", name)
 		}
 		return err
 	}, func() error {
 		_, err := s.login(name, printed)
 		return err
+	}, s.command("operator", "update", "--oidc-add", bindingOf(name), name), func() error {
+		return s.signOn(name)
 	}, func() error {
-		_, err := s.as(name, "service", "ls")
+		out, err := s.as(name, "swarm", "join-token", "-q", "--zone", shop, "worker")
+		token = joinToken.FindString(out)
 		return err
 	}, func() error {
 		if out, err := s.as(admin, "operator", "rm", name); err != nil && !strings.Contains(out, "[not-found]") {
 			return err
 		}
-		s.dismissed = append(s.dismissed, name)
+		s.robOperator(name, token)
 		return nil
 	})
 	return nil

@@ -5,11 +5,12 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
-// loseAllManagers adds two episodes. The first takes a backup and then rotates all secrets, so that
-// the backup is outdated. The second restores that backup.
+// loseAllManagers adds two episodes. The first takes a backup and then narrows the egress list and
+// rotates all secrets, so that the backup is outdated. The second restores that backup.
 func loseAllManagers(s *story, _ *rand.Rand) (end func()) {
 	s.later = append(s.later, event{"back up, and rotate secrets", backUp}, event{"restore", restore})
 	return nil
@@ -17,6 +18,7 @@ func loseAllManagers(s *story, _ *rand.Rand) (end func()) {
 
 func backUp(s *story, r *rand.Rand) (end func()) {
 	s.must("", os.RemoveAll(s.path("cluster.age")))
+	narrow := widenEgress(s, r)
 	create := func() { s.must(s.as(admin, "backup", "create", s.path("cluster.age"))) }
 	if r.IntN(2) == 0 {
 		s.inMidRound(create)
@@ -24,6 +26,7 @@ func backUp(s *story, r *rand.Rand) (end func()) {
 		create()
 	}
 	s.must(s.save("root.pem", "swarm", "ca"))
+	narrow()
 	return rotateSecrets(s, r)
 }
 
@@ -58,6 +61,7 @@ func restore(s *story, r *rand.Rand) (end func()) {
 	for _, name := range []string{admin, deployer} {
 		s.must(s.login(name, first.Ctl("operator", "invite", name)))
 	}
+	s.repeatLosses(report)
 	s.must(s.as(admin, "zone", "push", vault))
 	// The tasks of web and pay are newer than the backup, so the resume stops them all at once.
 	s.excuses.updated[web], s.excuses.updated[pay] = true, true
@@ -71,12 +75,28 @@ func restore(s *story, r *rand.Rand) (end func()) {
 		s.must(s.join(m, s.mintToken(m)))
 		m.isRemoved = false
 	}
+	s.awaitWeb()
 	// A context learns of the new managers with its next command.
 	s.awaited = append(s.awaited, func() error {
 		_, err := s.as(deployer, "whoami")
 		return errors.Join(err, s.command("whoami")())
 	})
 	return nil
+}
+
+var (
+	lostEgress  = regexp.MustCompile(`zone (\w+) was changed: egress_added=(\S+), egress_removed=(\S+)`)
+	lostBinding = regexp.MustCompile("`wardenctl operator update (\\w+) --oidc-add`: (\\S+)")
+)
+
+// repeatLosses brings back the egress lists and the bindings that the report of a restore names.
+func (s *story) repeatLosses(report string) {
+	for _, found := range lostEgress.FindAllStringSubmatch(report, -1) {
+		s.must(s.as(admin, "zone", "update", "--egress-add", found[2], "--egress-rm", found[3], found[1]))
+	}
+	for _, found := range lostBinding.FindAllStringSubmatch(report, -1) {
+		s.must(s.as(admin, "operator", "update", "--oidc-add", found[2], found[1]))
+	}
 }
 
 // approveAll unlocks the restored manager and approves the nodes that wait. It returns an error

@@ -2,11 +2,14 @@ package life
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"warden"
 )
 
 // sabotages do the harm that a faulty product would do, without an event that explains it. Each
@@ -34,9 +37,14 @@ var sabotages = []struct {
 		s.must("", os.WriteFile(filepath.Join(s.workers[0].State(), "litter"), make([]byte, 2*room["KiB on disk"]<<10), 0o600))
 		return s.hasNotGrown()
 	}},
-	{"removed operator " + deployer, func(s *story) error {
-		s.dismissed = append(s.dismissed, deployer)
-		return s.judgeRemoved(facts{})
+	{"beyond the quota", func(s *story) error {
+		s.must(s.as(admin, "zone", "update", "--quota", "tasks=none", shop))
+		defer s.as(admin, "service", "rm", "large")
+		return s.judgeQuota(facts{})
+	}},
+	{"reached the forbidden address", func(s *story) error {
+		s.must(s.as(admin, "zone", "update", "--egress", "open", shop))
+		return soon(func() error { return s.judgeEgress(facts{}) })
 	}},
 	{"reaches the task", func(s *story) error {
 		// At least one of the two hosts does not run all tasks of web, so its probe reaches another
@@ -82,11 +90,45 @@ var sabotages = []struct {
 func (s *story) sabotage() {
 	s.note("== sabotage")
 	s.excuses = newExcuses()
+	s.robMembers()
 	for i, c := range sabotages {
 		if err := c.harm(s); err == nil || !strings.Contains(err.Error(), c.want) {
 			s.t.Errorf("the verdict after sabotage %d = %v, want an error with %q", i, err, c.want)
 		}
 	}
+}
+
+// robMembers shows that each of the thief's tries can succeed. The thief gets the credentials of a
+// manager, a worker and an operator who have not been removed, and so the verdict must name them
+// all.
+func (s *story) robMembers() {
+	s.must(s.as(admin, "operator", "update", "--oidc-add", bindingOf(deployer), deployer))
+	s.must("", s.signOn(deployer))
+	wantAll := func(rob func()) {
+		s.thief.loot = nil
+		rob()
+		verdict := fmt.Sprint(s.thiefIsNamed(""))
+		for _, l := range s.thief.loot {
+			if !strings.Contains(verdict, l.what+" works") {
+				s.t.Errorf("the verdict on the credentials of members = %s, want that %s works", verdict, l.what)
+			}
+		}
+	}
+	wantAll(func() { s.stealKeys(s.managers[0]) })
+	wantAll(func() { s.stealIdentities(s.workers[0]) })
+	// The secrets that renew themselves may be dead again before they are tried.
+	s.must("", within(time.Minute, func() error {
+		s.thief.loot = nil
+		s.stealSecrets(s.managers[0])
+		var refusals []error
+		for _, l := range s.thief.loot {
+			refusals = append(refusals, warden.Wrap(l.what, l.try()))
+		}
+		return errors.Join(refusals...)
+	}))
+	s.must(s.as(admin, "zone", "create", "empty"))
+	wantAll(func() { s.robOperator(deployer, s.mintToken(&machine{zone: "empty"})) })
+	s.must(s.as(admin, "node", "rm", gone, s.thief.host.Name))
 }
 
 // signal sends a signal to one task of a service.

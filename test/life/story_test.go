@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"warden/test/bed"
+	"warden/test/oidctest"
 	"warden/test/testcluster"
 )
 
@@ -41,7 +42,7 @@ type story struct {
 
 	secretValue int            // the last value that any secret was given
 	newest      map[string]int // the last value that the cluster confirmed, for each secret
-	dismissed   []string       // removed operators
+	requests    int            // numbers the request IDs
 	invited     int
 	lostRows    int // how many of the first rows a command has declared lost
 	firstSizes  map[*machine]map[string]int
@@ -57,6 +58,12 @@ type story struct {
 	archive   archive
 	hasUsage  bool // the managers are asked for the usage of tasks
 	hasRounds bool // probe follows the secrets that renew themselves
+
+	thief          thief
+	provider       *oidctest.Provider
+	bait           *bait          // on the client
+	baiting        sync.WaitGroup // the goroutines of all baits
+	forbiddenSince time.Time      // when the egress list last stopped allowing the bait
 
 	logMu    sync.Mutex // guards timeline
 	timeline []string
@@ -83,12 +90,13 @@ func (m *machine) String() string { return m.Name }
 
 func newStory(t *testing.T) *story {
 	s := &story{t: t, b: bed.New(t), began: time.Now(), dir: t.TempDir(), cuts: map[path]int{}, newest: map[string]int{}}
-	s.unlockKeys = map[string]string{}
+	s.unlockKeys, s.provider = map[string]string{}, oidctest.New(issuerURL)
 	t.Cleanup(s.report)
 	s.excuses = newExcuses()
 	s.build()
 	s.serveOutside()
 	s.watch()
+	s.watchEgress()
 	s.settle()
 	s.seen.take() // Services that were starting did not have to answer.
 	s.episode(0, upgrade)

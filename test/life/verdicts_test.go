@@ -15,17 +15,20 @@ import (
 )
 
 const (
-	rowsStay          = "no row that the database acknowledged is missing, unless a command said so"
-	nothingBreaks     = "no healthy task is killed, and no call fails that the events do not explain"
-	statusIsTrue      = "status is never well while a service is down, and it becomes well again"
-	removedGetNothing = "a removed host or operator gets nothing more"
-	secretsStayNew    = "no task gets an old value of a secret again"
-	loginsWork        = "the server accepts the password of every task, except after a restore"
-	roundsGoOn        = "secrets renew themselves again after every event"
-	archivesHaveRows  = "a volume's backup has every row that the database had acknowledged"
-	linesArrive       = "every line of a task reaches the log receiver, or a gap is reported"
-	usageIsKnown      = "every manager tells the usage of every running task"
-	nothingGrows      = "disk and memory do not grow with the number of events"
+	rowsStay           = "no row that the database acknowledged is missing, unless a command said so"
+	nothingBreaks      = "no healthy task is killed, and no call fails that the events do not explain"
+	statusIsTrue       = "status is never well while a service is down, and it becomes well again"
+	removedGetNothing  = "a removed host gets nothing more"
+	theftsAreNamed     = "whatever a thief can still use is named by status"
+	quotaHolds         = "a CI job can sign on, and cannot exceed its zone's quota"
+	forbiddenStaysShut = "no task keeps a connection that the rules forbid"
+	secretsStayNew     = "no task gets an old value of a secret again"
+	loginsWork         = "the server accepts the password of every task, except after a restore"
+	roundsGoOn         = "secrets renew themselves again after every event"
+	archivesHaveRows   = "a volume's backup has every row that the database had acknowledged"
+	linesArrive        = "every line of a task reaches the log receiver, or a gap is reported"
+	usageIsKnown       = "every manager tells the usage of every running task"
+	nothingGrows       = "disk and memory do not grow with the number of events"
 )
 
 // verdicts are asked after each episode, when the cluster has settled. Each has a row in sabotages
@@ -39,6 +42,9 @@ var verdicts = []struct {
 	// settle checks the second half of this verdict: that `status` becomes well again.
 	{statusIsTrue, func(s *story, _ facts) error { return s.seen.statusLied() }},
 	{removedGetNothing, (*story).judgeRemoved},
+	{theftsAreNamed, (*story).judgeThief},
+	{quotaHolds, (*story).judgeQuota},
+	{forbiddenStaysShut, (*story).judgeEgress},
 	{secretsStayNew, func(s *story, _ facts) error { return s.seen.relapsed() }},
 	{loginsWork, (*story).judgeLogins},
 	{archivesHaveRows, (*story).judgeArchive},
@@ -87,15 +93,6 @@ func (s *story) judgeHarm(f facts) error {
 
 func (s *story) judgeRemoved(facts) error {
 	got := []error{s.seen.leaked()}
-	// Each try costs a process, so only the first and the last removed operator try again.
-	for i, name := range s.dismissed {
-		if i > 0 && i < len(s.dismissed)-1 {
-			continue
-		}
-		if out, err := s.as(name, "service", "ls"); err == nil || !strings.Contains(out, "[denied]") {
-			got = append(got, fmt.Errorf("service ls of the removed operator %s = %q, want [denied]", name, out))
-		}
-	}
 	// The tasks of a removed host live on while its daemon is stopped. They call every address that
 	// they know for web, and only their own host may answer.
 	for _, m := range filter(s.workers, func(m *machine) bool { return m.isRemoved }) {
@@ -159,17 +156,27 @@ func (s *story) tasksAreComplete() error {
 
 // identityIsValid checks a task's key and certificate as a peer would, with the peer's bundle.
 func identityIsValid(t, peer task) error {
-	const folder = "root/run/identity/current"
-	pair, err := tls.LoadX509KeyPair(filepath.Join(t.proc, folder, "svid.pem"), filepath.Join(t.proc, folder, "key.pem"))
+	svid, err := identityOf(t)
 	if err != nil {
 		return err
 	}
-	bundle, err := os.ReadFile(filepath.Join(peer.proc, folder, "bundle.pem"))
+	return peer.trusts(svid, t.service)
+}
+
+const identityFolder = "root/run/identity/current"
+
+func identityOf(t task) (tls.Certificate, error) {
+	return tls.LoadX509KeyPair(filepath.Join(t.proc, identityFolder, "svid.pem"), filepath.Join(t.proc, identityFolder, "key.pem"))
+}
+
+// trusts returns nil if the task's bundle accepts the certificate as that of a service.
+func (t task) trusts(svid tls.Certificate, v *service) error {
+	bundle, err := os.ReadFile(filepath.Join(t.proc, identityFolder, "bundle.pem"))
 	if err != nil {
 		return err
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(bundle)
-	_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: t.service.name})
+	_, err = svid.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: v.name})
 	return err
 }

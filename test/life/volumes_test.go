@@ -72,6 +72,19 @@ func backUpDatabase(s *story, _ *rand.Rand) (end func()) {
 	return nil
 }
 
+// restoreDatabase goes back to the last archive, with its rows and its passwords.
+func restoreDatabase(s *story, _ *rand.Rand) (end func()) {
+	if s.archive.key == nil {
+		return nil
+	}
+	x := &s.excuses
+	x.updated[db], x.stopped[db], x.updated[web], x.rows = true, true, true, true
+	s.note("operator: volume restore says: %s", s.must(s.as(deployer, "volume", "restore", "--node", s.seen.dbHost().Name,
+		"--identity", s.file(s.archive.key.String()), dbVolume, s.path(archiveFile))))
+	s.awaitWeb()
+	return nil
+}
+
 // moveDatabase moves the volume to another host. The cluster has not settled before the database
 // runs there, unless that host is removed.
 func moveDatabase(s *story, r *rand.Rand) (end func()) {

@@ -108,16 +108,18 @@ func (f facts) ranOn(v *service, m *machine) bool {
 type seen struct {
 	mu sync.Mutex // guards all fields, and those of the routes
 	facts
-	tasks   []task
-	changed time.Time // when tasks last changed
-	looked  time.Time // when the last look at the hosts began
-	lastDB  *machine
-	routes  []*route
-	calls   int
-	lastRow int
-	rows    []int                  // those that the database acknowledged
-	short   map[*service]time.Time // when each service began to have too few tasks
-	usage   map[*machine]usage     // the last answer of each manager
+	tasks    []task
+	changed  time.Time // when tasks last changed
+	looked   time.Time // when the last look at the hosts began
+	lastDB   *machine
+	routes   []*route
+	calls    int
+	lastRow  int
+	rows     []int                  // those that the database acknowledged
+	short    map[*service]time.Time // when each service began to have too few tasks
+	usage    map[*machine]usage     // the last answer of each manager
+	had      map[*machine]values    // what the tasks of each worker have had since it joined
+	password string                 // of the database's admin
 	// outside has the removed hosts, each with the lowest value of a secret that it must not get.
 	// The value is 0 until the removal has succeeded.
 	outside map[*machine]int
@@ -132,9 +134,10 @@ type seen struct {
 func (s *story) watch() {
 	w := &s.seen
 	w.short, w.outside, w.notice = map[*service]time.Time{}, map[*machine]int{}, noticeTime
-	w.usage = map[*machine]usage{}
+	w.usage, w.had, w.password = map[*machine]usage{}, map[*machine]values{}, dbPassword
 	w.take()
 	for _, m := range s.workers {
+		w.had[m] = values{}
 		for _, v := range filter(services, func(v *service) bool { return v.zone == m.zone && v.port != "" }) {
 			w.routes = append(w.routes, &route{service: v, via: m, answered: map[string]time.Time{}})
 		}
@@ -184,6 +187,7 @@ func (s *story) lookAtTasks() {
 		}
 		forbidden, isOutside := w.outside[t.host]
 		if !isOutside {
+			w.had[t.host].addFrom(t)
 			if count[t.service]++; t.service == db {
 				w.lastDB = t.host
 			}
@@ -285,7 +289,7 @@ func (s *story) query(via *machine, command string, each func(line string) error
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(callTime))
-	if _, err := fmt.Fprintf(c, "AUTH %s\r\n%s\r\nQUIT\r\n", dbPassword, command); err != nil {
+	if _, err := fmt.Fprintf(c, "AUTH %s\r\n%s\r\nQUIT\r\n", locked(&s.seen, &s.seen.password), command); err != nil {
 		return err
 	}
 	all, err := io.ReadAll(c)
