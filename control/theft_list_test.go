@@ -170,7 +170,7 @@ func TestWhoMayConfirmARevocation(t *testing.T) {
 		_, err := callAs(t.Context(), w.Server, who, "RotateSecret", request)
 		wantError(t, "the confirmation by "+who, err, warden.CodeDenied, who)
 	}
-	w.must("dana", "RotateSecret", revokedSecret("key"))
+	wantText(t, "the warnings", w.must("dana", "RotateSecret", revokedSecret("key")).(*api.RotateSecretReply).Warnings, "nodes of your zones")
 	w.must("ada", "RotateSecret", host)
 	wantText(t, "the list", w.must("ada", "Status", &api.StatusRequest{}).(*api.StatusReply).Stolen, "!pci-1")
 }

@@ -34,6 +34,10 @@ func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretReques
 		if len(c.Ops) == 0 {
 			c.Already, c.Warnings = &api.Meta{}, []string{c.Name + " is not on the list of what a thief can still use"}
 		}
+		if !v.SeesAllZones() {
+			c.Warnings = []string{"your confirmation covers only thefts from nodes of your zones. " +
+				"If a manager or another zone's node had the secret, an admin must repeat the command"}
+		}
 		return c, warden.Wrap(op, err)
 	})
 	if err != nil {
