@@ -39,7 +39,8 @@ func TestOlderNodeExplainsItsPull(t *testing.T) {
 		{"other.example/web", "denied", 3, api.TaskState_TASK_PREPARING, api.TaskState_TASK_FAILED, nil},
 		{"host", "denied", 3, api.TaskState_TASK_PREPARING, api.TaskState_TASK_FAILED, nil},
 	} {
-		v := loginView{&api.Node{Id: "n", Zone: "a", Description: &api.NodeDescription{ApplyVersion: c.version}}, &api.Secret{Zones: c.zones, Login: &api.RegistryLogin{Registry: "registry.example"}}}
+		v := loginView{&api.Node{Id: "n", Zone: "a", Description: &api.NodeDescription{ApplyVersion: c.version}},
+			&api.Secret{Zones: c.zones, CurrentVersion: 1, Login: &api.RegistryLogin{Registry: "registry.example"}}}
 		status := &api.TaskStatus{State: c.now, Error: "denied"}
 		explainPull(v, &api.Task{NodeId: "n", Spec: &api.TaskSpec{Image: c.image}, Status: &api.TaskStatus{State: c.before}}, status)
 		if status.Error != c.want {
