@@ -227,6 +227,7 @@ until_ok running m1 redis 1
 
 say "Redis has restarted with the new password, and w3 had no other credentials. Confirm both to end the incident"
 on m1 secret revoked redis-password
+if command -v redis-cli >/dev/null; then on m1 secret revoked app-password next-password; fi # The new Redis has no user app.
 on m1 secret revoked --node w3
 until_ok ctl m1 status
 
