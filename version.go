@@ -231,6 +231,6 @@ const (
 	MadeLoginsVersion = 14
 	// MailProofVersion lets an issuer of ID tokens require proof of a mail address.
 	MailProofVersion = 14
-	// AuditDetailsVersion adds further details to the audit records of zones, logins and refusals.
+	// AuditDetailsVersion adds further details to the audit records of logins and refusals.
 	AuditDetailsVersion = 14
 )

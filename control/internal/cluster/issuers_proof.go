@@ -2,21 +2,18 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/report"
 	"warden/internal/oidcrule"
 	"warden/store"
 )
 
 // This file chooses how an issuer proves who logs in, and reports where that proof is weak.
-
-// weakBindingsMax bounds the warnings of WeakBindings.
-const weakBindingsMax = 20
 
 // usualEmailProof checks the requested setting, i.EmailProof. It returns the default, which applies
 // if neither the request nor the stored issuer has a setting. Errors: CodeInvalid.
@@ -49,11 +46,7 @@ func WeakBindings(v *store.View, issuer string) (lines []string) {
 		lines = append(lines, oidcrule.Weaknesses(v.Cluster(), o.Name, bindings)...)
 	}
 	slices.Sort(lines)
-	lines = slices.Compact(lines)
-	if more := len(lines) - weakBindingsMax; more > 1 {
-		return append(lines[:weakBindingsMax], fmt.Sprintf("%d more OIDC bindings may admit strangers", more))
-	}
-	return lines
+	return report.First(slices.Compact(lines), report.ProblemsMax, "%d more OIDC bindings may admit strangers")
 }
 
 // earlierMailLogins warns of the valid keys that mail bindings admitted before the issuer became

@@ -168,10 +168,8 @@ func mayGenerate(v *store.View, op string, s *api.Secret) error {
 // clients out.
 func mayReplace(v *store.View, op string, s *api.Secret) error {
 	maker := makerOf(v, s)
-	for sv := range v.ServicesBySecret(s.Id) {
-		if maker == nil && !s.Config && sv.Spec.Task.Makes != nil {
-			maker = sv
-		}
+	if maker == nil && !s.Config {
+		maker = loginUser(v, s)
 	}
 	if maker == nil {
 		return nil

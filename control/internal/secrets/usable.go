@@ -119,7 +119,7 @@ func (u *usable) step(v *store.View) string {
 		return "job " + job.Spec.Name + " has kept this value. Change it at its source, and " + rounds +
 			". If it is not confidential, store it again with `wardenctl secret rotate " + u.name + " FILE`" + confirm
 	case user != nil && u.current:
-		return "job " + user.Spec.Name + " logs in with it; " + makerlogin.Hint(u.name, user.Spec.Task.Makes.Secrets[0], true)
+		return "job " + user.Spec.Name + " logs in with it; " + makerlogin.Hint(u.name, user.Spec.Task.Makes.Secrets[0])
 	case user != nil:
 		return "make sure that the server refuses the stolen value, run `wardenctl secret rotate --job --compromised " +
 			user.Spec.Task.Makes.Secrets[0] + "`" + confirm + ". See " + makerlogin.Manual

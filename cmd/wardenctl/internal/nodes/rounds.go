@@ -67,7 +67,7 @@ func withoutMade(seen []*clusterhealth.SeenSecret, makers []*api.Service) (rest 
 		case job == nil && user[name] != nil && s.Current():
 			left = append(left, warden.Hint(warden.Errorf(warden.CodeDenied, "",
 				"the node had secret %s, which job %s uses to make other secrets, and that value still works", name, user[name].Spec.Name),
-				makerlogin.Hint(name, user[name].Spec.Task.Makes.Secrets[0], true)))
+				makerlogin.Hint(name, user[name].Spec.Task.Makes.Secrets[0])))
 		default:
 			rest = append(rest, s)
 		}
