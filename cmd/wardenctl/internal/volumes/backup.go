@@ -1,0 +1,115 @@
+package volumes
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"io"
+	"strings"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/backup/backupkey"
+	"warden/cmd/wardenctl/internal/backup"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/durable"
+)
+
+func backupCommand(c *cli.Run) *cobra.Command {
+	t := newTransfer(c)
+	var recipients []string
+	cmd := &cobra.Command{
+		Use:   "backup --recipient KEY [flags] VOLUME FILE|-",
+		Short: "Write an encrypted archive of a volume to a file",
+		Long: `Write a volume as a tar archive to a file on this machine, or with - to standard output. The node encrypts the archive
+with age. The file gets its name only when it is complete. It may replace an earlier backup of any volume, but no other file.
+
+The tasks that use the volume are stopped meanwhile. With --live they keep running, and the archive is not a snapshot: a database
+may not be able to start from it.
+
+To read the archive without Warden: age -d -i KEYFILE FILE | tar -x --numeric-owner --xattrs --xattrs-include='*'`,
+		Example:           "  wardenctl volume backup --recipient backup.pub data data.tar.age",
+		Args:              opt.Takes(2, 2),
+		ValidArgsFunction: c.FirstName(api.Kind_KIND_VOLUME, cobra.ShellCompDirectiveDefault),
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			if len(recipients) == 0 {
+				return opt.Usage(cmd, "--recipient is missing")
+			}
+			var parsed []age.Recipient
+			for _, text := range recipients {
+				r, err := backup.ReadRecipient(cmd.Context(), c, text)
+				if err != nil {
+					return err
+				}
+				t.request.Recipients, parsed = append(t.request.Recipients, r.Key), append(parsed, r.Age)
+			}
+			// The node would find this out only after the tasks have stopped.
+			if _, err := age.Encrypt(io.Discard, parsed...); err != nil {
+				return warden.Recode(warden.CodeInvalid, "reading the recipients", err)
+			}
+			return backup.CheckTarget(c, args[1], isVolumeBackup)
+		},
+		RunE: t.run(func(ctx context.Context, args []string) error { return t.backUp(ctx, args[0], args[1]) }),
+	}
+	t.addFlags(cmd, "`NODE` whose volume to back up, if several nodes have a volume with that name")
+	cmd.Flags().StringArrayVarP(&recipients, "recipient", "r", nil, "public `KEY` of age or SSH, or a file with one; may be repeated")
+	cmd.Flags().BoolVar(&t.request.Live, "live", false, "let the tasks keep running and writing")
+	return cmd
+}
+
+// isVolumeBackup tells from the start of a file whether it is the backup of a volume.
+func isVolumeBackup(start string) bool {
+	return strings.HasPrefix(start, backupkey.AgeMagic+"-> "+backupkey.VolumeStanza+" ")
+}
+
+func (t *transfer) backUp(ctx context.Context, volume, path string) error {
+	t.request.References = []string{volume}
+	if goOn, err := t.sign(ctx, &api.VolumeLine{Volume: volume, Recipients: t.request.Recipients}); !goOn {
+		return err
+	}
+	var sent *api.VolumeReceipt
+	receive := func(w io.Writer) error {
+		sum, size := sha256.New(), uint64(0)
+		if t.zone != nil {
+			w = io.MultiWriter(w, sum)
+		}
+		stream, err := t.d.Control.BackUpVolume(ctx, t.request, api.ReuseTransferData())
+		if err != nil {
+			return err
+		}
+		err = t.follow(stream, func(out *api.TransferOutput) (err error) {
+			if out.Receipt != nil {
+				sent, err = t.receipt(out, volume, t.request.Node, api.VolumeReceipt_SENT)
+				return err
+			}
+			size += uint64(len(out.Data))
+			t.progress.Add(len(out.Data))
+			_, err = w.Write(out.Data)
+			return ui.WriteFailed(err)
+		}, func() bool { return sent != nil })
+		if err == nil && (sent.Bytes != size || t.zone != nil &&
+			(!bytes.Equal(sent.Archive, sum.Sum(nil)) || sent.Live != t.request.Live)) {
+			return warden.Errorf(warden.CodeCorrupt, "receiving the backup", "the archive does not match the node's receipt or the request")
+		}
+		return err
+	}
+	var err error
+	if path == "-" {
+		path, err = "standard output", receive(t.c.Stdout)
+	} else {
+		err = durable.WriteStream(path, receive)
+	}
+	if err != nil {
+		return err
+	}
+	if sent.Devices > 0 {
+		t.c.Warn("the backup lacks the volume's %d device nodes", sent.Devices)
+	}
+	t.say("Wrote %s to %s.", ui.Mebibytes(sent.Bytes), path)
+	return nil
+}
