@@ -5419,7 +5419,10 @@ type TaskSpec struct {
 	Identity *TaskIdentity `protobuf:"bytes,35,opt,name=identity,proto3" json:"identity,omitempty"`
 	// Set if the task makes the next values of secrets.
 	// Requires apply version 13.
-	Makes         *Making `protobuf:"bytes,36,opt,name=makes,proto3" json:"makes,omitempty"`
+	Makes *Making `protobuf:"bytes,36,opt,name=makes,proto3" json:"makes,omitempty"`
+	// How long a task of a job may take, or 0 for no limit. A maker has its limit in makes.
+	// Requires apply version 14.
+	TimeoutNs     int64 `protobuf:"varint,37,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5641,6 +5644,13 @@ func (x *TaskSpec) GetMakes() *Making {
 		return x.Makes
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetTimeoutNs() int64 {
+	if x != nil {
+		return x.TimeoutNs
+	}
+	return 0
 }
 
 // LogLimits says how much of a task's output its node keeps. A field that is 0 has its default.
@@ -9848,7 +9858,7 @@ const file_objects_proto_rawDesc = "" +
 	"\ageneric\x18\x06 \x03(\v2!.warden.v1.Resources.GenericEntryR\ageneric\x1a:\n" +
 	"\fGenericEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x91\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xb0\n" +
 	"\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
@@ -9879,7 +9889,9 @@ const file_objects_proto_rawDesc = "" +
 	"logForward\x12M\n" +
 	"\x0eservice_labels\x18\" \x03(\v2&.warden.v1.TaskSpec.ServiceLabelsEntryR\rserviceLabels\x123\n" +
 	"\bidentity\x18# \x01(\v2\x17.warden.v1.TaskIdentityR\bidentity\x12'\n" +
-	"\x05makes\x18$ \x01(\v2\x11.warden.v1.MakingR\x05makes\x1a9\n" +
+	"\x05makes\x18$ \x01(\v2\x11.warden.v1.MakingR\x05makes\x12\x1d\n" +
+	"\n" +
+	"timeout_ns\x18% \x01(\x03R\ttimeoutNs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +

@@ -31,6 +31,30 @@ func (m *Making) Timeout() time.Duration {
 	return cmp.Or(time.Duration(m.GetTimeoutNs()), warden.MakingTimeout)
 }
 
+// Timeout returns how long a job's task or round may take, or 0 if there is no limit.
+func (t *TaskSpec) Timeout() time.Duration {
+	if m := t.GetMakes(); m != nil {
+		return m.Timeout()
+	}
+	return time.Duration(t.GetTimeoutNs())
+}
+
+// SetTimeout sets the result of Timeout. 0 stands for the default. Call it after setting Makes.
+func (t *TaskSpec) SetTimeout(d time.Duration) {
+	if t.TimeoutNs = int64(d); t.Makes != nil {
+		t.TimeoutNs, t.Makes.TimeoutNs = 0, int64(d)
+	}
+}
+
+// TimeoutFlag returns the flag that a message about Timeout names. Every release of wardenctl knows
+// the flag for makers.
+func (t *TaskSpec) TimeoutFlag() string {
+	if t.GetMakes() != nil {
+		return "--makes-timeout"
+	}
+	return "--job-timeout"
+}
+
 // Names returns the names of the secrets that belong to the maker, including its seed.
 func (m *Making) Names() []string {
 	if m.GetSeed() == "" {

@@ -66,6 +66,20 @@ func (s *ServiceSpec) CheckRounds() error {
 	return nil
 }
 
+// CheckTimeout refuses a TaskSpec.timeout_ns that is out of bounds or does not fit the service.
+// Errors: CodeInvalid.
+func (s *ServiceSpec) CheckTimeout() error {
+	switch d := time.Duration(s.GetTask().GetTimeoutNs()); {
+	case d == 0:
+	case !s.GetMode().Job():
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "only a job can have a time limit"),
+			"add --schedule, or create the service with --mode replicated-job or global-job")
+	case d < time.Second || d > warden.RenewalPeriodMax:
+		return warden.Errorf(warden.CodeInvalid, "", "the time limit is %s; it must be from 1s to 10 years", d)
+	}
+	return nil
+}
+
 // CheckPeriod refuses a period of rounds or rotations that is out of bounds. 0 stands for none.
 func CheckPeriod(ns int64) error {
 	if d := time.Duration(ns); d != 0 && (d < warden.RenewalPeriodMin || d > warden.RenewalPeriodMax) {

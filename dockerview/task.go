@@ -128,6 +128,9 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 		}
 		view = append(view, Member{"Makes", makes})
 	}
+	if t.GetTimeoutNs() != 0 {
+		view = append(view, Member{"JobTimeout", t.Timeout().String()})
+	}
 	if t.GetEdition() != 0 {
 		view = append(view, Member{"Edition", t.GetEdition()})
 	}

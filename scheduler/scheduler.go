@@ -74,6 +74,8 @@ const (
 	MountHost Needs = 1 << (iota - 1)
 	// ReadEarlyPeers is the ability to read a signed order that has api.ServiceSpec.EarlyPeers.
 	ReadEarlyPeers Needs = 1 << (iota - 1)
+	// LimitTime is the ability to stop the task of a job at its time limit.
+	LimitTime Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -104,6 +106,7 @@ var needs = []struct {
 	{LimitEgress, "enforce the zone's egress list: its warden is older", ClassAbility},
 	{MountHost, "mount its /sys at /sys, or let a mount propagate: its warden is older", ClassAbility},
 	{ReadEarlyPeers, "read the signed order of the service: its warden is older", ClassAbility},
+	{LimitTime, "honour --job-timeout: its warden is older", ClassAbility},
 	{DetachMounts, "give tasks an identity or /run/next: its kernel does not support detached mounts", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }

@@ -788,6 +788,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed | Audited | Replaces, Since: 11}
 	case "warden.v1.TaskSpec.makes":
 		return Rule{words: Private | Signed | Audited | Replaces, Since: 13}
+	case "warden.v1.TaskSpec.timeout_ns":
+		return Rule{words: Private | Signed | Audited | Replaces, Since: 14}
 	case "warden.v1.LogLimits.file_bytes":
 		return Rule{words: Private | Signed}
 	case "warden.v1.LogLimits.files":

@@ -28,12 +28,15 @@ func (x *tx) secretNamed(name string) *api.Secret {
 	return first[*api.Secret](x.txn, api.Kind_KIND_SECRET, byName, name)
 }
 
-// ruleRounds checks the schedule and the Making of a service, and maintains Service.rounds.
+// ruleRounds checks a service's time limit, schedule and Making, and maintains Service.rounds.
 func ruleRounds(x *tx, old, next *api.Service) error {
 	if x.version() < warden.RoundsVersion {
 		return nil
 	}
 	spec := next.GetSpec()
+	if err := spec.CheckTimeout(); err != nil && x.version() >= warden.JobLimitsVersion {
+		return err
+	}
 	if next.Rounds = nil; !spec.HasRounds() {
 		return nil
 	}

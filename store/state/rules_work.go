@@ -95,11 +95,15 @@ func starts(x *tx, old, next *api.Service) bool {
 // changes is api.Changes under the rules in force. An older manager stores the fields that it does
 // not know, but does not compare them.
 func (x *tx) changes(want *api.TaskSpec) func(has *api.TaskSpec) bool {
-	if x.version() >= max(warden.LogForwardVersion, warden.RoundsVersion) {
+	if x.version() >= warden.JobLimitsVersion {
 		return api.Changes(want)
 	}
 	known := func(s *api.TaskSpec) *api.TaskSpec {
-		if s.GetLogForward() != nil || s.GetMakes() != nil {
+		if s.GetTimeoutNs() != 0 {
+			s = api.Shallow(s)
+			s.TimeoutNs = 0
+		}
+		if x.version() < max(warden.LogForwardVersion, warden.RoundsVersion) && (s.GetLogForward() != nil || s.GetMakes() != nil) {
 			s = api.Shallow(s)
 			s.LogForward, s.Makes = nil, nil
 		}
