@@ -134,7 +134,7 @@ func (x VolumeReceipt_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VolumeReceipt_Step.Descriptor instead.
 func (VolumeReceipt_Step) EnumDescriptor() ([]byte, []int) {
-	return file_volume_records_proto_rawDescGZIP(), []int{4, 0}
+	return file_volume_records_proto_rawDescGZIP(), []int{5, 0}
 }
 
 // VolumeHold keeps all tasks off a volume while its data is copied. The manager that copies the
@@ -464,6 +464,97 @@ func (x *VolumeLine) GetExpiresNs() int64 {
 	return 0
 }
 
+// ArchiveFindings lists what may surprise the operator who restores an archive.
+type ArchiveFindings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The folder of the volume that holds all files, if the archive has no entry for the root.
+	TopFolder string `protobuf:"bytes,1,opt,name=top_folder,json=topFolder,proto3" json:"top_folder,omitempty"`
+	// The value of --strip-components that drops top_folder.
+	TopDepth uint32 `protobuf:"varint,2,opt,name=top_depth,json=topDepth,proto3" json:"top_depth,omitempty"`
+	// The number of ACLs that are not restored in full.
+	LostAcls uint64 `protobuf:"varint,3,opt,name=lost_acls,json=lostAcls,proto3" json:"lost_acls,omitempty"`
+	// The number of files in which macOS has stored attributes. Their names begin with "._".
+	AppleFiles uint64 `protobuf:"varint,4,opt,name=apple_files,json=appleFiles,proto3" json:"apple_files,omitempty"`
+	// The archive has nothing but the root.
+	Empty bool `protobuf:"varint,5,opt,name=empty,proto3" json:"empty,omitempty"`
+	// The user who owned the volume, if the archive has no file of that user. Otherwise 0.
+	MissingUid    uint32 `protobuf:"varint,6,opt,name=missing_uid,json=missingUid,proto3" json:"missing_uid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveFindings) Reset() {
+	*x = ArchiveFindings{}
+	mi := &file_volume_records_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveFindings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveFindings) ProtoMessage() {}
+
+func (x *ArchiveFindings) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_records_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveFindings.ProtoReflect.Descriptor instead.
+func (*ArchiveFindings) Descriptor() ([]byte, []int) {
+	return file_volume_records_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ArchiveFindings) GetTopFolder() string {
+	if x != nil {
+		return x.TopFolder
+	}
+	return ""
+}
+
+func (x *ArchiveFindings) GetTopDepth() uint32 {
+	if x != nil {
+		return x.TopDepth
+	}
+	return 0
+}
+
+func (x *ArchiveFindings) GetLostAcls() uint64 {
+	if x != nil {
+		return x.LostAcls
+	}
+	return 0
+}
+
+func (x *ArchiveFindings) GetAppleFiles() uint64 {
+	if x != nil {
+		return x.AppleFiles
+	}
+	return 0
+}
+
+func (x *ArchiveFindings) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
+func (x *ArchiveFindings) GetMissingUid() uint32 {
+	if x != nil {
+		return x.MissingUid
+	}
+	return 0
+}
+
 // VolumeReceipt says what a node has done in a transfer. A guarded node also signs it, as part of a
 // NodeStatement.
 type VolumeReceipt struct {
@@ -476,6 +567,11 @@ type VolumeReceipt struct {
 	// With SENT: the size of the encrypted archive, and the number of device nodes that it lacks.
 	Bytes   uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Devices uint64 `protobuf:"varint,5,opt,name=devices,proto3" json:"devices,omitempty"`
+	// With READY from a receiving node: the node takes compressed archives, ACLs as text, archives
+	// without a root, and the request to strip folders. A node of release 0.4 does not.
+	AnyTar bool `protobuf:"varint,20,opt,name=any_tar,json=anyTar,proto3" json:"any_tar,omitempty"`
+	// With STORED.
+	Findings *ArchiveFindings `protobuf:"bytes,21,opt,name=findings,proto3" json:"findings,omitempty"`
 	// The hash of the VolumeLine that the node obeys.
 	Line []byte `protobuf:"bytes,6,opt,name=line,proto3" json:"line,omitempty"`
 	// With SENT: the SHA-256 sum of the encrypted archive, and the service that has made the volume.
@@ -489,7 +585,7 @@ type VolumeReceipt struct {
 
 func (x *VolumeReceipt) Reset() {
 	*x = VolumeReceipt{}
-	mi := &file_volume_records_proto_msgTypes[4]
+	mi := &file_volume_records_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -501,7 +597,7 @@ func (x *VolumeReceipt) String() string {
 func (*VolumeReceipt) ProtoMessage() {}
 
 func (x *VolumeReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_records_proto_msgTypes[4]
+	mi := &file_volume_records_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -514,7 +610,7 @@ func (x *VolumeReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeReceipt.ProtoReflect.Descriptor instead.
 func (*VolumeReceipt) Descriptor() ([]byte, []int) {
-	return file_volume_records_proto_rawDescGZIP(), []int{4}
+	return file_volume_records_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *VolumeReceipt) GetStep() VolumeReceipt_Step {
@@ -550,6 +646,20 @@ func (x *VolumeReceipt) GetDevices() uint64 {
 		return x.Devices
 	}
 	return 0
+}
+
+func (x *VolumeReceipt) GetAnyTar() bool {
+	if x != nil {
+		return x.AnyTar
+	}
+	return false
+}
+
+func (x *VolumeReceipt) GetFindings() *ArchiveFindings {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
 }
 
 func (x *VolumeReceipt) GetLine() []byte {
@@ -624,13 +734,25 @@ const file_volume_records_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x18\n" +
 	"\aarchive\x18\x05 \x01(\fR\aarchive\x12\x1d\n" +
 	"\n" +
-	"expires_ns\x18\x06 \x01(\x03R\texpiresNs\"\xbd\x02\n" +
+	"expires_ns\x18\x06 \x01(\x03R\texpiresNs\"\xc2\x01\n" +
+	"\x0fArchiveFindings\x12\x1d\n" +
+	"\n" +
+	"top_folder\x18\x01 \x01(\tR\ttopFolder\x12\x1b\n" +
+	"\ttop_depth\x18\x02 \x01(\rR\btopDepth\x12\x1b\n" +
+	"\tlost_acls\x18\x03 \x01(\x04R\blostAcls\x12\x1f\n" +
+	"\vapple_files\x18\x04 \x01(\x04R\n" +
+	"appleFiles\x12\x14\n" +
+	"\x05empty\x18\x05 \x01(\bR\x05empty\x12\x1f\n" +
+	"\vmissing_uid\x18\x06 \x01(\rR\n" +
+	"missingUid\"\x8e\x03\n" +
 	"\rVolumeReceipt\x121\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1d.warden.v1.VolumeReceipt.StepR\x04step\x12\x1c\n" +
 	"\trecipient\x18\x02 \x01(\tR\trecipient\x12\x14\n" +
 	"\x05blank\x18\x03 \x01(\bR\x05blank\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x18\n" +
-	"\adevices\x18\x05 \x01(\x04R\adevices\x12\x12\n" +
+	"\adevices\x18\x05 \x01(\x04R\adevices\x12\x17\n" +
+	"\aany_tar\x18\x14 \x01(\bR\x06anyTar\x126\n" +
+	"\bfindings\x18\x15 \x01(\v2\x1a.warden.v1.ArchiveFindingsR\bfindings\x12\x12\n" +
 	"\x04line\x18\x06 \x01(\fR\x04line\x12\x18\n" +
 	"\aarchive\x18\a \x01(\fR\aarchive\x12\x14\n" +
 	"\x05maker\x18\b \x01(\tR\x05maker\x12\x12\n" +
@@ -656,7 +778,7 @@ func file_volume_records_proto_rawDescGZIP() []byte {
 }
 
 var file_volume_records_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_volume_records_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_volume_records_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_volume_records_proto_goTypes = []any{
 	(HoldVolume_Step)(0),    // 0: warden.v1.HoldVolume.Step
 	(VolumeReceipt_Step)(0), // 1: warden.v1.VolumeReceipt.Step
@@ -664,18 +786,20 @@ var file_volume_records_proto_goTypes = []any{
 	(*VolumeSlot)(nil),      // 3: warden.v1.VolumeSlot
 	(*HoldVolume)(nil),      // 4: warden.v1.HoldVolume
 	(*VolumeLine)(nil),      // 5: warden.v1.VolumeLine
-	(*VolumeReceipt)(nil),   // 6: warden.v1.VolumeReceipt
+	(*ArchiveFindings)(nil), // 6: warden.v1.ArchiveFindings
+	(*VolumeReceipt)(nil),   // 7: warden.v1.VolumeReceipt
 }
 var file_volume_records_proto_depIdxs = []int32{
 	0, // 0: warden.v1.HoldVolume.step:type_name -> warden.v1.HoldVolume.Step
 	2, // 1: warden.v1.HoldVolume.hold:type_name -> warden.v1.VolumeHold
 	3, // 2: warden.v1.HoldVolume.owner:type_name -> warden.v1.VolumeSlot
 	1, // 3: warden.v1.VolumeReceipt.step:type_name -> warden.v1.VolumeReceipt.Step
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 4: warden.v1.VolumeReceipt.findings:type_name -> warden.v1.ArchiveFindings
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_volume_records_proto_init() }
@@ -689,7 +813,7 @@ func file_volume_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_volume_records_proto_rawDesc), len(file_volume_records_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
