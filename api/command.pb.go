@@ -1488,7 +1488,9 @@ type DecideVolumes struct {
 	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
 	// If true, the operation sets Service.volumes_held. If false, it clears that field and
 	// Service.lost_volumes.
-	Hold          bool `protobuf:"varint,2,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold bool `protobuf:"varint,2,opt,name=hold,proto3" json:"hold,omitempty"`
+	// Without hold: the new value of Service.accepted_empty. Requires apply version 14.
+	AcceptedEmpty []string `protobuf:"bytes,3,rep,name=accepted_empty,json=acceptedEmpty,proto3" json:"accepted_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1535,6 +1537,13 @@ func (x *DecideVolumes) GetHold() bool {
 		return x.Hold
 	}
 	return false
+}
+
+func (x *DecideVolumes) GetAcceptedEmpty() []string {
+	if x != nil {
+		return x.AcceptedEmpty
+	}
+	return nil
 }
 
 // Rebalance starts an update that leaves the service's spec unchanged and moves tasks to the nodes
@@ -2219,11 +2228,12 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\x04R\x06expect\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"B\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"i\n" +
 	"\rDecideVolumes\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x12\n" +
-	"\x04hold\x18\x02 \x01(\bR\x04hold\"B\n" +
+	"\x04hold\x18\x02 \x01(\bR\x04hold\x12%\n" +
+	"\x0eaccepted_empty\x18\x03 \x03(\tR\racceptedEmpty\"B\n" +
 	"\tRebalance\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +

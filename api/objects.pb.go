@@ -2837,6 +2837,10 @@ type NodeDescription struct {
 	// A node names the volumes on its disk. Its manager passes on only those of the node's zone that
 	// have no record. They are claims, which place no task.
 	Volumes []*ClaimedVolume `protobuf:"bytes,30,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// The names of the volumes of the host's Docker Engine. They are claims, which only cause
+	// warnings. Read them with Node.EngineVolumes.
+	// Requires apply version 14.
+	EngineVolumes []string `protobuf:"bytes,240,rep,name=engine_volumes,json=engineVolumes,proto3" json:"engine_volumes,omitempty"`
 	// The release of the kernel, as `uname -r` prints it.
 	// Requires apply version 13.
 	KernelVersion string `protobuf:"bytes,140,opt,name=kernel_version,json=kernelVersion,proto3" json:"kernel_version,omitempty"`
@@ -3010,6 +3014,13 @@ func (x *NodeDescription) GetLogTroubles() []*LogTrouble {
 func (x *NodeDescription) GetVolumes() []*ClaimedVolume {
 	if x != nil {
 		return x.Volumes
+	}
+	return nil
+}
+
+func (x *NodeDescription) GetEngineVolumes() []string {
+	if x != nil {
+		return x.EngineVolumes
 	}
 	return nil
 }
@@ -7049,6 +7060,15 @@ type Service struct {
 	// it.
 	// Requires apply version 13.
 	VolumesHeld bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
+	// True if the service was created at apply version 14 or later. Package internal/volumerule says
+	// how that changes its placement. This is no edition, because nodes need not know it, and an older
+	// guarded node refuses a new edition. The field never changes.
+	// Requires apply version 14.
+	FollowsData bool `protobuf:"varint,240,opt,name=follows_data,json=followsData,proto3" json:"follows_data,omitempty"`
+	// The sources of the mounts for which an operator has accepted an empty volume, although data of
+	// that name is elsewhere. Set by the store.
+	// Requires apply version 14.
+	AcceptedEmpty []string `protobuf:"bytes,241,rep,name=accepted_empty,json=acceptedEmpty,proto3" json:"accepted_empty,omitempty"`
 	// Present if the job has a schedule or makes secrets. Set by the store.
 	// Requires apply version 13.
 	Rounds *Rounds `protobuf:"bytes,22,opt,name=rounds,proto3" json:"rounds,omitempty"`
@@ -7189,6 +7209,20 @@ func (x *Service) GetVolumesHeld() bool {
 		return x.VolumesHeld
 	}
 	return false
+}
+
+func (x *Service) GetFollowsData() bool {
+	if x != nil {
+		return x.FollowsData
+	}
+	return false
+}
+
+func (x *Service) GetAcceptedEmpty() []string {
+	if x != nil {
+		return x.AcceptedEmpty
+	}
+	return nil
 }
 
 func (x *Service) GetRounds() *Rounds {
@@ -8958,6 +8992,13 @@ type Volume struct {
 	// by the store.
 	// Requires apply version 13.
 	Confirmed bool `protobuf:"varint,11,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// True if the volume began without data, and none was restored into it. Set by the store.
+	// Requires apply version 14.
+	BeganEmpty bool `protobuf:"varint,240,opt,name=began_empty,json=beganEmpty,proto3" json:"began_empty,omitempty"`
+	// True if, in addition, only followers have mounted the volume; see Service.Follows. The first
+	// other task becomes its owner. Set by the store.
+	// Requires apply version 14.
+	Unwritten bool `protobuf:"varint,241,opt,name=unwritten,proto3" json:"unwritten,omitempty"`
 	// Set while a backup, a restore or a move keeps tasks off the volume.
 	// Requires apply version 13.
 	Hold *VolumeHold `protobuf:"bytes,75,opt,name=hold,proto3" json:"hold,omitempty"`
@@ -9079,6 +9120,20 @@ func (x *Volume) GetFresh() bool {
 func (x *Volume) GetConfirmed() bool {
 	if x != nil {
 		return x.Confirmed
+	}
+	return false
+}
+
+func (x *Volume) GetBeganEmpty() bool {
+	if x != nil {
+		return x.BeganEmpty
+	}
+	return false
+}
+
+func (x *Volume) GetUnwritten() bool {
+	if x != nil {
+		return x.Unwritten
 	}
 	return false
 }
@@ -9580,7 +9635,7 @@ const file_objects_proto_rawDesc = "" +
 	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\x12\x1f\n" +
 	"\vovertime_ns\x18\n" +
 	" \x01(\x03R\n" +
-	"overtimeNs\"\x90\b\n" +
+	"overtimeNs\"\xb8\b\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -9604,6 +9659,7 @@ const file_objects_proto_rawDesc = "" +
 	"shortDisks\x128\n" +
 	"\flog_troubles\x18A \x03(\v2\x15.warden.v1.LogTroubleR\vlogTroubles\x122\n" +
 	"\avolumes\x18\x1e \x03(\v2\x18.warden.v1.ClaimedVolumeR\avolumes\x12&\n" +
+	"\x0eengine_volumes\x18\xf0\x01 \x03(\tR\rengineVolumes\x12&\n" +
 	"\x0ekernel_version\x18\x8c\x01 \x01(\tR\rkernelVersion\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -10038,7 +10094,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xd6\x05\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xa2\x06\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -10055,7 +10111,9 @@ const file_objects_proto_rawDesc = "" +
 	"quota_peak\x18\xdc\x01 \x01(\v2\x14.warden.v1.QuotaPeakR\tquotaPeak\x12&\n" +
 	"\x0edeployer_wrote\x18\xe6\x01 \x01(\bR\rdeployerWrote\x128\n" +
 	"\flost_volumes\x18\x14 \x03(\v2\x15.warden.v1.LostVolumeR\vlostVolumes\x12!\n" +
-	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\x12)\n" +
+	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\x12\"\n" +
+	"\ffollows_data\x18\xf0\x01 \x01(\bR\vfollowsData\x12&\n" +
+	"\x0eaccepted_empty\x18\xf1\x01 \x03(\tR\racceptedEmpty\x12)\n" +
 	"\x06rounds\x18\x16 \x01(\v2\x11.warden.v1.RoundsR\x06rounds\x120\n" +
 	"\x06counts\x187 \x01(\v2\x18.warden.v1.ServiceCountsR\x06counts\x12*\n" +
 	"\x10reposted_version\x18\x8c\x01 \x01(\x04R\x0frepostedVersion\"D\n" +
@@ -10220,7 +10278,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x05empty\x18\t \x01(\bR\x05empty\"7\n" +
 	"\rClaimedVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04zone\x18\x02 \x01(\tR\x04zone\"\x92\x04\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xd3\x04\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -10233,7 +10291,10 @@ const file_objects_proto_rawDesc = "" +
 	"\bremoving\x18\b \x01(\bR\bremoving\x12\x14\n" +
 	"\x05fresh\x18\n" +
 	" \x01(\bR\x05fresh\x12\x1c\n" +
-	"\tconfirmed\x18\v \x01(\bR\tconfirmed\x12)\n" +
+	"\tconfirmed\x18\v \x01(\bR\tconfirmed\x12 \n" +
+	"\vbegan_empty\x18\xf0\x01 \x01(\bR\n" +
+	"beganEmpty\x12\x1d\n" +
+	"\tunwritten\x18\xf1\x01 \x01(\bR\tunwritten\x12)\n" +
 	"\x04hold\x18K \x01(\v2\x15.warden.v1.VolumeHoldR\x04hold\x12\x19\n" +
 	"\bmoved_to\x18L \x01(\tR\amovedTo\x12/\n" +
 	"\asharers\x18M \x03(\v2\x15.warden.v1.VolumeSlotR\asharers\x12\"\n" +

@@ -96,3 +96,19 @@ func (s *TaskSpec) MountedSources() (paths, shares []string) {
 	}
 	return paths, shares
 }
+
+// OnlyReads reports whether the task mounts the named volume, and cannot write to it.
+func (t *Task) OnlyReads(name string) (reads bool) {
+	for _, m := range t.GetSpec().GetMounts() {
+		if t.VolumeName(m) == name {
+			if reads = m.GetReadOnly(); !reads {
+				break
+			}
+		}
+	}
+	return reads
+}
+
+// Follows reports whether t, a task of the service, is a follower of the named volume. A follower
+// only reads. It goes where the data is, and never becomes the owner of that data.
+func (s *Service) Follows(t *Task, name string) bool { return s.GetFollowsData() && t.OnlyReads(name) }

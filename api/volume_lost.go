@@ -14,6 +14,10 @@ const (
 	LostVolumesMax = 128
 	// ClaimedVolumesMax bounds the claims in a node's record.
 	ClaimedVolumesMax = 64
+	// EngineVolumesMax and EngineVolumeBytesMax bound the number and the total length of the names
+	// in NodeDescription.EngineVolumes.
+	EngineVolumesMax     = 1024
+	EngineVolumeBytesMax = 16 << 10
 )
 
 // VolumeSource returns the source of the task's first mount of the named volume, or "".
@@ -100,4 +104,21 @@ func (n *Node) ClaimsVolume(name string) bool {
 // ValidIn reports whether the claim is well-formed and names data that the zone's tasks can get.
 func (c *ClaimedVolume) ValidIn(zone string) bool {
 	return (c.GetZone() == "" || c.GetZone() == zone) && taskspec.CheckVolumeName(c.GetName()) == nil
+}
+
+// EngineVolumes returns the names of the volumes that the node claims its Docker Engine has. An
+// older manager stores a report unchecked, so the names are checked here.
+func (n *Node) EngineVolumes() []string {
+	return CutEngineVolumes(n.GetDescription().GetEngineVolumes())
+}
+
+// CutEngineVolumes returns the valid names, as many as a node's description may have.
+func CutEngineVolumes(names []string) (valid []string) {
+	room := EngineVolumeBytesMax
+	for _, name := range names[:min(len(names), EngineVolumesMax)] {
+		if room -= len(name); room >= 0 && taskspec.CheckVolumeName(name) == nil {
+			valid = append(valid, name)
+		}
+	}
+	return valid
 }

@@ -54,14 +54,17 @@ func lostVolumes(s *api.Service) (members []Member) {
 	if s.GetVolumesHeld() {
 		members = append(members, Member{"VolumesHeld", true})
 	}
-	return members
+	if s.GetFollowsData() && s.GetSpec().GetTask().KeepsVolumes() {
+		members = append(members, Member{"FollowsData", true})
+	}
+	return append(members, ifAny("AcceptedEmpty", s.GetAcceptedEmpty())...)
 }
 
-// claimedVolumes returns the member that shows a node's claims, if it has any.
+// claimedVolumes returns the members that show a node's claims, if it has any.
 func claimedVolumes(d *api.NodeDescription) []Member {
 	var all []Object
 	for _, c := range d.GetVolumes() {
 		all = append(all, Object{{"Name", c.GetName()}, {"Zone", c.GetZone()}})
 	}
-	return ifAny("ClaimedVolumes", all)
+	return append(ifAny("ClaimedVolumes", all), ifAny("EngineVolumes", d.GetEngineVolumes())...)
 }

@@ -532,6 +532,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private, Since: 13}
 	case "warden.v1.NodeDescription.volumes":
 		return Rule{words: Private}
+	case "warden.v1.NodeDescription.engine_volumes":
+		return Rule{words: Private, Since: 14}
 	case "warden.v1.NodeDescription.kernel_version":
 		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.NetworkReport.withheld":
@@ -1002,6 +1004,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private, Since: 13}
 	case "warden.v1.Service.volumes_held":
 		return Rule{words: Private, Since: 13}
+	case "warden.v1.Service.follows_data":
+		return Rule{words: Private, Since: 14}
+	case "warden.v1.Service.accepted_empty":
+		return Rule{words: Private, Since: 14}
 	case "warden.v1.Service.rounds":
 		return Rule{words: Public, Since: 13}
 	case "warden.v1.Service.counts":
@@ -1198,6 +1204,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Unaudited, Since: 13}
 	case "warden.v1.Volume.confirmed":
 		return Rule{words: Unaudited, Since: 13}
+	case "warden.v1.Volume.began_empty":
+		return Rule{words: Unaudited | Uninspected, Since: 14}
+	case "warden.v1.Volume.unwritten":
+		return Rule{words: Unaudited | Uninspected, Since: 14}
 	case "warden.v1.Volume.hold":
 		return Rule{words: Unaudited, Since: 13}
 	case "warden.v1.Volume.moved_to":
