@@ -1386,8 +1386,10 @@ func (x *LogChunk) GetNotice() bool {
 }
 
 type DeleteVolumeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The volume has moved, so the data that restores have replaced stays until it expires.
+	Moved         bool `protobuf:"varint,2,opt,name=moved,proto3" json:"moved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1427,6 +1429,13 @@ func (x *DeleteVolumeRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DeleteVolumeRequest) GetMoved() bool {
+	if x != nil {
+		return x.Moved
+	}
+	return false
 }
 
 type DeleteVolumeReply struct {
@@ -2784,9 +2793,10 @@ const file_node_proto_rawDesc = "" +
 	"\x06stderr\x18\x04 \x01(\bR\x06stderr\x12\x12\n" +
 	"\x04data\x18\x05 \x01(\fR\x04data\x12$\n" +
 	"\x03end\x18\x06 \x01(\x0e2\x12.warden.v1.LineEndR\x03end\x12\x16\n" +
-	"\x06notice\x18\a \x01(\bR\x06notice\")\n" +
+	"\x06notice\x18\a \x01(\bR\x06notice\"?\n" +
 	"\x13DeleteVolumeRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x13\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05moved\x18\x02 \x01(\bR\x05moved\"\x13\n" +
 	"\x11DeleteVolumeReply\"V\n" +
 	"\fEvictRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +

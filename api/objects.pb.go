@@ -9009,6 +9009,12 @@ type Volume struct {
 	// too.
 	// Requires apply version 13.
 	Sharers []*VolumeSlot `protobuf:"bytes,77,rep,name=sharers,proto3" json:"sharers,omitempty"`
+	// When a client last reported that it had saved a whole backup, or 0. Set by the store.
+	// Requires apply version 14.
+	BackedUpNs int64 `protobuf:"varint,78,opt,name=backed_up_ns,json=backedUpNs,proto3" json:"backed_up_ns,omitempty"`
+	// The planned stop that the latest hold has caused. Set by the store.
+	// Requires apply version 14.
+	Stop *VolumeStop `protobuf:"bytes,79,opt,name=stop,proto3" json:"stop,omitempty"`
 	// True if a client of Docker's API has created the volume without naming a node. That API shows
 	// the volume as it was posted: without the node in its name, and without a label for its zone.
 	// Requires apply version 13.
@@ -9155,6 +9161,20 @@ func (x *Volume) GetMovedTo() string {
 func (x *Volume) GetSharers() []*VolumeSlot {
 	if x != nil {
 		return x.Sharers
+	}
+	return nil
+}
+
+func (x *Volume) GetBackedUpNs() int64 {
+	if x != nil {
+		return x.BackedUpNs
+	}
+	return 0
+}
+
+func (x *Volume) GetStop() *VolumeStop {
+	if x != nil {
+		return x.Stop
 	}
 	return nil
 }
@@ -10278,7 +10298,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x05empty\x18\t \x01(\bR\x05empty\"7\n" +
 	"\rClaimedVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xd3\x04\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xa0\x05\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -10297,7 +10317,10 @@ const file_objects_proto_rawDesc = "" +
 	"\tunwritten\x18\xf1\x01 \x01(\bR\tunwritten\x12)\n" +
 	"\x04hold\x18K \x01(\v2\x15.warden.v1.VolumeHoldR\x04hold\x12\x19\n" +
 	"\bmoved_to\x18L \x01(\tR\amovedTo\x12/\n" +
-	"\asharers\x18M \x03(\v2\x15.warden.v1.VolumeSlotR\asharers\x12\"\n" +
+	"\asharers\x18M \x03(\v2\x15.warden.v1.VolumeSlotR\asharers\x12 \n" +
+	"\fbacked_up_ns\x18N \x01(\x03R\n" +
+	"backedUpNs\x12)\n" +
+	"\x04stop\x18O \x01(\v2\x15.warden.v1.VolumeStopR\x04stop\x12\"\n" +
 	"\fnode_implied\x18\xaa\x01 \x01(\bR\vnodeImplied\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -10610,6 +10633,7 @@ var file_objects_proto_goTypes = []any{
 	(*ServiceCounts)(nil),     // 121: warden.v1.ServiceCounts
 	(*VolumeHold)(nil),        // 122: warden.v1.VolumeHold
 	(*VolumeSlot)(nil),        // 123: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 124: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -10757,28 +10781,29 @@ var file_objects_proto_depIdxs = []int32{
 	105, // 142: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
 	122, // 143: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
 	123, // 144: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	25,  // 145: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 146: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 147: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 148: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 149: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 150: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 151: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 152: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 153: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 154: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 155: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 156: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 157: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 158: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	87,  // 159: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 160: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 161: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	162, // [162:162] is the sub-list for method output_type
-	162, // [162:162] is the sub-list for method input_type
-	162, // [162:162] is the sub-list for extension type_name
-	162, // [162:162] is the sub-list for extension extendee
-	0,   // [0:162] is the sub-list for field type_name
+	124, // 145: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	25,  // 146: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 147: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 148: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 149: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 150: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 151: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 152: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 153: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 154: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 155: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 156: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 157: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 158: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 159: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	87,  // 160: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 161: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 162: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	163, // [163:163] is the sub-list for method output_type
+	163, // [163:163] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }

@@ -36,6 +36,8 @@ const (
 	HoldVolume_RELEASE HoldVolume_Step = 3
 	// Ends the hold of a volume that has received its data. Fails if the volume has lost the hold.
 	HoldVolume_FINISH HoldVolume_Step = 4
+	// Sets Volume.backed_up_ns, and needs no hold. Requires apply version 14.
+	HoldVolume_BACKED_UP HoldVolume_Step = 5
 )
 
 // Enum value maps for HoldVolume_Step.
@@ -46,6 +48,7 @@ var (
 		2: "RENEW",
 		3: "RELEASE",
 		4: "FINISH",
+		5: "BACKED_UP",
 	}
 	HoldVolume_Step_value = map[string]int32{
 		"STEP_UNSPECIFIED": 0,
@@ -53,6 +56,7 @@ var (
 		"RENEW":            2,
 		"RELEASE":          3,
 		"FINISH":           4,
+		"BACKED_UP":        5,
 	}
 )
 
@@ -80,7 +84,7 @@ func (x HoldVolume_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HoldVolume_Step.Descriptor instead.
 func (HoldVolume_Step) EnumDescriptor() ([]byte, []int) {
-	return file_volume_records_proto_rawDescGZIP(), []int{2, 0}
+	return file_volume_records_proto_rawDescGZIP(), []int{3, 0}
 }
 
 type VolumeReceipt_Step int32
@@ -92,6 +96,8 @@ const (
 	VolumeReceipt_SENT  VolumeReceipt_Step = 2
 	// The data has replaced the volume's data, and is on disk.
 	VolumeReceipt_STORED VolumeReceipt_Step = 3
+	// Answers a ReplacedRequest without copies. The call ends here.
+	VolumeReceipt_LISTED VolumeReceipt_Step = 4
 )
 
 // Enum value maps for VolumeReceipt_Step.
@@ -101,12 +107,14 @@ var (
 		1: "READY",
 		2: "SENT",
 		3: "STORED",
+		4: "LISTED",
 	}
 	VolumeReceipt_Step_value = map[string]int32{
 		"STEP_UNSPECIFIED": 0,
 		"READY":            1,
 		"SENT":             2,
 		"STORED":           3,
+		"LISTED":           4,
 	}
 )
 
@@ -134,7 +142,7 @@ func (x VolumeReceipt_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VolumeReceipt_Step.Descriptor instead.
 func (VolumeReceipt_Step) EnumDescriptor() ([]byte, []int) {
-	return file_volume_records_proto_rawDescGZIP(), []int{5, 0}
+	return file_volume_records_proto_rawDescGZIP(), []int{9, 0}
 }
 
 // VolumeHold keeps all tasks off a volume while its data is copied. The manager that copies the
@@ -143,7 +151,7 @@ type VolumeHold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Random, and the same for all volumes of one copy.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// "backup", "restore" or "move".
+	// "backup", "restore", "revert" or "move".
 	Purpose string `protobuf:"bytes,2,opt,name=purpose,proto3" json:"purpose,omitempty"`
 	// The name of the operator or user.
 	By string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
@@ -274,6 +282,68 @@ func (x *VolumeSlot) GetSlot() uint64 {
 	return 0
 }
 
+// VolumeStop says which running tasks a VolumeHold has stopped, and when.
+type VolumeStop struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Slots   []*VolumeSlot          `protobuf:"bytes,1,rep,name=slots,proto3" json:"slots,omitempty"`
+	BegunNs int64                  `protobuf:"varint,2,opt,name=begun_ns,json=begunNs,proto3" json:"begun_ns,omitempty"`
+	// When the hold ended, or 0.
+	EndedNs       int64 `protobuf:"varint,3,opt,name=ended_ns,json=endedNs,proto3" json:"ended_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VolumeStop) Reset() {
+	*x = VolumeStop{}
+	mi := &file_volume_records_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VolumeStop) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VolumeStop) ProtoMessage() {}
+
+func (x *VolumeStop) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_records_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VolumeStop.ProtoReflect.Descriptor instead.
+func (*VolumeStop) Descriptor() ([]byte, []int) {
+	return file_volume_records_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *VolumeStop) GetSlots() []*VolumeSlot {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *VolumeStop) GetBegunNs() int64 {
+	if x != nil {
+		return x.BegunNs
+	}
+	return 0
+}
+
+func (x *VolumeStop) GetEndedNs() int64 {
+	if x != nil {
+		return x.EndedNs
+	}
+	return 0
+}
+
 // HoldVolume is one step in the life of a VolumeHold.
 type HoldVolume struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -293,7 +363,7 @@ type HoldVolume struct {
 
 func (x *HoldVolume) Reset() {
 	*x = HoldVolume{}
-	mi := &file_volume_records_proto_msgTypes[2]
+	mi := &file_volume_records_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -305,7 +375,7 @@ func (x *HoldVolume) String() string {
 func (*HoldVolume) ProtoMessage() {}
 
 func (x *HoldVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_records_proto_msgTypes[2]
+	mi := &file_volume_records_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -318,7 +388,7 @@ func (x *HoldVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldVolume.ProtoReflect.Descriptor instead.
 func (*HoldVolume) Descriptor() ([]byte, []int) {
-	return file_volume_records_proto_rawDescGZIP(), []int{2}
+	return file_volume_records_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *HoldVolume) GetStep() HoldVolume_Step {
@@ -376,6 +446,7 @@ func (x *HoldVolume) GetArchivedNs() int64 {
 //   - A backup has recipients. The line stays valid until it is removed.
 //   - A restore has to, archive and expires_ns. The node obeys the line once.
 //   - A move has from, to and expires_ns. The receiving node obeys the line once.
+//   - A revert or a discard has to, replaced and expires_ns. It requires apply version 14.
 type VolumeLine struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Volume string                 `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
@@ -387,14 +458,15 @@ type VolumeLine struct {
 	// The SHA-256 sum of the encrypted file.
 	Archive []byte `protobuf:"bytes,5,opt,name=archive,proto3" json:"archive,omitempty"`
 	// Each node compares this time with its own clock.
-	ExpiresNs     int64 `protobuf:"varint,6,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
+	ExpiresNs     int64            `protobuf:"varint,6,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
+	Replaced      *ReplacedRequest `protobuf:"bytes,7,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VolumeLine) Reset() {
 	*x = VolumeLine{}
-	mi := &file_volume_records_proto_msgTypes[3]
+	mi := &file_volume_records_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -406,7 +478,7 @@ func (x *VolumeLine) String() string {
 func (*VolumeLine) ProtoMessage() {}
 
 func (x *VolumeLine) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_records_proto_msgTypes[3]
+	mi := &file_volume_records_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -419,7 +491,7 @@ func (x *VolumeLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeLine.ProtoReflect.Descriptor instead.
 func (*VolumeLine) Descriptor() ([]byte, []int) {
-	return file_volume_records_proto_rawDescGZIP(), []int{3}
+	return file_volume_records_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *VolumeLine) GetVolume() string {
@@ -464,6 +536,196 @@ func (x *VolumeLine) GetExpiresNs() int64 {
 	return 0
 }
 
+func (x *VolumeLine) GetReplaced() *ReplacedRequest {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
+// ReplacedRequest is about the copies that a node keeps of a volume's replaced data. Without
+// copies, it asks for their list.
+type ReplacedRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Values of ReplacedCopy.replaced_ns: the one copy to bring back, or the copies to delete.
+	Copies        []int64 `protobuf:"varint,1,rep,packed,name=copies,proto3" json:"copies,omitempty"`
+	Discard       bool    `protobuf:"varint,2,opt,name=discard,proto3" json:"discard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplacedRequest) Reset() {
+	*x = ReplacedRequest{}
+	mi := &file_volume_records_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplacedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplacedRequest) ProtoMessage() {}
+
+func (x *ReplacedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_records_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplacedRequest.ProtoReflect.Descriptor instead.
+func (*ReplacedRequest) Descriptor() ([]byte, []int) {
+	return file_volume_records_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ReplacedRequest) GetCopies() []int64 {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *ReplacedRequest) GetDiscard() bool {
+	if x != nil {
+		return x.Discard
+	}
+	return false
+}
+
+// ReplacedCopy is the data that a volume had before a restore or a revert.
+type ReplacedCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the data was replaced, in whole seconds. It differs for each copy of a volume.
+	ReplacedNs int64 `protobuf:"varint,1,opt,name=replaced_ns,json=replacedNs,proto3" json:"replaced_ns,omitempty"`
+	ByRevert   bool  `protobuf:"varint,2,opt,name=by_revert,json=byRevert,proto3" json:"by_revert,omitempty"`
+	// The oldest copy that a restore has left since the last revert.
+	Default       bool `protobuf:"varint,3,opt,name=default,proto3" json:"default,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplacedCopy) Reset() {
+	*x = ReplacedCopy{}
+	mi := &file_volume_records_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplacedCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplacedCopy) ProtoMessage() {}
+
+func (x *ReplacedCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_records_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplacedCopy.ProtoReflect.Descriptor instead.
+func (*ReplacedCopy) Descriptor() ([]byte, []int) {
+	return file_volume_records_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ReplacedCopy) GetReplacedNs() int64 {
+	if x != nil {
+		return x.ReplacedNs
+	}
+	return 0
+}
+
+func (x *ReplacedCopy) GetByRevert() bool {
+	if x != nil {
+		return x.ByRevert
+	}
+	return false
+}
+
+func (x *ReplacedCopy) GetDefault() bool {
+	if x != nil {
+		return x.Default
+	}
+	return false
+}
+
+// ReplacedData lists the copies that a node keeps of a volume.
+type ReplacedData struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The oldest comes first.
+	Copies []*ReplacedCopy `protobuf:"bytes,1,rep,name=copies,proto3" json:"copies,omitempty"`
+	// How much can be written before the node deletes copies. It may be negative.
+	RoomBytes int64 `protobuf:"varint,2,opt,name=room_bytes,json=roomBytes,proto3" json:"room_bytes,omitempty"`
+	// With STORED: the replaced_ns of the data that this call has replaced, or 0 if there was none.
+	// If copies lacks that data, the disk had no room for it.
+	ReplacedNs    int64 `protobuf:"varint,3,opt,name=replaced_ns,json=replacedNs,proto3" json:"replaced_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplacedData) Reset() {
+	*x = ReplacedData{}
+	mi := &file_volume_records_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplacedData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplacedData) ProtoMessage() {}
+
+func (x *ReplacedData) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_records_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplacedData.ProtoReflect.Descriptor instead.
+func (*ReplacedData) Descriptor() ([]byte, []int) {
+	return file_volume_records_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ReplacedData) GetCopies() []*ReplacedCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *ReplacedData) GetRoomBytes() int64 {
+	if x != nil {
+		return x.RoomBytes
+	}
+	return 0
+}
+
+func (x *ReplacedData) GetReplacedNs() int64 {
+	if x != nil {
+		return x.ReplacedNs
+	}
+	return 0
+}
+
 // ArchiveFindings lists what may surprise the operator who restores an archive.
 type ArchiveFindings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -485,7 +747,7 @@ type ArchiveFindings struct {
 
 func (x *ArchiveFindings) Reset() {
 	*x = ArchiveFindings{}
-	mi := &file_volume_records_proto_msgTypes[4]
+	mi := &file_volume_records_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +759,7 @@ func (x *ArchiveFindings) String() string {
 func (*ArchiveFindings) ProtoMessage() {}
 
 func (x *ArchiveFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_records_proto_msgTypes[4]
+	mi := &file_volume_records_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +772,7 @@ func (x *ArchiveFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveFindings.ProtoReflect.Descriptor instead.
 func (*ArchiveFindings) Descriptor() ([]byte, []int) {
-	return file_volume_records_proto_rawDescGZIP(), []int{4}
+	return file_volume_records_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ArchiveFindings) GetTopFolder() string {
@@ -563,6 +825,7 @@ type VolumeReceipt struct {
 	// The public key of the receiving node, which is new for each transfer. Empty in a backup.
 	Recipient string `protobuf:"bytes,2,opt,name=recipient,proto3" json:"recipient,omitempty"`
 	// With READY from a sending node: no task has used the volume yet. The call ends here.
+	// With LISTED: the volume has no data.
 	Blank bool `protobuf:"varint,3,opt,name=blank,proto3" json:"blank,omitempty"`
 	// With SENT: the size of the encrypted archive, and the number of device nodes that it lacks.
 	Bytes   uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -572,6 +835,8 @@ type VolumeReceipt struct {
 	AnyTar bool `protobuf:"varint,20,opt,name=any_tar,json=anyTar,proto3" json:"any_tar,omitempty"`
 	// With STORED.
 	Findings *ArchiveFindings `protobuf:"bytes,21,opt,name=findings,proto3" json:"findings,omitempty"`
+	// With LISTED, SENT and STORED. Absent if the node is too old to keep replaced data.
+	Replaced *ReplacedData `protobuf:"bytes,30,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	// The hash of the VolumeLine that the node obeys.
 	Line []byte `protobuf:"bytes,6,opt,name=line,proto3" json:"line,omitempty"`
 	// With SENT: the SHA-256 sum of the encrypted archive, and the service that has made the volume.
@@ -585,7 +850,7 @@ type VolumeReceipt struct {
 
 func (x *VolumeReceipt) Reset() {
 	*x = VolumeReceipt{}
-	mi := &file_volume_records_proto_msgTypes[5]
+	mi := &file_volume_records_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -597,7 +862,7 @@ func (x *VolumeReceipt) String() string {
 func (*VolumeReceipt) ProtoMessage() {}
 
 func (x *VolumeReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_records_proto_msgTypes[5]
+	mi := &file_volume_records_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -610,7 +875,7 @@ func (x *VolumeReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeReceipt.ProtoReflect.Descriptor instead.
 func (*VolumeReceipt) Descriptor() ([]byte, []int) {
-	return file_volume_records_proto_rawDescGZIP(), []int{5}
+	return file_volume_records_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *VolumeReceipt) GetStep() VolumeReceipt_Step {
@@ -662,6 +927,13 @@ func (x *VolumeReceipt) GetFindings() *ArchiveFindings {
 	return nil
 }
 
+func (x *VolumeReceipt) GetReplaced() *ReplacedData {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
 func (x *VolumeReceipt) GetLine() []byte {
 	if x != nil {
 		return x.Line
@@ -705,7 +977,12 @@ const file_volume_records_proto_rawDesc = "" +
 	"\n" +
 	"VolumeSlot\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12\x12\n" +
-	"\x04slot\x18\x02 \x01(\x04R\x04slot\"\xd0\x02\n" +
+	"\x04slot\x18\x02 \x01(\x04R\x04slot\"o\n" +
+	"\n" +
+	"VolumeStop\x12+\n" +
+	"\x05slots\x18\x01 \x03(\v2\x15.warden.v1.VolumeSlotR\x05slots\x12\x19\n" +
+	"\bbegun_ns\x18\x02 \x01(\x03R\abegunNs\x12\x19\n" +
+	"\bended_ns\x18\x03 \x01(\x03R\aendedNs\"\xdf\x02\n" +
 	"\n" +
 	"HoldVolume\x12.\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1a.warden.v1.HoldVolume.StepR\x04step\x12\x17\n" +
@@ -716,14 +993,15 @@ const file_volume_records_proto_rawDesc = "" +
 	"fromNodeId\x12+\n" +
 	"\x05owner\x18\x06 \x01(\v2\x15.warden.v1.VolumeSlotR\x05owner\x12\x1f\n" +
 	"\varchived_ns\x18\a \x01(\x03R\n" +
-	"archivedNs\"J\n" +
+	"archivedNs\"Y\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04TAKE\x10\x01\x12\t\n" +
 	"\x05RENEW\x10\x02\x12\v\n" +
 	"\aRELEASE\x10\x03\x12\n" +
 	"\n" +
-	"\x06FINISH\x10\x04\"\xa1\x01\n" +
+	"\x06FINISH\x10\x04\x12\r\n" +
+	"\tBACKED_UP\x10\x05\"\xd9\x01\n" +
 	"\n" +
 	"VolumeLine\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x1e\n" +
@@ -734,7 +1012,22 @@ const file_volume_records_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x18\n" +
 	"\aarchive\x18\x05 \x01(\fR\aarchive\x12\x1d\n" +
 	"\n" +
-	"expires_ns\x18\x06 \x01(\x03R\texpiresNs\"\xc2\x01\n" +
+	"expires_ns\x18\x06 \x01(\x03R\texpiresNs\x126\n" +
+	"\breplaced\x18\a \x01(\v2\x1a.warden.v1.ReplacedRequestR\breplaced\"C\n" +
+	"\x0fReplacedRequest\x12\x16\n" +
+	"\x06copies\x18\x01 \x03(\x03R\x06copies\x12\x18\n" +
+	"\adiscard\x18\x02 \x01(\bR\adiscard\"f\n" +
+	"\fReplacedCopy\x12\x1f\n" +
+	"\vreplaced_ns\x18\x01 \x01(\x03R\n" +
+	"replacedNs\x12\x1b\n" +
+	"\tby_revert\x18\x02 \x01(\bR\bbyRevert\x12\x18\n" +
+	"\adefault\x18\x03 \x01(\bR\adefault\"\x7f\n" +
+	"\fReplacedData\x12/\n" +
+	"\x06copies\x18\x01 \x03(\v2\x17.warden.v1.ReplacedCopyR\x06copies\x12\x1d\n" +
+	"\n" +
+	"room_bytes\x18\x02 \x01(\x03R\troomBytes\x12\x1f\n" +
+	"\vreplaced_ns\x18\x03 \x01(\x03R\n" +
+	"replacedNs\"\xc2\x01\n" +
 	"\x0fArchiveFindings\x12\x1d\n" +
 	"\n" +
 	"top_folder\x18\x01 \x01(\tR\ttopFolder\x12\x1b\n" +
@@ -744,7 +1037,7 @@ const file_volume_records_proto_rawDesc = "" +
 	"appleFiles\x12\x14\n" +
 	"\x05empty\x18\x05 \x01(\bR\x05empty\x12\x1f\n" +
 	"\vmissing_uid\x18\x06 \x01(\rR\n" +
-	"missingUid\"\x8e\x03\n" +
+	"missingUid\"\xcf\x03\n" +
 	"\rVolumeReceipt\x121\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1d.warden.v1.VolumeReceipt.StepR\x04step\x12\x1c\n" +
 	"\trecipient\x18\x02 \x01(\tR\trecipient\x12\x14\n" +
@@ -752,17 +1045,20 @@ const file_volume_records_proto_rawDesc = "" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x18\n" +
 	"\adevices\x18\x05 \x01(\x04R\adevices\x12\x17\n" +
 	"\aany_tar\x18\x14 \x01(\bR\x06anyTar\x126\n" +
-	"\bfindings\x18\x15 \x01(\v2\x1a.warden.v1.ArchiveFindingsR\bfindings\x12\x12\n" +
+	"\bfindings\x18\x15 \x01(\v2\x1a.warden.v1.ArchiveFindingsR\bfindings\x123\n" +
+	"\breplaced\x18\x1e \x01(\v2\x17.warden.v1.ReplacedDataR\breplaced\x12\x12\n" +
 	"\x04line\x18\x06 \x01(\fR\x04line\x12\x18\n" +
 	"\aarchive\x18\a \x01(\fR\aarchive\x12\x14\n" +
 	"\x05maker\x18\b \x01(\tR\x05maker\x12\x12\n" +
-	"\x04live\x18\t \x01(\bR\x04live\"=\n" +
+	"\x04live\x18\t \x01(\bR\x04live\"I\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\t\n" +
 	"\x05READY\x10\x01\x12\b\n" +
 	"\x04SENT\x10\x02\x12\n" +
 	"\n" +
-	"\x06STORED\x10\x03B\fZ\n" +
+	"\x06STORED\x10\x03\x12\n" +
+	"\n" +
+	"\x06LISTED\x10\x04B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -778,28 +1074,36 @@ func file_volume_records_proto_rawDescGZIP() []byte {
 }
 
 var file_volume_records_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_volume_records_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_volume_records_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_volume_records_proto_goTypes = []any{
 	(HoldVolume_Step)(0),    // 0: warden.v1.HoldVolume.Step
 	(VolumeReceipt_Step)(0), // 1: warden.v1.VolumeReceipt.Step
 	(*VolumeHold)(nil),      // 2: warden.v1.VolumeHold
 	(*VolumeSlot)(nil),      // 3: warden.v1.VolumeSlot
-	(*HoldVolume)(nil),      // 4: warden.v1.HoldVolume
-	(*VolumeLine)(nil),      // 5: warden.v1.VolumeLine
-	(*ArchiveFindings)(nil), // 6: warden.v1.ArchiveFindings
-	(*VolumeReceipt)(nil),   // 7: warden.v1.VolumeReceipt
+	(*VolumeStop)(nil),      // 4: warden.v1.VolumeStop
+	(*HoldVolume)(nil),      // 5: warden.v1.HoldVolume
+	(*VolumeLine)(nil),      // 6: warden.v1.VolumeLine
+	(*ReplacedRequest)(nil), // 7: warden.v1.ReplacedRequest
+	(*ReplacedCopy)(nil),    // 8: warden.v1.ReplacedCopy
+	(*ReplacedData)(nil),    // 9: warden.v1.ReplacedData
+	(*ArchiveFindings)(nil), // 10: warden.v1.ArchiveFindings
+	(*VolumeReceipt)(nil),   // 11: warden.v1.VolumeReceipt
 }
 var file_volume_records_proto_depIdxs = []int32{
-	0, // 0: warden.v1.HoldVolume.step:type_name -> warden.v1.HoldVolume.Step
-	2, // 1: warden.v1.HoldVolume.hold:type_name -> warden.v1.VolumeHold
-	3, // 2: warden.v1.HoldVolume.owner:type_name -> warden.v1.VolumeSlot
-	1, // 3: warden.v1.VolumeReceipt.step:type_name -> warden.v1.VolumeReceipt.Step
-	6, // 4: warden.v1.VolumeReceipt.findings:type_name -> warden.v1.ArchiveFindings
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	3,  // 0: warden.v1.VolumeStop.slots:type_name -> warden.v1.VolumeSlot
+	0,  // 1: warden.v1.HoldVolume.step:type_name -> warden.v1.HoldVolume.Step
+	2,  // 2: warden.v1.HoldVolume.hold:type_name -> warden.v1.VolumeHold
+	3,  // 3: warden.v1.HoldVolume.owner:type_name -> warden.v1.VolumeSlot
+	7,  // 4: warden.v1.VolumeLine.replaced:type_name -> warden.v1.ReplacedRequest
+	8,  // 5: warden.v1.ReplacedData.copies:type_name -> warden.v1.ReplacedCopy
+	1,  // 6: warden.v1.VolumeReceipt.step:type_name -> warden.v1.VolumeReceipt.Step
+	10, // 7: warden.v1.VolumeReceipt.findings:type_name -> warden.v1.ArchiveFindings
+	9,  // 8: warden.v1.VolumeReceipt.replaced:type_name -> warden.v1.ReplacedData
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_volume_records_proto_init() }
@@ -813,7 +1117,7 @@ func file_volume_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_volume_records_proto_rawDesc), len(file_volume_records_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   6,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

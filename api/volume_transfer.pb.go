@@ -43,7 +43,14 @@ type VolumeTransferRequest struct {
 	// In a guarded zone: 32 random bytes for the nodes' statements.
 	Nonce []byte `protobuf:"bytes,7,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// For a restore: when the archive was made, or 0 if that is unknown.
-	ArchivedNs    int64 `protobuf:"varint,8,opt,name=archived_ns,json=archivedNs,proto3" json:"archived_ns,omitempty"`
+	ArchivedNs int64 `protobuf:"varint,8,opt,name=archived_ns,json=archivedNs,proto3" json:"archived_ns,omitempty"`
+	// For a restore: the call is about replaced data, and takes no archive. Requires apply version 14.
+	Replaced *ReplacedRequest `protobuf:"bytes,20,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// For a restore: see TransferStart.spare_replaced.
+	SpareReplaced bool `protobuf:"varint,21,opt,name=spare_replaced,json=spareReplaced,proto3" json:"spare_replaced,omitempty"`
+	// For a backup: the call copies nothing, and records that the caller has saved a whole archive.
+	// Requires apply version 14.
+	Saved         bool `protobuf:"varint,22,opt,name=saved,proto3" json:"saved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -132,6 +139,27 @@ func (x *VolumeTransferRequest) GetArchivedNs() int64 {
 		return x.ArchivedNs
 	}
 	return 0
+}
+
+func (x *VolumeTransferRequest) GetReplaced() *ReplacedRequest {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
+func (x *VolumeTransferRequest) GetSpareReplaced() bool {
+	if x != nil {
+		return x.SpareReplaced
+	}
+	return false
+}
+
+func (x *VolumeTransferRequest) GetSaved() bool {
+	if x != nil {
+		return x.Saved
+	}
+	return false
 }
 
 // RestoreVolumeInput is a message of the operator. The first has start. After the node's READY, the
@@ -293,7 +321,15 @@ type TransferStart struct {
 	Offer *SignedStatement `protobuf:"bytes,7,opt,name=offer,proto3" json:"offer,omitempty"`
 	Nonce []byte           `protobuf:"bytes,8,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// For the node's log.
-	Caller        *Actor `protobuf:"bytes,9,opt,name=caller,proto3" json:"caller,omitempty"`
+	Caller *Actor `protobuf:"bytes,9,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The node neither sends nor receives an archive. It answers with the receipt LISTED, or with
+	// READY and then STORED. Only for nodes with apply version 14.
+	Replaced *ReplacedRequest `protobuf:"bytes,20,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// If the disk runs short, the node refuses the archive instead of deleting replaced data. A
+	// guarded node always does that.
+	SpareReplaced bool `protobuf:"varint,21,opt,name=spare_replaced,json=spareReplaced,proto3" json:"spare_replaced,omitempty"`
+	// For the label of a backup. The node uses its own values where it has any.
+	Place         *VolumePlace `protobuf:"bytes,22,opt,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -391,6 +427,27 @@ func (x *TransferStart) GetCaller() *Actor {
 	return nil
 }
 
+func (x *TransferStart) GetReplaced() *ReplacedRequest {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
+func (x *TransferStart) GetSpareReplaced() bool {
+	if x != nil {
+		return x.SpareReplaced
+	}
+	return false
+}
+
+func (x *TransferStart) GetPlace() *VolumePlace {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
 // TransferOutput is a message from a node, or from a manager to the operator. Both send a message
 // every few seconds, which may be empty.
 type TransferOutput struct {
@@ -406,7 +463,10 @@ type TransferOutput struct {
 	Moved   string `protobuf:"bytes,5,opt,name=moved,proto3" json:"moved,omitempty"`
 	Warning string `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"`
 	// A sentence about a further step that the manager takes.
-	Note          string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	// With the receipt LISTED: the volume that the request names, and a reference to its node.
+	Place         *VolumePlace `protobuf:"bytes,20,opt,name=place,proto3" json:"place,omitempty"`
+	Node          string       `protobuf:"bytes,21,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -490,11 +550,96 @@ func (x *TransferOutput) GetNote() string {
 	return ""
 }
 
+func (x *TransferOutput) GetPlace() *VolumePlace {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
+func (x *TransferOutput) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+// VolumePlace tells a volume from others of the same name. An unknown field is empty.
+type VolumePlace struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Volume    string                 `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
+	Zone      string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	ClusterId string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The slot that owns the volume, as a task is named: SERVICE.SLOT, or for a global service
+	// SERVICE.HOST.
+	Slot          string `protobuf:"bytes,4,opt,name=slot,proto3" json:"slot,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VolumePlace) Reset() {
+	*x = VolumePlace{}
+	mi := &file_volume_transfer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VolumePlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VolumePlace) ProtoMessage() {}
+
+func (x *VolumePlace) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_transfer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VolumePlace.ProtoReflect.Descriptor instead.
+func (*VolumePlace) Descriptor() ([]byte, []int) {
+	return file_volume_transfer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *VolumePlace) GetVolume() string {
+	if x != nil {
+		return x.Volume
+	}
+	return ""
+}
+
+func (x *VolumePlace) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *VolumePlace) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *VolumePlace) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
 var File_volume_transfer_proto protoreflect.FileDescriptor
 
 const file_volume_transfer_proto_rawDesc = "" +
 	"\n" +
-	"\x15volume_transfer.proto\x12\twarden.v1\x1a\rcommand.proto\x1a\vguard.proto\x1a\x14volume_records.proto\"\xdc\x01\n" +
+	"\x15volume_transfer.proto\x12\twarden.v1\x1a\rcommand.proto\x1a\vguard.proto\x1a\x14volume_records.proto\"\xd1\x02\n" +
 	"\x15VolumeTransferRequest\x12\x1e\n" +
 	"\n" +
 	"references\x18\x01 \x03(\tR\n" +
@@ -508,7 +653,10 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\x02to\x18\x06 \x01(\tR\x02to\x12\x14\n" +
 	"\x05nonce\x18\a \x01(\fR\x05nonce\x12\x1f\n" +
 	"\varchived_ns\x18\b \x01(\x03R\n" +
-	"archivedNs\"|\n" +
+	"archivedNs\x126\n" +
+	"\breplaced\x18\x14 \x01(\v2\x1a.warden.v1.ReplacedRequestR\breplaced\x12%\n" +
+	"\x0espare_replaced\x18\x15 \x01(\bR\rspareReplaced\x12\x14\n" +
+	"\x05saved\x18\x16 \x01(\bR\x05saved\"|\n" +
 	"\x12RestoreVolumeInput\x126\n" +
 	"\x05start\x18\x01 \x01(\v2 .warden.v1.VolumeTransferRequestR\x05start\x12.\n" +
 	"\x05input\x18\x02 \x01(\v2\x18.warden.v1.TransferInputR\x05input\"\xb1\x01\n" +
@@ -517,7 +665,7 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\bR\x03end\x128\n" +
-	"\tstatement\x18\x05 \x01(\v2\x1a.warden.v1.SignedStatementR\tstatement\"\xf9\x02\n" +
+	"\tstatement\x18\x05 \x01(\v2\x1a.warden.v1.SignedStatementR\tstatement\"\x86\x04\n" +
 	"\rTransferStart\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06volume\x18\x02 \x01(\tR\x06volume\x12\x1e\n" +
@@ -529,10 +677,13 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\x06labels\x18\x06 \x03(\v2$.warden.v1.TransferStart.LabelsEntryR\x06labels\x120\n" +
 	"\x05offer\x18\a \x01(\v2\x1a.warden.v1.SignedStatementR\x05offer\x12\x14\n" +
 	"\x05nonce\x18\b \x01(\fR\x05nonce\x12(\n" +
-	"\x06caller\x18\t \x01(\v2\x10.warden.v1.ActorR\x06caller\x1a9\n" +
+	"\x06caller\x18\t \x01(\v2\x10.warden.v1.ActorR\x06caller\x126\n" +
+	"\breplaced\x18\x14 \x01(\v2\x1a.warden.v1.ReplacedRequestR\breplaced\x12%\n" +
+	"\x0espare_replaced\x18\x15 \x01(\bR\rspareReplaced\x12,\n" +
+	"\x05place\x18\x16 \x01(\v2\x16.warden.v1.VolumePlaceR\x05place\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x02\n" +
 	"\x0eTransferOutput\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x122\n" +
 	"\areceipt\x18\x02 \x01(\v2\x18.warden.v1.VolumeReceiptR\areceipt\x128\n" +
@@ -540,7 +691,15 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\x06copied\x18\x04 \x01(\x04R\x06copied\x12\x14\n" +
 	"\x05moved\x18\x05 \x01(\tR\x05moved\x12\x18\n" +
 	"\awarning\x18\x06 \x01(\tR\awarning\x12\x12\n" +
-	"\x04note\x18\a \x01(\tR\x04noteB\fZ\n" +
+	"\x04note\x18\a \x01(\tR\x04note\x12,\n" +
+	"\x05place\x18\x14 \x01(\v2\x16.warden.v1.VolumePlaceR\x05place\x12\x12\n" +
+	"\x04node\x18\x15 \x01(\tR\x04node\"l\n" +
+	"\vVolumePlace\x12\x16\n" +
+	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x12\n" +
+	"\x04slot\x18\x04 \x01(\tR\x04slotB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -555,33 +714,39 @@ func file_volume_transfer_proto_rawDescGZIP() []byte {
 	return file_volume_transfer_proto_rawDescData
 }
 
-var file_volume_transfer_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_volume_transfer_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_volume_transfer_proto_goTypes = []any{
 	(*VolumeTransferRequest)(nil), // 0: warden.v1.VolumeTransferRequest
 	(*RestoreVolumeInput)(nil),    // 1: warden.v1.RestoreVolumeInput
 	(*TransferInput)(nil),         // 2: warden.v1.TransferInput
 	(*TransferStart)(nil),         // 3: warden.v1.TransferStart
 	(*TransferOutput)(nil),        // 4: warden.v1.TransferOutput
-	nil,                           // 5: warden.v1.TransferStart.LabelsEntry
-	(*SignedStatement)(nil),       // 6: warden.v1.SignedStatement
-	(*Actor)(nil),                 // 7: warden.v1.Actor
-	(*VolumeReceipt)(nil),         // 8: warden.v1.VolumeReceipt
+	(*VolumePlace)(nil),           // 5: warden.v1.VolumePlace
+	nil,                           // 6: warden.v1.TransferStart.LabelsEntry
+	(*ReplacedRequest)(nil),       // 7: warden.v1.ReplacedRequest
+	(*SignedStatement)(nil),       // 8: warden.v1.SignedStatement
+	(*Actor)(nil),                 // 9: warden.v1.Actor
+	(*VolumeReceipt)(nil),         // 10: warden.v1.VolumeReceipt
 }
 var file_volume_transfer_proto_depIdxs = []int32{
-	0, // 0: warden.v1.RestoreVolumeInput.start:type_name -> warden.v1.VolumeTransferRequest
-	2, // 1: warden.v1.RestoreVolumeInput.input:type_name -> warden.v1.TransferInput
-	3, // 2: warden.v1.TransferInput.start:type_name -> warden.v1.TransferStart
-	6, // 3: warden.v1.TransferInput.statement:type_name -> warden.v1.SignedStatement
-	5, // 4: warden.v1.TransferStart.labels:type_name -> warden.v1.TransferStart.LabelsEntry
-	6, // 5: warden.v1.TransferStart.offer:type_name -> warden.v1.SignedStatement
-	7, // 6: warden.v1.TransferStart.caller:type_name -> warden.v1.Actor
-	8, // 7: warden.v1.TransferOutput.receipt:type_name -> warden.v1.VolumeReceipt
-	6, // 8: warden.v1.TransferOutput.statement:type_name -> warden.v1.SignedStatement
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	7,  // 0: warden.v1.VolumeTransferRequest.replaced:type_name -> warden.v1.ReplacedRequest
+	0,  // 1: warden.v1.RestoreVolumeInput.start:type_name -> warden.v1.VolumeTransferRequest
+	2,  // 2: warden.v1.RestoreVolumeInput.input:type_name -> warden.v1.TransferInput
+	3,  // 3: warden.v1.TransferInput.start:type_name -> warden.v1.TransferStart
+	8,  // 4: warden.v1.TransferInput.statement:type_name -> warden.v1.SignedStatement
+	6,  // 5: warden.v1.TransferStart.labels:type_name -> warden.v1.TransferStart.LabelsEntry
+	8,  // 6: warden.v1.TransferStart.offer:type_name -> warden.v1.SignedStatement
+	9,  // 7: warden.v1.TransferStart.caller:type_name -> warden.v1.Actor
+	7,  // 8: warden.v1.TransferStart.replaced:type_name -> warden.v1.ReplacedRequest
+	5,  // 9: warden.v1.TransferStart.place:type_name -> warden.v1.VolumePlace
+	10, // 10: warden.v1.TransferOutput.receipt:type_name -> warden.v1.VolumeReceipt
+	8,  // 11: warden.v1.TransferOutput.statement:type_name -> warden.v1.SignedStatement
+	5,  // 12: warden.v1.TransferOutput.place:type_name -> warden.v1.VolumePlace
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_volume_transfer_proto_init() }
@@ -598,7 +763,7 @@ func file_volume_transfer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_volume_transfer_proto_rawDesc), len(file_volume_transfer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1214,6 +1214,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Unaudited, Since: 13}
 	case "warden.v1.Volume.sharers":
 		return Rule{words: Unaudited, Since: 13}
+	case "warden.v1.Volume.backed_up_ns":
+		return Rule{words: Unaudited, Since: 14}
+	case "warden.v1.Volume.stop":
+		return Rule{words: Unaudited | Uninspected, Since: 14}
 	case "warden.v1.Volume.node_implied":
 		return Rule{words: Unaudited | Uninspected, Since: 13}
 	case "warden.v1.Making.secrets":
@@ -1266,6 +1270,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected, Since: 14}
 	case "warden.v1.CollectRequest.task_id":
 		return Rule{words: Obeyed}
+	case "warden.v1.ReplacedRequest.copies":
+		return Rule{words: Checked}
+	case "warden.v1.ReplacedRequest.discard":
+		return Rule{words: Checked}
 	case "warden.v1.TransferInput.start":
 		return Rule{words: Checked}
 	case "warden.v1.TransferInput.key":
@@ -1294,6 +1302,20 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.TransferStart.caller":
 		return Rule{words: Ignored}
+	case "warden.v1.TransferStart.replaced":
+		return Rule{words: Checked}
+	case "warden.v1.TransferStart.spare_replaced":
+		return Rule{words: Checked}
+	case "warden.v1.TransferStart.place":
+		return Rule{words: Obeyed}
+	case "warden.v1.VolumePlace.volume":
+		return Rule{words: Ignored}
+	case "warden.v1.VolumePlace.zone":
+		return Rule{words: Ignored}
+	case "warden.v1.VolumePlace.cluster_id":
+		return Rule{words: Obeyed}
+	case "warden.v1.VolumePlace.slot":
+		return Rule{words: Obeyed}
 	case "warden.v1.ProtectedService.name":
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.ProtectedService.host_network":

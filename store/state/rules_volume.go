@@ -13,6 +13,9 @@ import (
 func VolumeID(nodeID, name string) string { return nodeID + "/" + name }
 
 func ruleVolume(x *tx, old, next *api.Volume) error {
+	if x.version() >= warden.ReplacedDataVersion {
+		next.BackedUpNs, next.Stop = old.GetBackedUpNs(), old.GetStop()
+	}
 	if x.version() >= warden.VolumeTransferVersion {
 		if old.GetHold() != nil {
 			return errHeld(warden.CodeInUse, old)

@@ -24,6 +24,9 @@ func holdVolume(x *tx, h *api.HoldVolume) error {
 	if h.GetStep() == api.HoldVolume_TAKE {
 		return takeHold(x, old, h)
 	}
+	if h.GetStep() == api.HoldVolume_BACKED_UP && x.version() >= warden.ReplacedDataVersion {
+		return noteBackup(x, old)
+	}
 	if !hasHold(old, h) {
 		if h.GetStep() == api.HoldVolume_RELEASE {
 			return nil
@@ -60,6 +63,10 @@ func holdVolume(x *tx, h *api.HoldVolume) error {
 	if err != nil {
 		return err
 	}
+	if next.Stop != nil {
+		next.Stop = api.Shallow(next.Stop)
+		next.Stop.EndedNs = x.now
+	}
 	x.store(api.Kind_KIND_VOLUME, old, next)
 	if h.GetStep() == api.HoldVolume_FINISH && h.GetFromNodeId() == "" && x.version() >= warden.MakerLoginsVersion {
 		distrustRestored(x, next, h.GetArchivedNs())
@@ -86,7 +93,7 @@ func takeHold(x *tx, old *api.Volume, h *api.HoldVolume) error {
 		return warden.Errorf(warden.CodeConflict, "", "volume %s was created or removed just now", warden.Clip(h.GetName()))
 	case old != nil:
 		next = api.Shallow(old)
-		next.Hold = hold
+		next.Hold, next.Stop = hold, plannedStop(x, old)
 		x.store(api.Kind_KIND_VOLUME, old, next)
 		return nil
 	}
@@ -102,6 +109,32 @@ func takeHold(x *tx, old *api.Volume, h *api.HoldVolume) error {
 	return nil
 }
 
+// plannedStop returns the stop that a new hold on the volume causes, or nil. It leaves out the
+// slots that are down for another reason.
+func plannedStop(x *tx, v *api.Volume) *api.VolumeStop {
+	stop := &api.VolumeStop{BegunNs: x.now}
+	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byVolume, v.Id) {
+		if t.GetStatus().GetState() == api.TaskState_TASK_RUNNING {
+			stop.Slots = append(stop.Slots, &api.VolumeSlot{ServiceName: t.ServiceName, Slot: t.Slot})
+		}
+	}
+	if len(stop.Slots) == 0 || x.version() < warden.ReplacedDataVersion {
+		return nil
+	}
+	return stop
+}
+
+// noteBackup records that a client has saved a whole archive of the volume.
+func noteBackup(x *tx, old *api.Volume) error {
+	if old == nil || old.Removing {
+		return warden.Errorf(warden.CodeNotFound, "", "the volume was moved or removed")
+	}
+	next := api.Shallow(old)
+	next.BackedUpNs = x.now
+	x.store(api.Kind_KIND_VOLUME, old, next)
+	return nil
+}
+
 // moveVolume finishes a move. It replaces the volume on h.FromNodeId with the new record, to.
 func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	from := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, VolumeID(h.GetFromNodeId(), to.Name)))
@@ -112,6 +145,7 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 		return err
 	}
 	to.Labels, to.Fresh, to.Confirmed, to.NodeImplied = from.Labels, from.Fresh, from.Confirmed, from.NodeImplied
+	to.BackedUpNs, to.Stop = from.BackedUpNs, from.Stop
 	// A service of the same name in another zone must not own the new record; see KeepsVolume. A
 	// removed service stays the owner, so that its slots find their data if it is created again.
 	if s := first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, from.ServiceName); s == nil || KeepsVolume(s, from, x.version()) {

@@ -109,6 +109,11 @@ func PastTimes(r Record) []*int64 {
 		for _, state := range r.GetStates() {
 			times = append(times, &state.TimeNs)
 		}
+	case *api.Volume:
+		times = append(times, &r.BackedUpNs)
+		if stop := r.GetStop(); stop != nil {
+			times = append(times, &stop.BegunNs, &stop.EndedNs)
+		}
 	case *api.SecretVersion:
 		revoked(r.GetLeaf())
 	case *api.Exposure:
