@@ -75,7 +75,9 @@ var may = map[string]string{
 	"tokens":              ". internal/sensitive",
 	"policy":              ". api internal/callrule",
 	"audit":               ". api",
-	"scheduler":           ". internal/shellword",
+	"scheduler":           ". internal/shellword internal/volumehint",
+	"internal/volumehint": "internal/shellword",
+	"internal/volumerule": ". api scheduler store/state internal/namelist internal/volumehint",
 	"servicespec":         ". api scheduler taskspec",
 	"convergence":         ". api internal/shellword",
 	"clusterhealth":       ". api internal/namelist",
@@ -152,7 +154,7 @@ var may = map[string]string{
 	"internal/volumelabel":      "backup/backupkey",
 	"internal/volumetar":        ".",
 	"agent/internal/logforward": ". internal/egress api executor taskspec internal/durable",
-	"orchestrator":              ". internal/fieldrule api store scheduler taskspec internal/tally",
+	"orchestrator":              ". internal/fieldrule api store scheduler taskspec internal/tally internal/volumerule",
 
 	"control": ". api store" +
 		belowControl("core renewal secrets networks volumes tasks usage audits nodes services access reads zones cluster authority status") +
@@ -166,7 +168,7 @@ var may = map[string]string{
 	"control/internal/secrets":  handlers + " internal/makerlogin internal/namelist internal/quota internal/sensitive internal/specrule secrets secrets/recipe",
 	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth internal/specrule",
 	"control/internal/networks": handlers + " internal/egress internal/shellword",
-	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
+	"control/internal/volumes":  handlers + " internal/volumehint internal/volumerule internal/namelist internal/shellword",
 	"control/internal/tasks":    handlers + " internal/logplace",
 	"control/internal/usage":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",
@@ -181,8 +183,9 @@ var may = map[string]string{
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
 	"control/internal/status": handlers + " clusterhealth guard internal/shellword internal/tally scheduler" +
 		belowControl("renewal secrets networks volumes nodes zones cluster authority transfers"),
-	"control/internal/transfers": handlers + " backup/backupkey guard internal/makerlogin internal/shellword scheduler" + belowControl("volumes"),
-	"control/internal/gencalls":  "api internal/callrule",
+	"control/internal/transfers": handlers + " backup/backupkey guard internal/makerlogin internal/shellword internal/volumehint scheduler" +
+		belowControl("volumes"),
+	"control/internal/gencalls": "api internal/callrule",
 
 	"internal/allowance":  ".",
 	"liveness":            ". api ca clusterhealth store store/rafttransport internal/allowance",

@@ -39,8 +39,8 @@ func (c *cluster) awaitOperators(found *volumes, waits []*api.Task, copies map[s
 		}
 		for _, need := range needs {
 			if why := s.VolumeWait(c.zone(t.GetSpec().GetZone()), t, need.Name, need.Home); why != "" {
-				found.waits[t.GetId()] = scheduler.Unfit(scheduler.ClassVolume, why+": confirm a copy that `wardenctl volume ls` shows as claimed, "+
-					"or start with an empty volume: "+api.AcceptEmptyCommand(t.GetServiceName()))
+				found.waits[t.GetId()] = scheduler.Unfit(scheduler.ClassVolume, why+": `wardenctl status` shows how to get the data back "+
+					"with `volume restore` or `volume confirm`. To start without the data, run "+api.AcceptEmptyCommand(t.GetServiceName()))
 				break
 			}
 		}

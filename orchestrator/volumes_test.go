@@ -83,8 +83,11 @@ func TestTasksComeBackToTheirVolumes(t *testing.T) {
 	b.later()
 	b.want(db, "1:pending 1:running!@a 2:pending 2:running?@b")
 	for i, want := range []struct{ class, text string }{
-		{scheduler.ClassInactive, "no suitable node (volume \"data\" is on node a; 1 node paused or drained): activate that node, or give the data up with `wardenctl volume rm --force --node a data`"},
-		{scheduler.ClassDown, "no suitable node (volume \"data\" is on node b; 1 node down): start that node, or give the data up with `wardenctl volume rm --force --node b data`"},
+		{scheduler.ClassInactive, "no suitable node (volume \"data\" is on node a; 1 node paused or drained): " +
+			"activate that node with `wardenctl node update --availability active a`. " +
+			"To start empty instead, delete the data with `wardenctl volume rm --force --node a data`"},
+		{scheduler.ClassDown, "no suitable node (volume \"data\" is on node b; 1 node down): start that node. " +
+			"To start empty instead, delete the data with `wardenctl volume rm --force --node b data`"},
 	} {
 		if st := b.wanted(db)[i].Status; st.Message != want.text || st.ReasonClass != want.class {
 			t.Errorf("db.%d waits because of %s: %s\nwant %s: %s", i+1, st.ReasonClass, st.Message, want.class, want.text)

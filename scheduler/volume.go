@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"warden"
-	"warden/internal/shellword"
 )
 
 // Volume is a named volume that a task needs. Volumes of the same name on different nodes hold
@@ -185,65 +184,4 @@ func (p *placer) hostnames(s set) (all []string) {
 		all = append(all, p.nodes[i].Hostname)
 	}
 	return all
-}
-
-// volumeRemedy returns advice for an unplaced task that volumes tie to certain nodes, or "" if no
-// volume ties the task. last is the last filter that rejected a node. The advice names each volume
-// that must be removed before the task can run elsewhere, as far as the names fit into room bytes.
-func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
-	do := "make the task fit on that node"
-	switch last {
-	case moving:
-		do = "keep that node in its zone"
-	case inactive:
-		do = "activate that node"
-	case down:
-		do = "start that node"
-	case diskFull:
-		return ": make room on that disk"
-	case elsewhere:
-		if do = "the task's volumes must be on one node"; len(g.Volumes) == 1 {
-			do = "the volume is being removed"
-		}
-	}
-	if p.zones[g.Zone] == nil {
-		return ""
-	}
-	common := slices.Clone(p.zones[g.Zone])
-	binds := make([]set, len(g.Volumes))
-	for i := range g.Volumes {
-		if binds[i] = p.bind(newSet(len(p.nodes)), g, &g.Volumes[i]); binds[i] != nil {
-			common.keep(binds[i])
-		}
-	}
-	text, joint, named, left := ": "+do+", or give the data up with ", "", 0, 0
-	for i, bound := range binds {
-		if bound == nil {
-			continue
-		}
-		if last != elsewhere { // copies on other nodes do not block the task
-			bound.keep(common)
-		} else if joint != "" {
-			// The volumes are on different nodes. Removing one volume lets the task run on the node
-			// of the other.
-			joint = ", or "
-		}
-		for _, host := range p.hostnames(bound) {
-			const more = " and 10000 more"
-			command := fmt.Sprintf("%s`wardenctl volume rm --force --node %s %s`", joint, shellword.Quote(host), g.Volumes[i].Name)
-			if joint = " and "; left > 0 || len(text)+len(command)+len(more) > room {
-				left++
-				continue
-			}
-			text += command
-			named++
-		}
-	}
-	switch {
-	case named == 0:
-		return ""
-	case left > 0:
-		return fmt.Sprintf("%s and %d more", text, left)
-	}
-	return text
 }

@@ -133,3 +133,28 @@ func TestVolumesToGiveUp(t *testing.T) {
 		}
 	}
 }
+
+// The first command in the reason of a task that waits for its volumes keeps the data, and names a
+// node that can take both the task and the volumes.
+func TestTheFirstRemedyKeepsTheData(t *testing.T) {
+	const restore = "wardenctl volume restore --identity KEYFILE --node host-d data FILE"
+	for name, c := range map[string]struct {
+		change    func(*scheduler.Node)
+		wal, want string
+	}{
+		"drained":          {func(n *scheduler.Node) { n.Active = false }, "a", "wardenctl volume move --node host-a --to host-d data wal"},
+		"down":             {func(n *scheduler.Node) { n.Ready = false }, "a", restore},
+		"drained and down": {func(n *scheduler.Node) { n.Active, n.Ready = false, false }, "a", restore},
+		"apart":            {func(*scheduler.Node) {}, "d", "wardenctl volume move --node host-d --to host-a wal"},
+		"joined twice": {func(n *scheduler.Node) { n.Active, n.Hostname = false, "host-b" }, "a",
+			"wardenctl volume move --node a --to host-d data wal"},
+	} {
+		nodes := []scheduler.Node{node("a", c.change), node("b", func(n *scheduler.Node) { n.Ready = false }),
+			node("c", func(n *scheduler.Node) { n.Volumes = map[string]scheduler.VolumeUse{"data": scheduler.VolumeTaken} }), node("d")}
+		_, unplaced := scheduler.Place(nodes, []scheduler.Group{{ServiceID: "s", Zone: "default", TaskIDs: []string{"t"},
+			Volumes: []scheduler.Volume{{Name: "data", Home: "a"}, {Name: "wal", Home: c.wal}}}})
+		if text := unplaced[0].Reason.Text; strings.Split(text, "`")[1] != c.want || !strings.Contains(text, "delete the data with") {
+			t.Errorf("%s: the reason is %q, want %q first", name, text, c.want)
+		}
+	}
+}

@@ -117,7 +117,8 @@ func admit(path string, m taskspec.Mount) error {
 		zone += " of another cluster"
 	}
 	return warden.Errorf(warden.CodeInvalid, "", "volume %s of this node has data of zone %s, which tasks of zone %s may not use: "+
-		"delete it with `wardenctl volume rm --force --node %s %s`", m.Source, zone, m.Zone, shellword.Quote(m.Node), m.Source)
+		"give the service's volume another name, or delete that data with `wardenctl volume rm --force --node %s %s`",
+		m.Source, zone, m.Zone, shellword.Quote(m.Node), m.Source)
 }
 
 // make creates the volume's directory atomically, so that a partly created volume is never visible.

@@ -113,7 +113,7 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 		switch {
 		case old == nil:
 			if err := x.room(api.Kind_KIND_VOLUME, warden.VolumesMax); err != nil {
-				return warden.Hint(err, "remove unused volumes: `wardenctl volume rm`")
+				return warden.Hint(err, "find unused volumes with `wardenctl volume ls`; `wardenctl volume rm` deletes them with their data")
 			}
 			if x.version() >= warden.QuotasVersion && !x.txn.use.KeepsLabels(x.cluster(), x.zoneNamed(node.GetZone()), labels) {
 				labels = nil

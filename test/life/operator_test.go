@@ -129,7 +129,7 @@ var advice = []struct {
 		_, err := result(at.TryIn(s.unlockKeys[found[1]]+"\n", "swarm", "unlock"))
 		return err
 	}},
-	{regexp.MustCompile("Restore the data if you need it, and then run `wardenctl ([^`]+)`"), func(s *story, _ *machine, found []string) error {
+	{regexp.MustCompile("Afterwards, or to go on without the data, run `wardenctl ([^`]+)`"), func(s *story, _ *machine, found []string) error {
 		_, err := s.as(admin, strings.Fields(found[1])...)
 		return err
 	}},

@@ -152,7 +152,8 @@ func (s *sender) flush() error {
 }
 
 var errOtherData = warden.Hint(warden.Errorf(warden.CodeExists, "", "the node has other data under the name of this volume"),
-	"find it with `wardenctl volume ls`; if nobody needs that data, run `wardenctl volume confirm` and then `wardenctl volume rm`")
+	"find it with `wardenctl volume ls`; if nobody needs that data, run `wardenctl volume confirm` and then `wardenctl volume rm`, "+
+		"which deletes it")
 
 func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	replace := t.Start.Replace

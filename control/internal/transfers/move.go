@@ -17,6 +17,7 @@ import (
 	"warden/control/internal/volumes"
 	"warden/internal/browse"
 	"warden/internal/shellword"
+	"warden/internal/volumehint"
 	"warden/scheduler"
 	"warden/store"
 )
@@ -78,7 +79,7 @@ func (j *job) move() error {
 		}
 		if slices.ContainsFunc(group, func(name string) bool { return !slices.Contains(names, name) }) {
 			return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a task needs these volumes on one node"),
-				"name them all: "+strings.Join(group, " "))
+				"name them all: "+volumehint.Move(volumes.NodeRef(v, from), volumes.NodeRef(v, to), group...))
 		}
 		if err := j.checkGroup(from, to, group, slots); err != nil {
 			return warden.Wrap(op, err)
@@ -259,7 +260,7 @@ func (j *job) makeRoom(node *api.Node, name string) error {
 		return nil
 	case old.MovedTo == "" || old.Zone != node.Zone:
 		return warden.Hint(warden.Errorf(warden.CodeExists, "", "node %s has another volume %s", node.Hostname, name),
-			"choose another node, or remove that volume")
+			"choose another node, or see `wardenctl status`. Removing that volume also makes room, but deletes its data")
 	}
 	if err := j.allow(v, node); err != nil {
 		return err
@@ -447,5 +448,5 @@ func oldCopy(v *store.View, node *api.Node, name string) string {
 			"To delete the old copy, run `wardenctl volume rm " + name + "` on " + node.GetHostname() +
 			", and then `wardenctl volume rm --force " + remove
 	}
-	return text + ": run `wardenctl volume rm " + remove
+	return text + ". To delete the old copy, run `wardenctl volume rm " + remove
 }

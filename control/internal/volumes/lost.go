@@ -70,16 +70,20 @@ func Report(r report.Status, v *store.View) {
 		replaced := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn == "" })
 		pending := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn != "" })
 		if len(replaced) > 0 {
-			unwell = append(unwell, lossesText(s, replaced)+". Restore the data if you need it, and then run "+accept)
+			unwell = append(unwell, lossesText(s, replaced)+". To replace that volume's data with a backup, run "+
+				restoreOffer(v, s, replaced[0])+". Afterwards, or to go on without the data, run "+accept)
 		}
-		switch offers := confirmOffers(v, s, pending); {
+		// A slot whose data is back keeps its loss until a task runs. It must not get a second restore.
+		open := slices.DeleteFunc(slices.Clone(pending), func(l *api.LostVolume) bool { return isBack(v, s, l) })
+		switch {
 		case len(pending) == 0:
+		case len(open) == 0:
+			notes = append(notes, fmt.Sprintf("service %s has volume %s back, and no task has run with it yet", s.Spec.Name, pending[0].Name))
 		case v.Zone(s.Spec.Task.Zone).GetWaitForLostVolumes():
-			unwell = append(unwell, lossesText(s, pending)+". The task waits until the data is back or restored, or until you let it start empty with "+
-				accept+offers)
+			unwell = append(unwell, lossesText(s, open)+". The task waits"+waysBack(v, s, open))
 		default:
-			notes = append(notes, lossesText(s, pending)+". Unless the data comes back, the slot's next task starts empty or "+
-				"with another copy. Acknowledge that with "+accept+offers)
+			notes = append(notes, lossesText(s, open)+". Unless the data comes back, the slot's next task starts empty or "+
+				"with another copy"+waysBack(v, s, open))
 		}
 		if s.VolumesHeld {
 			unwell = append(unwell, "service "+s.Spec.Name+" creates no volumes, because nodes may have its data. "+
@@ -311,12 +315,12 @@ const copiesShown = 3
 func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait bool, gone []*api.Node) string {
 	accept := api.AcceptEmptyCommand(s.GetSpec().GetName())
 	switch {
-	case s.GetSpec().GetMode().Global():
+	case s == nil, s.Spec.Mode.Global():
 		return ""
 	case v.ApplyVersion() < warden.LostVolumesVersion && !wait:
 		return ", and starts with an empty one: restore the data"
 	case wait || v.Zone(s.GetSpec().GetTask().GetZone()).GetWaitForLostVolumes():
-		return ", and waits: to let it start with an empty one, run " + accept + confirmOffers(v, s, losses, gone...)
+		return ", and waits" + waysBack(v, s, losses, gone...)
 	}
 	var copies []string
 	for _, l := range losses {
@@ -331,7 +335,8 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 		}
 	}
 	if len(copies) == 0 {
-		return ", and starts with an empty one: restore the data, and then run " + accept
+		return ", and starts with an empty one: `wardenctl status` then shows the `volume restore` command for its new node. " +
+			"Afterwards, or to go on without the data, run " + accept
 	}
 	text := namelist.Some(copies, copiesShown)
 	if len(copies) < len(losses) {
@@ -344,6 +349,13 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 // record keeps the slot on the same node.
 func awaitsFolder(v *store.View, l *api.LostVolume) bool {
 	return l.Cause == api.LossCause_LOSS_CAUSE_MISSING && v.Volume(l.NodeId, l.Name) != nil
+}
+
+// isBack reports whether the slot's next task gets the lost data, or the data that an operator has
+// confirmed or restored in its place.
+func isBack(v *store.View, s *api.Service, l *api.LostVolume) bool {
+	o, zone := v.Volume(l.NodeId, l.Name), s.Spec.Task.Zone
+	return o.GetZone() == zone && !o.Removing && v.Node(l.NodeId).GetZone() == zone && !awaitsFolder(v, l)
 }
 
 // spareCopy returns the volume that the slot would get in place of the lost one, or nil. That is

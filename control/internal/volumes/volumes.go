@@ -195,14 +195,14 @@ func mayRemoveVolume(s *core.Call, v *store.View, op string, volume *api.Volume,
 	}
 	if users := VolumeServices(v, volume, false); len(users) > 0 && !force {
 		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "a task of service %s waits for it", strings.Join(users, ", ")),
-			"remove the service first; to have its task begin with an empty volume, use --force")
+			"`wardenctl service ps "+users[0]+"` says how the task can keep its data; --force deletes the data, and the task starts empty")
 	}
 	if err := guarded.NotInGuarded(v, "no manager can delete its volumes", node.Zone); err != nil {
 		if force {
 			return true, nil
 		}
 		return false, warden.Hint(warden.Wrap(op, err),
-			fmt.Sprintf("run `wardenctl volume rm %s` on node %s, and then this command with --force, which removes only the record",
+			fmt.Sprintf("to delete the data, run `wardenctl volume rm %s` on node %s, and then this command with --force, which removes only the record",
 				volume.Name, node.Hostname))
 	}
 	away = s.Cluster.NodeStates([]string{node.Id})[0].Liveness != api.Liveness_LIVENESS_READY
@@ -229,7 +229,7 @@ func keepVolume(ctx context.Context, s *core.Call, op string, node *api.Node, na
 
 // finishRemoval says how to go on with the removal of a volume.
 func finishRemoval(v *api.Volume, node *api.Node) string {
-	return fmt.Sprintf("go on with `wardenctl volume rm --node %s %s`", shellword.Quote(node.Hostname), v.GetName())
+	return fmt.Sprintf("to delete the rest of its data, go on with `wardenctl volume rm --node %s %s`", shellword.Quote(node.Hostname), v.GetName())
 }
 
 // forgetVolume removes the record of a volume that is marked.

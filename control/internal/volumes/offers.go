@@ -1,0 +1,68 @@
+package volumes
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"warden/api"
+	"warden/internal/volumehint"
+	"warden/internal/volumerule"
+	"warden/store"
+)
+
+// restoreOffer returns the command that restores a backup of the lost volume where the slot's task
+// gets it. gone lists the nodes that are about to leave.
+func restoreOffer(v *store.View, s *api.Service, l *api.LostVolume, gone ...*api.Node) string {
+	stays := func(n *api.Node) bool {
+		return n.GetZone() == s.Spec.Task.Zone && !slices.ContainsFunc(gone, func(o *api.Node) bool { return o.Id == n.Id })
+	}
+	if awaitsFolder(v, l) {
+		return volumehint.Restore(NodeRef(v, v.Node(l.NodeId)), "", l.Name)
+	}
+	for _, o := range v.VolumesByName(l.Name) {
+		if n := v.Node(o.NodeId); stays(n) && !o.Removing && strings.EqualFold(n.Hostname, l.ReplacedOn) {
+			return volumehint.Restore(NodeRef(v, n), "", l.Name)
+		}
+	}
+	// The slot's volumes must end up on one node, and must not replace the data of another slot.
+	var first, beside string
+	t := &api.Task{ServiceId: s.Id, ServiceName: s.Spec.Name, Slot: l.Slot, Spec: s.Spec.Task}
+	for _, n := range volumerule.Hosts(v.Nodes(), t.Spec) {
+		if !stays(n) || v.Volume(n.Id, l.Name) != nil {
+			continue
+		}
+		first = cmp.Or(first, n.Id)
+		for name := range t.On(n).Volumes() {
+			if v.Volume(n.Id, name).Shares(t.ServiceName, t.Slot) {
+				beside = n.Id
+			}
+		}
+	}
+	node := volumehint.AnyNode
+	if first != "" {
+		node = NodeRef(v, v.Node(cmp.Or(beside, first)))
+	}
+	return volumehint.Restore(node, slotName(s.Spec.Name, l.Slot), l.Name)
+}
+
+// waysBack returns the sentences that say how waiting slots get their data back, and last how they
+// start without it. The result begins with ". ".
+func waysBack(v *store.View, s *api.Service, losses []*api.LostVolume, gone ...*api.Node) string {
+	text := confirmOffers(v, s, losses, gone...)
+	switch l := losses[0]; l.Cause {
+	case api.LossCause_LOSS_CAUSE_MISSING:
+		text += ". Check that the node has mounted its disks"
+	case api.LossCause_LOSS_CAUSE_NODE_MOVED, api.LossCause_LOSS_CAUSE_SERVICE_MOVED:
+		text += ". The data is back when the node and the service are in their former zone again"
+	default:
+		for _, n := range v.Nodes() {
+			if n.Zone == s.Spec.Task.Zone && strings.EqualFold(n.Hostname, l.Hostname) && slices.Contains(claimsOf(v, n), l.Name) {
+				text += ". If you have joined that host again, run " + confirmCommand(v, n, "--for "+slotName(s.Spec.Name, l.Slot)+" "+l.Name)
+				break
+			}
+		}
+	}
+	return text + ". To restore a backup, run " + restoreOffer(v, s, losses[0], gone...) +
+		". To go on without the data, run " + api.AcceptEmptyCommand(s.Spec.Name)
+}

@@ -1,0 +1,147 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"warden/internal/shellword"
+	"warden/internal/volumehint"
+)
+
+// A tie is a volume that keeps a task on certain nodes.
+type tie struct {
+	name  string
+	nodes set
+}
+
+// volumeRemedy returns advice for an unplaced task that volumes tie to certain nodes, or "" if no
+// volume ties the task. last is the last filter that rejected a node. The advice begins with the way
+// that keeps the data. The commands that delete it follow as far as they fit into room bytes.
+func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
+	if last == diskFull {
+		return ": make room on that disk"
+	}
+	if p.zones[g.Zone] == nil {
+		return ""
+	}
+	var ties []tie
+	common := slices.Clone(p.zones[g.Zone])
+	for i := range g.Volumes {
+		if bound := p.bind(newSet(len(p.nodes)), g, &g.Volumes[i]); bound != nil {
+			ties = append(ties, tie{g.Volumes[i].Name, bound})
+			common.keep(bound)
+		}
+	}
+	var text string
+	switch {
+	case len(ties) == 0:
+		return ""
+	case common.empty():
+		text = ": the task's volumes must be on one node" + p.gather(ties)
+	case last == elsewhere:
+		text = ": a volume is being removed"
+	default:
+		for _, t := range ties { // Copies on other nodes do not block the task.
+			t.nodes.keep(common)
+		}
+		text = ": " + p.keepData(g, last, common.nth(0), ties)
+	}
+	return text + p.deletions(ties, last == elsewhere, room-len(text))
+}
+
+// keepData says how the task can run with the volumes that it has on node from.
+func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
+	var names []string
+	for _, t := range ties {
+		names = append(names, t.name)
+	}
+	to, do := p.destination(g), "make the task fit on that node"
+	switch {
+	case !p.ready.has(from) && to != "":
+		return "start that node. If it is lost for good, restore a backup with " + volumehint.Restore(to, "", names[0])
+	case !p.ready.has(from):
+		return "start that node"
+	case last == moving:
+		do = "keep that node in its zone"
+	case last == inactive:
+		do = "activate that node with `wardenctl node update --availability active " + shellword.Quote(p.ref(from)) + "`"
+	}
+	if to == "" {
+		return do
+	}
+	return "move the data with " + volumehint.Move(p.ref(from), to, names...) + ", or " + do
+}
+
+// destination returns the least busy node that could take the task together with its volumes, or "".
+func (p *placer) destination(g *Group) string {
+	bare, left := *g, slices.Clone(p.zones[g.Zone])
+	for _, need := range g.Volumes {
+		if strings.Contains(need.Name, "{{") { // Each node has its own name for the volume.
+			return ""
+		}
+		for _, nodes := range p.volume(need.Name) {
+			left.without(nodes)
+		}
+	}
+	bare.Volumes = nil
+	p.refusals(&bare, left, nil)
+	best := -1
+	for i := range left.all {
+		if p.nodes[i].room(g) == fits && (best < 0 || p.nodes[i].tasks < p.nodes[best].tasks) {
+			best = i
+		}
+	}
+	if best < 0 {
+		return ""
+	}
+	return p.ref(best)
+}
+
+// gather returns the next move that brings the volumes to the node of the first one.
+func (p *placer) gather(ties []tie) string {
+	to := ties[0].nodes.nth(0)
+	for _, t := range ties {
+		if !t.nodes.has(to) {
+			return ", so run " + volumehint.Move(p.ref(t.nodes.nth(0)), p.ref(to), t.name)
+		}
+	}
+	return ""
+}
+
+// deletions names each volume that must be removed before the task can run elsewhere, within room
+// bytes. If apart is true, removing one volume lets the task run on the node of the other.
+func (p *placer) deletions(ties []tie, apart bool, room int) string {
+	const more = " and 10000 more"
+	text, joint, left := "", ". To start empty instead, delete the data with ", 0
+	for _, t := range ties {
+		if apart && text != "" {
+			joint = ", or "
+		}
+		for i := range t.nodes.all {
+			if left > 0 {
+				left++
+			} else if command := joint + volumehint.Delete(p.ref(i), t.name); len(text)+len(command)+len(more) > room {
+				left = 1
+			} else {
+				text, joint = text+command, " and "
+			}
+		}
+	}
+	if text != "" && left > 0 {
+		return fmt.Sprintf("%s and %d more", text, left)
+	}
+	return text
+}
+
+// ref returns the host name of node i, or its ID if another node of its zone has the same name.
+func (p *placer) ref(i int) string {
+	n := &p.nodes[i]
+	name, _ := value(n.Node, "node.hostname")
+	for _, other := range p.having("node.hostname")[name] {
+		if int(other) != i && p.nodes[other].Zone == n.Zone {
+			return n.ID
+		}
+	}
+	return n.Hostname
+}
