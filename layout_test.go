@@ -55,11 +55,12 @@ var may = map[string]string{
 	"internal/inproc":    "",
 	"dockerspec":         ". api taskspec scheduler servicespec internal/fieldrule internal/imageref",
 	"dockerapi": ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted" +
-		" internal/safejson shares internal/quota internal/imageref",
+		" internal/workerzones internal/safejson shares internal/quota internal/imageref",
 	"stack/compose": ". api dockerspec taskspec secrets/recipe internal/pasted",
 	"stack": ". api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy " +
 		"internal/browse internal/fieldrule internal/namelist internal/specrule internal/netrule internal/portchoice",
-	"internal/specrule": ". api taskspec internal/servicehost",
+	"internal/workerzones": ". api internal/namelist",
+	"internal/specrule":    ". api taskspec internal/servicehost",
 
 	"autolock":            ". internal/sensitive internal/durable internal/keyset",
 	"secrets/recipe":      ". api",
@@ -181,7 +182,7 @@ var may = map[string]string{
 	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity internal/idtoken internal/oidcrule" +
 		belowControl("networks volumes nodes zones"),
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
-	"control/internal/status": handlers + " clusterhealth guard internal/shellword internal/tally scheduler" +
+	"control/internal/status": handlers + " clusterhealth guard internal/workerzones internal/shellword internal/tally scheduler" +
 		belowControl("renewal secrets networks volumes nodes zones cluster authority transfers"),
 	"control/internal/transfers": handlers + " backup/backupkey guard internal/makerlogin internal/shellword internal/volumehint scheduler" +
 		belowControl("volumes"),
@@ -215,7 +216,7 @@ var may = map[string]string{
 	"guard/signer":       ". api guard internal/records internal/durable internal/filelock internal/textfile",
 	"discovery":          ". advertise internal/textfile internal/pasted",
 	"internal/textfile":  ".",
-	"dashboard":          ". internal/makerlogin api clusterhealth convergence dockerspec dockerview policy internal/plainhttp internal/quota",
+	"dashboard":          ". internal/makerlogin api clusterhealth convergence dockerspec dockerview policy internal/workerzones internal/plainhttp internal/quota",
 	"internal/collector": "",
 	"internal/cpulevel":  "",
 	"cmd/warden": ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane " +
@@ -225,7 +226,7 @@ var may = map[string]string{
 		"internal/pasted internal/releases internal/namelist guard cmd/warden/internal/devnet",
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
 	"cmd/wardenctl": ". internal/makerlogin internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
-		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
+		"internal/workerzones convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/idtoken internal/oidcrule internal/specrule" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/volumelabel internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +

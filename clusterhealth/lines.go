@@ -40,6 +40,15 @@ func AboutManagers(r *api.StatusReply) string {
 	return fmt.Sprintf("%d of %d managers reachable, %d are needed for a majority", r.GetManagersReachable(), r.GetManagers(), r.GetManagers()/2+1)
 }
 
+// BringBack says how to bring back managers that do not answer. A locked manager opens no port, so
+// the others cannot tell it from a manager that is switched off or stolen.
+func BringBack(autolock bool) string {
+	if autolock {
+		return "A manager is locked after a restart: if its host is still in your hands, run `wardenctl swarm unlock` there"
+	}
+	return "Run `wardenctl status` on each silent manager, and start its daemon if it is down"
+}
+
 // AboutWorkers begins the line that names the workers that are not ready.
 func AboutWorkers(r *api.StatusReply) string {
 	return fmt.Sprintf("%d of %d workers ready", r.GetWorkersReady(), r.GetWorkers())

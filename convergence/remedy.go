@@ -11,7 +11,7 @@ import (
 )
 
 // Remedy says what the operator can do for a service whose verdict is Unplaced. It ignores nodes of
-// other zones. Of the service's zone, it needs only the first node and the first active node.
+// other zones. Of the service's zone, it needs only the nodes up to the first active one.
 func Remedy(spec *api.ServiceSpec, nodes []*api.Node) string {
 	zone := cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone)
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *api.Node) bool { return n.GetZone() != zone })
@@ -23,8 +23,12 @@ func Remedy(spec *api.ServiceSpec, nodes []*api.Node) string {
 	case len(nodes) == 0:
 		return "its tasks start once a node joins the zone, see " + join
 	case !slices.ContainsFunc(nodes, func(n *api.Node) bool { return n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE }):
-		return fmt.Sprintf("its tasks start once a worker joins, see %s, or once an existing node accepts tasks: "+
-			"`wardenctl node update --availability active %s`", join, shellword.Quote(nodes[0].GetHostname()))
+		if i := slices.IndexFunc(nodes, func(n *api.Node) bool { return n.EffectiveRole() != api.Role_ROLE_MANAGER }); i >= 0 {
+			return fmt.Sprintf("its tasks start once a worker joins, see %s, or once an existing worker accepts tasks: "+
+				"`wardenctl node update --availability active %s`", join, shellword.Quote(nodes[i].GetHostname()))
+		}
+		return fmt.Sprintf("its tasks start once a worker joins, see %s. `wardenctl node update --availability active %s` "+
+			"runs them on a manager, where a task that escapes gets every key", join, shellword.Quote(nodes[0].GetHostname()))
 	}
 	return fmt.Sprintf("its tasks start once a node can take them: see `wardenctl node ls` and `wardenctl service ps %s`", spec.GetName())
 }

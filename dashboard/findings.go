@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"warden"
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/convergence"
+	"warden/internal/workerzones"
 	"warden/policy"
 )
 
@@ -233,7 +235,9 @@ func (s *scene) findServices(f findings, ids []string, services map[string]servi
 			return taskOf(l).GetDesiredState() == api.TaskState_TASK_RUNNING && taskOf(l).GetStatus().GetReasonClass() != ""
 		}) {
 			row.Steps = []step{s.onService(id, policy.View, "See why each node refuses the tasks", "service explain")}
-			if !slices.ContainsFunc(nodes, func(n *api.Node) bool {
+			if zones := workerzones.Of(slices.Values(nodes)); zones != nil && sv.Zone == warden.DefaultZone {
+				row.Steps = append(row.Steps, s.step("The service is in zone "+sv.Zone+", but "+zones.String()+". See what to do", "status"))
+			} else if !slices.ContainsFunc(nodes, func(n *api.Node) bool {
 				return n.GetZone() == sv.Zone && n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE
 			}) {
 				row.Steps = append(row.Steps, step{Text: "No node of the zone is active, so " + convergence.Remedy(s.services[id].GetSpec(), nodes)})

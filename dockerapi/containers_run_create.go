@@ -59,7 +59,7 @@ func (r engineRequest) containerSpec(op, name string, posted *dockercontainer.Cr
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	warnings := found.Warnings()
+	warnings := append(found.Warnings(), r.zoneWarnings(opt.Options, "container "+spec.Name, posted.Labels, dockerspec.ZoneLabel)...)
 	for _, reason := range reasons {
 		// A container has one node, so there are no nodes that could run different versions.
 		if reason.Class != servicespec.WarnNoDigest {

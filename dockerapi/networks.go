@@ -197,7 +197,8 @@ func createNetwork(r *request) error {
 	} else if err != nil {
 		return withZoneHint(err, opt, spec.Labels)
 	}
-	return r.reply(http.StatusCreated, network.CreateResponse{ID: reply.Id, Warning: strings.Join(append(found.Warnings(), reply.Warnings...), "\n")})
+	warnings := slices.Concat(found.Warnings(), reply.Warnings, r.zoneWarnings(opt, "network "+spec.Name, spec.Labels, dockerspec.ZonesLabel))
+	return r.reply(http.StatusCreated, network.CreateResponse{ID: reply.Id, Warning: strings.Join(warnings, "\n")})
 }
 
 func removeNetwork(r *request) error {

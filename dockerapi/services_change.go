@@ -180,6 +180,9 @@ func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceS
 	for _, reason := range reasons {
 		warnings = append(warnings, reason.Text)
 	}
+	if current == nil {
+		warnings = append(warnings, r.zoneWarnings(opt, "service "+spec.Name, posted.Labels, dockerspec.ZoneLabel)...)
+	}
 	return spec, append(warnings, r.loginWarnings(spec.Task)...), nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/workerzones"
 )
 
 // This file shows the zones of objects without adding a label that the client has not posted.
@@ -67,4 +68,18 @@ func (h zoneHider) inContainer(labels map[string]string, c dockerspec.Container)
 	if !c.IsTask() {
 		dockerspec.HideImpliedZone(labels, c.Service.Spec, h.ownZone)
 	}
+}
+
+// zoneWarnings returns a warning if a new object names no zone in the label and would be where no
+// worker is.
+func (r *request) zoneWarnings(opt dockerspec.Options, object string, labels map[string]string, label string) []string {
+	if opt.Zone != "" || labels[label] != "" {
+		return nil
+	}
+	zones := workerzones.OfLines(r.replica(r.ctx, api.Kind_KIND_NODE))
+	if zones == nil {
+		return nil
+	}
+	return []string{zones.Warning(object) + ": set the label " + label + "=" + zones.Choice() +
+		", or DOCKER_CUSTOM_HEADERS=" + zoneHeader + "=" + zones.Choice()}
 }

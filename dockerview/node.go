@@ -12,6 +12,15 @@ import (
 // Reachability returns Docker's word for a manager's connection to the leader.
 func Reachability(st *api.NodeState) string { return st.Reachability() }
 
+// LockState returns the state of a manager's keys. The leader keeps the last report of a manager
+// that does not answer, but a manager with an unlock key may have restarted since.
+func LockState(st *api.NodeState) string {
+	if !st.GetReachable() && st.GetLockState() == "unlocked" && st.GetUnlockKeyId() != "" {
+		return "locked or down"
+	}
+	return st.GetLockState()
+}
+
 // Node shows a node with what the leader knows of it. blocks are the prefixes of its tasks'
 // addresses.
 func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
@@ -23,7 +32,7 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 			{"Reachability", Reachability(st)},
 			{"Addr", n.GetAddress()},
 			{"Raft", st.GetRaft()},
-			{"LockState", st.GetLockState()},
+			{"LockState", LockState(st)},
 			{"UnlockKeyID", st.GetUnlockKeyId()},
 			{"DEKGeneration", st.GetDekGeneration()},
 		}

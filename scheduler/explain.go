@@ -52,13 +52,24 @@ func (p *placer) explain(g *Group) warden.Reason {
 	remedy := p.volumeRemedy(g, last.by, ReasonMax-len(reason.Text))
 	// If inactive is the last filter that rejected a node, the zone has no active node to use.
 	if remedy == "" && last.by == inactive {
-		remedy = ": let one take tasks with `wardenctl node update --availability active " +
-			shellword.Quote(p.nodes[p.zones[g.Zone].nth(0)].Hostname) + "`"
+		remedy = p.inactiveRemedy(g.Zone)
 	}
 	if len(reason.Text)+len(remedy) <= ReasonMax {
 		reason.Text += remedy
 	}
 	return reason
+}
+
+// inactiveRemedy says what to do if no node of the zone is active. A manager is the last choice.
+func (p *placer) inactiveRemedy(zone string) string {
+	for i := range p.zones[zone].all {
+		if n := &p.nodes[i]; n.Role != "manager" {
+			return ": let a worker take tasks with `wardenctl node update --availability active " + shellword.Quote(n.Hostname) + "`"
+		}
+	}
+	return ": zone " + zone + " has no worker. Add one, or see in `wardenctl status` whether the workers are in another zone. " +
+		"`wardenctl node update --availability active " + shellword.Quote(p.nodes[p.zones[zone].nth(0)].Hostname) +
+		"` runs tasks on a manager, where a task that escapes gets every key"
 }
 
 var classes = [...]string{otherZone: ClassZone, secretZone: ClassSecretZone, elsewhere: ClassVolume, moving: ClassInactive, inactive: ClassInactive, down: ClassDown,

@@ -32,7 +32,7 @@ func (p *planner) checkAuthors(ctx context.Context) error {
 		switch {
 		case s.GetAuthor() == api.LocalAuthor, namesZone, slices.Contains(named, zone):
 			continue
-		case inFiles && p.opt.Zone != "": // zoneOf refuses another zone.
+		case inFiles && p.opt.Zone != "": // See refuseOtherZone.
 			continue
 		case !inFiles && !p.opt.Prune && (p.opt.Zone != "" || len(named) > 0):
 			// The service stays as it is.

@@ -131,6 +131,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	}
 	p.planRemovals(names[api.Kind_KIND_SERVICE])
 	p.parseServices(files)
+	p.refuseOtherZone(ctx)
 	if !guarded { // The signers of a guarded zone decide what its stacks are.
 		if err := p.checkAuthors(ctx); err != nil {
 			return nil, err

@@ -92,15 +92,7 @@ func (p *planner) parseServices(files []*fileChange) {
 // of the stack's existing services. It returns false if the caller must choose a zone.
 func (p *planner) zoneOf(s *serviceChange, others []string) (string, bool) {
 	at := &s.declared.Origin
-	if s.declared.Spec.Labels[dockerspec.ZoneLabel] != "" {
-		return "", true
-	}
-	if s.stored != nil {
-		if has := s.stored.Spec.GetTask().GetZone(); p.opt.Zone != "" && p.opt.Zone != has {
-			// A warning would come too late: new secrets would already be open to the other zone.
-			p.report(at, "", warden.CodeWrongZone, fmt.Sprintf("the service exists in zone %s, and --zone %s does not move it", has, p.opt.Zone),
-				fmt.Sprintf("give it `x-warden: {zone: %s}` to keep it there, or `x-warden: {zone: %s}` to move it", has, p.opt.Zone))
-		}
+	if s.stored != nil || s.declared.Spec.Labels[dockerspec.ZoneLabel] != "" {
 		return "", true
 	}
 	zone, err := p.ownZone()

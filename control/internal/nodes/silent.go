@@ -54,7 +54,11 @@ func inUse(v *store.View, s *api.Secret, version uint64) bool {
 // ReportKept adds a note that names the secrets of a node that is down.
 func ReportKept(r report.Status, v *store.View, n *api.Node, state *api.NodeState) {
 	if IsDown(state) {
-		r.Notes = append(r.Notes, report.Line(clusterhealth.AboutNode(n)+": is down, and may still have these secrets: ",
+		is := ": is down"
+		if n.EffectiveRole() == api.Role_ROLE_MANAGER && v.Cluster().GetAutolock() {
+			is += " or waits for `wardenctl swarm unlock`"
+		}
+		r.Notes = append(r.Notes, report.Line(clusterhealth.AboutNode(n)+is+", and may still have these secrets: ",
 			KeptSecrets(v, n), clusterhealth.RemoveIfStolen(n.Id))...)
 	}
 }

@@ -62,8 +62,9 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 		r.Unwell = append(r.Unwell, "no leader answers: "+err.Error())
 		// Otherwise the daemon names the cause, and these guesses would mislead.
 		if v.SeesAllZones() && (s.Obstacle == nil || s.Obstacle() == nil) {
-			r.Notes = append(r.Notes, "if all managers have new addresses, give one of them to `wardenctl swarm reconnect`",
-				"if a majority of the managers is lost for good, stop this daemon and run `warden recover`")
+			r.Notes = append(r.Notes, "a majority of the managers must run. "+clusterhealth.BringBack(r.Autolock || c == nil),
+				"if all managers have new addresses, give one of them to `wardenctl swarm reconnect`",
+				"if a majority of the managers is lost for good, stop this daemon and run `warden recover`, which loses the changes that this manager lacks")
 		}
 		r.Notes = append(r.Notes,
 			fmt.Sprintf("only the leader knows which nodes are up; everything else here is this manager's copy of the state, at index %d",
@@ -103,7 +104,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	}
 	r.Unwell, r.Notes, r.Certificates = report.AtMost(r.Unwell), report.AtMost(r.Notes), report.AtMost(r.Certificates)
 	if len(silent) > 0 && err == nil {
-		r.Unwell = append(r.Unwell, clusterhealth.AboutManagers(r)+"; unreachable: "+report.Some(silent))
+		r.Unwell = append(r.Unwell, clusterhealth.AboutManagers(r)+"; unreachable: "+report.Some(silent)+". "+clusterhealth.BringBack(r.Autolock))
 	}
 	if len(down) > 0 && err == nil {
 		r.Unwell = append(r.Unwell, clusterhealth.AboutWorkers(r)+"; not ready: "+report.Some(down))
@@ -118,7 +119,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 		r.Unwell = append(r.Unwell, clusterhealth.AboutTasks(r))
 	}
 	r.Unwell = slices.Concat(r.Unwell, pausedUpdates(v), networks.UnansweredPorts(v), silentServers(v, visible, r.Nodes))
-	r.Notes = slices.Concat(r.Notes, sharedRoots(v), cluster.TunnelNotes(c, visible), zones.CharterNotes(s, v),
+	r.Notes = slices.Concat(r.Notes, farFromWorkers(v), sharedRoots(v), cluster.TunnelNotes(c, visible), zones.CharterNotes(s, v),
 		networks.WithheldPorts(v, v.Services()), networks.NodesInSubnets(v))
 	r.Notes = append(r.Notes, zones.QuotaNotes(v)...)
 	reportLogs(out, v, visible, r.Nodes)

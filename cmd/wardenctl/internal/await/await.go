@@ -215,10 +215,16 @@ func pauseHint(ctx context.Context, d *cli.Daemon, s *api.Service) string {
 
 // Remedy says what the operator can do for a service that no node can take.
 func Remedy(ctx context.Context, d *cli.Daemon, spec *api.ServiceSpec) string {
-	var nodes []*api.Node // the first node of the zone, and its first active node
+	if zones := d.WorkersElsewhere(ctx); zones != nil && spec.GetTask().GetZone() == warden.DefaultZone {
+		volumes, err := cli.Listed(ctx, d, api.Kind_KIND_VOLUME, false, (*api.Object).GetVolume)
+		if move := zones.Move(spec, volumes); move != "" && err == nil {
+			return zones.String() + "; " + move
+		}
+	}
+	var nodes []*api.Node // those of the zone, up to its first active node
 	for n, err := range d.NodesOf(ctx, cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone)) {
 		active := n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE
-		if err == nil && (active || len(nodes) == 0) {
+		if err == nil {
 			nodes = append(nodes, n)
 		}
 		if active {

@@ -12,6 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
 	"warden/internal/namelist"
 )
 
@@ -58,7 +59,7 @@ func (m managerSeal) needs(oldKey string) string {
 func sealListing(managers []managerSeal, now *api.Cluster) ui.Listing {
 	var rows []ui.Row
 	for _, m := range managers {
-		state := cmp.Or(m.state.GetLockState(), "unknown")
+		state := cmp.Or(dockerview.LockState(m.state), "unknown")
 		if !m.state.GetReachable() {
 			state += " (unreachable)"
 		}

@@ -339,7 +339,7 @@ func (h *health) writeNodes(w io.Writer, st *api.StatusReply) error {
 	rows := make([]ui.Row, len(h.nodes))
 	for i, l := range h.nodes {
 		rows[i] = nodes.Row(l, h.info.GetNodeId(), true)
-		rows[i]["ID"], rows[i]["Lock"] = ui.ShortID(l.GetObject().GetNode().GetId()), cmp.Or(l.GetNode().GetLockState(), "-")
+		rows[i]["ID"], rows[i]["Lock"] = ui.ShortID(l.GetObject().GetNode().GetId()), cmp.Or(dockerview.LockState(l.GetNode()), "-")
 	}
 	table := ui.Table(rows, "ID", "Hostname", "Status", "Availability", "ManagerStatus", "Lock", "Zone", "Message")
 	fmt.Fprintln(w)

@@ -60,6 +60,11 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 				return err
 			}
 			request.Name, request.Labels = args[0], labels
+			if len(request.Zones) == 0 {
+				if err := c.ConfirmDefaultZone(ctx, c.WarnOfDefaultZone(ctx, d, "network "+request.Name)); err != nil {
+					return err
+				}
+			}
 			if now, err := signing.SignNetwork(ctx, c, d, &request); !now {
 				return err
 			}

@@ -44,16 +44,31 @@ func listCommand(c *cli.Run) *cobra.Command {
 			}
 			bare := flags.Quiet || flags.Format != ""
 			var waiting []*api.Line
+			var silent []string
 			err = flags.Print(c, NodeListing(nodes.Only(func(l *api.Line) bool {
 				if l.GetNode().GetWaitsAt() != "" && !bare {
 					waiting = append(waiting, l)
 				}
+				if n := l.GetObject().GetNode(); managerStatus(n, l.GetNode()) == "Unreachable" && !bare {
+					silent = append(silent, n.GetHostname())
+				}
 				return true
 			}), self, bare))
+			noteLocked(ctx, c, d, silent)
 			noteWaiting(c, waiting)
 			return err
 		}),
 	})
+}
+
+// noteLocked says that the managers which do not answer may be locked.
+func noteLocked(ctx context.Context, c *cli.Run, d *cli.Daemon, silent []string) {
+	if len(silent) == 0 {
+		return
+	}
+	if cluster, err := d.ClusterRecord(ctx, true); err == nil && cluster.GetAutolock() {
+		c.Note("locked or down: %s. %s", strings.Join(silent, ", "), clusterhealth.BringBack(true))
+	}
 }
 
 // NodeListing returns the table of nodes. Unless bare is set, it marks the local node and shows a

@@ -73,6 +73,13 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 			if spec.Name == "" {
 				spec.Name = servicespec.ChooseName(spec.GetTask(), c.RequestID)
 			}
+			if u.zone == "" {
+				if elsewhere := c.WarnOfDefaultZone(ctx, d, "service "+spec.Name); !dry {
+					if err := c.ConfirmDefaultZone(ctx, elsewhere); err != nil {
+						return err
+					}
+				}
+			}
 			spec, e, err := u.completeNew(c, ctx, d, spec)
 			if err != nil {
 				return err

@@ -18,7 +18,9 @@ import (
 	"warden/cmd/wardenctl/internal/services"
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerspec"
 	"warden/internal/namelist"
+	"warden/internal/workerzones"
 	"warden/policy"
 	"warden/stack"
 	"warden/stack/compose"
@@ -70,7 +72,7 @@ is created after the job's first round. The command waits for both, even with --
 	c.SignFlags(cmd)
 	c.UnguardedFlag(cmd)
 	flags := cmd.Flags()
-	flags.Lookup("yes").Usage = "do not ask before signing in a guarded zone, or before storing a secret that an unset variable has shortened"
+	flags.Lookup("yes").Usage = "do not ask before signing in a guarded zone, or after a warning"
 	flags.BoolVar(&u.opt.Prune, "prune", false, "remove the stack's services that the files do not name")
 	flags.StringVar(&u.opt.Zone, "zone", "", "`ZONE` of new services whose file names none (default: your only zone, or else default)")
 	flags.BoolVar(&u.dry, "dry-run", false, "check the stack and show what would change, but change nothing")
@@ -130,8 +132,17 @@ func (u *stackDeploy) plan(ctx context.Context, d *cli.Daemon, s *compose.Stack,
 
 func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stack, plan *stack.Plan) error {
 	c, op := u.c, "deploying stack "+s.Name
+	var elsewhere workerzones.Zones
+	if u.opt.Zone == "" && landsInDefault(s, plan) { // The wrong zone may be the cause of the problems.
+		elsewhere = c.WarnOfDefaultZone(ctx, d, "stack "+s.Name)
+	}
 	if err := reportProblems(c, u.cmd, plan.Problems, op, nothingChanged); err != nil {
 		return err
+	}
+	if !u.dry {
+		if err := c.ConfirmDefaultZone(ctx, elsewhere); err != nil {
+			return err
+		}
 	}
 	if !u.dry && slices.ContainsFunc(plan.Problems, func(p stack.Problem) bool { return p.Confirm }) {
 		resume := c.Signing.Deadline.Pause()
@@ -179,6 +190,18 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 		return stopped(d, u.cmd, failed, op, fmt.Sprintf("%d of %d changes were made", made, len(changes)))
 	}
 	return awaitStack(ctx, &u.wait, d, s.Name, stack.NewWatch(plan.Changes(), plan.Index))
+}
+
+// landsInDefault reports whether the plan creates a service in the default zone although its file
+// does not name that zone.
+func landsInDefault(s *compose.Stack, plan *stack.Plan) bool {
+	unnamed := map[string]bool{}
+	for _, v := range s.Services {
+		unnamed[v.Spec.Name] = v.Spec.Labels[dockerspec.ZoneLabel] == ""
+	}
+	return slices.ContainsFunc(plan.Changes(), func(ch *stack.Change) bool {
+		return ch.Kind == api.Kind_KIND_SERVICE && ch.Action == stack.Create && unnamed[ch.Name] && slices.Contains(ch.Zones, warden.DefaultZone)
+	})
 }
 
 // checkLogins warns of registries without a login. Unlike in "service create", this is no error,
