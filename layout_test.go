@@ -136,7 +136,7 @@ var may = map[string]string{
 	"executor":         ". internal/egress taskspec internal/sensitive",
 	"executor/confine": "",
 	"executor/health":  ". executor executor/confine taskspec internal/drain internal/unixsocket",
-	"executor/mounts":  ". executor/confine taskspec internal/durable internal/thread internal/shellword",
+	"executor/mounts":  ". internal/unowned executor/confine taskspec internal/durable internal/thread internal/shellword",
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". internal/egress executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
@@ -153,7 +153,10 @@ var may = map[string]string{
 		" agent/internal/logforward agent/internal/transfer executor/mounts internal/egress",
 	"agent/internal/transfer":   ". api taskspec guard backup/backupkey executor/mounts internal/durable internal/volumetar internal/volumelabel",
 	"internal/volumelabel":      "backup/backupkey",
-	"internal/volumetar":        ".",
+	"internal/volumetar":        ". api internal/diskspace internal/unowned",
+	"internal/unowned":          "",
+	"internal/diskspace":        "",
+	"internal/agefile":          ".",
 	"agent/internal/logforward": ". internal/egress api executor taskspec internal/durable",
 	"orchestrator":              ". internal/fieldrule api store scheduler taskspec internal/tally internal/volumerule",
 
@@ -194,7 +197,7 @@ var may = map[string]string{
 	"backup":              ". api audit store store/auditlog store/state internal/durable internal/backupfile",
 	"backup/backupkey":    ". api internal/sensitive",
 	"internal/sealedkeys": ". api ca identity secrets store/state",
-	"internal/backupfile": ". api audit backup/backupkey store/state internal/sealedkeys",
+	"internal/backupfile": ". internal/agefile api audit backup/backupkey store/state internal/sealedkeys",
 	"internal/backupcmd":  ". api backup/backupkey ca/pemfile internal/backupfile internal/keyio internal/pasted internal/prompt",
 	"restore":             ". api audit autolock ca clusterkeys identity store",
 	"peers":               ". advertise api audit ca door store store/auditlog",
@@ -206,7 +209,7 @@ var may = map[string]string{
 		"internal/fairshare internal/idtoken",
 	"metrics":            ". api internal/plainhttp",
 	"internal/plainhttp": ".",
-	"daemon": ". restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program " +
+	"daemon": ". internal/diskspace restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program " +
 		"internal/cgroups ca clusterkeys door executor join manager peers policy tokens internal/courier " +
 		"internal/cpulevel internal/durable internal/hosttasks internal/netdump internal/sensitive internal/tally " +
 		"internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls " +
@@ -227,7 +230,7 @@ var may = map[string]string{
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
 	"cmd/wardenctl": ". internal/makerlogin internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"internal/workerzones convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
-		" internal/idtoken internal/oidcrule internal/specrule" +
+		" internal/idtoken internal/oidcrule internal/specrule internal/agefile internal/volumetar" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/volumelabel internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",

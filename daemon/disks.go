@@ -12,14 +12,10 @@ import (
 	"warden/agent"
 	"warden/api"
 	"warden/executor"
+	"warden/internal/diskspace"
 )
 
-// A disk is short of space if less than a tenth of it is free. For a large disk, the limit is
-// shortBytesMax instead. For a small disk, it is shortBytesMin, but at most a quarter of the disk.
 const (
-	shortBytesMin  = 64 << 20
-	shortBytesMax  = 4 << 30
-	shortInodesMax = 100_000
 	// fullBytes is a little more than the room that the process executor keeps from tasks.
 	fullBytes = 10 << 20
 	// fullInodes is about the number of files that the start of a task creates.
@@ -44,7 +40,7 @@ func (s space) judge(path string, vital bool, before *api.ShortDisk) *api.ShortD
 		return n
 	}
 	wasBytes, wasInodes := before != nil && !before.Inodes, before.GetInodes()
-	short := min(max(s.size/10, min(shortBytesMin, s.size/4)), shortBytesMax)
+	short := diskspace.ShortBytes(s.size)
 	// The bound is the next power of two, but no more than the room at which the report ends.
 	bound := min(max(int64(1)<<bits.Len64(uint64(s.free)), 1<<20), limit(short, true))
 	if was := before.GetFreeBytes(); s.free < was && s.free >= was/4 {
@@ -57,7 +53,7 @@ func (s space) judge(path string, vital bool, before *api.ShortDisk) *api.ShortD
 		now.Inodes = true
 	case s.free < limit(short, wasBytes):
 		now.FreeBytes = bound
-	case s.freeInodes < limit(min(s.inodes/20, shortInodesMax), wasInodes):
+	case s.freeInodes < limit(diskspace.ShortInodes(s.inodes), wasInodes):
 		now.Inodes, now.FreeBytes = true, max(s.size, 1)
 	default:
 		return nil
@@ -102,14 +98,12 @@ func (d *disks) measure(folders []string, before []*api.ShortDisk) {
 	var devices []uint64
 	for i, folder := range folders {
 		var st unix.Stat_t
-		var fs unix.Statfs_t
-		if unix.Stat(folder, &st) != nil || slices.Contains(devices, uint64(st.Dev)) || unix.Statfs(folder, &fs) != nil {
+		fs, err := diskspace.Of(folder)
+		if err != nil || unix.Stat(folder, &st) != nil || slices.Contains(devices, uint64(st.Dev)) {
 			continue
 		}
 		devices = append(devices, uint64(st.Dev))
-		// Some file systems report the largest number for "no limit".
-		count := func(n uint64) int64 { return int64(min(n, 1<<40)) }
-		s := space{count(fs.Blocks) * int64(fs.Frsize), count(fs.Bavail) * int64(fs.Frsize), count(fs.Files), count(fs.Ffree)}
+		s := space{fs.Size, fs.Free, fs.Inodes, fs.FreeInodes}
 		if i == 0 {
 			state = s
 		}

@@ -151,6 +151,11 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os
 			return err
 		}
 		defer tree.Close()
+		if s.Unowned {
+			if err := mounts.Own(tree, users); err != nil {
+				return err
+			}
+		}
 		var filling *mounts.Filling
 		if s.Fills() {
 			filling = &mounts.Filling{Owner: ids.Disk, UID: -1}

@@ -37,6 +37,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/unowned"
 	"warden/taskspec"
 )
 
@@ -49,6 +50,8 @@ type Source struct {
 	// Pinned lists the folders in the source that the caller must pass to Pin, before it calls
 	// Hide.
 	Pinned []string
+	// Unowned is true if the caller must pass the volume to Own.
+	Unowned bool
 
 	file *os.File // the source, opened with O_PATH
 	data string   // the volume's data directory if the task has to fill it, or ""
@@ -116,6 +119,7 @@ func (n Node) Open(ctx context.Context, all []taskspec.Mount, taskDir string) (o
 			}
 			held[m.Source] = s
 		}
+		s.Unowned = err == nil && s.isUnowned()
 		opened = append(opened, s)
 		if err != nil {
 			return opened, warden.Wrap("mounting "+warden.Clip(m.Target), err)
@@ -155,10 +159,14 @@ func (s *Source) look() error {
 // Fills reports whether the task has to fill the volume.
 func (s *Source) Fills() bool { return s.data != "" }
 
-// Filled marks the new volumes as filled and unlocks them for other tasks.
+// Filled marks the new volumes as filled and unlocks them for other tasks. It also marks the
+// unowned volumes as owned.
 func (all Sources) Filled() error {
 	var errs []error
 	for _, s := range all {
+		if s.Unowned {
+			errs = append(errs, unowned.Clear(s.file.Name()))
+		}
 		if s.lock != nil {
 			errs = append(errs, filled(s.data, s.lock))
 			s.lock = nil

@@ -121,12 +121,21 @@ func admit(path string, m taskspec.Mount) error {
 		m.Source, zone, m.Zone, shellword.Quote(m.Node), m.Source)
 }
 
+// makeVolumes creates the directory of all volumes. An operator may have mounted a disk there, with
+// any mode. That has exposed no data, because each volume's directory is private too.
+func (n Node) makeVolumes() error {
+	if info, err := os.Lstat(n.Volumes); err == nil && info.IsDir() && info.Mode().Perm() != 0o700 {
+		_ = os.Chmod(n.Volumes, 0o700) // MkdirPrivate reports a mode that stays wide.
+	}
+	return durable.MkdirPrivate(n.Volumes)
+}
+
 // make creates the volume's directory atomically, so that a partly created volume is never visible.
 func (n Node) make(path string, labels map[string]string) error {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := durable.MkdirPrivate(n.Volumes); err != nil {
+	if err := n.makeVolumes(); err != nil {
 		return err
 	}
 	hold, err := n.holdOffSweep()

@@ -96,7 +96,7 @@ type Replacement struct {
 // Replace begins to replace or create the volume m.Source, for the zone and the cluster of m. The
 // caller must call Close.
 func (n Node) Replace(m taskspec.Mount) (r *Replacement, err error) {
-	if err := cmp.Or(taskspec.CheckVolumeName(m.Source), durable.MkdirPrivate(n.Volumes)); err != nil {
+	if err := cmp.Or(taskspec.CheckVolumeName(m.Source), n.makeVolumes()); err != nil {
 		return nil, err
 	}
 	r = &Replacement{mount: m, path: filepath.Join(n.Volumes, m.Source)}

@@ -70,7 +70,7 @@ func runInit() int {
 	defaultSignals()
 	// New volumes must be marked as filled before the program can write to them.
 	filled := func() {
-		if slices.ContainsFunc(j.Mounted, func(m mounted) bool { return m.Fills }) {
+		if slices.ContainsFunc(j.Mounted, func(m mounted) bool { return m.Fills || m.Unowned }) {
 			_ = writeFrame(reports, report{Filled: true}) // if the supervisor is gone, init exits
 			<-noted
 		}

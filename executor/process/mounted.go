@@ -20,8 +20,9 @@ type mounted struct {
 	FD    int  // init's descriptor of the detached mount; 0 for a tmpfs, which init mounts itself
 	IsDir bool // whether the source is a directory
 	Fills bool // whether this is a new volume, to be filled with the files at the target
-	// Hidden and Pinned are copies of the fields of mounts.Source.
+	// Hidden, Pinned and Unowned are copies of the fields of mounts.Source.
 	Hidden, Pinned []string
+	Unowned        bool
 }
 
 // diskIDs returns the mapping from ids on disk to the task's ids on the node. In a bind mount, the
@@ -55,7 +56,7 @@ func (s *supervisor) mountAll(first int, shares *os.File) (sources mounts.Source
 			return nil, nil, nil, err
 		}
 		all = append(all, mounted{Mount: source.Mount, FD: first + len(trees), IsDir: source.IsDir, Fills: source.Fills(),
-			Hidden: source.Hidden, Pinned: source.Pinned})
+			Hidden: source.Hidden, Pinned: source.Pinned, Unowned: source.Unowned})
 		trees = append(trees, tree)
 	}
 	// Sort by target so that a nested mount comes after its parent.
@@ -125,6 +126,11 @@ func (m mounted) attach(targets *mounts.Targets, owner user, isStrict bool) erro
 	tree := os.NewFile(uintptr(m.FD), m.Target)
 	defer tree.Close()
 	ids := mounts.TaskIDs{User: [2]int{owner.UID, owner.GID}, IsStrict: isStrict}
+	if m.Unowned {
+		if err := mounts.Own(tree, ids); err != nil {
+			return err
+		}
+	}
 	if !m.Fills {
 		if err := targets.Furnish(tree, m.Mount, nil, ids); err != nil {
 			return err

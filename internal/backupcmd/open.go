@@ -59,12 +59,19 @@ func IdentityFlag(cmd *cobra.Command, files *[]string) {
 		"`FILE` with the backup key, with shares of it, or with an SSH private key; may be repeated (default: standard input)")
 }
 
-// OpenFile opens the backup at path. others lists the command's other file names. OpenFile fails if
-// path or one of the others is a key or a share instead of a file name.
-func OpenFile(path string, others []string) (*os.File, error) {
+// CheckPaths fails if path or one of the others is a key or a share instead of a file name.
+func CheckPaths(path string, others []string) error {
 	if slices.ContainsFunc(append([]string{path}, others...), keyArgument.MatchString) {
-		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the command line has a key or share where the name of a file belongs"),
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "the command line has a key or share where the name of a file belongs"),
 			"other users can read command lines: give the key at the prompt, on standard input or in a file")
+	}
+	return nil
+}
+
+// OpenFile opens the backup at path. others lists the command's other file names, for CheckPaths.
+func OpenFile(path string, others []string) (*os.File, error) {
+	if err := CheckPaths(path, others); err != nil {
+		return nil, err
 	}
 	// Opening a named pipe would wait for a writer, and no signal would end the wait.
 	if info, err := os.Stat(path); path == "-" || err == nil && info.Mode()&fs.ModeNamedPipe != 0 {

@@ -12,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/backup/backupkey"
+	"warden/internal/agefile"
 )
 
 // This file has the age encryption around the frames.
@@ -85,9 +86,9 @@ func readHeader(r io.ReadSeeker) ([]byte, error) {
 	if err := rewind(r); err != nil {
 		return nil, err
 	}
-	start, err := io.ReadAll(io.LimitReader(r, headerMax))
+	start, err := io.ReadAll(io.LimitReader(agefile.Binary(r), headerMax))
 	if err != nil {
-		return nil, warden.Recode(warden.CodeUnavailable, "", err)
+		return nil, unreadable(err)
 	}
 	header, err := age.ExtractHeader(bytes.NewReader(start))
 	intact := strings.HasPrefix(backupkey.AgeMagic, string(start[:min(len(start), len(backupkey.AgeMagic))]))
@@ -142,7 +143,7 @@ func decrypt(r io.ReadSeeker, fileKey age.Identity) (*frameReader, error) {
 	if err := rewind(r); err != nil {
 		return nil, err
 	}
-	file := &ciphertext{from: r}
+	file := &ciphertext{from: agefile.Binary(r)}
 	plain, err := age.Decrypt(file, fileKey)
 	if err != nil {
 		return nil, file.explain()
@@ -171,7 +172,15 @@ func (c *ciphertext) explain() error {
 	case io.EOF:
 		return errCutShort
 	}
-	return warden.Recode(warden.CodeUnavailable, "", c.err)
+	return unreadable(c.err)
+}
+
+// unreadable gives a code to an error of the file's reader.
+func unreadable(err error) error {
+	if warden.CodeOf(err) == warden.CodeCorrupt {
+		return err
+	}
+	return warden.Recode(warden.CodeUnavailable, "", err)
 }
 
 // plaintext replaces the errors of age's reader with their causes.

@@ -224,7 +224,8 @@ func ReadPrivate(path string, max int64) ([]byte, error) {
 
 // MkdirPrivate creates the directory path and any missing parents with mode 0700, whatever the
 // umask, and syncs its parent. It accepts an existing directory that is equally private. It syncs
-// the parent in that case too, because the creator may have been killed before doing so.
+// the parent in that case too, because the creator may have been killed before doing so. A new
+// disk that is mounted at path gets mode 0700 too.
 //
 // Errors: CodePermissions if the mode is wider than 0700, the owner is neither root nor this
 // process's user, or path is a symlink or not a directory.
@@ -247,6 +248,7 @@ func MkdirPrivate(path string) error {
 	if err := SyncDir(parent); err != nil {
 		return fail(op, err)
 	}
+	closeDisk(path)
 	info, err := os.Lstat(path)
 	if err != nil {
 		return fail(op, err)
@@ -268,6 +270,7 @@ func AbsPrivateDir(op, path string) (string, error) {
 	if err != nil {
 		return "", warden.Recode(warden.CodeInternal, op, err)
 	}
+	closeDisk(dir)
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o077 != 0 {
 		return "", warden.Hint(warden.Errorf(warden.CodePermissions, op, "other users can open %s", dir), "chmod 700 "+dir)
 	}

@@ -43,6 +43,33 @@ func rename(from, to string) error { return os.Rename(from, to) }
 
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
+// closeDisk gives mode 0700 to a new disk, and to a directory that was made only to mount one. mkfs
+// and mkdir -p give them mode 0755. A directory with files keeps its mode, because others may need
+// those files, or may have read them. The caller checks the mode afterwards.
+func closeDisk(path string) {
+	if isNewDisk(path) {
+		_ = os.Chmod(path, 0o700)
+	}
+}
+
+func isNewDisk(path string) bool {
+	var dir, parent syscall.Stat_t
+	if syscall.Lstat(path, &dir) != nil || dir.Mode != syscall.S_IFDIR|0o755 || int(dir.Uid) != os.Geteuid() {
+		return false
+	}
+	entries, err := os.ReadDir(path)
+	found := err == nil && syscall.Stat(path+"/..", &parent) == nil && dir.Dev != parent.Dev
+	for _, e := range entries {
+		if e.Name() == "lost+found" {
+			continue
+		}
+		if found = isNewDisk(path + "/" + e.Name()); !found {
+			break
+		}
+	}
+	return found
+}
+
 // checkPrivate refuses a file or directory to which another user has access.
 func checkPrivate(op, path string, info fs.FileInfo) error {
 	stat, ok := info.Sys().(*syscall.Stat_t)

@@ -164,3 +164,6 @@ func checkPrivate(op, path string, _ fs.FileInfo) error {
 	}
 	return nil
 }
+
+// closeDisk does nothing, because Windows has no modes.
+func closeDisk(string) {}

@@ -1,3 +1,5 @@
+//go:build linux
+
 package volumetar
 
 import (
@@ -80,8 +82,3 @@ func block(kind byte, name, link string, mode, uid, gid, size, seconds int64) []
 	copy(b[148:], fmt.Sprintf("%06o\x00", sum))
 	return b
 }
-
-var zeros [bufferBytes]byte
-
-// padding returns the zeros that fill the last block of n bytes.
-func padding(n int64) []byte { return zeros[:-n&(blockBytes-1)] }

@@ -131,10 +131,29 @@ func parseExtents(text []byte, size int64) (extents []extent, stored int64, err 
 	return extents, stored, nil
 }
 
+// readZeros reads the zeros after the archive's end. An encrypted or compressed stream is fully
+// verified only once its last byte has been read.
+func readZeros(from io.Reader) error {
+	for buffer := make([]byte, 32<<10); ; {
+		switch n, err := from.Read(buffer); {
+		case !bytes.Equal(buffer[:n], zeros[:n]):
+			return damaged(errors.New("there is data after the end marker"))
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return damaged(err)
+		}
+	}
+}
+
 // damaged explains an error of the archive's reader. An error that has a code stays as it is.
 func damaged(err error) error {
 	if _, coded := errors.AsType[*warden.Error](err); coded {
 		return err
 	}
-	return warden.Errorf(warden.CodeCorrupt, "", "the archive is cut or damaged: %w", err)
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
+		err = errors.New("it ends early")
+	}
+	return warden.Hint(warden.Errorf(warden.CodeCorrupt, "", "the archive is cut or damaged: %w", err),
+		"the old data is unchanged; check the command that has made the archive, which must not run under `docker run -t` or `ssh -t`")
 }

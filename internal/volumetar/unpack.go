@@ -1,3 +1,5 @@
+//go:build linux
+
 package volumetar
 
 import (
@@ -11,13 +13,13 @@ import (
 	"math"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/api"
 )
 
 // pageBytes is the size of the smallest hole that Unpack makes.
@@ -29,39 +31,53 @@ const pageBytes = 4096
 //
 // Errors: CodeCorrupt if the archive is cut, empty or malformed; CodeInvalid for a device node, and
 // for a path or a hard link that leaves dir or leads through a symbolic link; CodeTooLarge past
-// pathMax or aclsMax; those of the disk, of ctx and of from.
+// pathMax or aclsMax, and before the disk runs short; those of the disk, of ctx and of from.
 func Unpack(ctx context.Context, dir string, from io.Reader) error {
+	_, err := Restore(ctx, dir, "", from)
+	return err
+}
+
+// Restore is like Unpack for data that will replace the folder old, or nothing if old is "". If the
+// archive has no entry for the root, dir gets the owner, the mode and the ACLs of old.
+func Restore(ctx context.Context, dir, old string, from io.Reader) (*api.ArchiveFindings, error) {
+	owner, err := newRootOwner(old)
+	if err != nil {
+		return nil, err
+	}
+	room, err := newRoom(dir)
+	if err != nil {
+		return nil, err
+	}
 	root, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	u := &unpacker{open: []folder{{fd: root, path: "."}}, buffer: make([]byte, bufferBytes)}
+	u := &unpacker{open: []folder{{fd: root, path: "."}}, buffer: make([]byte, bufferBytes), room: room}
 	defer func() {
 		for _, f := range u.open {
 			unix.Close(f.fd)
 		}
 	}()
-	archive := newReader(from)
-	for entries := 0; ; entries++ {
-		h, data, err := archive.next()
-		switch {
-		case err == io.EOF && entries == 0:
-			return warden.Errorf(warden.CodeCorrupt, "", "the archive has no entries")
-		case err == io.EOF:
-			return errors.Join(u.readEnd(from), u.leave(0))
-		case err != nil:
-			return err
-		}
-		if err := u.create(ctx, h, data); err != nil {
-			return warden.Wrap(fmt.Sprintf("unpacking %q", warden.Clip(h.Name)), err)
-		}
+	var s Survey
+	err = s.walk(ctx, from, func(h *tar.Header, data content) error {
+		owner.see(h)
+		return u.create(ctx, h, data)
+	})
+	if err == nil && !s.HasRoot {
+		err = owner.give(&u.open[0])
 	}
+	if err != nil {
+		return nil, err
+	}
+	s.Findings.MissingUid = owner.missing()
+	return &s.Findings, u.leave(0)
 }
 
 type unpacker struct {
 	open   []folder // the root, and the folders from there to the last entry
 	acls   int      // the bytes of their default ACLs
 	buffer []byte
+	room   *room
 }
 
 // folder is an open folder. It gets its time and its default ACL when it is left, because new
@@ -71,32 +87,6 @@ type folder struct {
 	path  string
 	times []unix.Timespec // nil if the archive has no entry for the folder
 	acl   string
-}
-
-// readEnd reads the zeros after the archive's end. An encrypted stream is fully verified only once
-// its last byte has been read.
-func (u *unpacker) readEnd(from io.Reader) error {
-	for {
-		switch n, err := from.Read(u.buffer); {
-		case !bytes.Equal(u.buffer[:n], zeros[:n]):
-			return damaged(errors.New("there is data after the end marker"))
-		case err == io.EOF:
-			return nil
-		case err != nil:
-			return damaged(err)
-		}
-	}
-}
-
-// local returns the clean form of a path in the archive. Errors: CodeInvalid, CodeTooLarge.
-func local(name string) (string, error) {
-	switch {
-	case len(strings.TrimSuffix(name, "/")) > pathMax:
-		return "", warden.Errorf(warden.CodeTooLarge, "", "the path has more than %d bytes", pathMax)
-	case !filepath.IsLocal(name) || slices.Contains(strings.Split(name, "/"), ".."):
-		return "", warden.Errorf(warden.CodeInvalid, "", "the path %q leads out of the volume", warden.Clip(name))
-	}
-	return path.Clean(name), nil
 }
 
 // openFolder opens a folder below parent, and follows no link.
@@ -110,8 +100,9 @@ func openFolder(parent int, name string) (int, error) {
 	return fd, err
 }
 
-// enter makes the folder with the clean path the last open one. It creates missing folders.
-func (u *unpacker) enter(dir string) (*folder, error) {
+// enter makes the folder with the clean path the last open one. It creates missing folders for the
+// owner of the entry h.
+func (u *unpacker) enter(dir string, h *tar.Header) (*folder, error) {
 	depth := len(u.open)
 	for depth > 1 && dir != u.open[depth-1].path && !strings.HasPrefix(dir, u.open[depth-1].path+"/") {
 		depth--
@@ -125,7 +116,12 @@ func (u *unpacker) enter(dir string) (*folder, error) {
 			return last, nil
 		}
 		name, _, _ := strings.Cut(strings.TrimPrefix(dir, last.path+"/"), "/")
-		if err := unix.Mkdirat(last.fd, name, 0o755); err != nil && !errors.Is(err, unix.EEXIST) {
+		if err := u.room.take(pageBytes, 1); err != nil {
+			return nil, err
+		}
+		err := unix.Mkdirat(last.fd, name, 0o755)
+		existed := errors.Is(err, unix.EEXIST)
+		if err != nil && !existed {
 			return nil, err
 		}
 		fd, err := openFolder(last.fd, name)
@@ -133,7 +129,38 @@ func (u *unpacker) enter(dir string) (*folder, error) {
 			return nil, err
 		}
 		u.open = append(u.open, folder{fd: fd, path: path.Join(last.path, name)})
+		if f := &u.open[len(u.open)-1]; existed {
+			err = u.reopen(f)
+		} else if f.path != h.Name {
+			err = describe(fd, ".", &tar.Header{Uid: h.Uid, Gid: h.Gid, Mode: 0o755})
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
+}
+
+// reopen undoes leave. bsdtar lists a folder's siblings between the folder and its files.
+func (u *unpacker) reopen(f *folder) error {
+	var stat unix.Stat_t
+	err := unix.Fstat(f.fd, &stat)
+	acl := attribute(pathOf(f.fd), defaultACL)
+	if err == nil && acl != "" {
+		err = unix.Fremovexattr(f.fd, defaultACL)
+	}
+	if err != nil {
+		return err
+	}
+	return u.postpone(f, stat.Mtim, acl)
+}
+
+// postpone keeps a folder's time and default ACL for leave.
+func (u *unpacker) postpone(f *folder, modified unix.Timespec, acl string) error {
+	if u.acls += len(acl) - len(f.acl); u.acls > aclsMax {
+		return warden.Errorf(warden.CodeTooLarge, "", "the default ACLs of the folder and its parents have more than %d MiB", aclsMax>>20)
+	}
+	f.times, f.acl = []unix.Timespec{{Nsec: unix.UTIME_OMIT}, modified}, strings.Clone(acl)
+	return nil
 }
 
 // leave completes and closes the innermost open folders, until only depth folders are open.
@@ -156,11 +183,11 @@ func (u *unpacker) leave(depth int) (err error) {
 
 // create creates the file of one entry.
 func (u *unpacker) create(ctx context.Context, h *tar.Header, data content) error {
-	if h.Typeflag == tar.TypeXGlobalHeader {
-		return nil
+	name, overhead := h.Name, 3*pageBytes // for the folder's entry, the attributes and the last block
+	for key, value := range h.PAXRecords {
+		overhead += len(key) + len(value)
 	}
-	name, err := local(h.Name)
-	if err != nil {
+	if err := u.room.take(int64(overhead), 1); err != nil {
 		return err
 	}
 	modified, err := unix.TimeToTimespec(h.ModTime)
@@ -169,25 +196,22 @@ func (u *unpacker) create(ctx context.Context, h *tar.Header, data content) erro
 	}
 	times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, modified}
 	if h.Typeflag == tar.TypeDir {
-		f, err := u.enter(name)
+		f, err := u.enter(name, h)
 		if err != nil {
 			return err
 		}
-		acl := strings.Clone(h.PAXRecords[xattrPrefix+defaultACL])
-		if u.acls += len(acl) - len(f.acl); u.acls > aclsMax {
-			return warden.Errorf(warden.CodeTooLarge, "", "the default ACLs of the folder and its parents have more than %d MiB",
-				aclsMax>>20)
+		if err := u.postpone(f, modified, h.PAXRecords[xattrPrefix+defaultACL]); err != nil {
+			return err
 		}
-		f.times, f.acl = times, acl
 		return describe(f.fd, ".", h)
 	}
-	parent, err := u.enter(path.Dir(name))
+	parent, err := u.enter(path.Dir(name), h)
 	if err != nil {
 		return err
 	}
 	base := path.Base(name)
 	if err = u.make(ctx, parent.fd, base, h, data); errors.Is(err, unix.EEXIST) {
-		if h.Typeflag == tar.TypeLink && path.Clean(h.Linkname) == name {
+		if h.Typeflag == tar.TypeLink && h.Linkname == name {
 			return nil
 		}
 		if err = unix.Unlinkat(parent.fd, base, 0); err == nil {
@@ -206,32 +230,24 @@ func (u *unpacker) create(ctx context.Context, h *tar.Header, data content) erro
 // make creates a file other than a folder. It fails with EEXIST if the name is taken.
 func (u *unpacker) make(ctx context.Context, parent int, name string, h *tar.Header, data content) error {
 	switch h.Typeflag {
-	case tar.TypeReg, tar.TypeGNUSparse:
-		fd, err := unix.Openat(parent, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
-		if err != nil {
-			return err
-		}
-		f := os.NewFile(uintptr(fd), "the file")
-		return errors.Join(u.fill(ctx, f, h.Size, data), f.Close())
 	case tar.TypeSymlink:
 		return unix.Symlinkat(h.Linkname, parent, name)
 	case tar.TypeFifo:
 		return unix.Mkfifoat(parent, name, 0o600)
 	case tar.TypeLink:
-		first, err := local(h.Linkname)
-		if err != nil {
-			return err
-		}
-		dir, err := openFolder(u.open[0].fd, path.Dir(first))
+		dir, err := openFolder(u.open[0].fd, path.Dir(h.Linkname))
 		if err != nil {
 			return err
 		}
 		defer unix.Close(dir)
-		return unix.Linkat(dir, path.Base(first), parent, name, 0)
-	case tar.TypeChar, tar.TypeBlock:
-		return warden.Errorf(warden.CodeInvalid, "", "a volume cannot hold device nodes")
+		return unix.Linkat(dir, path.Base(h.Linkname), parent, name, 0)
 	}
-	return warden.Errorf(warden.CodeInvalid, "", "the entry has the unknown type %q", h.Typeflag)
+	fd, err := unix.Openat(parent, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return err
+	}
+	f := os.NewFile(uintptr(fd), "the file")
+	return errors.Join(u.fill(ctx, f, h.Size, data), f.Close())
 }
 
 // fill writes the content of a regular file.
@@ -240,6 +256,8 @@ func (u *unpacker) fill(ctx context.Context, f *os.File, size int64, from conten
 		if err := f.Truncate(size); err != nil {
 			return err
 		}
+	} else if err := u.room.check(size, 0); err != nil {
+		return err
 	}
 	for _, x := range from.extents {
 		for at, end := x.offset, x.offset+x.length; at < end && ctx.Err() == nil; {
@@ -247,7 +265,7 @@ func (u *unpacker) fill(ctx context.Context, f *os.File, size int64, from conten
 			if _, err := io.ReadFull(from, data); err != nil {
 				return damaged(err)
 			}
-			if err := writeAt(f, data, at, from.sparse); err != nil {
+			if err := u.writeAt(f, data, at, from.sparse); err != nil {
 				return err
 			}
 			at += int64(len(data))
@@ -257,13 +275,16 @@ func (u *unpacker) fill(ctx context.Context, f *os.File, size int64, from conten
 }
 
 // writeAt writes data at an offset. In a sparse file, each page of zeros stays a hole.
-func writeAt(f *os.File, data []byte, at int64, sparse bool) error {
+func (u *unpacker) writeAt(f *os.File, data []byte, at int64, sparse bool) error {
 	for len(data) > 0 {
 		n, hole := len(data), false
 		if sparse {
 			n, hole = run(data)
 		}
 		if !hole {
+			if err := u.room.take(int64(n)+2*pageBytes, 0); err != nil { // Both ends may begin a block.
+				return err
+			}
 			if _, err := f.WriteAt(data[:n], at); err != nil {
 				return err
 			}

@@ -5,6 +5,8 @@
 // symbolic links, and named pipes. It has no sockets and no device nodes. GNU tar unpacks all of it
 // with --numeric-owner --xattrs --xattrs-include='*'.
 //
+// Unpack also takes what other tools write: compression, ACLs as text, and no entry for the root.
+//
 // Invariants:
 //   - Write reads nothing outside the folder, even while another process replaces paths with links.
 //   - Unpack writes nothing outside the folder, whatever the archive has.
@@ -12,7 +14,8 @@
 //   - Memory does not depend on the size or the number of files, except that Write remembers a file
 //     with several hard links until it has seen all of them.
 //
-// The package needs Linux 5.6 and /proc. It leaves encryption and syncing to the caller.
+// Writing and unpacking need Linux 5.6 and /proc; Check runs on any system. The package leaves
+// encryption and syncing to the caller.
 package volumetar
 
 import (
@@ -31,8 +34,17 @@ const (
 	aclsMax = 8 << 20
 
 	xattrPrefix = "SCHILY.xattr."
+	accessACL   = "system.posix_acl_access"
 	defaultACL  = "system.posix_acl_default"
 )
+
+var zeros [bufferBytes]byte
+
+// padding returns the zeros that fill the last block of n bytes.
+func padding(n int64) []byte { return zeros[:-n&(blockBytes-1)] }
+
+// extent is a part of a file between holes.
+type extent struct{ offset, length int64 }
 
 // A key in a pax header cannot have "=", so GNU tar escapes it in the names of attributes.
 var (
@@ -44,7 +56,7 @@ var (
 // labels, belong to the host.
 func kept(name string) bool {
 	return strings.HasPrefix(name, "user.") || strings.HasPrefix(name, "trusted.") ||
-		name == "security.capability" || name == "system.posix_acl_access" || name == defaultACL
+		name == "security.capability" || name == accessACL || name == defaultACL
 }
 
 // pathOf returns a path that leads to the open file itself, even if that file is a symbolic link.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package volumetar
 
 import (
@@ -235,9 +237,6 @@ func (w *writer) content(e *entry, f *os.File) error {
 	_, err = w.to.Write(padding(e.size))
 	return err
 }
-
-// extent is a part of a file between holes.
-type extent struct{ offset, length int64 }
 
 // extentsOf returns the parts of the file's first size bytes that are not holes.
 func extentsOf(f *os.File, size int64) (extents []extent, err error) {

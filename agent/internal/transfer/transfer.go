@@ -178,7 +178,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	}
 	defer next.Close() // After a failure, Node.Sweep deletes the rest.
 	recipient := own.Recipient().String()
-	if err := t.report(&api.VolumeReceipt{Step: api.VolumeReceipt_READY, Recipient: recipient}); err != nil {
+	if err := t.report(&api.VolumeReceipt{Step: api.VolumeReceipt_READY, Recipient: recipient, AnyTar: true}); err != nil {
 		return err
 	}
 	in := &receiver{stream: t.Stream, sum: t.newSum()}
@@ -186,8 +186,9 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	if err == nil && keep && in.label.Source != old.CopyOf {
 		return errOtherData
 	}
+	var found *api.ArchiveFindings
 	if err == nil {
-		err = volumetar.Unpack(ctx, next.Data, plain)
+		found, err = volumetar.Restore(ctx, next.Data, old.Data, plain)
 	}
 	origin, maker := "", old.Maker
 	if err = cmp.Or(in.err, err); err == nil && t.Permit != nil {
@@ -201,7 +202,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 		return err
 	}
 	t.Release()
-	return t.report(&api.VolumeReceipt{Step: api.VolumeReceipt_STORED})
+	return t.report(&api.VolumeReceipt{Step: api.VolumeReceipt_STORED, Findings: found})
 }
 
 // receiver joins the messages of an archive.

@@ -3,81 +3,145 @@ package volumes
 import (
 	"bytes"
 	"io"
-	"os"
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"warden"
-	"warden/api"
 	"warden/backup/backupkey"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/agefile"
 	"warden/internal/backupcmd"
-	"warden/internal/durable"
+	"warden/internal/prompt"
+	"warden/internal/shellword"
 	"warden/internal/volumelabel"
+	"warden/internal/volumetar"
 )
 
-// archive is an encrypted file, with the key that opens only this file.
+const passphraseMax = 1024 // bytes
+
+// archive is what a restore reads: a tar archive, which may be compressed, and then encrypted.
 type archive struct {
-	*os.File
-	key   []byte
-	label volumelabel.Label
+	*input
+	identities []string // the files with keys
+	strip      uint8    // the value of --strip-components
+	key        []byte   // opens only this file; nil if the archive is not encrypted
+	label      volumelabel.Label
+	isBackup   bool // a node has written the archive
+
+	// set by transfer.check
+	compressed bool
+	survey     *volumetar.Survey
+	partial    bool // the survey covers only the head
 }
 
-func openArchive(cmd *cobra.Command, path string, identities []string) (a *archive, err error) {
-	a = &archive{}
-	if a.File, err = backupcmd.OpenFile(path, identities); err != nil {
+// openArchive opens the input, and gets its key if it is encrypted.
+func openArchive(cmd *cobra.Command, path string, identities []string) (*archive, error) {
+	in, err := openInput(cmd, path, identities)
+	if err != nil {
 		return nil, err
 	}
-	header, err := age.ExtractHeader(a.content())
-	switch {
-	case err != nil:
-		err = warden.Errorf(warden.CodeCorrupt, "", "the file is damaged, or was not encrypted with age")
-	case bytes.HasPrefix(header, []byte(backupkey.FileStart)):
-		err = warden.Errorf(warden.CodeInvalid, "", "the file is the backup of a cluster, and not of a volume")
-	default:
-		var keys []age.Identity
-		if keys, err = backupcmd.ReadKeys(cmd, identities, ""); err == nil {
-			if a.key, err = age.DecryptHeader(header, keys...); err != nil {
-				err = warden.Errorf(warden.CodeWrongKey, "", "the key does not open the file: %w", err)
-			}
-		}
-	}
-	if err == nil {
-		_, err = age.DecryptHeader(header, a.label.Reading(age.NewInjectedFileKeyIdentity(a.key)))
-	}
-	if err != nil {
+	a := &archive{input: in, identities: identities}
+	a.strip, _ = cmd.Flags().GetUint8("strip-components")
+	if err := a.unlock(cmd); err != nil {
 		a.Close()
-		return nil, warden.Wrap("opening "+path, err)
+		return nil, warden.Wrap("opening "+a.name(), err)
 	}
 	return a, nil
 }
 
-// content returns a reader of the file from its start.
-func (a *archive) content() io.Reader { return io.NewSectionReader(a.File, 0, 1<<62) }
-
-// keyFor returns the file's key, encrypted to the recipient.
-func (a *archive) keyFor(recipient string) ([]byte, error) {
-	to, err := age.ParseHybridRecipient(recipient)
-	if err != nil {
-		return nil, warden.Errorf(warden.CodeInvalid, "", "the node's key is malformed")
+// unlock sets the key and the label of an encrypted archive.
+func (a *archive) unlock(cmd *cobra.Command) error {
+	start, err := io.ReadAll(io.LimitReader(agefile.Binary(a.preview()), headBytes/4))
+	begins := func(text string) bool { return bytes.HasPrefix(start, []byte(text)) }
+	switch {
+	case err != nil:
+		return err
+	case begins(backupkey.FileStart):
+		return warden.Errorf(warden.CodeInvalid, "", "the file is the backup of a cluster, and not of a volume")
+	case begins("\xff\xfe"), begins("\xfe\xff"), begins("\ufeff"), begins("\x1f\ufffd"), begins("age-encryption.org/v1\r"):
+		return warden.Hint(warden.Errorf(warden.CodeCorrupt, "", "the file is text, or a program has converted it as if it were text"),
+			"PowerShell's > and | do that; let the program write the file itself, as with `tar -cf FILE`, and copy it in binary mode")
+	case !begins(backupkey.AgeMagic):
+		return nil
 	}
-	sealed, err := age.EncryptReader(bytes.NewReader(a.key), to)
+	header, err := age.ExtractHeader(bytes.NewReader(start))
+	if err != nil {
+		return warden.Errorf(warden.CodeCorrupt, "", "the file is cut or damaged: its age header is malformed")
+	}
+	var keys []age.Identity
+	switch {
+	case begins(backupkey.AgeMagic + "-> scrypt "):
+		keys, err = a.askPassphrase(cmd)
+	case a.isStdin && len(a.identities) == 0:
+		err = opt.Usage(cmd, "the archive is encrypted, so the command needs --identity KEYFILE")
+	default:
+		keys, err = backupcmd.ReadKeys(cmd, a.identities, "")
+	}
+	if err != nil {
+		return err
+	}
+	if a.key, err = age.DecryptHeader(header, keys...); err != nil {
+		return warden.Errorf(warden.CodeWrongKey, "", "the key does not open the file: %w", err)
+	}
+	a.isBackup = isVolumeBackup(string(header))
+	_, err = age.DecryptHeader(header, a.label.Reading(age.NewInjectedFileKeyIdentity(a.key)))
+	return err
+}
+
+// askPassphrase returns the key of a file that `age -p` has written.
+func (a *archive) askPassphrase(cmd *cobra.Command) ([]age.Identity, error) {
+	terminal := prompt.On(cmd.InOrStdin(), cmd.ErrOrStderr())
+	if terminal == nil {
+		return nil, warden.Hint(
+			warden.Errorf(warden.CodeWrongKey, "", "the file is encrypted with a passphrase, and standard input is not a terminal"),
+			"name the file in a command at a terminal, which then asks for the passphrase")
+	}
+	passphrase, err := terminal.Ask(cmd.Context(), "passphrase of the archive", passphraseMax)
 	if err != nil {
 		return nil, err
 	}
-	return io.ReadAll(sealed)
+	defer clear(passphrase)
+	key, err := age.NewScryptIdentity(string(passphrase))
+	return []age.Identity{key}, warden.Recode(warden.CodeWrongKey, "", err)
 }
 
-// upload sends the key and the archive, until the call ends.
-func (t *transfer) upload(stream api.Control_RestoreVolumeClient, key []byte, archive io.Reader) {
-	buffer := make([]byte, api.TransferChunkMax)
-	for in := (&api.TransferInput{Key: key}); stream.Send(&api.RestoreVolumeInput{Input: in}) == nil && !in.End; {
-		n, err := archive.Read(buffer)
-		if err != nil && err != io.EOF {
-			t.cancel(durable.InputError("reading the backup", err))
-			return
-		}
-		in = &api.TransferInput{Data: buffer[:n], End: err == io.EOF}
-		t.progress.Add(n)
+// content returns a reader of the input from its start, without the armor of `age -a`.
+func (a *archive) content() io.Reader { return agefile.Binary(a.all()) }
+
+// decrypt returns the plaintext of from, which reads the input from its start.
+func (a *archive) decrypt(from io.Reader) (io.Reader, error) {
+	if a.key == nil {
+		return from, nil
 	}
+	plain, err := age.Decrypt(agefile.Binary(from), age.NewInjectedFileKeyIdentity(a.key))
+	return plain, warden.Recode(warden.CodeCorrupt, "the archive is cut or damaged", err)
+}
+
+// tar is like decrypt, and also applies the decompression and --strip-components.
+func (a *archive) tar(from io.Reader) (plain io.Reader, err error) {
+	if plain, err = a.decrypt(from); err == nil {
+		plain, a.compressed, err = volumetar.Decompress(plain)
+	}
+	if err == nil && a.strip > 0 {
+		plain = volumetar.Strip(plain, a.strip)
+	}
+	return plain, err
+}
+
+// through returns a shell's line that passes the archive's plaintext to a command.
+func (a *archive) through(command string) string {
+	feed := func(first string) string {
+		if a.file == nil {
+			return "... | " + first
+		}
+		return first + " <" + shellword.Quote(a.path)
+	}
+	switch {
+	case a.key == nil:
+		return feed(command)
+	case len(a.identities) == 1:
+		return feed("age -d -i "+shellword.Quote(a.identities[0])) + " | " + command
+	}
+	return feed("age -d -i KEYFILE") + " | " + command
 }

@@ -19,10 +19,13 @@ func restoreCommand(c *cli.Run) *cobra.Command {
 	var identities []string
 	var file *archive
 	cmd := &cobra.Command{
-		Use:   "restore [--identity KEYFILE] [flags] VOLUME FILE",
+		Use:   "restore [--identity KEYFILE] [flags] VOLUME FILE|-",
 		Short: "Replace the data of a volume with a backup",
-		Long: `Replace the data of a volume with a backup, or with any tar archive that age has encrypted. The tasks that use the volume
+		Long: `Replace the data of a volume with a backup, or with any tar archive. The tasks that use the volume
 are stopped meanwhile. The node keeps the old data until the whole archive is on its disk, so it needs room for both.
+
+The archive may be compressed with gzip, bzip2 or zstd, and encrypted with age. With -, it comes from standard input. A plain
+archive needs no key, and is encrypted on the way. A guarded zone takes only encrypted files.
 
 Old data can hold old passwords. The command therefore runs the jobs that renew the passwords of the volume's services, and
 names the secrets that have changed since the backup.
@@ -31,6 +34,7 @@ If the volume's node is lost, remove that node, and name another one with --node
 
 ` + backupcmd.KeyHelp + ` The key stays on this machine: the node gets only the key of this one file.`,
 		Example: "  wardenctl volume restore --identity backup.key data data.tar.age\n" +
+			"  docker cp db:/data/. - | wardenctl volume restore data -\n" +
 			"  wardenctl volume restore --identity backup.key --node w2 --for db.2 data data.tar.age",
 		Args:              opt.Takes(2, 2),
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_VOLUME, cobra.ShellCompDirectiveDefault),
@@ -46,12 +50,16 @@ If the volume's node is lost, remove that node, and name another one with --node
 	}
 	t.addFlags(cmd, "`NODE` to restore on; required unless exactly one node has the volume")
 	backupcmd.IdentityFlag(cmd, &identities)
+	cmd.Flags().Uint8("strip-components", 0, "drop the first `N` folders of each path in the archive, as tar does")
 	cmd.Flags().StringVar(&t.request.Owner, "for", "", "`SERVICE[.SLOT]` that gets the restored volume, if several slots lack one")
 	return cmd
 }
 
 func (t *transfer) restore(ctx context.Context, volume string, file *archive) error {
 	t.request.References = []string{volume}
+	if err := t.check(ctx, volume, file); err != nil {
+		return err
+	}
 	if made := file.label.Time; !made.IsZero() {
 		t.request.ArchivedNs = made.UnixNano()
 	}
@@ -80,13 +88,11 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 		r, err := t.receipt(out, volume, t.request.Node, step)
 		if err != nil || step == api.VolumeReceipt_STORED {
 			step = api.VolumeReceipt_STEP_UNSPECIFIED
+			t.explain(file, r.GetFindings())
 			return err
 		}
-		key, err := file.keyFor(r.Recipient)
-		if step = api.VolumeReceipt_STORED; err == nil {
-			t.sending.Go(func() { t.upload(stream, key, file.content()) })
-		}
-		return err
+		step = api.VolumeReceipt_STORED
+		return t.send(stream, file, r)
 	}, func() bool { return step == api.VolumeReceipt_STEP_UNSPECIFIED })
 	if err != nil {
 		return err

@@ -1,0 +1,72 @@
+//go:build linux
+
+package volumetar
+
+import (
+	"warden"
+	"warden/internal/diskspace"
+)
+
+// Other programs write to the disk too, so room measures it again after this much work.
+const (
+	stepBytes  = 4 << 20
+	stepInodes = 64
+)
+
+// room keeps an archive from making its disk short of space.
+type room struct {
+	dir                   string
+	keptBytes, keptInodes int64 // what must stay free
+	bytes, inodes         int64 // what may be used before the next measurement
+}
+
+func newRoom(dir string) (*room, error) {
+	// A restore may be the repair of a node whose disk is already short, or nearly so. It then gets
+	// half of what is left.
+	kept := func(short, free int64) int64 {
+		if free < short+short/4 {
+			return free / 2
+		}
+		return short
+	}
+	s, err := diskspace.Of(dir)
+	return &room{dir: dir, keptBytes: kept(diskspace.ShortBytes(s.Size), s.Free),
+		keptInodes: kept(diskspace.ShortInodes(s.Inodes), s.FreeInodes)}, err
+}
+
+// take is like check, and also counts the bytes and inodes as used.
+func (r *room) take(bytes, inodes int64) error {
+	err := r.check(bytes, inodes)
+	r.bytes, r.inodes = r.bytes-bytes, r.inodes-inodes
+	return err
+}
+
+// check fails with CodeTooLarge unless the disk can spare the bytes and the inodes.
+func (r *room) check(bytes, inodes int64) error {
+	if bytes <= r.bytes && inodes <= r.inodes {
+		return nil
+	}
+	s, err := diskspace.Of(r.dir)
+	if err != nil {
+		return err
+	}
+	spareBytes, spareInodes := s.Free-r.keptBytes, s.FreeInodes-r.keptInodes
+	switch {
+	case s.Size > 0 && bytes > spareBytes:
+		return tooLarge("less than %d MiB free", (r.keptBytes+1<<20-1)>>20)
+	case s.Inodes > 0 && inodes > spareInodes:
+		return tooLarge("fewer than %d free inodes", r.keptInodes)
+	}
+	if r.bytes, r.inodes = stepBytes, stepInodes; s.Size > 0 {
+		r.bytes = min(r.bytes, spareBytes)
+	}
+	if s.Inodes > 0 {
+		r.inodes = min(r.inodes, spareInodes)
+	}
+	return nil
+}
+
+func tooLarge(format string, kept int64) error {
+	return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the archive is too large: it would leave the node's disk with "+format, kept),
+		"the old data is unchanged; the disk needs room for both the old and the new data")
+}
