@@ -13,7 +13,7 @@ import (
 
 // may lists, for each package of the product, the packages of this module that it may import. "."
 // is the root. The package fuzz and the packages below test/ have no row: they may import anything,
-// and no row names them. Test files may import more, too. Every package may import internal/chans.
+// and no row names them. Test files may import more, too. Every package may import those of anyMay.
 var may = map[string]string{
 	".":                  "",
 	"taskspec":           ". internal/shellword",
@@ -22,6 +22,9 @@ var may = map[string]string{
 	"internal/chans":     "",
 	"internal/egress":    ". internal/shellword",
 	"internal/fieldrule": ".",
+	"internal/invisible": "",
+	"internal/typed":     ".",
+	"internal/typedflag": ".",
 	"internal/sensitive": ".",
 	"internal/durable":   ".",
 	"internal/rootpath":  ".",
@@ -226,11 +229,11 @@ var may = map[string]string{
 		"network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker " +
 		"executor/process internal/durable internal/host internal/collector internal/manpage internal/prompt " +
 		"internal/sensitive dockertls discovery tokens internal/keyio backup internal/backupcmd " +
-		"internal/pasted internal/releases internal/namelist guard cmd/warden/internal/devnet",
+		"internal/pasted internal/releases internal/namelist guard internal/typedflag cmd/warden/internal/devnet",
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
 	"cmd/wardenctl": ". internal/makerlogin internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"internal/workerzones convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
-		" internal/idtoken internal/oidcrule internal/specrule internal/agefile internal/volumetar" +
+		" internal/typedflag internal/idtoken internal/oidcrule internal/specrule internal/agefile internal/volumetar" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/volumelabel internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",
@@ -246,6 +249,9 @@ var may = map[string]string{
 	"executor/internal/proclist": ". executor",
 	"executor/internal/netshare": ". internal/egress executor executor/mounts taskspec internal/sensitive internal/thread",
 }
+
+// anyMay lists the small, pure packages that need no mention in a row.
+var anyMay = []string{"internal/chans", "internal/invisible", "internal/typed"}
 
 // handlers is what every package of control's handlers may import.
 var handlers = ". api store policy taskspec internal/browse" + belowControl("report needs lookup guarded core")
@@ -324,7 +330,7 @@ func TestImports(t *testing.T) {
 			if dep != "warden" && !strings.HasPrefix(dep, "warden/") {
 				continue
 			}
-			if d := short(dep); d != "internal/chans" && !strings.Contains(" "+ok+" ", " "+d+" ") {
+			if d := short(dep); !slices.Contains(anyMay, d) && !strings.Contains(" "+ok+" ", " "+d+" ") {
 				t.Errorf("%s must not import %s", pkg, d)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/invisible"
 )
 
 // exactError is an error whose status and text Docker's clients rely on.
@@ -64,7 +65,7 @@ func explainError(err error) (status int, text string) {
 	if len(text) > errorBytesMax {
 		text = warden.Cut(text, errorBytesMax) + "…"
 	}
-	return status, dockerspec.PlainText(text)
+	return status, dockerspec.PlainText(invisible.Explain(text))
 }
 
 func statusOf(code warden.Code) int {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/internal/typed"
 )
 
 // parseTime reads the value of a parameter or filter as nanoseconds since 1970. Clients send
@@ -23,14 +24,12 @@ func parseTime(name, text string, now time.Time) (int64, error) {
 		nanoseconds, _ := strconv.ParseInt((fraction + "000000000")[:9], 10, 64)
 		return clampTime(seconds, nanoseconds), nil
 	}
-	if age, err := time.ParseDuration(text); err == nil {
+	if age, err := typed.Duration(text); err == nil {
 		t := now.Add(-age)
 		return clampTime(t.Unix(), int64(t.Nanosecond())), nil
 	}
-	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02Z07:00", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return clampTime(t.Unix(), int64(t.Nanosecond())), nil
-		}
+	if t, err := typed.Date(text, now.Location()); err == nil {
+		return clampTime(t.Unix(), int64(t.Nanosecond())), nil
 	}
 	return 0, dockerError(http.StatusBadRequest, "invalid value for '%s': %q is neither a time nor a duration", name, warden.Clip(text))
 }

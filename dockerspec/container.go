@@ -15,6 +15,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/typed"
 )
 
 // ContainerOptions holds what ParseContainer needs besides the request.
@@ -201,7 +202,7 @@ func (p *containerParser) securityOptions() {
 		if i := strings.IndexAny(option, "=:"); i >= 0 {
 			key, value = option[:i], option[i+1:]
 		}
-		on, err := strconv.ParseBool(value)
+		on, err := typed.Bool(value)
 		switch {
 		case key == "no-new-privileges" && err == nil:
 			p.program.Privileges = &swarm.Privileges{NoNewPrivileges: on}

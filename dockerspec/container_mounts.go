@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/mount"
 
 	"warden/api"
+	"warden/internal/typed"
 )
 
 // shmBytes is the size of /dev/shm in every task.
@@ -106,7 +106,7 @@ func ParseTmpfs(target, options string) (m mount.Mount, unknown []string) {
 	m = mount.Mount{Type: mount.TypeTmpfs, Target: target, TmpfsOptions: &mount.TmpfsOptions{}}
 	for option := range strings.SplitSeq(options, ",") {
 		key, value, _ := strings.Cut(option, "=")
-		size, sizeErr := units.RAMInBytes(value)
+		size, sizeErr := typed.Size(value)
 		mode, modeErr := strconv.ParseUint(value, 8, 12)
 		_, idErr := strconv.ParseUint(value, 10, 32)
 		switch {

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/swarm"
 
 	"warden"
 	"warden/api"
+	"warden/internal/typed"
 )
 
 // IsLogDriver reports whether Docker's log driver of this name keeps logs as Warden does, in files
@@ -23,18 +23,17 @@ func IsLogDriver(name string) bool { return name == "" || name == "local" || nam
 func SetLogOption(limits *api.LogLimits, key, value string) (known bool, err error) {
 	switch key {
 	case "max-size":
-		// Docker's log drivers count in powers of 1000, unlike its memory limits.
-		size, err := units.FromHumanSize(value)
+		size, err := typed.LogSize(value)
 		if err != nil {
 			return true, errors.New(`want a size such as "200k" or "10m", or 0 for the default`)
 		}
 		limits.FileBytes = size
 	case "max-file":
-		n, err := strconv.ParseUint(value, 10, 32)
+		n, err := typed.Count[uint32](value)
 		if err != nil {
 			return true, errors.New("want a number of files, or 0 for the default")
 		}
-		limits.Files = uint32(n)
+		limits.Files = n
 	default:
 		return key == "compress" && value == "false" || key == "mode" && value == "blocking", nil
 	}

@@ -72,6 +72,7 @@ const (
 	WarnNoDigest     = "no-digest"     // The image is not pinned to a digest.
 	WarnPlainBraces  = "plain-braces"  // Text that looks like a placeholder is not replaced.
 	WarnVarRun       = "var-run"       // With most images, a mount below /var/run stops the tasks.
+	WarnSchedule     = "schedule"      // The schedule may not mean what its author intends.
 )
 
 // Complete returns a copy of spec with all defaults filled in, and warnings for the user.
@@ -121,6 +122,7 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 	if opt.ApplyVersion >= warden.NetworksVersion {
 		warnings = append(warnings, completeNetwork(ctx, spec, opt)...)
 	}
+	warnings = append(warnings, completeSchedule(spec.Schedule, opt.Current.GetSchedule())...)
 	more, err := pinImage(ctx, t, opt)
 	if err != nil {
 		return nil, nil, err

@@ -12,6 +12,7 @@ import (
 	"warden/api"
 	"warden/dockerspec"
 	"warden/guard/deploy"
+	"warden/internal/invisible"
 	"warden/internal/namelist"
 	"warden/servicespec"
 	"warden/stack/compose"
@@ -206,7 +207,7 @@ func some(names []string) string { return namelist.Some(names, 5) }
 // path in Docker's spec. The problem is a warning if code is empty, and concerns the whole stack if
 // at is nil.
 func (p *planner) report(at *compose.Origin, field string, code warden.Code, text, hint string) {
-	problem := Problem{compose.Problem{Text: text, Hint: hint, Warning: code == ""}, code}
+	problem := Problem{compose.Problem{Text: invisible.Explain(text), Hint: hint, Warning: code == ""}, code}
 	if at != nil {
 		problem.Position, problem.Key = at.Locate(field)
 		if code == warden.CodeInvalid { // An invalid value may be a password in the wrong place.

@@ -153,7 +153,7 @@ func TestSchedulesAndPeriodsChange(t *testing.T) {
 func TestAMistakeInRoundsIsOneErrorWithItsKey(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range [][3]string{
-		{"x-warden: {every: 3w}", "", "x-warden.every [invalid] \"3w\" is not a duration"},
+		{"x-warden: {every: 3M}", "", "x-warden.every [invalid] \"3M\" is not a duration"},
 		{"x-warden: {every: 1ms}", "", "x-warden.every [invalid] the period is"},
 		{"x-warden: {every: 1h, schedule: '@daily'}", "", "x-warden.every [invalid] contradicts"},
 		{"x-warden: {schedule: '61 * * * *'}", "", "x-warden.schedule [invalid] the schedule"},

@@ -161,7 +161,11 @@ func (p *planner) completeServices(ctx context.Context) error {
 				spec = s.spec
 			}
 			for _, w := range warnings {
-				p.report(at, "", "", w.Text, "")
+				field := ""
+				if w.Class == servicespec.WarnSchedule {
+					field = compose.ScheduleField
+				}
+				p.report(at, field, "", w.Text, "")
 			}
 			// These are the fields that a manager fills in.
 			for k, r := range references(spec.Task) {

@@ -20,13 +20,19 @@ import (
 	"warden/executor/docker"
 	"warden/executor/process"
 	"warden/identity/workloadapi"
+	"warden/internal/invisible"
 	"warden/internal/manpage"
 	"warden/internal/releases"
+	"warden/internal/typedflag"
 	"warden/network/plane"
 )
 
 // version is set by the build.
 var version = "dev"
+
+// nameFlags lists the flags that take a name, a word or an address, and never a path or other data.
+var nameFlags = []string{"advertise", "crl", "docker-listen", "executor", "generic-resource", "hostname", "listen", "log-format",
+	"log-level", "metrics", "registry-mirror"}
 
 func main() {
 	if process.Main(os.Args) || docker.Main(os.Args) || plane.Main(os.Args) || workloadapi.Main(os.Args) {
@@ -55,7 +61,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.SetArgs(args)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return warden.Recode(warden.CodeUsage, "", err) })
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
+		return warden.Recode(warden.CodeUsage, "", typedflag.Plain(err))
+	})
 	root.AddCommand(runCommand(), devCommand(), devKeeperCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
 		stopTasksCommand(), forgetEngineCommand(), releasePortCommand(), manpage.Command("warden", version), &cobra.Command{
 			Use: "version", Short: "Print the version", Args: cobra.NoArgs,
@@ -63,6 +71,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 				fmt.Fprintln(cmd.OutOrStdout(), "warden", version, "release", releases.Number)
 			},
 		})
+	typedflag.Adopt(root, func(text string) { fmt.Fprintf(stderr, "warden: warning: %s\n", text) }, nameFlags...)
 	err := root.ExecuteContext(ctx)
 	if err == nil {
 		return 0
@@ -74,7 +83,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if code == warden.CodeInternal && (strings.HasPrefix(err.Error(), "unknown command") || strings.Contains(err.Error(), "arg(s)")) {
 		code = warden.CodeUsage
 	}
-	fmt.Fprintf(stderr, "warden: error: %v [%s]\n", err, code)
+	fmt.Fprintf(stderr, "warden: error: %s [%s]\n", invisible.Explain(err.Error()), code)
 	if h := warden.HintOf(err); h != "" {
 		fmt.Fprintf(stderr, "warden: hint: %s\n", h)
 	}

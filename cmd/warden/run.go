@@ -17,6 +17,7 @@ import (
 	"warden/guard/ledger"
 	"warden/image"
 	"warden/internal/collector"
+	"warden/internal/typedflag"
 	"warden/network/plane"
 	"warden/taskspec"
 )
@@ -92,7 +93,7 @@ func fromEnvironment(flags *pflag.FlagSet) (err error) {
 		name := "WARDEN_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 		if v, ok := os.LookupEnv(name); ok && !f.Changed && err == nil {
 			if serr := flags.Set(f.Name, v); serr != nil {
-				err = warden.Recode(warden.CodeUsage, "reading "+name, serr)
+				err = warden.Recode(warden.CodeUsage, "reading "+name, typedflag.Plain(serr))
 			}
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/dockerspec"
 	"warden/dockerview"
+	"warden/internal/typed"
 )
 
 // dockerFlag is a flag of Docker that has no counterpart in Warden. The values in takes ask for
@@ -115,7 +116,7 @@ func (dockerFlag) Type() string { return "value" }
 
 // Set refuses any value that is not in f.takes.
 func (f dockerFlag) Set(text string) error {
-	if on, err := strconv.ParseBool(text); err == nil && f.isSwitch() {
+	if on, err := typed.Bool(text); err == nil && f.isSwitch() {
 		text = strconv.FormatBool(on)
 	}
 	if slices.Contains(f.takes, text) {

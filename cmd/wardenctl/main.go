@@ -48,6 +48,7 @@ import (
 	"warden/cmd/wardenctl/internal/volumes"
 	"warden/cmd/wardenctl/internal/zones"
 	"warden/internal/manpage"
+	"warden/internal/typedflag"
 	"warden/remote"
 )
 
@@ -122,5 +123,6 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		opt.AsGroup(completion)
 		completion.Example = "  source <(wardenctl completion bash)"
 	}
+	typedflag.Adopt(root, func(text string) { c.Warn("%s", text) })
 	return root
 }

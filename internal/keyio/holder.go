@@ -11,7 +11,9 @@ import (
 	"filippo.io/age"
 	"filippo.io/age/armor"
 
+	"warden"
 	"warden/backup/backupkey"
+	"warden/internal/invisible"
 	"warden/internal/textfile"
 )
 
@@ -24,7 +26,7 @@ type holder struct {
 
 // readHolder reads a value of --share-to. No error quotes a private key.
 func readHolder(value string) (h holder, err error) {
-	text := strings.TrimSpace(value)
+	text := strings.TrimFunc(value, invisible.Stray)
 	if !backupkey.IsRecipient(text) && !backupkey.IsPrivate(text) {
 		raw, err := readFile(value)
 		if err != nil {
@@ -35,30 +37,14 @@ func readHolder(value string) (h holder, err error) {
 	if backupkey.IsPrivate(text) {
 		return h, errors.New("this is a private key, which only its holder should have")
 	}
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
-		if err := h.add(line); err != nil {
-			return h, err
-		}
-	}
-	if len(h.keys) == 0 {
-		return h, fmt.Errorf("%s has no public key", value)
-	}
-	// age refuses a mix of post-quantum and other keys only here.
-	_, err = h.encrypt(nil)
-	return h, err
-}
-
-// add adds one public key.
-func (h *holder) add(line string) error {
-	r, err := backupkey.ParseRecipient(line)
+	all, err := ParseRecipients(text)
 	if err != nil {
-		return err
+		return h, warden.Wrap(h.name, err)
 	}
-	h.name, h.keys, h.recipients = cmp.Or(h.name, r.Name), append(h.keys, r.Key), append(h.recipients, r.Age)
-	return nil
+	for _, r := range all {
+		h.name, h.keys, h.recipients = cmp.Or(h.name, r.Name), append(h.keys, r.Key), append(h.recipients, r.Age)
+	}
+	return h, nil
 }
 
 // overlaps reports whether two holders have a key in common.

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"warden/internal/invisible"
 )
 
 // lineMax is the size in bytes of the longest value that a person is likely to paste as one line.
@@ -94,13 +96,13 @@ func (p place) judge(r rune) string {
 	case unicode.In(r, unicode.Cf, unicode.Zl, unicode.Zp):
 		// Emoji have joiners and tags, and text from right to left has marks of direction.
 		if p.before < utf8.RuneSelf && p.after < utf8.RuneSelf && !(p.foreign && unicode.Is(unicode.Bidi_Control, r)) || r == '\u200b' {
-			return "an invisible character"
+			return invisible.Name(r)
 		}
 	case unicode.Is(unicode.Zs, r):
 		// French has such spaces around its punctuation, and many languages have them in amounts.
 		typeset := p.foreign || strings.ContainsRune("!?:;%»€", p.after) || p.before == '«' || unicode.IsDigit(p.before) && p.after != edge
 		if p.code || !typeset || p.before == edge || p.after == edge {
-			return "a no-break space or another unusual space"
+			return invisible.Name(r)
 		}
 	case isCurly(r):
 		syntax := strings.ContainsRune("={[", p.before) || p.wraps

@@ -10,11 +10,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/typed"
 )
-
-// As in Unix cron, a schedule that has both a day of the month and a day of the week runs on each
-// day that matches one of the two.
-var parser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom)
 
 // CheckSchedule refuses a schedule that cannot be parsed, or that names no existing day. Errors:
 // CodeInvalid.
@@ -38,15 +35,13 @@ func NextRun(s *api.Schedule, after time.Time) (time.Time, error) {
 		return refuse("write a name of the tz database with its capitals, such as Europe/Berlin", "there is no time zone %q", warden.Clip(s.TimeZone))
 	}
 	if strings.Contains(s.Cron, "=") {
-		return refuse("give the time zone with --time-zone", `the schedule %q contains "="; settings such as TZ= are not supported`, warden.Clip(s.Cron))
+		return refuse("give the time zone only with --time-zone", `the schedule %q contains "="`, warden.Clip(s.Cron))
 	}
-	parsed, err := parser.Parse(s.Cron)
-	if err != nil {
-		return refuse(syntax, "the schedule %q cannot be parsed: %s", warden.Clip(s.Cron), warden.Cut(err.Error(), 200))
-	}
-	times, isCron := parsed.(*cron.SpecSchedule)
-	if !isCron {
-		return refuse("give a period with --every", "the schedule %q is not in cron's syntax", warden.Clip(s.Cron))
+	times, err := typed.Cron(s.Cron)
+	if err != nil && strings.HasPrefix(s.Cron, "@every") {
+		return refuse("give a period with --every, such as 90m", "the schedule %q is not in cron's syntax", warden.Clip(s.Cron))
+	} else if err != nil {
+		return refuse(syntax, "the schedule %q cannot be parsed: %v", warden.Clip(s.Cron), err)
 	}
 	own := *times
 	own.MaxSearchYears = 9 // The 29th of February may be eight years away.

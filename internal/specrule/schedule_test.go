@@ -44,11 +44,11 @@ func TestNextRun(t *testing.T) {
 
 func TestBadSchedulesAreRefusedWithTheCause(t *testing.T) {
 	for want, s := range map[string]*api.Schedule{
-		"above maximum":        {Cron: "61 * * * *"},
+		"must be 0 to 59":      {Cron: "61 * * * *"},
 		"cannot be parsed":     {Cron: "0 0 0 * * *"},
 		"no day that exists":   {Cron: "0 0 30 2 *"},
 		"--every":              {Cron: "@every 1s"},
-		"not in cron's syntax": {Cron: "@manual"},
+		"the words are":        {Cron: "@manual"},
 		"--time-zone":          {Cron: "cron_tz=utc 0 0 * * *"},
 		"with its capitals":    {Cron: "@daily", TimeZone: "europe/berlin"},
 		`no time zone "Local"`: {Cron: "@daily", TimeZone: "Local"},

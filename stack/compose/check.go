@@ -1,19 +1,17 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
-	"math/big"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/docker/go-units"
-
-	"warden"
+	"warden/internal/invisible"
+	"warden/internal/typed"
 )
 
 // child returns the shape of a key of a mapping, or nil if the key is unknown.
@@ -41,7 +39,7 @@ func (c *checker) check(s *shape, n *node) *node {
 }
 
 func (c *checker) lengthen(s *shape, n *node) *node {
-	if s.long == nil || n.reset || n.opaque || c.stopped {
+	if trimValue(s, n); s.long == nil || n.reset || n.opaque || c.stopped {
 		return n
 	}
 	return s.long(c, n)
@@ -109,6 +107,8 @@ func (c *checker) checkMap(s *shape, n *node) *node {
 		case (s.named || child == nil && !strings.HasPrefix(key, "x-")) && variableInKey.MatchString(key):
 			c.fail(v, "variables are not replaced in a key",
 				"write the key without a variable; to put one into the name of a network, volume, secret or config, set name:")
+		case s.named && invisible.First(key) != "":
+			c.fail(v, "is not a valid name: it has "+invisible.First(key), "type the line again with ordinary spaces")
 		case s.named && !isName(key):
 			c.fail(v, "is not a valid name", "use letters, digits, and the signs . _ -")
 		case key == "":
@@ -154,8 +154,8 @@ func (c *checker) unknown(s *shape, key string, n *node) {
 		return
 	case strings.HasPrefix(key, "x-"):
 		return
-	case strings.ContainsAny(key, "\u00a0\ufeff\u200b"):
-		c.fail(n, "the key contains a no-break space or an invisible character", "type the line again with ordinary spaces")
+	case invisible.First(key) != "":
+		c.fail(n, "the key has "+invisible.First(key), "type the line again with ordinary spaces")
 		return
 	case n.parent.parent == nil && n.get("image") != nil:
 		hint = "put the service under the key services"
@@ -244,8 +244,8 @@ func (c *checker) checkScalar(s *shape, n *node) bool {
 			c.scopes[n] = c.scope
 		}
 	case boolForm:
-		value, ok := parseBool(n.text)
-		if !ok {
+		value, err := typed.Bool(n.text)
+		if err != nil {
 			return wrong("a boolean", "write true or false")
 		}
 		n.kind, n.text = boolNode, strconv.FormatBool(value)
@@ -259,34 +259,33 @@ func (c *checker) checkScalar(s *shape, n *node) bool {
 		if n.kind == intNode && len(n.written) > 2 && n.written[0] == '0' && n.written[1] <= '7' && value > 7 {
 			c.warn(n, fmt.Sprintf("YAML takes %s for an octal number, which is %d", n.written, value), "remove the leading zero")
 		}
+		c.doubt(n, typed.CountDoubt(n.written))
 		n.kind, n.text = intNode, strconv.FormatInt(value, 10)
 	case ratioForm:
-		if value, err := strconv.ParseFloat(n.text, 64); err != nil || !(value >= 0 && value <= 1) {
+		if _, err := typed.Ratio(n.text); err != nil {
 			return wrong("a number from 0 to 1", "write a fraction such as 0.25")
 		}
 		n.kind = floatNode
 	case cpusForm:
-		if _, ok := parseCPUs(n.text); !ok {
-			return wrong("a number of CPUs", "write a number with at most nine decimals, such as 0.5")
+		if _, err := typed.CPUs(cmp.Or(n.text, "0")); err != nil {
+			return wrong("a number of CPUs", "write a number with at most nine decimals, such as 0.5 or 500m")
 		}
+		c.doubt(n, typed.CPUsDoubt(n.text))
 		n.kind = textNode
-	case durationForm:
-		if _, err := time.ParseDuration(n.text); err != nil {
-			return wrong("a duration", "write a number with the unit ms, s, m or h, such as 30s or 1m30s")
+	case durationForm, periodForm:
+		if d, err := typed.Duration(n.text); err != nil || d < 0 && s.form == periodForm {
+			return wrong("a duration", "write a number with the unit ms, s, m, h, d or w, such as 30s or 1d12h")
 		}
-		n.kind = textNode
-	case periodForm:
-		if _, ok := warden.ParsePeriod(n.text); !ok {
-			return wrong("a duration", "write a number with the unit s, m, h or d, such as 90m or 30d")
-		}
+		c.doubt(n, typed.DurationDoubt(n.text))
 		n.kind = textNode
 	case bytesForm:
 		if n.text == "-1" { // Compose files write this for no limit.
 			n.text = "0"
 		}
-		if size, err := units.RAMInBytes(n.text); err != nil || size < 0 || size == math.MaxInt64 {
+		if _, err := typed.Size(n.text); err != nil {
 			return wrong("a size", "write bytes, or a number with the unit k, m or g, such as 512m")
 		}
+		c.doubt(n, s.doubt(n.text))
 	case publishedForm:
 		return c.checkPublished(n)
 	case modeForm:
@@ -331,40 +330,14 @@ func (c *checker) checkMode(n *node) bool {
 	return true
 }
 
-func parseBool(s string) (value, ok bool) {
-	switch strings.ToLower(s) {
-	case "true", "yes", "y", "on":
-		return true, true
-	case "false", "no", "n", "off":
-		return false, true
-	}
-	return false, false
-}
-
 // parseInt also takes a whole number that is written like 1e3 or 2.0.
 func parseInt(n *node) (int64, bool) {
 	if n.kind == floatNode {
-		f, err := strconv.ParseFloat(n.text, 64)
-		return int64(f), err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53
+		i, err := typed.DottedCount[int64](n.text)
+		return i, err == nil && -1<<53 < i && i < 1<<53 // YAML has rounded a larger number.
 	}
-	i, err := strconv.ParseInt(n.text, 10, 64)
+	i, err := typed.Count[int64](n.text)
 	return i, err == nil
-}
-
-// parseCPUs returns billionths of a CPU. An empty text is 0.
-func parseCPUs(s string) (int64, bool) {
-	if s == "" {
-		return 0, true
-	}
-	// A long exponent would take the exact arithmetic a long time.
-	if i := strings.IndexAny(s, "eEpP"); len(s) > 32 || i >= 0 && len(s)-i > 4 {
-		return 0, false
-	}
-	r, ok := new(big.Rat).SetString(s)
-	if !ok || r.Sign() < 0 || !r.Mul(r, big.NewRat(1e9, 1)).IsInt() || !r.Num().IsInt64() {
-		return 0, false
-	}
-	return r.Num().Int64(), true
 }
 
 // absolute resolves the path of a file that Load reads.

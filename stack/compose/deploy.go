@@ -2,10 +2,12 @@ package compose
 
 import (
 	"cmp"
-	"strconv"
+	"math"
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"warden/internal/typed"
 )
 
 // This file converts the keys below deploy, and their counterparts on the service itself.
@@ -36,7 +38,7 @@ func (b *builder) updateConfig(field, key string) *swarm.UpdateConfig {
 	if n == nil {
 		return nil
 	}
-	ratio, _ := strconv.ParseFloat(b.from(field+".MaxFailureRatio", n.get("max_failure_ratio")).str(), 64)
+	ratio, _ := typed.Ratio(b.from(field+".MaxFailureRatio", n.get("max_failure_ratio")).str())
 	config := &swarm.UpdateConfig{
 		Parallelism:     1,
 		Delay:           b.from(field+".Delay", n.get("delay")).duration(),
@@ -60,7 +62,7 @@ func (b *builder) resources() *swarm.ResourceRequirements {
 	pids := b.either(limits+".Pids", "pids_limit", "resources", "limits", "pids")
 	if b.from(limits, cmp.Or(b.node.get("deploy", "resources", "limits"), cpus, memory, pids)) != nil {
 		r.Limits = &swarm.Limit{MemoryBytes: memory.bytes(), Pids: pids.int()}
-		r.Limits.NanoCPUs, _ = parseCPUs(cpus.str())
+		r.Limits.NanoCPUs = cpus.cpus()
 	}
 	n := b.node.get("deploy", "resources", "reservations")
 	memory = b.either(reservations+".MemoryBytes", "mem_reservation", "resources", "reservations", "memory")
@@ -68,7 +70,7 @@ func (b *builder) resources() *swarm.ResourceRequirements {
 		return r
 	}
 	r.Reservations = &swarm.Resources{MemoryBytes: memory.bytes()}
-	r.Reservations.NanoCPUs, _ = parseCPUs(b.from(reservations+".NanoCPUs", n.get("cpus")).str())
+	r.Reservations.NanoCPUs = b.from(reservations+".NanoCPUs", n.get("cpus")).cpus()
 	for i, item := range b.from(reservations+".GenericResources", n.get("generic_resources")).list() {
 		b.item(reservations+".GenericResources", i, item)
 		var generic swarm.GenericResource
@@ -97,7 +99,7 @@ func (b *builder) restartPolicy() *swarm.RestartPolicy {
 		}
 	}
 	word, count, _ := strings.Cut(restart.str(), ":")
-	attempts, err := strconv.ParseUint(cmp.Or(count, "0"), 10, 31)
+	attempts, err := typed.Count[uint64](cmp.Or(count, "0"))
 	switch {
 	case restart.empty():
 	case word == "no" && b.compose:
@@ -108,7 +110,7 @@ func (b *builder) restartPolicy() *swarm.RestartPolicy {
 	case word == "always" || word == "unless-stopped":
 		b.warn(restart, "has no effect: tasks that end are replaced anyway", "remove the key, or set deploy.restart_policy")
 		return &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionAny}
-	case word == "on-failure" && err == nil:
+	case word == "on-failure" && err == nil && attempts <= math.MaxInt32:
 		return &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionOnFailure, MaxAttempts: &attempts}
 	default:
 		b.fail(restart, restart.shown()+" is not a restart policy", "use no, always, unless-stopped or on-failure[:ATTEMPTS]")

@@ -8,10 +8,11 @@ import (
 	"maps"
 	"os"
 	"strings"
-	"unicode"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/template"
+
+	"warden/internal/invisible"
 )
 
 // withDefaults returns vars with the variables of files, which apply where vars has none. A later
@@ -137,7 +138,7 @@ func (l *loader) parseRawEnv(t *text, vars *variables) map[string]*node {
 	lines := l.envLines(t)
 	l.proofreadLines(t, lines, vars, func(int) bool { return true })
 	for i, line := range lines {
-		line = strings.TrimLeftFunc(strings.TrimSuffix(line, "\r"), unicode.IsSpace)
+		line = invisible.TrimKey(strings.TrimSuffix(line, "\r"))
 		if line == "" || line[0] == '#' {
 			continue
 		}
@@ -178,6 +179,7 @@ func (l *loader) parseDotEnv(t *text, vars *variables, compare bool) map[string]
 	found := map[string]*node{}
 	lines, starts := l.envLines(t), map[int]bool{}
 	for i := 0; i < len(lines) && !l.stopped; i++ {
+		lines[i] = invisible.TrimKey(lines[i])
 		at, first := t.line(i+1), strings.TrimSpace(lines[i])
 		if first == "" || first[0] == '#' {
 			continue
@@ -216,6 +218,9 @@ func (l *loader) parseDotEnv(t *text, vars *variables, compare bool) map[string]
 		}))
 		if missing, ok := errors.AsType[*template.MissingRequiredError](err); ok {
 			l.fail(at, "the variable "+printable(missing.Variable)+" is required, but has no value", "set it")
+		} else if found := invisible.First(first[:max(0, strings.IndexAny(first, "=:"))]); err != nil && found != "" {
+			l.fail(at, "the name of the variable has "+found, "type the name again")
+			continue
 		} else if _, unnamed := parsed[""]; err != nil || unnamed {
 			l.fail(at, "the line is not a valid assignment", "write NAME=VALUE, and put a value with ${ or quotes into single quotes")
 			continue

@@ -17,13 +17,13 @@ import (
 // This file has the x-warden keys: the settings that Docker has no field for.
 
 // setOfTexts is a list that a later file replaces, so that the file can also empty it.
-func setOfTexts() *shape { return texts.spelled(longList).merged(mergeAlways) }
+func setOfTexts() *shape { return nameList.spelled(longList).merged(mergeAlways) }
 
 func zonesShape() *shape { return object(keys{"zones": setOfTexts()}) }
 
 func serviceExtensionShape() *shape {
 	return object(keys{
-		"zone":               aText,
+		"zone":               aName,
 		"confinement":        oneOf("ordinary", "strict"),
 		"affinities":         setOfTexts(),
 		"anti_affinities":    setOfTexts(),
@@ -36,7 +36,7 @@ func serviceExtensionShape() *shape {
 		"identity_dns":       setOfTexts(),
 		"identity_audiences": setOfTexts(),
 		"makes":              setOfTexts(),
-		"seed":               aText.merged(mergeAlways),
+		"seed":               aName.merged(mergeAlways),
 		"makes_timeout":      periodShape(),
 		"every":              periodShape(),
 		"schedule":           aText.merged(mergeAlways),
@@ -45,7 +45,7 @@ func serviceExtensionShape() *shape {
 }
 
 func referenceExtensionShape() *shape {
-	return object(keys{"on_change": oneOf("restart", "signal", "none"), "signal": aText, "version": aText, "env": aText})
+	return object(keys{"on_change": oneOf("restart", "signal", "none"), "signal": aName, "version": aText, "env": aName})
 }
 
 // checkExtensionVersion warns about x-warden in a file whose version has no extensions there.

@@ -3,6 +3,8 @@ package compose
 import (
 	"math"
 	"sync"
+
+	"warden/internal/typed"
 )
 
 // form is the type of value that a key takes.
@@ -17,7 +19,7 @@ const (
 	ratioForm
 	cpusForm
 	durationForm
-	periodForm // a duration that is not negative, or whole days
+	periodForm // a duration that is not negative
 	bytesForm
 	publishedForm // a port, or a range FIRST-LAST from which the cluster chooses one
 	modeForm
@@ -35,6 +37,9 @@ type shape struct {
 	each     *shape   // the items of a list, or the values of a mapping with free keys
 	needs    string   // the key that a mapping must have
 	named    bool     // the free keys are names of objects
+	isName   bool     // a text is a name or a word, and never data
+
+	doubt func(text string) *typed.Doubt // of a size
 
 	// long turns the other spellings of a value into the one that form describes. It returns nil
 	// after an error. For an item of a list, it may return a list of several items.
@@ -72,6 +77,7 @@ func object(k keys) *shape          { return &shape{form: mapForm, keys: k} }
 func (s shape) spelled(long func(*checker, *node) *node) *shape { s.long = long; return &s }
 func (s shape) then(after func(*checker, *node) *node) *shape   { s.after = after; return &s }
 func (s shape) needing(key string) *shape                       { s.needs = key; return &s }
+func (s shape) trimmed() *shape                                 { s.isName = true; return &s }
 func (s shape) compose() *shape                                 { s.composeOnly = true; return &s }
 
 func (s shape) merged(merge func(*loader, *shape, *node, *node) *node) *shape {
@@ -102,7 +108,10 @@ var (
 	aText     = &shape{form: textForm}
 	aBool     = &shape{form: boolForm}
 	aDuration = &shape{form: durationForm}
-	aSize     = &shape{form: bytesForm}
+	aSize     = &shape{form: bytesForm, doubt: typed.SizeDoubt}
+	aMemory   = &shape{form: bytesForm, doubt: typed.MemoryDoubt}
+	aName     = &shape{form: textForm, isName: true}
+	nameList  = &shape{form: listForm, each: aName}
 	aPath     = &shape{form: pathForm}
 	aSetting  = &shape{form: settingForm}
 	aCount    = &shape{form: intForm, max: math.MaxInt32, zeroCounts: true}
@@ -121,43 +130,43 @@ var fileShape = sync.OnceValue(func() *shape {
 	include := object(keys{"path": listOf(aText).spelled(longList), "env_file": paths, "project_directory": aPath})
 	return object(keys{
 		"version":  aText,
-		"name":     aText.compose(),
+		"name":     aName.compose(),
 		"include":  listOf(include.needing("path").spelled(longKey("path"))).compose(),
 		"services": namesOf(serviceShape()),
 		"networks": namesOf(declared(networkKeys())),
 		"volumes": namesOf(declared(keys{
-			"driver": aText, "driver_opts": options,
+			"driver": aName, "driver_opts": options,
 			"x-cluster-spec": ignored("Warden has no cluster volumes", removeHint),
 		})),
 		"secrets": namesOf(declared(keys{
-			"file": aPath, "environment": aText.compose(), "driver": aText, "driver_opts": options,
-			"template_driver": aText, "x-warden": secretExtensionShape(),
+			"file": aPath, "environment": aText.compose(), "driver": aName, "driver_opts": options,
+			"template_driver": aName, "x-warden": secretExtensionShape(),
 		})),
 		"configs": namesOf(declared(keys{
 			"file": aPath, "environment": aText.compose(), "content": aText.compose(),
-			"template_driver": aText, "x-warden": zonesShape(),
+			"template_driver": aName, "x-warden": zonesShape(),
 		})),
 		"models":   ignored("Warden runs no models", "run the model's server as a service").compose(),
 		"jobs":     refused("a job is a service in Warden", "declare a service with deploy.mode: replicated-job, or with x-warden.schedule").compose(),
-		"x-warden": object(keys{"zone": aText}),
+		"x-warden": object(keys{"zone": aName}),
 	})
 })
 
 // declared returns the shape of a top-level network, volume, secret or config.
 func declared(k keys) *shape {
-	k["name"], k["labels"], k["external"] = aText, pairs(), aBool
+	k["name"], k["labels"], k["external"] = aName, pairs(), aBool
 	return object(k).spelled(longDeclared).then(rememberScope).merged(mergeDeclared)
 }
 
 func networkKeys() keys {
 	const chosen = "Warden chooses the addresses of a network"
 	return keys{
-		"driver": aText, "driver_opts": options, "internal": aBool, "attachable": aBool,
+		"driver": aName, "driver_opts": options, "internal": aBool, "attachable": aBool,
 		"enable_ipv4": aBool.compose(), "enable_ipv6": aBool.compose(), "x-warden": zonesShape(),
 		"ipam": object(keys{
-			"driver": aText, "options": options.compose(),
+			"driver": aName, "options": options.compose(),
 			"config": listOf(object(keys{
-				"subnet":        aText,
+				"subnet":        aName,
 				"ip_range":      ignored(chosen, removeHint).compose(),
 				"gateway":       ignored(chosen, removeHint).compose(),
 				"aux_addresses": ignored(chosen, removeHint).compose(),
@@ -172,10 +181,10 @@ func serviceShape() *shape {
 	envFile := object(keys{"path": aPath.compose(), "required": aBool, "format": oneOf("raw")})
 	envFiles := listOf(envFile.needing("path").spelled(longKey("path"))).spelled(longList)
 	k := keys{
-		"image": aText, "command": command, "entrypoint": command, "working_dir": aText, "user": aText,
-		"hostname": aText, "isolation": aText, "restart": aText, "stop_signal": aText,
+		"image": aName, "command": command, "entrypoint": command, "working_dir": aText, "user": aText,
+		"hostname": aName, "isolation": aText, "restart": aName, "stop_signal": aName,
 		"stop_grace_period": aDuration, "init": aBool, "tty": aBool, "stdin_open": aBool, "read_only": aBool,
-		"cap_add": texts, "cap_drop": texts, "group_add": texts.compose(),
+		"cap_add": nameList, "cap_drop": nameList, "group_add": texts.compose(),
 		"dns": oneOrMore, "dns_search": oneOrMore, "dns_opt": texts.compose(),
 		"extra_hosts": texts.spelled(longHosts),
 		"environment": pairs().then(inheritEnvironment).merged(mergeEnvironment),
@@ -183,7 +192,7 @@ func serviceShape() *shape {
 		"labels": pairs(), "sysctls": pairs(),
 		"oom_score_adj":   between(-1000, 1000).dropped("protect tasks from each other with deploy.resources"),
 		"credential_spec": object(keys{"config": aText, "file": aText, "registry": aText}),
-		"logging":         object(keys{"driver": aText, "options": options}).merged(mergeLogging),
+		"logging":         object(keys{"driver": aName, "options": options}).merged(mergeLogging),
 		"ulimits":         mapOf(object(keys{"soft": aNumber, "hard": aNumber}).spelled(longUlimit).merged(mergeReplacing)),
 		"healthcheck": object(keys{
 			"test": texts.spelled(longHealthTest).merged(mergeHealthTest), "disable": aBool, "retries": aCount,
@@ -197,10 +206,10 @@ func serviceShape() *shape {
 		"deploy":   deployShape(),
 		"x-warden": serviceExtensionShape(),
 
-		"extends":  object(keys{"service": aText, "file": aText}).needing("service").spelled(longKey("service")).compose(),
-		"profiles": texts.compose(),
+		"extends":  object(keys{"service": aName, "file": aText}).needing("service").spelled(longKey("service")).compose(),
+		"profiles": nameList.compose(),
 		"scale":    aCount.compose(), "cpus": plain(cpusForm).compose(), "pids_limit": aNumber.compose(),
-		"mem_limit": aSize.compose(), "mem_reservation": aSize.compose(),
+		"mem_limit": aMemory.compose(), "mem_reservation": aMemory.compose(),
 	}
 	addIneffective(k)
 	addRefused(k)
@@ -292,22 +301,22 @@ func addRefused(k keys) {
 
 func deployShape() *shape {
 	policy := object(keys{
-		"parallelism": aCount, "delay": aDuration, "monitor": aDuration, "failure_action": aText,
+		"parallelism": aCount, "delay": aDuration, "monitor": aDuration, "failure_action": aName,
 		"max_failure_ratio": plain(ratioForm), "order": oneOf("start-first", "stop-first"),
 	})
 	return object(keys{
 		"mode": oneOf("", "replicated", "global", "replicated-job", "global-job"), "replicas": aCount,
-		"endpoint_mode": aText, "labels": pairs(), "update_config": policy, "rollback_config": policy,
-		"restart_policy": object(keys{"condition": aText, "delay": aDuration, "max_attempts": aCount, "window": aDuration}),
+		"endpoint_mode": aName, "labels": pairs(), "update_config": policy, "rollback_config": policy,
+		"restart_policy": object(keys{"condition": aName, "delay": aDuration, "max_attempts": aCount, "window": aDuration}),
 		"placement": object(keys{
 			"constraints": texts, "preferences": listOf(object(keys{"spread": aText})),
 			"max_replicas_per_node": between(0, math.MaxInt32),
 		}),
 		"resources": object(keys{
-			"limits": object(keys{"cpus": plain(cpusForm), "memory": aSize, "pids": aNumber}),
+			"limits": object(keys{"cpus": plain(cpusForm), "memory": aMemory, "pids": aNumber}),
 			"reservations": object(keys{
-				"cpus": plain(cpusForm), "memory": aSize,
-				"generic_resources": listOf(object(keys{"discrete_resource_spec": object(keys{"kind": aText, "value": aNumber})})),
+				"cpus": plain(cpusForm), "memory": aMemory,
+				"generic_resources": listOf(object(keys{"discrete_resource_spec": object(keys{"kind": aName, "value": aNumber})})),
 				"devices":           refused("tasks get no devices of the node", "to place tasks on such nodes, use generic_resources").compose(),
 			}),
 		}),
@@ -318,7 +327,7 @@ func attachmentShape() *shape {
 	address := ignored("Warden chooses the addresses of a task", "reach the service by its name")
 	single := ignored("a task has one interface for all its networks", removeHint).compose()
 	return object(keys{
-		"aliases": texts, "driver_opts": options, "use_service_name_alias": aBool.compose(),
+		"aliases": nameList, "driver_opts": options, "use_service_name_alias": aBool.compose(),
 		"ipv4_address": address, "ipv6_address": address, "link_local_ips": address.compose(), "mac_address": address.compose(),
 		"interface_name": single, "priority": single, "gw_priority": single,
 	}).merged(mergeAttachment)
@@ -326,13 +335,13 @@ func attachmentShape() *shape {
 
 func portShape() *shape {
 	return object(keys{
-		"target": between(1, 65535), "published": plain(publishedForm), "protocol": aText, "mode": aText,
+		"target": between(1, 65535), "published": plain(publishedForm), "protocol": aName, "mode": aName,
 		"host_ip": refused("the port would be open on all addresses of the nodes, not only on this one",
 			"remove the address to accept that; other services reach the port without publishing it", "0.0.0.0", "::").compose(),
 		"name":         ignored("ports have no names", removeHint).compose(),
 		"app_protocol": ignored("Warden forwards connections without reading them", removeHint).compose(),
 		"x-warden":     zonesShape(),
-	}).needing("target").spelled(longPort)
+	}).needing("target").spelled(longPort).trimmed()
 }
 
 func mountShape() *shape {
@@ -352,7 +361,7 @@ func mountShape() *shape {
 
 func referencesShape() *shape {
 	return listOf(object(keys{
-		"source": aText, "target": aText, "uid": aText, "gid": aText, "mode": plain(modeForm),
+		"source": aName, "target": aText, "uid": aName, "gid": aName, "mode": plain(modeForm),
 		"x-warden": referenceExtensionShape(),
 	}).needing("source").spelled(longKey("source"))).merged(mergeReferences)
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/invisible"
 )
 
 // The limits of one call of Load. docs/reference/stack-files.md lists them.
@@ -233,6 +234,7 @@ func (l *loader) warn(n *node, text, hint string) {
 
 // report records a problem. A line that aliases repeat is reported once.
 func (l *loader) report(p Problem) {
+	p.Text = invisible.Explain(p.Text)
 	id := p
 	id.Key = p.Key[strings.LastIndexByte(p.Key, '.')+1:]
 	if l.stopped || l.seen[id] || p.Warning && l.warnings > problemsMax {

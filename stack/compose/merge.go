@@ -48,7 +48,7 @@ func isZero(s *shape, n *node) bool {
 	case intForm:
 		return n.int() == 0 && !s.zeroCounts
 	case ratioForm:
-		return strings.Trim(n.text, "0.") == ""
+		return strings.Trim(n.text, "0.%") == ""
 	case durationForm:
 		return n.duration() == 0
 	case bytesForm:

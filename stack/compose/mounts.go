@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 
 	"warden/dockerspec"
+	"warden/internal/typed"
 )
 
 // longMount expands [SOURCE:]TARGET[:OPTIONS].
@@ -202,6 +203,11 @@ func (b *builder) volume(m *mount.Mount, n *node, at string) bool {
 func (b *builder) tmpfs(n *node) mount.Mount {
 	target, options, _ := strings.Cut(n.text, ":")
 	m, unknown := dockerspec.ParseTmpfs(target, options)
+	for option := range strings.SplitSeq(options, ",") {
+		if size, ok := strings.CutPrefix(option, "size="); ok {
+			b.doubt(n, typed.SizeDoubt(size))
+		}
+	}
 	if len(unknown) > 0 {
 		b.fail(n, n.shown()+" has an option that is not valid for the tmpfs of a service", "write TARGET[:size=64m,mode=1777,uid=1000,gid=1000,ro]")
 	}

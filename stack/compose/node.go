@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/docker/go-units"
-
 	"warden"
+	"warden/internal/invisible"
+	"warden/internal/typed"
 )
 
 // kind is the type of a node.
@@ -106,16 +106,18 @@ func (n *node) int() int64 {
 func (n *node) uint() uint64 { return uint64(n.int()) }
 
 func (n *node) duration() time.Duration {
-	d, _ := time.ParseDuration(n.str())
+	d, _ := typed.Duration(n.str())
 	return d
 }
 
 func (n *node) bytes() int64 {
-	if n == nil {
-		return 0
-	}
-	size, _ := units.RAMInBytes(n.text)
+	size, _ := typed.Size(n.str())
 	return size
+}
+
+func (n *node) cpus() int64 {
+	billionths, _ := typed.CPUs(n.str())
+	return billionths
 }
 
 func (n *node) strings() (texts []string) {
@@ -192,7 +194,9 @@ func (n *node) place() string { return n.at.File + ":" + strconv.Itoa(n.at.Line)
 
 // shown quotes a scalar for a message, without the value of any variable.
 func (n *node) shown() string {
-	if n.variable {
+	if found := invisible.First(n.text); n.variable && found != "" {
+		return "the value of " + quote(n.written) + " (which has " + found + ")"
+	} else if n.variable {
 		return "the value of " + quote(n.written)
 	}
 	return quote(n.written)

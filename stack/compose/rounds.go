@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
+	"warden/internal/typed"
 )
 
 // This file has the x-warden keys of jobs with rounds, and of secrets that renew themselves.
@@ -24,7 +24,7 @@ const (
 func periodShape() *shape { return plain(periodForm).merged(mergeAlways) }
 
 func (n *node) period() time.Duration {
-	d, _ := warden.ParsePeriod(n.str())
+	d, _ := typed.Period(n.str())
 	return d
 }
 

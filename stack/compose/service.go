@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"warden/dockerspec"
+	"warden/internal/typed"
 	"warden/taskspec"
 )
 
@@ -52,8 +53,7 @@ func (b *builder) either(field, key string, path ...string) *node {
 	amount := func(n *node) int64 {
 		switch key {
 		case "cpus":
-			cpus, _ := parseCPUs(n.text)
-			return cpus
+			return n.cpus()
 		case "mem_limit", "mem_reservation":
 			return n.bytes()
 		}
@@ -85,6 +85,8 @@ func (c *converter) service(key string, n *node) *Service {
 	if logging := b.field(task+"LogDriver", "logging"); logging != nil {
 		spec.TaskTemplate.LogDriver = &swarm.Driver{Name: b.from(task+"LogDriver.Name", logging.get("driver")).str(),
 			Options: b.pairs(task+"LogDriver.Options", logging.get("options"))}
+		size := logging.get("options", "max-size")
+		b.doubt(size, typed.SizeDoubt(size.str()))
 	}
 	b.extensionKeys()
 	if spec.TaskTemplate.ContainerSpec.Image == "" {

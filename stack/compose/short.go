@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"warden/internal/invisible"
 )
 
 // This file turns short forms into long ones. Each function returns a node that it does not know
@@ -83,7 +85,7 @@ func longNames(c *checker, n *node) *node {
 	names := map[string]*node{}
 	for _, item := range n.items {
 		if !item.opaque && c.checkScalar(aText, item) {
-			names[item.text] = item.part(nullNode, "")
+			names[invisible.Trim(item.text)] = item.part(nullNode, "")
 		}
 	}
 	return n.asMap(names)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"warden/internal/pasted"
+	"warden/internal/typed"
 )
 
 // This file warns of text that is valid, but probably not what its author meant.
@@ -61,6 +62,17 @@ func (l *loader) warnOfEdit(at *node, where, found string) {
 		l.warn(at, where+" has "+found+", as in text from a word processor or a web page",
 			"if that is not intended, type it again in a plain text editor")
 	}
+}
+
+// doubt warns about a typed value, unless d is nil.
+func (l *loader) doubt(n *node, d *typed.Doubt) {
+	if d == nil {
+		return
+	}
+	if n.variable {
+		d.Effect = "may be a mistake"
+	}
+	l.warn(n, d.About(n.shown()), d.Hint)
 }
 
 var variableInKey = regexp.MustCompile(`\$[${A-Za-z_]`)

@@ -69,6 +69,7 @@ func (l *loader) parse(t *text) *node {
 		l.fail(t.line(first.Line), "the file has "+describe(root)+" instead of a mapping of keys", "a stack file starts with the key services")
 		return nil
 	}
+	trimKeys(fileShape(), root)
 	return root
 }
 
@@ -317,7 +318,7 @@ func (s *Stack) format(n *node, order ...string) *yaml.Node {
 // formatText quotes every text that a parser of YAML 1.1 or 1.2 could take for something else.
 func formatText(s string) *yaml.Node {
 	y := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
-	_, isBool := parseBool(s)
+	isBool := slices.Contains([]string{"true", "yes", "y", "on", "false", "no", "n", "off"}, strings.ToLower(s))
 	if isBool || s == "<<" || strings.Trim(s, "0123456789:") == "" || strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
 		y.Style = yaml.DoubleQuotedStyle
 	}

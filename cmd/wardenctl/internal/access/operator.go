@@ -57,6 +57,10 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 			// value.
 			if i := slices.IndexFunc(args, func(s string) bool { _, err := opt.ParseDuration(s); return err == nil }); i >= 0 &&
 				len(args) == 2 && static != 0 {
+				// A name such as "2y" also reads as a duration. The spelling of release 0.4 wins.
+				if old := slices.IndexFunc(args, func(s string) bool { d, ok := warden.ParsePeriod(s); return ok && d > 0 }); old >= 0 {
+					i = old
+				}
 				static, _ = opt.ParseDuration(args[i])
 				args = []string{args[1-i]}
 			}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +12,8 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/invisible"
+	"warden/internal/keyio"
 )
 
 func recipientCommand(c *cli.Run) *cobra.Command {
@@ -37,26 +40,35 @@ func backupSettings(ctx context.Context, d *cli.Daemon, local bool) (*api.Cluste
 
 func recipientAddCommand(c *cli.Run) *cobra.Command {
 	request := &api.AddBackupRecipientRequest{}
+	var keys []string
 	cmd := &cobra.Command{
 		Use:   "add KEY|FILE|-",
 		Short: "Encrypt later backups to an age or SSH public key, too",
 		Long: `Encrypt later backups to an age or SSH public key, too, and print the ID of the key. Whoever has the private key
-and a backup has every secret and key that the managers store.
+and a backup has every secret and key that the managers store. A file may have several keys, one on each line.
 
 Either all recipients are post-quantum keys, like those of "wardenctl backup key", or none is. SSH keys are not post-quantum.`,
 		Example: `  wardenctl backup recipient add --name alice ~/.ssh/id_ed25519.pub
   age-keygen -y safe.key | wardenctl backup recipient add -`,
 		Args: opt.Takes(1, 1),
-		PreRunE: func(cmd *cobra.Command, args []string) error {
-			parsed, err := ReadRecipient(cmd.Context(), c, args[0])
-			request.Key = parsed.Key
+		PreRunE: func(cmd *cobra.Command, args []string) (err error) {
+			if keys, err = ReadRecipients(cmd.Context(), c, args[0]); err == nil && len(keys) > 1 && request.Name != "" {
+				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--name names one key, but the file has %d", len(keys)),
+					"leave out --name, or add one key at a time")
+			}
 			return err
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			if err := c.Outcome(d.Control.AddBackupRecipient(ctx, request)); err != nil {
-				return err
+			for _, request.Key = range keys {
+				if err := c.Outcome(d.Control.AddBackupRecipient(ctx, request)); err != nil {
+					return err
+				}
+				request.Replace = false // The later keys join the first one.
+				if err := c.Println(api.BackupKeyID(request.Key)); err != nil {
+					return err
+				}
 			}
-			return c.Println(api.BackupKeyID(request.Key))
+			return nil
 		}),
 	}
 	cmd.Flags().StringVar(&request.Name, "name", "", "`NAME` of the key in the list of recipients")
@@ -102,16 +114,38 @@ func recipientRemoveCommand(c *cli.Run) *cobra.Command {
 	}
 }
 
-// ReadRecipient parses text, which is a public key or the path of a file with one. The client does
-// the parsing, so that a private key given by mistake never leaves this machine.
-func ReadRecipient(ctx context.Context, c *cli.Run, text string) (backupkey.Recipient, error) {
-	if !backupkey.IsRecipient(text) && !backupkey.IsPrivate(text) {
-		raw, err := c.ReadText(ctx, "public key", text, 4*warden.BackupRecipientBytes)
-		if err != nil {
-			return backupkey.Recipient{}, err
+// ReadRecipients returns the keys of all values, each key once. A value is a public key, or the
+// path of a file with public keys. The client does the parsing, so that a private key given by
+// mistake never leaves this machine.
+func ReadRecipients(ctx context.Context, c *cli.Run, values ...string) (keys []string, _ error) {
+	const op = "reading the recipient"
+	var all []backupkey.Recipient
+	for _, text := range values {
+		if !backupkey.IsRecipient(invisible.Trim(text)) && !backupkey.IsPrivate(text) {
+			raw, err := c.ReadText(ctx, "public key", text, warden.BackupRecipientsMax*warden.BackupRecipientBytes)
+			if err != nil {
+				return nil, err
+			}
+			text = string(raw)
 		}
-		text = string(raw)
+		found, err := keyio.ParseRecipients(text)
+		if err != nil {
+			// Release 0.4 takes an SSH key that other text follows.
+			first, notOne := backupkey.ParseRecipient(text)
+			if notOne != nil {
+				return nil, warden.Wrap(op, err)
+			}
+			c.Warn("only the first key of the file is used: %v", err)
+			found = []backupkey.Recipient{first}
+		}
+		for _, r := range found {
+			if !slices.Contains(keys, r.Key) {
+				all, keys = append(all, r), append(keys, r.Key)
+			}
+		}
 	}
-	parsed, err := backupkey.ParseRecipient(text)
-	return parsed, warden.Wrap("reading the recipient", err)
+	if len(keys) > warden.BackupRecipientsMax {
+		return nil, warden.Errorf(warden.CodeTooLarge, op+"s", "there are %d keys; the limit is %d", len(keys), warden.BackupRecipientsMax)
+	}
+	return keys, warden.Wrap(op+"s", keyio.CheckMix(all))
 }

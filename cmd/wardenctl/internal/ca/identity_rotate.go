@@ -13,6 +13,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/typed"
 )
 
 const (
@@ -73,10 +74,7 @@ With an overlap of up to a minute, the command waits until the old CA has left t
 
 // parseOverlap is like opt.ParseDuration, but also accepts zero.
 func parseOverlap(s string) (*int64, error) {
-	if d, err := time.ParseDuration(s); err == nil && d == 0 || s == "0d" {
-		return new(int64), nil
-	}
-	d, err := opt.ParseDuration(s)
+	d, err := typed.Period(s)
 	return new(int64(d)), err
 }
 

@@ -14,12 +14,13 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/typed"
 )
 
 // PeriodFlags declares --since and --until.
 func PeriodFlags(flags *pflag.FlagSet, what string, since, until *int64) {
 	// The smallest time is 1, because 0 means that the flag is absent.
-	parse := func(s string) (int64, error) { ns, err := opt.ParseSince(s, time.Now()); return max(1, ns), err }
+	parse := func(s string) (int64, error) { ns, err := typed.Time(s, time.Now()); return max(1, ns), err }
 	opt.Var(flags, since, "since", "time",
 		"show "+what+` since a time, such as "2026-01-31" or "2026-01-31T13:23:37Z", or of the last "42m" or "7d"`, parse)
 	opt.Var(flags, until, "until", "time", "show "+what+" until a time, written as for --since", parse)

@@ -19,6 +19,8 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
 	"warden/internal/browse"
+	"warden/internal/invisible"
+	"warden/internal/typed"
 )
 
 func Command(c *cli.Run) *cobra.Command {
@@ -102,8 +104,9 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 
 // takeOption adds one value of --opt to the request.
 func takeOption(request *api.CreateNetworkRequest, text string) error {
-	switch key, value, _ := strings.Cut(text, "="); {
-	case key == "encrypted" && (value == "" || value == "true"):
+	key, value, _ := strings.Cut(invisible.Trim(text), "=")
+	switch on, _ := typed.Bool(value); {
+	case key == "encrypted" && (value == "" || on):
 	case key == api.MTUOption:
 		if _, err := api.ParseMTU(value); err != nil {
 			return opt.Refuse("opt", err.Error(), "leave out the flag; nodes then find the MTU themselves")

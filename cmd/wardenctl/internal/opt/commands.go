@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"warden"
+	"warden/internal/typedflag"
 )
 
 func HelpCommand() *cobra.Command {
@@ -171,7 +172,7 @@ func FlagError(cmd *cobra.Command, err error) error {
 	if r, ok := errors.AsType[refusal](err); ok {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s", r.Error()), r.hint)
 	}
-	text := plainNumber(err).Error()
+	text := typedflag.Plain(err).Error()
 	// The value may be a whole file.
 	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		text = strings.ReplaceAll(text, strconv.Quote(bad.GetValue()), strconv.Quote(warden.Clip(bad.GetValue())))

@@ -3,8 +3,6 @@ package opt
 import (
 	"errors"
 	"fmt"
-	"math"
-	"math/big"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -12,8 +10,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"warden"
 	"warden/api"
+	"warden/internal/typed"
 )
 
 // Parsed is a flag whose text is parsed while the command line is read, so that a mistake is a
@@ -46,13 +44,13 @@ func (p *Parsed[T]) Set(text string) error {
 	return nil
 }
 
-// ParseDuration parses a positive Go duration, or a number of whole days such as "90d".
+// ParseDuration parses a positive duration.
 func ParseDuration(s string) (time.Duration, error) {
-	d, ok := warden.ParsePeriod(s)
-	if !ok || d == 0 {
-		return 0, errors.New(`want a duration such as "90m", "12h" or "90d"`)
+	d, err := typed.Period(s)
+	if err == nil && d == 0 {
+		err = errors.New("want a duration above 0")
 	}
-	return d, nil
+	return d, err
 }
 
 // ZeroOr extends parse to accept zero, which clears a setting. Zero may be written as "0" or with
@@ -68,40 +66,14 @@ func ZeroOr[T ~int64](parse func(string) (T, error)) func(string) (T, error) {
 	}
 }
 
-// Scaled returns the decimal number multiplied by factor. It returns the error bad unless the
-// result is positive and in range. The result must also be whole, unless round is set.
-func Scaled(number string, factor int64, round bool, bad error) (int64, error) {
-	if number == "" || len(number) > 32 || strings.Trim(number, "0123456789.") != "" {
-		return 0, bad
-	}
-	r, ok := new(big.Rat).SetString(number)
-	if !ok {
-		return 0, bad
-	}
-	r.Mul(r, new(big.Rat).SetInt64(factor))
-	if !r.IsInt() && !round {
-		return 0, bad
-	}
-	n := new(big.Int).Quo(r.Num(), r.Denom())
-	if n.Sign() <= 0 || !n.IsInt64() || n.Int64() == math.MaxInt64 {
-		return 0, bad
-	}
-	return n.Int64(), nil
-}
-
-// ParseSize parses a size as Docker does: a number with an optional unit b, k, m, g or t, in
-// powers of 1024. Forms such as "mb" and "mib" are also accepted.
+// ParseSize parses a size. It refuses a fraction of one byte, because the result 0 would clear a
+// limit.
 func ParseSize(s string) (int64, error) {
-	bad := errors.New(`want a size such as "512m" or "1.5g"`)
-	number := strings.TrimRight(strings.ToLower(s), "bikmgt")
-	unit := strings.ToLower(s)[len(number):]
-	shift := map[string]int{"": 0, "b": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20, "g": 30, "gb": 30, "gib": 30,
-		"t": 40, "tb": 40, "tib": 40}
-	by, ok := shift[unit]
-	if !ok {
-		return 0, bad
+	n, err := typed.Size(s)
+	if err == nil && n == 0 && strings.ContainsAny(s, "123456789") {
+		err = errors.New(`want a size of at least one byte, such as "0.5g"`)
 	}
-	return Scaled(number, int64(1)<<by, true, bad)
+	return n, err
 }
 
 // WordOf returns a parser that accepts the word of any of two or more values.
@@ -130,10 +102,10 @@ var (
 
 // ParseTail parses a number of lines, or "all" as -1.
 func ParseTail(s string) (int64, error) {
-	if s == "all" {
+	if strings.EqualFold(typed.Tidy(s), "all") {
 		return -1, nil
 	}
-	n, err := strconv.ParseInt(s, 10, 64)
+	n, err := typed.Count[int64](s)
 	if err != nil || n < 0 {
 		return 0, errors.New(`want a number of lines, or "all"`)
 	}
@@ -162,41 +134,12 @@ func (p Pairs) Set(text string) error {
 	return nil
 }
 
-// plainNumber replaces strconv's error for a count flag with a readable message. It returns other
-// errors unchanged. Pure.
-func plainNumber(err error) error {
-	number, ok := errors.AsType[*strconv.NumError](err)
-	if !ok || number.Func != "ParseUint" {
-		return err
-	}
-	why := "want a whole number, 0 or more"
-	if errors.Is(number, strconv.ErrRange) {
-		why = "the number is too large"
-	}
-	return errors.New(strings.TrimSuffix(err.Error(), number.Error()) + why)
-}
-
 // AbsolutePath keeps the empty path, which stands for no setting.
 func AbsolutePath(path string) string {
 	if abs, err := filepath.Abs(path); err == nil && path != "" {
 		return abs
 	}
 	return path
-}
-
-// ParseSince parses --since as Docker does, and returns Unix nanoseconds. It accepts a duration
-// before now, a time or date (local unless it has a time zone), or Unix seconds.
-func ParseSince(s string, now time.Time) (int64, error) {
-	if d, err := ZeroOr(ParseDuration)(s); err == nil {
-		return now.Add(-d).UnixNano(), nil
-	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04",
-		time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, s, now.Location()); err == nil && t.Unix() >= 0 && t.Year() < 2262 {
-			return t.UnixNano(), nil
-		}
-	}
-	return Scaled(s, 1e9, true, errors.New(`want a time such as "2026-01-31T13:23:37Z", or a duration such as "42m"`))
 }
 
 // CutVersion parses NAME or NAME@VERSION. It returns version 0 for NAME alone.

@@ -10,22 +10,44 @@ import (
 
 	"warden/api"
 	"warden/internal/quota"
+	"warden/internal/typed"
 )
 
 // QuotaFlag declares a repeatable flag that takes NAME=LIMIT, or several with commas. *change stays
 // nil unless the flag is given.
 func QuotaFlag(flags *pflag.FlagSet, change **api.QuotaChange, name, help string) {
-	flags.Var(&EachOf{Kind: "quota", Take: func(text string) error {
+	flags.Var(quotaFlag{&EachOf{Kind: "quota", Take: func(text string) error {
 		if *change == nil {
 			*change = &api.QuotaChange{Set: map[string]int64{}}
 		}
 		return addQuotas(*change, text)
-	}}, name, help+", such as tasks=100,memory=64g; the quotas are "+strings.Join(quota.Names, ", ")+" (repeatable)")
+	}}}, name, help+", such as tasks=100,memory=64g; the quotas are "+strings.Join(quota.Names, ", ")+" (repeatable)")
+}
+
+type quotaFlag struct{ *EachOf }
+
+// Doubt implements typedflag.Doubter.
+func (quotaFlag) Doubt(text string, warn func(string, *typed.Doubt)) {
+	for _, entry := range quotaEntries(text) {
+		name, value, _ := strings.Cut(entry, "=")
+		switch r, _ := quota.Named(name); r { // Set has checked the name.
+		case quota.Memory:
+			warn(entry, typed.MemoryDoubt(value))
+		case quota.Stored:
+			warn(entry, typed.SizeDoubt(value))
+		default:
+			warn(entry, typed.CountDoubt(value))
+		}
+	}
+}
+
+func quotaEntries(text string) []string {
+	return strings.Split(strings.ToLower(strings.ReplaceAll(typed.Tidy(text), " ", "")), ",")
 }
 
 // addQuotas adds the entries of a flag to the change. Of two entries with one name, the later wins.
 func addQuotas(change *api.QuotaChange, text string) error {
-	for entry := range strings.SplitSeq(strings.ToLower(strings.Join(strings.Fields(text), "")), ",") {
+	for _, entry := range quotaEntries(text) {
 		name, value, ok := strings.Cut(entry, "=")
 		if !ok {
 			return errors.New("want NAME=LIMIT, such as tasks=1000 or cpus=1.5; a comma starts the next quota")
@@ -49,13 +71,15 @@ func parseLimit(r quota.Resource, text string) (int64, error) {
 	if text == "none" {
 		return quota.None, nil
 	}
-	return ZeroOr(func(text string) (int64, error) {
-		switch r {
-		case quota.CPUs:
-			return Scaled(text, 1e9, false, errors.New(`want a number of processors such as "0.5" or "2"`))
-		case quota.Memory, quota.Stored:
-			return ParseSize(text)
-		}
-		return Scaled(text, 1, false, errors.New("want a whole number"))
-	})(text)
+	switch r {
+	case quota.CPUs:
+		return typed.CPUs(text)
+	case quota.Memory, quota.Stored:
+		return ParseSize(text)
+	}
+	n, err := typed.DottedCount[int64](text)
+	if n < 0 {
+		return 0, errors.New("want a whole number")
+	}
+	return n, err
 }

@@ -16,6 +16,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/secrets"
+	"warden/internal/typed"
 	"warden/scheduler"
 	"warden/servicespec"
 	"warden/taskspec"
@@ -167,10 +168,10 @@ func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 	flags.Uint64Var(&u.replicas, "replicas", preset.GetReplicas(), "run `N` tasks")
 	flags.Uint64Var(&u.maxConcurrent, "max-concurrent", 0, "run at most `N` tasks of a replicated job at the same time (0: all)")
 	flags.StringVar(&u.zone, "zone", "", "`ZONE` to run in"+u.byDefault(`"`+warden.DefaultZone+`"`))
-	opt.Var(flags, &u.reserveCPU, "reserve-cpu", "cpus", "processors to reserve for each task", opt.ZeroOr(parseCPUs))
-	opt.Var(flags, &u.reserveMemory, "reserve-memory", "bytes", "memory to reserve for each task", opt.ZeroOr(parseMemory))
-	opt.Var(flags, &u.limitCPU, "limit-cpu", "cpus", "processors that each task may use", opt.ZeroOr(parseCPUs))
-	opt.Var(flags, &u.limitMemory, "limit-memory", "bytes", "memory that each task may use", opt.ZeroOr(parseMemory))
+	opt.Var(flags, &u.reserveCPU, "reserve-cpu", "cpus", "processors to reserve for each task", typed.CPUs)
+	opt.Var(flags, &u.reserveMemory, "reserve-memory", "bytes", "memory to reserve for each task", opt.ParseSize)
+	opt.Var(flags, &u.limitCPU, "limit-cpu", "cpus", "processors that each task may use", typed.CPUs)
+	opt.Var(flags, &u.limitMemory, "limit-memory", "bytes", "memory that each task may use", opt.ParseSize)
 	opt.Var(flags, &u.restart, "restart-condition", "any|on-failure|none",
 		"when to replace a task that has ended"+u.byDefault("any"), parseRestart)
 	opt.Var(flags, &u.restartDelay, "restart-delay", "duration",

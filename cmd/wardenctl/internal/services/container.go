@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/docker/go-units"
@@ -16,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/secrets"
+	"warden/internal/typed"
 	"warden/taskspec"
 )
 
@@ -122,11 +122,8 @@ func parseEntrypoint(s string) ([]string, error) {
 }
 
 func parseCount(s string) (int64, error) {
-	n, err := strconv.ParseUint(s, 10, 32)
-	if err != nil {
-		return 0, errors.New("want a number")
-	}
-	return int64(n), nil
+	n, err := typed.Count[uint32](s)
+	return int64(n), err
 }
 
 func (k *containerChange) addUlimit(text string) error {

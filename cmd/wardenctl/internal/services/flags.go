@@ -1,7 +1,6 @@
 package services
 
 import (
-	"errors"
 	"fmt"
 
 	"warden/api"
@@ -46,13 +45,6 @@ func splitWords(s string) ([]string, error) {
 		words = append(words, string(word))
 	}
 	return words, nil
-}
-
-var parseMemory = opt.ParseSize
-
-// parseCPUs parses a number of processors such as "1.5" into billionths.
-func parseCPUs(s string) (int64, error) {
-	return opt.Scaled(s, 1e9, false, errors.New(`want a number of processors such as "0.5" or "2", at most 9 decimals`))
 }
 
 var parseRestart = opt.WordOf(api.RestartCondition_RESTART_ANY, api.RestartCondition_RESTART_ON_FAILURE, api.RestartCondition_RESTART_NONE)

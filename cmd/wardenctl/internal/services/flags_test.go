@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/typed"
 )
 
 func TestParseMemory(t *testing.T) {
@@ -14,12 +15,12 @@ func TestParseMemory(t *testing.T) {
 		"1": 1, "512b": 512, "1k": 1 << 10, "512m": 512 << 20, "512M": 512 << 20, "512mb": 512 << 20, "512MiB": 512 << 20,
 		"1.5g": 3 << 29, "2t": 2 << 40,
 		"0.5k": 512,
-		"":     0, "0": 0, "-1": 0, "m": 0, "1x": 0, "1mm": 0, "1e9": 0, "0x10": 0, "1/2": 0, "1 g": 0, "1..2": 0, "99999999t": 0,
+		"":     0, "-1": 0, "m": 0, "1x": 0, "1mm": 0, "0.5": 0, "0x10": 0, "1/2": 0, "1 g": 1 << 30, "1..2": 0, "99999999t": 0,
 		"nan": 0, strings.Repeat("9", 40): 0,
 	} {
-		got, err := parseMemory(text)
+		got, err := opt.ParseSize(text)
 		if got != want || (err == nil) != (want > 0) {
-			t.Errorf("parseMemory(%q) = %d, %v, want %d", text, got, err, want)
+			t.Errorf("ParseSize(%q) = %d, %v, want %d", text, got, err, want)
 		}
 	}
 }
@@ -27,11 +28,11 @@ func TestParseMemory(t *testing.T) {
 func TestParseCPUs(t *testing.T) {
 	for text, want := range map[string]int64{
 		"1": 1e9, "1.5": 15e8, "0.000000001": 1, ".5": 5e8,
-		"": 0, "0": 0, "-1": 0, "0.0000000001": 0, "1.0000000001": 0, "1e3": 0, "half": 0, "9999999999999": 0,
+		"": 0, "-1": 0, "0.0000000001": 0, "1.0000000001": 0, "half": 0, "9999999999999": 0,
 	} {
-		got, err := parseCPUs(text)
+		got, err := typed.CPUs(text)
 		if got != want || (err == nil) != (want > 0) {
-			t.Errorf("parseCPUs(%q) = %d, %v, want %d", text, got, err, want)
+			t.Errorf("CPUs(%q) = %d, %v, want %d", text, got, err, want)
 		}
 	}
 }
@@ -46,8 +47,8 @@ func TestZeroOr(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"0", "0m", "0b"} {
-		if got, err := opt.ZeroOr(parseMemory)(text); got != 0 || err != nil {
-			t.Errorf("zeroOr(parseMemory)(%q) = %d, %v", text, got, err)
+		if got, err := opt.ParseSize(text); got != 0 || err != nil {
+			t.Errorf("ParseSize(%q) = %d, %v", text, got, err)
 		}
 	}
 }

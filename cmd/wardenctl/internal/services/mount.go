@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/typed"
 	"warden/taskspec"
 )
 
@@ -128,7 +129,7 @@ func setMountField(m *api.Mount, key, value string) (err error) {
 	case "target":
 		m.Target = value
 	case "readonly":
-		m.ReadOnly, err = parseYes(value)
+		m.ReadOnly, err = typed.Bool(value)
 	case "consistency":
 		if !slices.Contains([]string{"default", "consistent", "cached", "delegated"}, strings.ToLower(value)) {
 			err = errors.New("want consistent, cached or delegated, which are the same on Linux")
@@ -136,11 +137,11 @@ func setMountField(m *api.Mount, key, value string) (err error) {
 	case "bind-propagation":
 		m.Propagation = strings.ToLower(value)
 	case "bind-nonrecursive":
-		m.NonRecursive, err = parseYes(value)
+		m.NonRecursive, err = typed.Bool(value)
 	case "bind-recursive":
 		return setRecursive(m, strings.ToLower(value))
 	case "volume-nocopy":
-		m.NoCopy, err = parseYes(value)
+		m.NoCopy, err = typed.Bool(value)
 	case "volume-subpath":
 		m.Subpath = value
 	case "volume-label":
@@ -163,7 +164,7 @@ func setMountField(m *api.Mount, key, value string) (err error) {
 		}
 		m.DriverOptions[name] = value
 	case "tmpfs-size":
-		m.TmpfsSizeBytes, err = opt.ZeroOr(parseMemory)(value)
+		m.TmpfsSizeBytes, err = opt.ParseSize(value)
 	case "tmpfs-mode":
 		mode, badMode := strconv.ParseUint(value, 8, 12)
 		if m.TmpfsMode = uint32(mode); badMode != nil {
@@ -208,14 +209,6 @@ func setRecursive(m *api.Mount, word string) error {
 		return errors.New("want enabled, disabled, writable or readonly")
 	}
 	return nil
-}
-
-func parseYes(s string) (bool, error) {
-	yes, err := strconv.ParseBool(s)
-	if err != nil {
-		return false, errors.New("want true or false")
-	}
-	return yes, nil
 }
 
 // mountChange holds the flags that change a task's mounts.

@@ -2,8 +2,6 @@ package services
 
 import (
 	"cmp"
-	"errors"
-	"strconv"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -11,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/typed"
 	"warden/servicespec"
 	"warden/taskspec"
 )
@@ -44,7 +43,7 @@ func (p *policyChange) add(u *serviceChange, flags *pflag.FlagSet, kind, when st
 	opt.Var(flags, &p.monitor, kind+"-monitor", "duration",
 		"a new task that ends sooner than this counts as failed"+u.byDefault(warden.UpdateMonitor.String()), opt.ZeroOr(opt.ParseDuration))
 	opt.Var(flags, &p.failureRatio, kind+"-max-failure-ratio", "ratio",
-		"part of the tasks, from 0 to 1, that may fail before the failure action is taken"+u.byDefault("0"), parseRatio)
+		"part of the tasks, from 0 to 1, that may fail before the failure action is taken"+u.byDefault("0"), typed.Ratio)
 	opt.Var(flags, &p.action, kind+"-failure-action", actions,
 		"what to do when more new tasks fail than that"+u.byDefault(taskspec.ActionPause), parse)
 	opt.Var(flags, &p.order, kind+"-order", "stop-first|start-first",
@@ -71,12 +70,4 @@ func (p *policyChange) change(u *serviceChange, policy *api.UpdatePolicy) *api.U
 	set(u, p.kind+"-failure-action", &policy.FailureAction, p.action)
 	set(u, p.kind+"-order", &policy.Order, p.order)
 	return policy
-}
-
-func parseRatio(s string) (float64, error) {
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil || !(f >= 0 && f <= 1) {
-		return 0, errors.New(`want a number from 0 to 1, such as "0.2"`)
-	}
-	return f, nil
 }

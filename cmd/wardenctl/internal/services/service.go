@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -24,6 +23,8 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/cmd/wardenctl/internal/volumes"
 	"warden/dockerview"
+	"warden/internal/invisible"
+	"warden/internal/typed"
 )
 
 func Command(c *cli.Run) *cobra.Command {
@@ -162,8 +163,8 @@ func scaleCommand(c *cli.Run) *cobra.Command {
 			counts := make(map[string]uint64, len(args))
 			refs := make([]string, len(args))
 			for i, arg := range args {
-				ref, number, _ := strings.Cut(arg, "=")
-				n, err := strconv.ParseUint(number, 10, 64)
+				ref, number, _ := strings.Cut(invisible.TrimKey(arg), "=")
+				n, err := typed.Count[uint64](number)
 				if err != nil || ref == "" {
 					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q is not SERVICE=REPLICAS", arg), `write it as "web=5"`)
 				}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard"
 	"warden/guard/signer"
+	"warden/internal/typed"
 )
 
 // zonePush holds the flags of "zone push".
@@ -55,11 +55,11 @@ Update the folder before you use --replace, because an outdated folder puts the 
 		Args: func(cmd *cobra.Command, args []string) error {
 			for _, text := range scales {
 				name, number, _ := strings.Cut(text, "=")
-				n, err := strconv.ParseUint(number, 10, 32)
+				n, err := typed.Count[uint32](number)
 				if err != nil {
 					return opt.Usage(cmd, "--scale needs SERVICE=REPLICAS, such as web=0")
 				}
-				o.scale[name] = n
+				o.scale[name] = uint64(n)
 			}
 			return opt.Takes(1, 1)(cmd, args)
 		},

@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/invisible"
 	"warden/internal/pasted"
 )
 
@@ -26,7 +27,8 @@ func environment(c *ui.Console, flag string, given []string) ([]string, error) {
 			return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+flag, "the name of variable %d has several lines", i+1),
 				"write KEY=VALUE")
 		}
-		if !whole {
+		e = invisible.Trim(key) + e[len(key):]
+		if key = invisible.Trim(key); !whole {
 			value, set := os.LookupEnv(key)
 			if !set {
 				c.Warn("--%s %s: ignored, because the environment of wardenctl has no such variable", flag, key)
@@ -70,7 +72,7 @@ func readEnvFile(c *ui.Console, path string) (env []string, err error) {
 	first := 1 + strings.Count(whole[:len(whole)-len(text)], "\n")
 	lines := strings.Split(strings.TrimRightFunc(text, ui.Invisible), "\n")
 	for i, line := range lines {
-		lines[i] = strings.TrimLeft(strings.TrimRight(line, "\r"), " \t")
+		lines[i] = invisible.TrimKey(strings.TrimRight(line, "\r"))
 	}
 	continued := pasted.Continuations(lines)
 	for i, line := range lines {
@@ -101,6 +103,8 @@ func readEnvFile(c *ui.Console, path string) (env []string, err error) {
 			return nil, refuse(warden.CodeInvalid, "the variable is not UTF-8 text")
 		case strings.ContainsRune(line, 0):
 			return nil, refuse(warden.CodeInvalid, "the variable has a zero byte")
+		case invisible.First(key) != "":
+			return nil, refuse(warden.CodeInvalid, "the name of the variable has "+invisible.First(key))
 		case strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }):
 			return nil, refuse(warden.CodeInvalid, "the name of a variable must be printable ASCII without spaces")
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"warden/api"
+	"warden/internal/invisible"
 	"warden/internal/prompt"
 )
 
@@ -25,7 +26,7 @@ type Console struct {
 
 // Warn prints a warning; the command goes on.
 func (c *Console) Warn(format string, args ...any) {
-	fmt.Fprintf(c.Stderr, "wardenctl: warning: %s\n", Redact(Clean(fmt.Sprintf(format, args...))))
+	fmt.Fprintf(c.Stderr, "wardenctl: warning: %s\n", Redact(Clean(invisible.Explain(fmt.Sprintf(format, args...)))))
 }
 
 // WarnAll prints each of the warnings.

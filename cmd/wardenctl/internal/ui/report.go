@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/invisible"
 	"warden/internal/pasted"
 )
 
@@ -76,7 +77,7 @@ func Report(stderr io.Writer, cmd *cobra.Command, err error) int {
 		err = opt.Usage(cmd, "%w", err)
 	}
 	code := warden.CodeOf(err)
-	fmt.Fprintf(stderr, "wardenctl: error: %s [%s]\n", Redact(Clean(err.Error())), Clean(string(code)))
+	fmt.Fprintf(stderr, "wardenctl: error: %s [%s]\n", Redact(Clean(invisible.Explain(err.Error()))), Clean(string(code)))
 	if hint := warden.HintOf(err); hint != "" {
 		fmt.Fprintf(stderr, "wardenctl: hint: %s\n", Redact(Clean(hint)))
 	}

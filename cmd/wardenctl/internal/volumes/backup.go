@@ -7,7 +7,6 @@ import (
 	"io"
 	"strings"
 
-	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"warden"
@@ -40,24 +39,16 @@ To read the archive without Warden: age -d -i KEYFILE FILE | tar -x --numeric-ow
 			if len(recipients) == 0 {
 				return opt.Usage(cmd, "--recipient is missing")
 			}
-			var parsed []age.Recipient
-			for _, text := range recipients {
-				r, err := backup.ReadRecipient(cmd.Context(), c, text)
-				if err != nil {
-					return err
-				}
-				t.request.Recipients, parsed = append(t.request.Recipients, r.Key), append(parsed, r.Age)
-			}
-			// The node would find this out only after the tasks have stopped.
-			if _, err := age.Encrypt(io.Discard, parsed...); err != nil {
-				return warden.Recode(warden.CodeInvalid, "reading the recipients", err)
+			var err error
+			if t.request.Recipients, err = backup.ReadRecipients(cmd.Context(), c, recipients...); err != nil {
+				return err
 			}
 			return backup.CheckTarget(c, args[1], isVolumeBackup)
 		},
 		RunE: t.run(func(ctx context.Context, args []string) error { return t.backUp(ctx, args[0], args[1]) }),
 	}
 	t.addFlags(cmd, "`NODE` whose volume to back up, if several nodes have a volume with that name")
-	cmd.Flags().StringArrayVarP(&recipients, "recipient", "r", nil, "public `KEY` of age or SSH, or a file with one; may be repeated")
+	cmd.Flags().StringArrayVarP(&recipients, "recipient", "r", nil, "public `KEY` of age or SSH, or a file with such keys; may be repeated")
 	cmd.Flags().BoolVar(&t.request.Live, "live", false, "let the tasks keep running and writing")
 	return cmd
 }

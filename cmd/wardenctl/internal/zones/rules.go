@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,6 +17,7 @@ import (
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/guard"
 	"warden/guard/signer"
+	"warden/internal/typed"
 )
 
 const rulesHelp = `
@@ -243,11 +243,11 @@ type signersChange struct {
 func (s *signersChange) thresholdFlag(flags *pflag.FlagSet, role, more string) {
 	opt.Var(flags, &s.threshold, role+"-threshold", "number", "how many "+role+"s must sign a change of a guarded zone"+more,
 		func(text string) (uint32, error) {
-			n, err := strconv.ParseUint(text, 10, 32)
+			n, err := typed.Count[uint32](text)
 			if err != nil || n == 0 {
 				return 0, errors.New("want a whole number, 1 or more")
 			}
-			return uint32(n), nil
+			return n, nil
 		})
 }
 

@@ -1,0 +1,9 @@
+package invisible
+
+import (
+	"testing"
+
+	"warden/test/leaktest"
+)
+
+func TestMain(m *testing.M) { leaktest.Main(m) }
