@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/invisible"
 )
 
 // warnings records which warnings a session has logged, so that each is logged once.
@@ -60,6 +61,9 @@ func (s *session) answered(asked time.Time, nodeNs int64, description *api.NodeD
 				s.warned.description = true
 			}
 			description = nil
+		} else if name := invisible.Trim(description.Hostname); name != description.Hostname {
+			// wardenctl trims names, so a command for this node would otherwise reach another one.
+			description.Hostname = name
 		}
 	}
 	if skew.Abs() > warden.SkewWarn && !s.warned.skew {

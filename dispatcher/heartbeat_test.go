@@ -40,3 +40,18 @@ func TestClaimsLeaveStoredDescriptionsOut(t *testing.T) {
 		}
 	})
 }
+
+func TestAHostNameHasNoInvisibleEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newManager(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go m.serve(ctx, &node{describe: func(context.Context) (*api.DescribeReply, error) {
+			return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: &api.NodeDescription{Hostname: "\ufeffw1\u00a0"}}, nil
+		}})
+		time.Sleep(2 * warden.HeartbeatPeriod)
+		if got := m.Claims(); len(got) != 1 || got[0].Description.GetHostname() != "w1" {
+			t.Errorf("Claims() = %v, want the host name w1", got)
+		}
+	})
+}

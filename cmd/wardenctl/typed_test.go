@@ -1,9 +1,23 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
+
+	"warden/cmd/wardenctl/internal/clitest"
 )
+
+func TestNamesLoseAnEditorsCharacters(t *testing.T) {
+	ctl, path := served(t, newFakeManager(clitest.Now)), t.TempDir()+"/env"
+	if err := os.WriteFile(path, []byte("A=1\r\n\ufeffB\u00a0=2\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, _, created := ctl(nil, "service", "create", "--name", "\ufeffpasted", "--env-file", path, "host", "true")
+	if _, out, errs := ctl(nil, "service", "inspect", "pasted\r"); !strings.Contains(out, `"B=2"`) {
+		t.Errorf("service inspect prints %s%s after %q, want B=2", out, errs, created)
+	}
+}
 
 // The flags are read before --help ends the command, so these lines need no daemon.
 func TestTypedValues(t *testing.T) {

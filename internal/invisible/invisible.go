@@ -50,8 +50,7 @@ func First(text string) string {
 	return ""
 }
 
-// Stray reports whether r is white space or a format character. No name of an object or a node has
-// a format character, or white space other than the ordinary space.
+// Stray reports whether r is white space or a format character.
 func Stray(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 // Trim drops the stray characters, except ordinary spaces, from both ends of a word. A word that

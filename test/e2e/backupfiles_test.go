@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
 	"warden/test/testcluster"
 )
 
@@ -98,6 +100,18 @@ func TestBackupFiles(t *testing.T) {
 
 	m1.Ctl("swarm", "ca", "--rotate-issuing")
 	scheduled(3)
+
+	// Each key of a file becomes a recipient, and --replace removes only the earlier ones.
+	team := "# the team\r\n" + m1.Ctl("backup", "recipient", "ls", "--format", "{{.Key}} # the shares")
+	second, err := age.GenerateHybridIdentity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	m1.CtlIn(team+"\n"+second.Recipient().String(), "backup", "recipient", "add", "--replace", "-")
+	if ids := strings.Fields(m2.Ctl("backup", "recipient", "ls", "-q")); len(ids) != 2 {
+		t.Errorf("backup recipient ls = %v, want 2 keys", ids)
+	}
+
 	m1.Kill()
 	m2.Ctl("backup", "create", "--local", file)
 	verify(file, "made with --local")
