@@ -139,7 +139,7 @@ var may = map[string]string{
 	"executor":         ". internal/egress taskspec internal/sensitive",
 	"executor/confine": "",
 	"executor/health":  ". executor executor/confine taskspec internal/drain internal/unixsocket",
-	"executor/mounts":  ". internal/unowned executor/confine taskspec internal/durable internal/thread internal/shellword",
+	"executor/mounts":  ". internal/diskspace internal/unowned executor/confine taskspec internal/durable internal/thread internal/shellword",
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". internal/egress executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
@@ -154,7 +154,8 @@ var may = map[string]string{
 	"internal/backoff":     ".",
 	"agent": ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host" +
 		" agent/internal/logforward agent/internal/transfer executor/mounts internal/egress",
-	"agent/internal/transfer":   ". api taskspec guard backup/backupkey executor/mounts internal/durable internal/volumetar internal/volumelabel",
+	"agent/internal/transfer": "internal/namelist internal/shellword " +
+		". api taskspec guard backup/backupkey executor/mounts internal/durable internal/volumetar internal/volumelabel",
 	"internal/volumelabel":      "backup/backupkey",
 	"internal/volumetar":        ". api internal/diskspace internal/unowned",
 	"internal/unowned":          "",
@@ -175,7 +176,7 @@ var may = map[string]string{
 	"control/internal/secrets":  handlers + " internal/makerlogin internal/namelist internal/quota internal/sensitive internal/specrule secrets secrets/recipe",
 	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth internal/specrule",
 	"control/internal/networks": handlers + " internal/egress internal/shellword",
-	"control/internal/volumes":  handlers + " internal/volumehint internal/volumerule internal/namelist internal/shellword",
+	"control/internal/volumes":  handlers + " scheduler internal/volumehint internal/volumerule internal/namelist internal/shellword",
 	"control/internal/tasks":    handlers + " internal/logplace",
 	"control/internal/usage":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",

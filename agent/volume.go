@@ -21,7 +21,7 @@ func (s *session) DeleteVolume(ctx context.Context, req *api.DeleteVolumeRequest
 	if _, able := s.a.cfg.Executor.(executor.Volumes); !able {
 		return s.UnimplementedSessionServer.DeleteVolume(ctx, req)
 	}
-	if err := s.a.RemoveVolume(ctx, req.GetName(), "manager_id", s.manager); err != nil {
+	if err := s.a.removeVolume(ctx, req.GetName(), req.GetMoved(), "manager_id", s.manager); err != nil {
 		return nil, err
 	}
 	return &api.DeleteVolumeReply{}, nil
@@ -29,6 +29,11 @@ func (s *session) DeleteVolume(ctx context.Context, req *api.DeleteVolumeRequest
 
 // RemoveVolume deletes a volume that no task uses. The attributes by tell the log who asked.
 func (a *Agent) RemoveVolume(ctx context.Context, name string, by ...any) error {
+	return a.removeVolume(ctx, name, false, by...)
+}
+
+// removeVolume leaves the replaced data of a volume that has moved, because the new node lacks it.
+func (a *Agent) removeVolume(ctx context.Context, name string, moved bool, by ...any) error {
 	volumes, able := a.cfg.Executor.(executor.Volumes)
 	if !able {
 		return warden.Errorf(warden.CodeUnsupported, "", "this node has no volumes")
@@ -43,7 +48,11 @@ func (a *Agent) RemoveVolume(ctx context.Context, name string, by ...any) error 
 		return err
 	}
 	a.cfg.Logger.Info("deleting volume", append(by, "volume", name)...)
-	if err = volumes.RemoveVolume(ctx, name); err != nil {
+	remove := volumes.RemoveVolume
+	if keeper, able := a.cfg.Executor.(volumeKeeper); able && moved {
+		remove = keeper.MountsNode().RemoveCurrent
+	}
+	if err = remove(ctx, name); err != nil {
 		a.cfg.Logger.Error("could not delete volume", "volume", name, "error", err)
 	}
 	return err

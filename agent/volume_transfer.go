@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,10 +36,13 @@ func (s *session) TransferVolume(stream api.TransferStream) error {
 		return err
 	}
 	start, shared := cmp.Or(first.Start, &api.TransferStart{}), &sharedStream{TransferStream: stream}
-	start.Live = start.Live && len(start.Recipients) > 0
+	start.Live = start.Live && len(start.Recipients) > 0 && start.Replaced == nil
 	log := api.ExecLog(s.a.cfg.Logger).With("volume", warden.Clip(start.Volume), "sends", len(start.Recipients) > 0,
 		"subject", warden.Clip(start.Caller.GetKind()+":"+start.Caller.GetName()), "manager_id", s.manager)
-	t := &transfer.Transfer{Start: start, Stream: shared, Node: keeper.MountsNode(),
+	if r := start.Replaced; r != nil {
+		log = log.With("replaced_at", warden.Clip(strings.Join(r.Times(), " ")), "discard", r.Discard)
+	}
+	t := &transfer.Transfer{Start: start, Log: s.a.cfg.Logger, Stream: shared, Node: keeper.MountsNode(),
 		Volume: taskspec.Mount{Source: start.Volume, Labels: start.Labels, Cluster: s.a.cfg.ClusterID, Zone: s.zone, Node: s.a.cfg.NodeID}}
 	if err := s.admitTransfer(stream.Context(), t); err != nil {
 		log.Warn("refused to transfer a volume", "error", err)
@@ -109,6 +113,13 @@ func (s *session) admitTransfer(ctx context.Context, t *transfer.Transfer) (err 
 			return err
 		}
 	}
+	// These requests leave the volume's current data alone, so tasks keep running.
+	if r := t.Start.Replaced; r.Lists() || r.GetDiscard() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		t.Release = func() {}
+		return s.checkVolumeAccess(t.Start)
+	}
 	a.await(ctx, func() bool {
 		if err = s.checkTransfer(t.Start); err == nil {
 			if a.transfers == nil {
@@ -130,10 +141,7 @@ func (s *session) admitTransfer(ctx context.Context, t *transfer.Transfer) (err 
 // checkTransfer returns why the transfer cannot begin now. The caller holds Agent.mu.
 func (s *session) checkTransfer(start *api.TransferStart) error {
 	a := s.a
-	if err := s.checkCaller(start.Caller); err != nil {
-		return err
-	}
-	if err := a.taskPolicy.CheckExec(s.zone); err != nil && a.cfg.Guard == nil {
+	if err := s.checkVolumeAccess(start); err != nil {
 		return err
 	}
 	if err := a.checkUnused(start.Volume); err != nil && (!start.Live || a.transfers[start.Volume] != nil) {
@@ -143,4 +151,12 @@ func (s *session) checkTransfer(start *api.TransferStart) error {
 		return warden.Errorf(warden.CodeLimited, "", "the node is copying %d volumes already; that is the limit", transfersMax)
 	}
 	return nil
+}
+
+// checkVolumeAccess returns why the caller may not reach the volumes. The caller holds Agent.mu.
+func (s *session) checkVolumeAccess(start *api.TransferStart) error {
+	if err := s.checkCaller(start.Caller); err != nil || s.a.cfg.Guard != nil {
+		return err
+	}
+	return s.a.taskPolicy.CheckExec(s.zone)
 }

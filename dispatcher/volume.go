@@ -15,7 +15,8 @@ import (
 // error of the node.
 func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) error {
 	op := "deleting volume " + warden.Clip(name)
-	if !d.cfg.Store.View().Volume(nodeID, name).GetRemoving() {
+	volume := d.cfg.Store.View().Volume(nodeID, name)
+	if !volume.GetRemoving() {
 		return warden.Errorf(warden.CodeConflict, op, "it is not being removed")
 	}
 	s, err := d.serving(nodeID)
@@ -24,7 +25,7 @@ func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) erro
 	}
 	ctx, unbind := s.bind(ctx)
 	defer unbind()
-	_, err = s.client.DeleteVolume(ctx, &api.DeleteVolumeRequest{Name: name}, recvMax(ackMessageMax))
+	_, err = s.client.DeleteVolume(ctx, &api.DeleteVolumeRequest{Name: name, Moved: volume.MovedTo != ""}, recvMax(ackMessageMax))
 	if err != nil && s.ctx.Err() != nil {
 		return warden.Errorf(warden.CodeUnavailable, op, "the session with node %s has ended", nodeID)
 	}

@@ -5,7 +5,7 @@ import "warden/api"
 // Volume shows a volume as Docker does, and adds its node and the services that use it.
 func Volume(line *api.Line) Object {
 	v := line.GetObject().GetVolume()
-	return Object{
+	o := Object{
 		{"CreatedAt", Stamp(v.GetMeta().GetCreatedNs())},
 		{"Driver", api.VolumeDriver},
 		{"Labels", labelsOf(v.GetLabels())},
@@ -17,6 +17,10 @@ func Volume(line *api.Line) Object {
 		{"Services", List(line.GetServices())},
 		{"Status", VolumeStatus(line)},
 	}
+	if at := v.GetBackedUpNs(); at != 0 {
+		o = append(o, Member{"LastBackupAt", Stamp(at)})
+	}
+	return o
 }
 
 // VolumeStatus says in one word whether a service needs the volume.

@@ -48,6 +48,12 @@ func checkVolumeLine(v *api.VolumeLine) error {
 	backup := len(v.Recipients) > 0 && v.From+v.To == "" && len(v.Archive) == 0 && v.ExpiresNs == 0
 	once := len(v.Recipients) == 0 && v.To != "" && v.ExpiresNs > 0
 	restore, move := once && v.From == "" && len(v.Archive) == len(Hash{}), once && v.From != "" && v.From != v.To && len(v.Archive) == 0
+	if r := v.Replaced; r != nil {
+		if !once || v.From != "" || len(v.Archive) > 0 || r.Lists() {
+			return cmp.Or(err, invalid("the line about the replaced data of volume %s is malformed", v.Volume))
+		}
+		return cmp.Or(err, r.Check())
+	}
 	if err == nil && !backup && !restore && !move {
 		return invalid("the line about volume %s is neither a backup, a restore nor a move", v.Volume)
 	}
@@ -79,10 +85,15 @@ func (d *Draft) RemoveVolume(v *api.VolumeLine) { addOnce(&d.entry.Remove.Volume
 
 // VolumeText describes a line for its signers, with every field that the line has.
 func VolumeText(v *api.VolumeLine) string {
-	until := warden.FormatTime(time.Unix(0, v.ExpiresNs))
+	until, copies := warden.FormatTime(time.Unix(0, v.ExpiresNs)), strings.Join(v.Replaced.Times(), ", ")
 	switch {
 	case v.To == "":
 		return fmt.Sprintf("backups of volume %s to %s", v.Volume, strings.Join(v.Recipients, " and "))
+	case v.Replaced.GetDiscard():
+		return fmt.Sprintf("one deletion of the replaced data of volume %s on host %q until %s: the copies of %s", v.Volume, v.To, until,
+			copies)
+	case v.Replaced != nil:
+		return fmt.Sprintf("one revert of volume %s on host %q until %s, to its data of %s", v.Volume, v.To, until, copies)
 	case v.From == "":
 		return fmt.Sprintf("one restore of volume %s on host %q until %s, from the file with the SHA-256 sum %x", v.Volume, v.To, until,
 			v.Archive)
@@ -92,6 +103,9 @@ func VolumeText(v *api.VolumeLine) string {
 
 // VolumeHash returns the hash by which receipts name the line.
 func VolumeHash(v *api.VolumeLine) Hash {
+	if r := v.Replaced; r != nil {
+		return Sum(fmt.Appendf(nil, "warden replaced data line v1 %q %q %d %t %d", v.Volume, v.To, r.Copies, r.Discard, v.ExpiresNs))
+	}
 	return Sum(fmt.Appendf(nil, "warden volume line v1 %q %q %q %q %x %d", v.Volume, v.Recipients, v.From, v.To, v.Archive, v.ExpiresNs))
 }
 

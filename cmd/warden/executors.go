@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/api"
 	"warden/executor"
 	"warden/executor/docker"
 	"warden/executor/mounts"
@@ -37,7 +38,7 @@ const volumesDir = ".volumes"
 
 // newExecutor opens the executor that --executor names, or both for "auto". It also opens the other
 // executor if that one has left tasks behind, so that these tasks are adopted too. dir is the tasks
-// folder. The Docker Engine is watched until ctx ends.
+// folder. The Docker Engine and the replaced data of volumes are watched until ctx ends.
 func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logger) (executor.Executor, error) {
 	logger = logger.With("part", "executor")
 	auto := o.executor == "auto"
@@ -76,6 +77,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 	if err := node.Sweep(); err != nil {
 		logger.Warn("could not delete a partly created or partly removed volume", "error", err)
 	}
+	go node.Tend(ctx, api.ReplacedKept, logger) // ends with ctx
 	all := both{chosen: o.executor, triedFiles: new(atomic.Bool)}
 	for _, x := range []struct {
 		name, dir string

@@ -86,6 +86,7 @@ var attemptsByCommand = map[string][]attempt{
 	"service accept-empty": {onHidden("hidden", "accept empty volumes", "service")},
 	"volume backup":        {onHidden("-r public.key hidden out.age", "back up volume", "volume")},
 	"volume restore":       {onHidden("-i private.key hidden in.age", "restore volume", "volume")},
+	"volume revert":        {onHidden("hidden", "restore volume", "volume")},
 	"volume move":          {onHidden("--to hidden other", "move volume", "node")},
 	"volume inspect":       {onHidden("hidden", "inspect", "volume"), onHidden("--node hidden hidden", "inspect", "volume")},
 	"volume rm":            {onHidden("hidden", "remove volume", "volume"), onHidden("--node hidden other", "remove volume", "node")},

@@ -31,8 +31,16 @@ const (
 	removing    = ".removing-"  // name prefix of a volume that is being removed
 )
 
-// Remove deletes a volume; see executor.Volumes.
+// Remove deletes a volume with its replaced data; see executor.Volumes.
 func (n Node) Remove(ctx context.Context, name string) error {
+	if err := n.RemoveCurrent(ctx, name); err != nil {
+		return err
+	}
+	return warden.Wrap("removing the replaced data of volume "+name, n.discardAll(name))
+}
+
+// RemoveCurrent is like Remove, but leaves the replaced data until it expires.
+func (n Node) RemoveCurrent(ctx context.Context, name string) error {
 	op := "removing volume " + warden.Clip(name)
 	if err := taskspec.CheckVolumeName(name); err != nil {
 		return warden.Wrap(op, err)

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -87,7 +88,12 @@ func markUsed(path string) error {
 type Replacement struct {
 	// Data is an empty folder, which the caller fills.
 	Data string
+	// KeepMost makes Commit keep the old data, as one of at most so many copies; see Kept.
+	KeepMost int
+	// KeptAt is the time of the copy that Commit has kept, or zero.
+	KeptAt time.Time
 
+	node       Node
 	mount      taskspec.Mount
 	temp, path string
 	volumes    *os.File // holds off Sweep
@@ -99,7 +105,7 @@ func (n Node) Replace(m taskspec.Mount) (r *Replacement, err error) {
 	if err := cmp.Or(taskspec.CheckVolumeName(m.Source), n.makeVolumes()); err != nil {
 		return nil, err
 	}
-	r = &Replacement{mount: m, path: filepath.Join(n.Volumes, m.Source)}
+	r = &Replacement{node: n, mount: m, path: filepath.Join(n.Volumes, m.Source)}
 	var all, one unix.Stat_t
 	if unix.Stat(n.Volumes, &all) == nil && unix.Stat(filepath.Join(r.path, dataDir), &one) == nil && all.Dev != one.Dev {
 		return nil, warden.Errorf(warden.CodeUnsupported, "", "%s is on a file system of its own, so it cannot be replaced in one step",
@@ -143,15 +149,35 @@ func (r *Replacement) Commit(ctx context.Context, copyOf, origin, maker string) 
 	how := uint(unix.RENAME_NOREPLACE)
 	if lock, err := lockVolume(ctx, r.path); err == nil {
 		defer lock.Close()
+		if r.KeepMost > 0 {
+			return r.keepOld()
+		}
 		how = unix.RENAME_EXCHANGE
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := unix.Renameat2(unix.AT_FDCWD, r.temp, unix.AT_FDCWD, r.path, how); err != nil {
-		return os.NewSyscallError("renameat2", err)
-	}
-	return r.volumes.Sync()
+	return r.node.swapIn(r.temp, r.mount.Source, how)
 }
 
-// Close deletes the old data if Commit has swapped the folders, and the new data otherwise.
-func (r *Replacement) Close() error { return errors.Join(os.RemoveAll(r.temp), r.volumes.Close()) }
+// keepOld moves the new folder to where the old one will stay, and swaps the two.
+func (r *Replacement) keepOld() (err error) {
+	keptMu.Lock()
+	defer keptMu.Unlock()
+	all := filepath.Join(r.node.Volumes, keptDir)
+	next := filepath.Join(all, r.mount.Source, warden.NewID())
+	if err := cmp.Or(durable.MkdirPrivate(all), durable.MkdirPrivate(filepath.Dir(next)), os.Rename(r.temp, next)); err != nil {
+		return err
+	}
+	r.KeptAt, err = r.node.exchange(r.mount, next, false, r.KeepMost)
+	return err
+}
+
+// Close deletes the new data unless Commit has swapped the folders. Otherwise it deletes the old
+// data, unless that is kept.
+func (r *Replacement) Close() error {
+	err := os.RemoveAll(r.temp)
+	if r.node.Room() < 0 { // Tend must not count the deleted data.
+		r.node.settle()
+	}
+	return errors.Join(err, r.volumes.Close())
+}

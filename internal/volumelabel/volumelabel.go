@@ -1,9 +1,11 @@
 // Package volumelabel writes and reads the first stanza in the age header of a volume's archive.
-// age authenticates the stanza, but does not encrypt it. Its arguments are "v1" and the time in
-// RFC 3339. Readers ignore further arguments, and an archive of release 0.4 has no time.
+// age authenticates the stanza, but does not encrypt it. Its arguments are "v1", the time in
+// RFC 3339, and the volume's names as the query of a URL. Readers ignore further arguments, and an
+// archive of release 0.4 has only the first.
 package volumelabel
 
 import (
+	"net/url"
 	"time"
 
 	"filippo.io/age"
@@ -15,11 +17,16 @@ import (
 type Label struct {
 	Source string    // the ID of the folder from which the archive was made
 	Time   time.Time // when the node began to read that folder
+
+	// Volume is the volume's name. The others tell it from its namesakes; see api.VolumePlace.
+	Volume, Zone, Cluster, Slot string
 }
 
 // Stanza returns the label as a stanza.
 func (l Label) Stanza() *age.Stanza {
-	return &age.Stanza{Type: backupkey.VolumeStanza, Args: []string{"v1", l.Time.UTC().Format(time.RFC3339Nano)}, Body: []byte(l.Source)}
+	names := url.Values{"volume": {l.Volume}, "zone": {l.Zone}, "cluster": {l.Cluster}, "slot": {l.Slot}}
+	args := []string{"v1", l.Time.UTC().Format(time.RFC3339Nano), names.Encode()}
+	return &age.Stanza{Type: backupkey.VolumeStanza, Args: args, Body: []byte(l.Source)}
 }
 
 // Reading returns an identity that works like key, and also reads the archive's label into l. The
@@ -38,6 +45,11 @@ func (r reading) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 		if args := stanzas[0].Args; len(args) > 1 {
 			// A malformed time counts as unknown.
 			r.label.Time, _ = time.Parse(time.RFC3339Nano, args[1])
+		}
+		if args := stanzas[0].Args; len(args) > 2 {
+			names, _ := url.ParseQuery(args[2]) // So does a malformed name.
+			r.label.Volume, r.label.Zone = names.Get("volume"), names.Get("zone")
+			r.label.Cluster, r.label.Slot = names.Get("cluster"), names.Get("slot")
 		}
 	}
 	return r.key.Unwrap(stanzas)

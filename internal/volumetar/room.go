@@ -16,8 +16,9 @@ const (
 // room keeps an archive from making its disk short of space.
 type room struct {
 	dir                   string
-	keptBytes, keptInodes int64 // what must stay free
-	bytes, inodes         int64 // what may be used before the next measurement
+	keptBytes, keptInodes int64                   // what must stay free
+	bytes, inodes         int64                   // what may be used before the next measurement
+	reclaim               func(bytes int64) error // see Restore
 }
 
 func newRoom(dir string) (*room, error) {
@@ -47,6 +48,11 @@ func (r *room) check(bytes, inodes int64) error {
 		return nil
 	}
 	s, err := diskspace.Of(r.dir)
+	if err == nil && r.reclaim != nil && bytes <= s.Size-r.keptBytes {
+		if err = r.reclaim(bytes); err == nil {
+			s, err = diskspace.Of(r.dir)
+		}
+	}
 	if err != nil {
 		return err
 	}

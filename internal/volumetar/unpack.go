@@ -33,13 +33,16 @@ const pageBytes = 4096
 // for a path or a hard link that leaves dir or leads through a symbolic link; CodeTooLarge past
 // pathMax or aclsMax, and before the disk runs short; those of the disk, of ctx and of from.
 func Unpack(ctx context.Context, dir string, from io.Reader) error {
-	_, err := Restore(ctx, dir, "", from)
+	_, err := Restore(ctx, dir, "", from, nil)
 	return err
 }
 
 // Restore is like Unpack for data that will replace the folder old, or nothing if old is "". If the
 // archive has no entry for the root, dir gets the owner, the mode and the ACLs of old.
-func Restore(ctx context.Context, dir, old string, from io.Reader) (*api.ArchiveFindings, error) {
+//
+// Before each measurement of the disk, Restore calls reclaim with the bytes that it needs next. That
+// function may be nil. It can free space, or refuse the archive.
+func Restore(ctx context.Context, dir, old string, from io.Reader, reclaim func(bytes int64) error) (*api.ArchiveFindings, error) {
 	owner, err := newRootOwner(old)
 	if err != nil {
 		return nil, err
@@ -48,6 +51,7 @@ func Restore(ctx context.Context, dir, old string, from io.Reader) (*api.Archive
 	if err != nil {
 		return nil, err
 	}
+	room.reclaim = reclaim
 	root, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err

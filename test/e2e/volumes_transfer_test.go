@@ -238,11 +238,15 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	change := filepath.Join(z.dir, "change")
 	alice.says(0, "allow one restore of volume data.*without --propose", restore+" --node w1 --propose "+change+" data", file)
 	alice.does("zone sign --yes", change)
-	alice.says(0, "^Restored", restore+" --node w1 data", file)
+	alice.says(0, "^The archive[^\n]*\nRestored", restore+" --node w1 data", file)
 	alice.says(3, "already been carried out", restore+" --node w1 data", file)
+	bob.says(3, "have not signed", "volume revert data")
+	bob.says(3, "have not signed", "volume revert --discard data")
+	alice.says(0, "allow one revert of volume data.*Reverted", "volume revert --node w1 data")
+	alice.says(0, "allow one deletion of the replaced data.*Deleted", "volume revert --discard --node w1 data")
 	bob.says(3, "have not signed", "volume move --to w2 data")
 	alice.says(0, "allow one move of volume data.*w2 has stored volume data and signed a receipt.*drained", "volume move --drain w1 --to w2")
-	testcluster.AwaitOutput(t, z.m, "run [45] of db", "service", "logs", "db")
+	testcluster.AwaitOutput(t, z.m, "run [345] of db", "service", "logs", "db")
 	if _, err := os.Stat(volumePath(w2, "data/runs")); err != nil {
 		t.Error(err)
 	}
@@ -251,7 +255,7 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	w1.Ctl("volume", "rm", "data")
 	alice.says(0, "drained", "volume move --drain w1 --to w2")
 	z.m.Ctl(awaitStatus(t, z.m, true, "on w1, and then `wardenctl (volume rm --force [^`]*)`")...)
-	alice.says(0, "remove one restore.*remove one move", "zone tidy pci")
+	alice.says(0, "remove one deletion.*remove one move", "zone tidy pci")
 }
 
 // BenchmarkVolumeBackup compares `wardenctl volume backup --live`, from a worker through a manager,

@@ -34,9 +34,14 @@ func Allow(c *guard.Charter, keys *guard.Keys, host string, start *api.TransferS
 	p := &Permit{charter: c, keys: keys, host: host, nonce: start.Nonce}
 	what := "receive"
 	switch {
+	case start.Replaced.Lists(): // It changes nothing, and tells only times and the disk's room.
+		p.line = &api.VolumeLine{Volume: start.Volume, To: host, Replaced: start.Replaced}
+	case start.Replaced != nil:
+		what = "revert or discard the replaced data of"
+		fallthrough
 	case len(start.Recipients) == 0:
-		if host != "" {
-			p.line = c.Volume(start.Volume, host)
+		if line := c.Volume(start.Volume, host); host != "" && proto.Equal(line.GetReplaced(), start.Replaced) {
+			p.line = line
 		}
 	case start.Offer == nil:
 		what = "back up"

@@ -2,9 +2,12 @@ package transfer
 
 import (
 	"slices"
+	"time"
 
 	"filippo.io/age"
 
+	"warden"
+	"warden/executor/mounts"
 	"warden/internal/volumelabel"
 )
 
@@ -17,6 +20,15 @@ import (
 
 // fromBackup is the source of restored data. It differs from each mounts.Stored.ID.
 const fromBackup = "backup"
+
+// label returns the label of an archive that is made now.
+func (t *Transfer) label(stored mounts.Stored) volumelabel.Label {
+	return volumelabel.Label{Source: stored.ID, Time: time.Now(), Volume: t.Volume.Source, Zone: t.Volume.Zone,
+		Cluster: warden.Clip(t.Start.Place.GetClusterId()), Slot: warden.Cut(t.Start.Place.GetSlot(), slotBytesMax)}
+}
+
+// slotBytesMax is more than the longest names of a service and a host together.
+const slotBytesMax = 512
 
 // naming is a recipient that puts the label's stanza before its own stanzas.
 type naming struct {

@@ -5,6 +5,7 @@
 // Invariants:
 //   - The data leaves and reaches the node only encrypted.
 //   - A volume keeps its data unless a whole and verified archive is on disk.
+//   - A restore and a revert keep the data that they replace; see mounts.Kept.
 //   - A move replaces only an unused copy of the folder that it sends; see source.go.
 //   - A guarded node does only what a line of its charter allows.
 package transfer
@@ -16,6 +17,7 @@ import (
 	"crypto/sha256"
 	"hash"
 	"io"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -48,6 +50,7 @@ type Transfer struct {
 	Permit *Permit
 	// Release lets tasks use the volume again. Run may call it before it deletes old data.
 	Release func()
+	Log     *slog.Logger
 }
 
 // Run carries the request out.
@@ -56,6 +59,8 @@ func (t *Transfer) Run(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
+	case t.Start.Replaced != nil:
+		return t.replaced(ctx, stored)
 	case len(t.Start.Recipients) > 0:
 		return t.send(stored)
 	}
@@ -99,7 +104,7 @@ func (t *Transfer) send(stored mounts.Stored) error {
 		return err
 	}
 	out := &sender{stream: t.Stream, sum: t.newSum()}
-	recipients[0] = naming{recipients[0], volumelabel.Label{Source: stored.ID, Time: time.Now()}}
+	recipients[0] = naming{recipients[0], t.label(stored)}
 	plain, err := age.Encrypt(out, recipients...)
 	if err != nil {
 		return warden.Recode(warden.CodeInvalid, "encrypting the archive", err)
@@ -118,7 +123,7 @@ func (t *Transfer) send(stored mounts.Stored) error {
 	if err := out.flush(); err != nil {
 		return err
 	}
-	return t.report(sent)
+	return t.reportDone(sent, time.Time{})
 }
 
 // sender cuts the archive into messages.
@@ -177,6 +182,9 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 		return err
 	}
 	defer next.Close() // After a failure, Node.Sweep deletes the rest.
+	if replace && old.Data != "" {
+		next.KeepMost = api.ReplacedCopiesMax
+	}
 	recipient := own.Recipient().String()
 	if err := t.report(&api.VolumeReceipt{Step: api.VolumeReceipt_READY, Recipient: recipient, AnyTar: true}); err != nil {
 		return err
@@ -188,7 +196,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	}
 	var found *api.ArchiveFindings
 	if err == nil {
-		found, err = volumetar.Restore(ctx, next.Data, old.Data, plain)
+		found, err = volumetar.Restore(ctx, next.Data, old.Data, plain, t.reclaim)
 	}
 	origin, maker := "", old.Maker
 	if err = cmp.Or(in.err, err); err == nil && t.Permit != nil {
@@ -202,7 +210,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 		return err
 	}
 	t.Release()
-	return t.report(&api.VolumeReceipt{Step: api.VolumeReceipt_STORED, Findings: found})
+	return t.reportDone(&api.VolumeReceipt{Step: api.VolumeReceipt_STORED, Findings: found}, next.KeptAt)
 }
 
 // receiver joins the messages of an archive.

@@ -69,11 +69,14 @@ func (h *host) write(text string) {
 	sources.Close()
 }
 
-// want checks the volume's data, and that nothing else is left. An empty text means no volume.
+// want checks the volume's data, and that nothing but replaced data is left. An empty text means no
+// volume.
 func (h *host) want(text string) {
 	h.t.Helper()
 	got, _ := os.ReadFile(h.rows())
-	if left, _ := os.ReadDir(h.node.Volumes); string(got) != text || len(left) != min(1, len(text)) {
+	left, _ := os.ReadDir(h.node.Volumes)
+	left = slices.DeleteFunc(left, func(e os.DirEntry) bool { return e.Name() == ".replaced" })
+	if string(got) != text || len(left) != min(1, len(text)) {
 		h.t.Errorf("host %s has the data %.20q in the folders %v, want %.20q", h.name, got, left, text)
 	}
 }
@@ -108,7 +111,7 @@ func (c *call) Recv() (*api.TransferInput, error) {
 
 func (h *host) run(start *api.TransferStart, input func(*api.TransferOutput) []*api.TransferInput) (c *call, err error) {
 	start.Volume, start.Nonce, c = "data", nonce, &call{input: input}
-	t := &transfer.Transfer{Start: start, Stream: c, Node: h.node, Volume: volume, Release: func() {}}
+	t := &transfer.Transfer{Start: start, Stream: c, Node: h.node, Volume: volume, Release: func() {}, Log: quiet}
 	if h.zone != nil {
 		if t.Permit, err = transfer.Allow(h.zone.Charter, h.zone.Keys, h.name, start, time.Now()); err != nil {
 			return c, err

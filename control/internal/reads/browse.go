@@ -395,6 +395,8 @@ type page struct {
 	behind func(*api.Task) bool
 	spec   *api.TaskSpec // the spec that brief was made from
 	brief  *api.TaskSpec // the part of spec that lines carry
+	// paused counts the tasks of volumes.Paused by service ID.
+	paused map[string]uint64
 	// users caches View.VolumeUsers by node ID.
 	users map[string]map[string][]string
 	// The remaining fields serve lists of whole records.
@@ -440,6 +442,7 @@ func (p *page) judge(line *api.Line) (outdated bool) {
 	case *api.Object_Service:
 		if p.r.Readiness {
 			line.Readiness = api.ReadinessOf(o.Service, p.v.PresentByService(o.Service.Id), time.Now().UnixNano())
+			line.Readiness.Wanted -= min(line.Readiness.Wanted, p.pausedOf(o.Service))
 			return false
 		}
 		line.Rollout = api.RolloutOf(o.Service, p.v.BySlot(o.Service.GetId(), 0), p.current, nil)
@@ -452,6 +455,17 @@ func (p *page) judge(line *api.Line) (outdated bool) {
 		}
 	}
 	return outdated
+}
+
+// pausedOf returns the number of the service's tasks that are in a planned stop.
+func (p *page) pausedOf(s *api.Service) uint64 {
+	if p.paused == nil {
+		p.paused = map[string]uint64{}
+		for _, t := range volumes.Paused(p.v, time.Now()) {
+			p.paused[t.ServiceId]++
+		}
+	}
+	return p.paused[s.Id]
 }
 
 // of selects the service that the following tasks belong to.

@@ -10,6 +10,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/nodes"
 	"warden/control/internal/renewal"
+	"warden/control/internal/volumes"
 	"warden/internal/tally"
 	"warden/scheduler"
 	"warden/store"
@@ -59,8 +60,13 @@ func ClusterFacts(v *store.View, now time.Time) *api.ClusterFacts {
 	}
 	renewal.AddFacts(f, v)
 	states, unplaced := map[api.TaskState]uint64{}, map[string]uint64{}
+	paused := volumes.Paused(v, now)
 	for t := range v.EachTask("") {
 		states[t.GetStatus().GetState()]++
+		if paused[t.Id] != nil && t.GetStatus().GetState() != api.TaskState_TASK_RUNNING {
+			f.TasksWanted -= min(f.TasksWanted, 1)
+			continue
+		}
 		if t.GetNodeId() != "" || t.GetStatus().GetState() != api.TaskState_TASK_PENDING || t.GetDesiredState() != api.TaskState_TASK_RUNNING {
 			continue
 		}

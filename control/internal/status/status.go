@@ -294,6 +294,7 @@ const roundStart = time.Minute
 
 // reportTasks counts the running and the desired tasks, and reports why the others do not run.
 func reportTasks(r report.Status, v *store.View) {
+	paused := volumes.Paused(v, time.Now())
 	for _, sv := range v.Services() {
 		wanted, running := int(sv.Wanted()), 0
 		for t := range v.BySlot(sv.Id, 0) {
@@ -308,6 +309,8 @@ func reportTasks(r report.Status, v *store.View) {
 				running++
 			case state == api.TaskState_TASK_COMPLETE:
 				// The task completed. If it is to run again, its replacement is counted.
+				wanted--
+			case paused[t.Id] != nil:
 				wanted--
 			default:
 				reportProblem(r, t)

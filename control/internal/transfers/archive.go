@@ -13,6 +13,8 @@ import (
 	"warden/backup/backupkey"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
+	"warden/control/internal/needs"
+	"warden/control/internal/report"
 	"warden/control/internal/volumes"
 	"warden/store"
 	"warden/taskspec"
@@ -52,21 +54,37 @@ func (j *job) backUp() error {
 	if err := j.signed(v, node.Zone, volume.Name, ""); err != nil {
 		return err
 	}
+	if r.Saved {
+		return j.recordBackup(volume)
+	}
 	if err := checkStop(v, volume, node); err != nil && !r.Live {
 		return err
 	}
 	if err := j.note(node, []string{volume.Name}, keys, field("live", strconv.FormatBool(r.Live))); err != nil {
 		return err
 	}
-	start.Volume = volume.Name
+	start.Volume, start.Place = volume.Name, j.placeOf(v, node, volume)
 	if r.Live {
 		return j.download(node, start)
+	}
+	if len(v.TasksByVolume(volume.Id)) > 0 {
+		_ = j.send(&api.TransferOutput{Note: "Stopping the tasks of " + report.Some(volumes.VolumeServices(v, volume, false)) +
+			" that use the volume. They start again when the backup ends."})
 	}
 	if err := j.holding([]*api.Volume{volume}, func(*hold) error { return j.download(node, start) }); err != nil {
 		return err
 	}
 	j.awaitTasks(node.Id, volume.Name)
 	return nil
+}
+
+// recordBackup sets the time of the volume's last backup. It takes a call of its own, because only
+// the client knows whether the archive has reached a disk.
+func (j *job) recordBackup(volume *api.Volume) error {
+	if j.Seen().ApplyVersion() < warden.ReplacedDataVersion {
+		return needs.Upgrade("", "older managers do not record the backups of volumes")
+	}
+	return core.Denied(j.Submit(j.ctx, store.NamedCommand("finish backup", j.Actor, holdStep(api.HoldVolume_BACKED_UP, volume, nil))))
 }
 
 func (j *job) download(node *api.Node, start *api.TransferStart) error {
@@ -127,6 +145,9 @@ func RestoreVolume(s *core.Call, from RestoreStream, r *api.VolumeTransferReques
 	if len(r.GetReferences()) != 1 {
 		return errOneVolume
 	}
+	if r.Replaced != nil { // The client says what it has attempted.
+		return run(from.Context(), s, "revert", r, from.Send, (*job).replaced)
+	}
 	return warden.Wrap("restoring volume "+warden.Clip(r.References[0]),
 		run(from.Context(), s, "restore", r, from.Send, func(j *job) error { return j.restore(from) }))
 }
@@ -141,23 +162,36 @@ func (j *job) restore(from RestoreStream) error {
 	if err := j.allowVolume(v, node, volume); err != nil {
 		return err
 	}
+	start := &api.TransferStart{Volume: volume.Name, Labels: volume.Labels, Replace: volume.Meta != nil}
+	start.SpareReplaced = j.request.SpareReplaced
+	return j.replace(v, node, volume, func() (*api.TransferOutput, error) { return j.upload(node, start, from) })
+}
+
+// replace stops the volume's tasks, and calls swap, which returns the node's receipt STORED. It
+// then records the result, and runs the makers. The details are for the audit log.
+func (j *job) replace(v *store.View, node *api.Node, volume *api.Volume, swap func() (*api.TransferOutput, error),
+	details ...*api.AuditField) error {
 	if err := j.signed(v, node.Zone, volume.Name, node.GetDescription().GetHostname()); err != nil {
 		return err
+	}
+	if volume.Meta == nil {
+		if err := j.makeRoom(node, volume.Name); err != nil {
+			return err
+		}
 	}
 	owner, warnings, err := volumes.OwnerOfRestored(v, node, volume, j.request.Owner)
 	if err == nil {
 		err = checkStop(v, volume, node)
 	}
 	if err == nil {
-		err = j.note(node, []string{volume.Name})
+		err = j.note(node, []string{volume.Name}, details...)
 	}
 	if err != nil {
 		return err
 	}
 	var stored *api.TransferOutput
 	err = j.holding([]*api.Volume{volume}, func(h *hold) (err error) {
-		stored, err = j.upload(node, &api.TransferStart{Volume: volume.Name, Labels: volume.Labels, Replace: volume.Meta != nil}, from)
-		if err != nil {
+		if stored, err = swap(); err != nil {
 			return err
 		}
 		ops := h.steps(api.HoldVolume_FINISH)
@@ -197,7 +231,7 @@ func (j *job) destination(v *store.View) (*api.Volume, error) {
 	if err := taskspec.CheckVolumeName(name); err != nil {
 		return nil, err
 	}
-	return &api.Volume{Id: store.VolumeID(node.Id, name), Name: name, NodeId: node.Id, Zone: node.Zone}, j.makeRoom(node, name)
+	return &api.Volume{Id: store.VolumeID(node.Id, name), Name: name, NodeId: node.Id, Zone: node.Zone}, nil
 }
 
 func (j *job) upload(node *api.Node, start *api.TransferStart, from RestoreStream) (*api.TransferOutput, error) {
@@ -221,6 +255,9 @@ func (j *job) upload(node *api.Node, start *api.TransferStart, from RestoreStrea
 				return
 			}
 			next := &api.TransferInput{Key: in.Input.GetKey(), Data: in.Input.GetData(), End: in.Input.GetEnd()}
+			if next.End {
+				j.decisive.Store(true)
+			}
 			if !call.Send(next) || next.End {
 				return
 			}

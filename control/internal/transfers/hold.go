@@ -59,6 +59,7 @@ func (j *job) holding(volumes []*api.Volume, work func(*hold) error) error {
 	// The release also follows a failed TAKE, whose outcome may be unknown. It is not in the
 	// operator's name, because the operator may have been removed.
 	defer func() {
+		j.decisive.Store(false)
 		if h.stop(); h.finished {
 			return
 		}
@@ -110,8 +111,11 @@ func (h *hold) finish(ops []*api.Operation) error {
 	h.stop()
 	err := h.commit("finish "+h.job.purpose, ops)
 	h.finished = err == nil
-	return warden.Hint(warden.Wrap("recording the result", err),
-		"the node has stored the data; repeat the command to finish the "+h.job.purpose)
+	next := "repeat the command to finish the " + h.job.purpose
+	if h.job.request.Replaced != nil { // A revert cannot be repeated.
+		next = "no maker has run, so see `wardenctl status`, and rotate the passwords that the volume holds"
+	}
+	return warden.Hint(warden.Wrap("recording the result", err), "the node has stored the data; "+next)
 }
 
 // checkStop returns an error if one of the volume's tasks could not start again after a stop. home

@@ -1,4 +1,5 @@
-// Package transfers handles the calls that copy the data of volumes: backup, restore and move.
+// Package transfers handles the calls that copy the data of volumes: backup, restore, revert and
+// move.
 //
 // The manager that gets the call does the work. It puts a hold on the volumes (api.VolumeHold),
 // waits until their tasks have ended, and passes an encrypted archive between a node and the
@@ -15,6 +16,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -37,12 +40,16 @@ type job struct {
 	*core.Call
 	request *api.VolumeTransferRequest
 	purpose string // see api.VolumeHold
+	action  string // for the audit log
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	out    chan *api.TransferOutput // to the operator
 	copied atomic.Uint64
 	zone   atomic.Pointer[string] // set by allow
+	// decisive is true from the moment at which a node may swap a volume's data until the result is
+	// committed.
+	decisive atomic.Bool
 }
 
 // run calls work, and sends its messages to the operator.
@@ -57,8 +64,9 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 			"the limit is %d for one caller, and %d for all", s.Shares.Transfers.Each, s.Shares.Transfers.Total), "try again later")
 	}
 	defer done()
-	j := &job{Call: s, request: r, purpose: purpose, out: make(chan *api.TransferOutput)}
-	j.ctx, j.cancel = context.WithCancelCause(ctx)
+	j := &job{Call: s, request: r, purpose: purpose, action: s.Rule.Action, out: make(chan *api.TransferOutput)}
+	j.ctx, j.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	defer context.AfterFunc(ctx, func() { j.leave(context.Cause(ctx)) })()
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer j.cancel(nil)
@@ -76,7 +84,7 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 		// After the first message, a client does not repeat the call by itself.
 		err = j.send(&api.TransferOutput{})
 	}
-	if err == nil {
+	if err == nil && !r.Saved {
 		err = j.awaitOtherHolds()
 	}
 	if err == nil {
@@ -93,6 +101,17 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 		return context.Cause(j.ctx)
 	}
 	return err
+}
+
+// leave ends the job because its operator has left. It first waits a while for a decisive step, so
+// that a swap of data is recorded and the makers run.
+func (j *job) leave(why error) {
+	for stop := time.Now().Add(api.TransferSilence); j.decisive.Load() && time.Now().Before(stop); {
+		if !warden.Sleep(j.ctx, pollPeriod) {
+			return
+		}
+	}
+	j.cancel(why)
 }
 
 var errStalled = warden.Errorf(warden.CodeTimeout, "", "the client has neither sent nor read data for %s", api.TransferSilence)
@@ -112,7 +131,7 @@ func (j *job) forward(send func(*api.TransferOutput) error) {
 			return
 		}
 		if err := send(out); err != nil {
-			j.cancel(err)
+			j.leave(err)
 			return
 		}
 	}
@@ -200,7 +219,8 @@ func (j *job) allow(v *store.View, node *api.Node) error {
 // guard.Charter.Volume. The nodes check the rest.
 func (j *job) signed(v *store.View, zone, volume, to string) error {
 	return core.Denied(j.Guards().Signed(v, zone, "volume "+j.purpose, func(c *guard.Charter) bool {
-		return c.Volume(volume, to) != nil && len(j.request.Nonce) == guard.NonceBytes
+		line := c.Volume(volume, to)
+		return line != nil && proto.Equal(line.Replaced, j.request.Replaced) && len(j.request.Nonce) == guard.NonceBytes
 	}))
 }
 
@@ -213,7 +233,7 @@ func (j *job) note(node *api.Node, volumes []string, details ...*api.AuditField)
 			&api.AuditObject{Kind: api.Kind_KIND_VOLUME, Id: store.VolumeID(node.Id, name), Name: name, Zones: []string{node.Zone},
 				Fields: details})
 	}
-	return j.NoteRead(j.ctx, j.Rule.Action, objects...)
+	return j.NoteRead(j.ctx, j.action, objects...)
 }
 
 func field(name string, values ...string) *api.AuditField {

@@ -390,6 +390,9 @@ func (j *job) copy(from, to *api.Node, volume *api.Volume) (*api.TransferOutput,
 	if refused == nil && err != nil {
 		return nil, onNode(to, warden.Errorf(warden.CodeInvalid, "", "the node claims to have stored an incomplete archive"))
 	}
+	if refused == nil {
+		j.warnOfReplaced(from, volume.Name, sent.Receipt.Replaced.GetCopies())
+	}
 	return stored, refused
 }
 

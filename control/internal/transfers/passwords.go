@@ -23,8 +23,12 @@ const roundsFor = time.Minute
 // also warns of a theft since then.
 func (j *job) warnOfSecrets(volume *api.Volume) {
 	v, archived := j.Seen(), j.request.ArchivedNs
+	what := "the archive"
+	if j.request.Replaced != nil {
+		what = "the data"
+	}
 	if slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool { return t.Compromised && t.RemovedNs > archived }) {
-		j.warn("the archive may be older than the removal of a compromised node, so stolen passwords may work again. " +
+		j.warn(what + " may be older than the removal of a compromised node, so stolen passwords may work again. " +
 			"See `wardenctl status`, and change the passwords that services keep in variables or configs")
 	}
 	var changed []string
@@ -37,7 +41,7 @@ func (j *job) warnOfSecrets(volume *api.Volume) {
 	if len(changed) == 0 {
 		return
 	}
-	since := "have changed since the archive of " + warden.FormatTime(time.Unix(0, archived))
+	since := "have changed since " + what + " of " + warden.FormatTime(time.Unix(0, archived))
 	if archived == 0 {
 		since = "may have changed since the archive, which has no date"
 	}

@@ -34,6 +34,7 @@ var Intended = map[string]string{
 	"volume confirm":       api.Control_CreateVolume_FullMethodName,
 	"volume backup":        api.Control_BackUpVolume_FullMethodName,
 	"volume restore":       api.Control_RestoreVolume_FullMethodName,
+	"volume revert":        api.Control_RestoreVolume_FullMethodName,
 	"volume move":          api.Control_MoveVolumes_FullMethodName,
 	"service accept-empty": api.Control_AcceptEmptyVolumes_FullMethodName,
 	"zone update":          api.Control_UpdateZone_FullMethodName,

@@ -24,7 +24,7 @@ func backupCommand(c *cli.Run) *cobra.Command {
 	var recipients []string
 	cmd := &cobra.Command{
 		Use:   "backup --recipient KEY [flags] VOLUME FILE|-",
-		Short: "Write an encrypted archive of a volume to a file",
+		Short: "Stop a volume's tasks, write an encrypted archive of it, and start them again",
 		Long: `Write a volume as a tar archive to a file on this machine, or with - to standard output. The node encrypts the archive
 with age. The file gets its name only when it is complete. It may replace an earlier backup of any volume, but no other file.
 
@@ -63,6 +63,12 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 	if goOn, err := t.sign(ctx, &api.VolumeLine{Volume: volume, Recipients: t.request.Recipients}); !goOn {
 		return err
 	}
+	t.outcome = func(context.Context) (text, hint string) {
+		if text = path + " was not written"; path == "-" {
+			text = "the output is incomplete"
+		}
+		return "the data of volume " + warden.Clip(volume) + " is unchanged, and " + text, tasksRestart
+	}
 	var sent *api.VolumeReceipt
 	receive := func(w io.Writer) error {
 		sum, size := sha256.New(), uint64(0)
@@ -90,8 +96,9 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 		return err
 	}
 	var err error
+	target := path
 	if path == "-" {
-		path, err = "standard output", receive(t.c.Stdout)
+		target, err = "standard output", receive(t.c.Stdout)
 	} else {
 		err = durable.WriteStream(path, receive)
 	}
@@ -101,6 +108,26 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 	if sent.Devices > 0 {
 		t.c.Warn("the backup lacks the volume's %d device nodes", sent.Devices)
 	}
-	t.say("Wrote %s to %s.", ui.Mebibytes(sent.Bytes), path)
+	t.say("Wrote %s to %s.", ui.Mebibytes(sent.Bytes), target)
+	if err := t.recordBackup(ctx); err != nil && cli.Code(err) != warden.CodeUnsupported {
+		t.c.Warn("the backup is complete, but `wardenctl volume ls` may not show it: %v", api.FromError(err))
+	}
 	return nil
+}
+
+// recordBackup tells the managers that the whole archive is saved.
+func (t *transfer) recordBackup(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outcomeFor)
+	defer cancel()
+	// An older manager would make a second backup.
+	if err := t.d.Needs(ctx, warden.ReplacedDataVersion, ""); err != nil {
+		return err
+	}
+	request := api.Clone(t.request)
+	request.Saved = true
+	stream, err := t.d.Control.BackUpVolume(ctx, request)
+	if err != nil {
+		return err
+	}
+	return t.follow(stream, func(*api.TransferOutput) error { return nil }, nil)
 }

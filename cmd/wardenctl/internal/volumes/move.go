@@ -60,7 +60,7 @@ Repeat the command to finish the move.`,
 // false if it has only written a proposal.
 func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err error) {
 	r := t.request
-	r.References = volumes
+	r.References, t.outcome = volumes, t.moveOutcome
 	var lines []*api.VolumeLine
 	if t.zone != nil {
 		there, err := t.volumesOf(ctx)

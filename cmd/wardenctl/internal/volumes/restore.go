@@ -10,6 +10,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/backupcmd"
 	"warden/internal/durable"
 )
@@ -26,6 +27,9 @@ are stopped meanwhile. The node keeps the old data until the whole archive is on
 
 The archive may be compressed with gzip, bzip2 or zstd, and encrypted with age. With -, it comes from standard input. A plain
 archive needs no key, and is encrypted on the way. A guarded zone takes only encrypted files.
+
+If the archive is from another volume, the command warns, and asks at a terminal. The node keeps the replaced data for a day, while
+its disk has room, and "wardenctl volume revert" brings it back.
 
 Old data can hold old passwords. The command therefore runs the jobs that renew the passwords of the volume's services, and
 names the secrets that have changed since the backup.
@@ -49,6 +53,7 @@ If the volume's node is lost, remove that node, and name another one with --node
 		return restore(cmd, args)
 	}
 	t.addFlags(cmd, "`NODE` to restore on; required unless exactly one node has the volume")
+	cmd.Flags().Lookup("yes").Usage = "do not ask after a warning, or before signing"
 	backupcmd.IdentityFlag(cmd, &identities)
 	cmd.Flags().Uint8("strip-components", 0, "drop the first `N` folders of each path in the archive, as tar does")
 	cmd.Flags().StringVar(&t.request.Owner, "for", "", "`SERVICE[.SLOT]` that gets the restored volume, if several slots lack one")
@@ -56,10 +61,16 @@ If the volume's node is lost, remove that node, and name another one with --node
 }
 
 func (t *transfer) restore(ctx context.Context, volume string, file *archive) error {
-	t.request.References = []string{volume}
+	t.request.References, t.outcome = []string{volume}, t.swapOutcome
 	if err := t.check(ctx, volume, file); err != nil {
 		return err
 	}
+	if err := t.askBeforeRestore(ctx, file.label, file.size()); err != nil {
+		return err
+	}
+	// Only what a script could restore with release 0.4 may push replaced data off the disk unasked.
+	attended := ui.TerminalOf(t.c.Stdin) != nil && !t.c.Signing.Yes
+	t.request.SpareReplaced = attended || file.key == nil || file.file == nil || file.compressed
 	if made := file.label.Time; !made.IsZero() {
 		t.request.ArchivedNs = made.UnixNano()
 	}
@@ -80,6 +91,7 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 	}
 	// Recv returns the reason for a failure.
 	_ = stream.Send(&api.RestoreVolumeInput{Start: t.request})
+	var kept *api.ReplacedData
 	step := api.VolumeReceipt_READY
 	err = t.follow(stream, func(out *api.TransferOutput) error {
 		if out.Receipt == nil {
@@ -87,16 +99,17 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 		}
 		r, err := t.receipt(out, volume, t.request.Node, step)
 		if err != nil || step == api.VolumeReceipt_STORED {
-			step = api.VolumeReceipt_STEP_UNSPECIFIED
+			step, kept = api.VolumeReceipt_STEP_UNSPECIFIED, r.GetReplaced()
 			t.explain(file, r.GetFindings())
 			return err
 		}
 		step = api.VolumeReceipt_STORED
-		return t.send(stream, file, r)
+		return t.send(endWatcher{stream, t}, file, r)
 	}, func() bool { return step == api.VolumeReceipt_STEP_UNSPECIFIED })
 	if err != nil {
 		return err
 	}
 	t.say("Restored volume %s.", volume)
+	t.sayKept(kept)
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,7 +27,7 @@ const (
 	proposedFor = 24 * time.Hour
 )
 
-// transfer is one run of backup, restore or move.
+// transfer is one run of backup, restore, revert or move.
 type transfer struct {
 	c       *cli.Run
 	request *api.VolumeTransferRequest
@@ -41,6 +42,14 @@ type transfer struct {
 	// in a guarded zone, the volumes that the new host has stored
 	moved  []string
 	warned map[string]bool
+
+	// the volume, and a reference to its node; set by look
+	place *api.VolumePlace
+	node  string
+	// decisive is true from the moment at which the node may swap the data until its receipt.
+	decisive atomic.Bool
+	// outcome says which data the volume has if the command breaks off.
+	outcome func(context.Context) (text, hint string)
 }
 
 func newTransfer(c *cli.Run) *transfer {
@@ -59,19 +68,16 @@ func (t *transfer) addFlags(cmd *cobra.Command, nodeHelp string) {
 func (t *transfer) run(work func(context.Context, []string) error) func(*cobra.Command, []string) error {
 	return t.c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) (err error) {
 		t.d, t.progress = d, ui.NewByteProgress(t.c.Stderr, "Copied", t.quiet)
-		if err := d.Needs(ctx, warden.VolumeTransferVersion, "the backup, restore or move of a volume"); err != nil {
-			return err
-		}
-		if t.zone, err = t.guardedZone(ctx); err != nil {
-			return err
-		}
-		ctx, t.cancel = context.WithCancelCause(ctx)
-		defer t.sending.Wait()
-		defer t.cancel(nil)
-		if err = work(ctx, args); err != nil && ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		return err
+		t.outcome = func(context.Context) (text, hint string) { return "the volume's data is unchanged", "" }
+		return t.interruptibly(ctx, func(ctx context.Context) error {
+			if err := d.Needs(ctx, warden.VolumeTransferVersion, "the backup, restore or move of a volume"); err != nil {
+				return err
+			}
+			if t.zone, err = t.guardedZone(ctx); err != nil {
+				return err
+			}
+			return work(ctx, args)
+		})
 	})
 }
 
@@ -96,7 +102,7 @@ func (t *transfer) follow(stream outputs, take func(*api.TransferOutput) error, 
 		case err == io.EOF && (finished == nil || finished()):
 			return nil
 		case err != nil && finished != nil && finished():
-			t.c.Warn("the data is copied, but the call then failed: %v; check with `wardenctl status` that the tasks run again",
+			t.c.Warn("the node has done its part, but the call then ended early: %v; check with `wardenctl status` that the tasks run again",
 				api.FromError(err))
 			return nil
 		case err != nil:
@@ -107,6 +113,9 @@ func (t *transfer) follow(stream outputs, take func(*api.TransferOutput) error, 
 		case out.Warning == "":
 			if err := take(out); err != nil {
 				return err
+			}
+			if out.Receipt.GetStep() == api.VolumeReceipt_STORED {
+				t.decisive.Store(false)
 			}
 		case !t.warned[out.Warning]:
 			t.progress.End()
@@ -151,14 +160,14 @@ func (t *transfer) guardedZone(ctx context.Context) (*signer.Zone, error) {
 }
 
 // checkHosts refuses to sign a line that the zone's nodes would not obey, or not understand. A node
-// that does not understand an entry starts no new tasks.
-func (t *transfer) checkHosts(ctx context.Context) error {
+// that does not understand an entry starts no new tasks. version is the apply version of the line.
+func (t *transfer) checkHosts(ctx context.Context, version uint32) error {
 	unknown := map[string]bool{t.request.Node: true, t.request.To: t.request.To != ""}
 	for n, err := range t.d.NodesOf(ctx, t.zone.Name()) {
 		if err != nil {
 			return err
 		}
-		if d := n.GetDescription(); d != nil && d.ApplyVersion < warden.VolumeTransferVersion {
+		if d := n.GetDescription(); d != nil && d.ApplyVersion < version {
 			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "",
 				"node %s is too old to understand a signed line about a volume", n.Hostname),
 				"upgrade all nodes of zone "+t.zone.Name())
@@ -200,7 +209,11 @@ func (t *transfer) sign(ctx context.Context, lines ...*api.VolumeLine) (goOn boo
 		draft.AddVolume(line)
 	}
 	if !draft.Empty() {
-		if err := t.checkHosts(ctx); err != nil {
+		version := uint32(warden.VolumeTransferVersion)
+		if t.request.Replaced != nil {
+			version = warden.ReplacedDataVersion
+		}
+		if err := t.checkHosts(ctx, version); err != nil {
 			return false, err
 		}
 	}

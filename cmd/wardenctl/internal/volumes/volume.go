@@ -22,7 +22,7 @@ func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("volume", "Manage volumes, which keep the data of tasks on their nodes",
 		"  wardenctl service create --name app --mount source=data,target=/data registry.example/app\n  wardenctl volume ls",
 		createCommand(c), confirmCommand(c), listCommand(c), inspectCommand(c), removeCommand(c),
-		backupCommand(c), restoreCommand(c), moveCommand(c))
+		backupCommand(c), restoreCommand(c), revertCommand(c), moveCommand(c))
 }
 
 func createCommand(c *cli.Run) *cobra.Command {
@@ -85,14 +85,14 @@ func listCommand(c *cli.Run) *cobra.Command {
 
 func volumeListing(volumes *cli.Lines, now time.Time) ui.Listing {
 	return ui.Listing{
-		Fields: []string{"Driver", "Name", "Node", "Services", "Status", "Labels", "Scope", "CreatedAt"},
-		Shown:  []string{"Driver", "Name", "Node", "Services", "Status"},
+		Fields: []string{"Driver", "Name", "Node", "Services", "Status", "Labels", "Scope", "CreatedAt", "LastBackup"},
+		Shown:  []string{"Driver", "Name", "Node", "Services", "Status", "LastBackup"},
 		Key:    "Name",
 		Rows: volumes.Rows(func(line *api.Line) ui.Row {
 			v := line.GetObject().GetVolume()
 			return ui.Row{
 				"Driver": api.VolumeDriver, "Name": v.GetName(), "Node": line.GetHostname(), "Services": strings.Join(line.GetServices(), ","),
-				"Status": dockerview.VolumeStatus(line),
+				"Status": dockerview.VolumeStatus(line), "LastBackup": ui.Ago(v.GetBackedUpNs(), now),
 				"Labels": ui.LabelText(v.GetLabels()), "Scope": api.VolumeDriver, "CreatedAt": ui.Ago(v.GetMeta().GetCreatedNs(), now),
 			}
 		}),
@@ -142,7 +142,7 @@ func removeCommand(c *cli.Run) *cobra.Command {
 		Use:     "rm [flags] VOLUME...",
 		Aliases: []string{"remove"},
 		Short:   "Delete volumes and their data",
-		Long: `Delete volumes and their data. A volume that a task uses cannot be removed.
+		Long: `Delete volumes and their data, also the data that restores have replaced. A volume that a task uses cannot be removed.
 
 --force removes a volume even if a task is waiting for it. That task then starts with an empty volume. If the volume's node does
 not answer, --force makes the cluster forget the volume, and the data stays on that host.

@@ -1,0 +1,143 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/shellword"
+	"warden/internal/volumelabel"
+)
+
+// This file tells the operator what a restore is about to replace, and how to get that data back.
+
+// askNode makes a request about replaced data, and returns the receipt that check has accepted.
+func (t *transfer) askNode(ctx context.Context, request *api.VolumeTransferRequest,
+	check func(*api.TransferOutput) (*api.VolumeReceipt, error)) (receipt *api.VolumeReceipt, err error) {
+	stream, err := t.d.Control.RestoreVolume(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_ = stream.Send(&api.RestoreVolumeInput{Start: request}) // Recv returns the reason for a failure.
+	err = t.follow(stream, func(out *api.TransferOutput) (err error) {
+		if out.Receipt != nil {
+			receipt, err = check(out)
+		}
+		return err
+	}, func() bool { return receipt != nil })
+	return receipt, err
+}
+
+// look asks the node about the request's volume, and changes nothing. It sets t.place and t.node.
+func (t *transfer) look(ctx context.Context) (*api.VolumeReceipt, error) {
+	request, volume := api.Clone(t.request), t.request.References[0]
+	request.Replaced = &api.ReplacedRequest{}
+	t.lines[volume] = &api.VolumeLine{Volume: volume, To: request.Node, Replaced: request.Replaced}
+	return t.askNode(ctx, request, func(out *api.TransferOutput) (*api.VolumeReceipt, error) {
+		t.place, t.node = cmp.Or(out.Place, &api.VolumePlace{}), out.Node
+		if t.zone != nil {
+			// The volumes of a guarded zone belong to no cluster.
+			t.place.Volume, t.place.Zone, t.place.ClusterId, t.node = volume, t.zone.Name(), "", request.Node
+			if err := t.checkHosts(ctx, 0); err != nil {
+				return nil, err
+			}
+		}
+		if out.Receipt.Replaced == nil { // The manager has answered for an older node.
+			return &api.VolumeReceipt{Blank: out.Receipt.Blank && t.zone == nil}, nil
+		}
+		return t.receipt(out, volume, request.Node, api.VolumeReceipt_LISTED)
+	})
+}
+
+// askBeforeRestore warns if the archive is from another volume, or if the restore cannot be undone.
+// At a terminal, it then asks. size is that of the archive, or 0 if it is unknown.
+func (t *transfer) askBeforeRestore(ctx context.Context, label volumelabel.Label, size int64) error {
+	ref := t.request.References[0]
+	t.place = &api.VolumePlace{Volume: ref[strings.LastIndex(ref, "/")+1:]}
+	var listed *api.VolumeReceipt
+	err := t.d.Needs(ctx, warden.ReplacedDataVersion, "")
+	if err == nil {
+		listed, err = t.look(ctx)
+	} else if warden.CodeOf(err) == warden.CodeUnsupported {
+		err = nil
+	}
+	if err != nil {
+		return warden.Wrap("restoring volume "+warden.Clip(ref), t.d.Explain(ctx, err))
+	}
+	var doubts []string
+	if from, to := differences(label, t.place); from != "" {
+		doubts = append(doubts, fmt.Sprintf("the archive was made at %s from %s, but you are restoring it to %s",
+			warden.FormatTime(label.Time), from, to))
+	} else if label.Volume != "" {
+		t.say("The archive was made at %s from volume %s.", warden.FormatTime(label.Time), label.Volume)
+	} else if !listed.GetBlank() {
+		t.say("The archive does not say which volume it is from.")
+	}
+	const first = "; if you may need that data, back the volume up first"
+	switch {
+	case listed == nil:
+		doubts = append(doubts, "not all managers are upgraded, so no command can bring the replaced data back"+first)
+	case listed.Blank:
+	case listed.Replaced == nil:
+		doubts = append(doubts, "node "+t.node+" has an older version of Warden, and will not keep the replaced data"+first)
+	case listed.Replaced.RoomBytes < size:
+		doubts = append(doubts, "the disk of node "+t.node+" has too little room to keep all replaced data"+first)
+	}
+	if len(doubts) == 0 {
+		return nil
+	}
+	t.c.WarnAll(doubts)
+	return t.c.Confirm(ctx, ui.Clean("Restore volume "+t.place.Volume+" from this archive?"))
+}
+
+// differences describes the archive's volume and the restored one by what tells them apart. Both
+// results are empty if nothing that is known differs. Pure.
+func differences(label volumelabel.Label, place *api.VolumePlace) (from, to string) {
+	from, to = "volume "+label.Volume, "volume "+place.Volume
+	for _, part := range []struct{ words, from, to string }{
+		{" of slot ", label.Slot, place.Slot}, {" in zone ", label.Zone, place.Zone}, {" of cluster ", label.Cluster, place.ClusterId},
+	} {
+		if part.from != part.to && part.from != "" && part.to != "" {
+			from, to = from+part.words+part.from, to+part.words+part.to
+		}
+	}
+	if from == to || label.Volume == "" {
+		return "", ""
+	}
+	return from, to
+}
+
+// sayKept says what has become of the data that a restore or a revert has just replaced.
+func (t *transfer) sayKept(kept *api.ReplacedData) {
+	at := kept.GetReplacedNs()
+	if at == 0 || t.node == "" {
+		return
+	}
+	if kept.RoomBytes < 0 || !slices.ContainsFunc(kept.Copies, func(c *api.ReplacedCopy) bool { return c.ReplacedNs == at }) {
+		t.c.Warn("the disk of node %s is short of space, so the node deletes replaced data; %s shows what is left", t.node, t.revertHint("--list"))
+		return
+	}
+	t.say("Node %s keeps the replaced data until %s, while its disk has room.", t.node, stamp(at+int64(api.ReplacedKept)))
+	switch i := slices.IndexFunc(kept.Copies, (*api.ReplacedCopy).GetDefault); {
+	case i < 0:
+		t.say("%s shows all kept copies. To undo this revert, run %s.", t.revertHint("--list"), t.revertHint("--to", stamp(at)))
+	case kept.Copies[i].ReplacedNs == at:
+		t.say("To bring it back, run %s. With --discard, that command deletes it instead.", t.revertHint())
+	default:
+		t.say("To undo all restores since %s, run %s.", stamp(kept.Copies[i].ReplacedNs), t.revertHint())
+		t.say("To undo only this one, and keep what tasks wrote before it, run %s.", t.revertHint("--to", stamp(at)))
+	}
+}
+
+// revertHint returns `volume revert` with the flags, for the volume that look has found.
+func (t *transfer) revertHint(flags ...string) string {
+	if t.c.Unguarded {
+		flags = append(flags, "--unguarded")
+	}
+	return "`wardenctl volume revert " + strings.Join(append(flags, "--node", shellword.Quote(t.node), shellword.Quote(t.place.Volume)), " ") + "`"
+}

@@ -1,0 +1,112 @@
+package transfers
+
+import (
+	"fmt"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/needs"
+	"warden/control/internal/volumes"
+	"warden/internal/shellword"
+	"warden/store"
+)
+
+// This file handles the calls about the data that restores have replaced. Only the node knows which
+// copies it still keeps, so the state has no record of them.
+
+// replaced lists or deletes a volume's copies, or brings one back.
+func (j *job) replaced() error {
+	v, r := j.Seen(), j.request.Replaced
+	if v.ApplyVersion() < warden.ReplacedDataVersion {
+		return needs.Upgrade("", "older managers do not know replaced data")
+	}
+	if err := r.Check(); err != nil {
+		return err
+	}
+	volume, err := j.destination(v)
+	if err != nil {
+		return err
+	}
+	node := v.Node(volume.NodeId)
+	if err := j.allowVolume(v, node, volume); err != nil {
+		return err
+	}
+	if r.Lists() {
+		return j.list(v, node, volume)
+	}
+	if !keepsReplaced(node) {
+		return warden.Errorf(warden.CodeUnsupported, "", "node %s has a version of Warden that keeps no replaced data", node.Hostname)
+	}
+	copies := field("replaced_at", r.Times()...)
+	ask := func() (*api.TransferOutput, error) {
+		j.decisive.Store(true)
+		call, err := j.open(node, &api.TransferStart{Volume: volume.Name, Replaced: r})
+		if err != nil {
+			return nil, err
+		}
+		defer call.Close()
+		return await(node, call, api.VolumeReceipt_STORED, nil)
+	}
+	if !r.Discard {
+		j.action, j.request.ArchivedNs = "revert volume", r.Copies[0]
+		return j.replace(v, node, volume, ask, copies)
+	}
+	j.action = "discard replaced data"
+	if err := j.signed(v, node.Zone, volume.Name, node.GetDescription().GetHostname()); err != nil {
+		return err
+	}
+	if err := j.note(node, []string{volume.Name}, copies); err != nil {
+		return err
+	}
+	done, err := ask()
+	if err != nil {
+		return err
+	}
+	return j.send(done)
+}
+
+func keepsReplaced(n *api.Node) bool {
+	return n.GetDescription().GetApplyVersion() >= warden.ReplacedDataVersion
+}
+
+// list says which volume the request names, and which copies its node keeps.
+func (j *job) list(v *store.View, node *api.Node, volume *api.Volume) error {
+	out := &api.TransferOutput{Receipt: &api.VolumeReceipt{Step: api.VolumeReceipt_LISTED, Blank: volume.Meta == nil}}
+	if keepsReplaced(node) {
+		call, err := j.open(node, &api.TransferStart{Volume: volume.Name, Replaced: j.request.Replaced})
+		if err != nil {
+			return err
+		}
+		call.Close()
+		out = receipt(call.Ready)
+	}
+	// The restore itself reports a wrong --for.
+	if owner, _, _ := volumes.OwnerOfRestored(v, node, volume, j.request.Owner); owner != nil {
+		volume = api.Shallow(volume)
+		volume.ServiceName, volume.Slot = owner.ServiceName, owner.Slot
+	}
+	out.Place, out.Node = j.placeOf(v, node, volume), volumes.NodeRef(v, node)
+	return j.send(out)
+}
+
+func (j *job) placeOf(v *store.View, node *api.Node, volume *api.Volume) *api.VolumePlace {
+	place := &api.VolumePlace{Volume: volume.Name, Zone: volume.Zone, ClusterId: j.ClusterID}
+	if v.ServiceByName(volume.ServiceName).GetSpec().GetMode().Global() {
+		place.Slot = volume.ServiceName + "." + node.Hostname
+	} else if volume.ServiceName != "" {
+		place.Slot = fmt.Sprintf("%s.%d", volume.ServiceName, volume.Slot)
+	}
+	return place
+}
+
+// warnOfReplaced says that a move leaves the volume's replaced data on the old node.
+func (j *job) warnOfReplaced(from *api.Node, volume string, copies []*api.ReplacedCopy) {
+	if len(copies) == 0 {
+		return
+	}
+	until := time.Unix(0, copies[len(copies)-1].GetReplacedNs()).Add(api.ReplacedKept)
+	j.warn(fmt.Sprintf("the replaced data of volume %s does not move, and stays on node %s until %s; "+
+		"see `wardenctl volume revert --list --node %s %[1]s`. To use that data, first move the volume back",
+		volume, from.Hostname, warden.FormatTime(until), shellword.Quote(volumes.NodeRef(j.Seen(), from))))
+}

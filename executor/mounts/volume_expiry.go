@@ -1,0 +1,143 @@
+package mounts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/internal/diskspace"
+	"warden/taskspec"
+)
+
+// This file deletes the copies of replaced data when they expire, and when the disk runs short.
+
+// tendPeriod is short, because tasks must not use up the disk's reserve between two looks.
+const tendPeriod = time.Second
+
+// byWorth sorts the copy first whose loss costs least. A default copy comes last. Of restored data,
+// only the writes since the restore exist nowhere else, so the copy that served longer is worth
+// more. Pure.
+func byWorth(a, b Kept) int {
+	switch {
+	case a.Default && !b.Default:
+		return 1
+	case b.Default && !a.Default:
+		return -1
+	}
+	// If Restored is zero, Sub returns the longest duration.
+	return cmp.Or(cmp.Compare(a.Time.Sub(a.Restored), b.Time.Sub(b.Restored)), a.Time.Compare(b.Time))
+}
+
+// allCopies returns the copies of all volumes, sorted by byWorth. The caller holds keptMu.
+func (n Node) allCopies() (all []Kept, err error) {
+	volumes, err := os.ReadDir(filepath.Join(n.Volumes, keptDir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, v := range volumes {
+		copies, failed := n.copiesOf(v.Name())
+		all, err = append(all, copies...), errors.Join(err, failed)
+	}
+	slices.SortFunc(all, byWorth)
+	return all, err
+}
+
+// Room returns how many bytes the volumes' disk can take before it is short of space. The result is
+// negative if the disk is already short of space or inodes.
+func (n Node) Room() int64 {
+	// A restore measures the disk after this many files, and must not run short in between.
+	const inodesAhead = 64
+	switch s, err := diskspace.Of(n.Volumes); {
+	case err != nil || s.Size == 0:
+		return math.MaxInt64
+	case s.Inodes > 0 && s.FreeInodes < diskspace.ShortInodes(s.Inodes)+inodesAhead:
+		return -1
+	default:
+		return s.Free - diskspace.ShortBytes(s.Size)
+	}
+}
+
+// KeptVolumes returns the sorted names of the volumes that have replaced data of m's zone.
+func (n Node) KeptVolumes(m taskspec.Mount) (names []string) {
+	keptMu.Lock()
+	defer keptMu.Unlock()
+	all, _ := n.allCopies()
+	for _, k := range all {
+		if k.Owner == m.Cluster+"/"+m.Zone {
+			names = append(names, k.volume())
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (k Kept) volume() string { return filepath.Base(filepath.Dir(k.path)) }
+
+// Tend deletes each copy of replaced data after the time keep, or earlier if the disk runs short.
+// It returns when ctx ends.
+func (n Node) Tend(ctx context.Context, keep time.Duration, log *slog.Logger) {
+	for failing := false; warden.Sleep(ctx, tendPeriod); {
+		expired := func(k Kept) bool { return time.Since(k.Time) > keep }
+		err := errors.Join(n.deleteCopies(expired, log, slog.LevelInfo, "deleting replaced data that has expired"),
+			n.MakeRoom(n.shortWhileIdle, log))
+		if err != nil && !failing {
+			log.Warn("could not delete replaced data", "error", err)
+		}
+		failing = err != nil
+	}
+}
+
+// MakeRoom deletes copies of replaced data for as long as short returns true.
+func (n Node) MakeRoom(short func() bool, log *slog.Logger) error {
+	return n.deleteCopies(func(Kept) bool { return short() }, log, slog.LevelWarn, "deleting replaced data, because the disk is short of space")
+}
+
+func (n Node) deleteCopies(due func(Kept) bool, log *slog.Logger, level slog.Level, message string) error {
+	keptMu.Lock()
+	defer keptMu.Unlock()
+	all, err := n.allCopies()
+	for _, k := range all {
+		if !due(k) {
+			continue
+		}
+		if !k.Time.IsZero() {
+			log.Log(context.Background(), level, message, "volume", k.volume(), "replaced_at", warden.FormatTime(k.Time))
+		}
+		if failed := k.remove(); failed != nil {
+			err = errors.Join(err, failed)
+		} else {
+			n.settle()
+		}
+	}
+	return err
+}
+
+// settle syncs the disk, because some file systems count deleted data as free only then.
+func (n Node) settle() {
+	if dir, err := os.Open(n.Volumes); err == nil {
+		_ = unix.Syncfs(int(dir.Fd()))
+		dir.Close()
+	}
+}
+
+// shortWhileIdle reports whether the disk is short while no Replacement is open. An archive is
+// verified only at its end, so its bytes must not push copies out. Whoever fills a Replacement
+// watches the disk meanwhile.
+func (n Node) shortWhileIdle() bool {
+	dir, err := os.Open(n.Volumes)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	return !errors.Is(unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) && n.Room() < 0
+}

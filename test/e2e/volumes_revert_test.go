@@ -1,0 +1,115 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"warden/test/testcluster"
+)
+
+// blockReading keeps the daemon from opening a new file of the volume. await returns once the daemon
+// has tried.
+func blockReading(t *testing.T, h *testcluster.Host) (await, resume func()) {
+	f, err := os.Create(volumePath(h, "data/pages"))
+	if err == nil {
+		_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func() {
+		testcluster.Until(t, "the data is copied", func() bool {
+			lease, _ := unix.FcntlInt(f.Fd(), unix.F_GETLEASE, 0)
+			return lease != unix.F_WRLCK
+		})
+	}, func() { f.Close() }
+}
+
+func TestSlipsWithVolumes(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t)
+	m, w1, w2 := c.Host("m"), c.Host("w1"), c.Host("w2")
+	m.Ctl("swarm", "init")
+	w1.Join(m.Token("worker"), m)
+	m.Ctl(countsRuns("db", "--constraint", "node.role==worker", "--mount", "source=logs,target=/srv")...)
+	awaitRuns(t, w1, 1)
+	w2.Join(m.Token("worker"), m)
+	dora := signerDesk{m.Invite("dora", "--role", "deployer", "--zone", "default"), t}
+	recipient, key := ageKey(t)
+	logs := filepath.Join(t.TempDir(), "logs.age")
+	backup, restore := "volume backup --recipient "+recipient, "volume restore --identity "+key+" data "+logs
+	ends := func(r *testcluster.Running, exit int, pattern string) {
+		t.Helper()
+		if code := r.Wait(); code != exit || !regexp.MustCompile(pattern).MatchString(r.Output()) {
+			t.Fatalf("exit code %d, want %d and %q:\n%s", code, exit, pattern, r.Output())
+		}
+	}
+
+	for i, c := range []struct{ command, outcome string }{
+		{backup + " data " + logs, "interrupted; the data of volume data is unchanged, and .* was not written"},
+		{"volume move --to w2 data logs", "interrupted; volume data is on node w1"},
+	} {
+		testcluster.AwaitRunning(t, m, "db", 1)
+		await, resume := blockReading(t, w1)
+		running := dora.Start(strings.Fields(c.command)...)
+		await()
+		dora.says(0, "is under way", "status")
+		running.Interrupt()
+		ends(running, 1, c.outcome)
+		resume()
+		awaitRuns(t, w1, 2+i)
+	}
+	dora.says(0, "Stopping the tasks of db", backup, "logs", logs)
+	awaitRuns(t, w1, 4)
+	dora.says(0, `LAST BACKUP\nlocal +data +w1 +db +used *\nlocal +logs .* ago`, "volume ls")
+
+	if out, err := typed(t, m, "n", strings.Fields(restore)...); err == nil || !strings.Contains(out, "[y/N]") {
+		t.Fatalf("restore at a terminal = %v, want a question:\n%s", err, out)
+	}
+	dora.says(1, "w1 has none", "volume revert data")
+	for range 2 {
+		dora.says(0, "^[^`]*from volume logs, but [^`]*`wardenctl volume revert --node w1 data`", restore)
+		awaitRuns(t, w1, 1)
+	}
+	w1.Kill()
+	w1.Start()
+	testcluster.AwaitSuccess(t, dora, "volume", "revert", "--list", "data")
+	dora.says(0, "Reverted", "volume revert --node w1 data")
+	awaitRuns(t, w1, 5)
+	dora.says(1, "already reverted", "volume revert --node w1 data")
+
+	// Ctrl-C comes after the archive's end, while the lock delays the swap.
+	lock, err := os.Open(volumePath(w1, "lock"))
+	if err != nil || unix.Flock(int(lock.Fd()), unix.LOCK_EX) != nil {
+		t.Fatalf("locking the volume: %v", err)
+	}
+	running := dora.Start(strings.Fields(restore)...)
+	testcluster.Until(t, "the archive is unpacked", func() bool {
+		found, _ := filepath.Glob(volumePath(w1, "../.new-*/zone"))
+		return len(found) > 0
+	})
+	running.Interrupt()
+	lock.Close()
+	ends(running, 0, "Restored volume data")
+	awaitRuns(t, w1, 1)
+
+	dora.says(0, "stays on node w1", "volume move --to w2 data logs")
+	dora.does("volume move --to w1 data logs")
+	copies := strings.Split(dora.does("volume revert --list data"), "\n")
+	dora.does("volume revert --to", strings.Fields(copies[3])[0], "data")
+	awaitRuns(t, w1, 6)
+	dora.says(0, "Deleted", "volume revert --discard --to", strings.Fields(copies[1])[0], "data")
+	m.Ctl("service", "rm", "db")
+	testcluster.AwaitSuccess(t, dora, "volume", "rm", "data")
+	if _, err := os.Stat(volumePath(w1, "../.replaced")); err == nil {
+		t.Error("volume rm has left replaced data")
+	}
+	for _, action := range []string{"finish backup", "revert volume", "finish revert", "discard replaced data"} {
+		testcluster.AwaitOutput(t, m, "dora .* "+action, "audit", "ls")
+	}
+}
