@@ -51,6 +51,7 @@
 //     wrote it there.
 //   - tasks/.volumes/NAME/: the volume's data, its labels, its cluster and zone, and on a guarded
 //     node the service that made it. It stays when the node leaves.
+//   - tasks/.volumes/.replaced/NAME/: the volume's former folders, for a day after a restore.
 //   - tasks/images/: the images that run without an engine, their configuration, and the references
 //     by which they were fetched. tasks/.layer.ext4: an empty file system.
 //   - tasks/docker/: engine (the engine's last address), gate (a copy of this program), and

@@ -238,7 +238,7 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	change := filepath.Join(z.dir, "change")
 	alice.says(0, "allow one restore of volume data.*without --propose", restore+" --node w1 --propose "+change+" data", file)
 	alice.does("zone sign --yes", change)
-	alice.says(0, "^The archive[^\n]*\nRestored", restore+" --node w1 data", file)
+	alice.says(0, "^The archive[^\n]*\nNode w1 keeps.*Restored", restore+" --node w1 data", file)
 	alice.says(3, "already been carried out", restore+" --node w1 data", file)
 	bob.says(3, "have not signed", "volume revert data")
 	bob.says(3, "have not signed", "volume revert --discard data")

@@ -22,6 +22,9 @@ func (t *Transfer) replaced(ctx context.Context, stored mounts.Stored) (err erro
 		if listed.Replaced, err = t.listKept(time.Time{}); err != nil {
 			return err
 		}
+		if len(t.Start.Nonce) == 0 { // The caller is no signer, and checks no signature.
+			return t.Stream.Send(&api.TransferOutput{Receipt: listed})
+		}
 		return t.report(listed)
 	}
 	origin := ""

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/shellword"
 	"warden/internal/volumelabel"
@@ -66,7 +67,7 @@ func (t *transfer) askBeforeRestore(ctx context.Context, label volumelabel.Label
 	} else if warden.CodeOf(err) == warden.CodeUnsupported {
 		err = nil
 	}
-	if err != nil {
+	if err != nil && !signing.Proposes(t.c) { // A proposal needs neither the node nor the right to restore.
 		return warden.Wrap("restoring volume "+warden.Clip(ref), t.d.Explain(ctx, err))
 	}
 	var doubts []string
@@ -80,6 +81,7 @@ func (t *transfer) askBeforeRestore(ctx context.Context, label volumelabel.Label
 	}
 	const first = "; if you may need that data, back the volume up first"
 	switch {
+	case err != nil:
 	case listed == nil:
 		doubts = append(doubts, "not all managers are upgraded, so no command can bring the replaced data back"+first)
 	case listed.Blank:
@@ -118,6 +120,7 @@ func (t *transfer) sayKept(kept *api.ReplacedData) {
 	if at == 0 || t.node == "" {
 		return
 	}
+	t.progress.End()
 	if kept.RoomBytes < 0 || !slices.ContainsFunc(kept.Copies, func(c *api.ReplacedCopy) bool { return c.ReplacedNs == at }) {
 		t.c.Warn("the disk of node %s is short of space, so the node deletes replaced data; %s shows what is left", t.node, t.revertHint("--list"))
 		return

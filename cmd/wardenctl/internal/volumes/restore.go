@@ -91,7 +91,6 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 	}
 	// Recv returns the reason for a failure.
 	_ = stream.Send(&api.RestoreVolumeInput{Start: t.request})
-	var kept *api.ReplacedData
 	step := api.VolumeReceipt_READY
 	err = t.follow(stream, func(out *api.TransferOutput) error {
 		if out.Receipt == nil {
@@ -99,7 +98,8 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 		}
 		r, err := t.receipt(out, volume, t.request.Node, step)
 		if err != nil || step == api.VolumeReceipt_STORED {
-			step, kept = api.VolumeReceipt_STEP_UNSPECIFIED, r.GetReplaced()
+			step = api.VolumeReceipt_STEP_UNSPECIFIED
+			t.sayKept(r.GetReplaced()) // The way back precedes all other hints.
 			t.explain(file, r.GetFindings())
 			return err
 		}
@@ -110,6 +110,5 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 		return err
 	}
 	t.say("Restored volume %s.", volume)
-	t.sayKept(kept)
 	return nil
 }
