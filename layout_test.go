@@ -230,8 +230,9 @@ var may = map[string]string{
 		"network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker " +
 		"executor/process internal/durable internal/host internal/collector internal/manpage internal/prompt " +
 		"internal/sensitive dockertls discovery tokens internal/keyio backup internal/backupcmd " +
-		"internal/pasted internal/releases internal/namelist guard internal/typedflag cmd/warden/internal/devnet",
-	"cmd/warden/internal/devnet": "internal/netns internal/thread",
+		"internal/pasted internal/releases internal/namelist guard internal/typedflag cmd/warden/internal/devnet cmd/warden/internal/enginevolumes",
+	"cmd/warden/internal/enginevolumes": ". api",
+	"cmd/warden/internal/devnet":        "internal/netns internal/thread",
 	"cmd/wardenctl": ". internal/makerlogin internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"internal/workerzones convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/typedflag internal/idtoken internal/oidcrule internal/specrule internal/agefile internal/volumetar" +

@@ -103,7 +103,7 @@ func (t *task) awaitVolumes(ctx context.Context) bool {
 	}
 }
 
-// volumesFree reports whether the task's volumes are free of transfers, and of tasks that are
+// volumesFree reports whether the task's volumes are free of transfers, and of writers that are
 // stopping or may have to stop. The node knows which tasks must stop only after the manager has
 // named all its tasks, so no volume is free before then. The caller holds Agent.mu.
 func (t *task) volumesFree() bool {
@@ -112,7 +112,8 @@ func (t *task) volumesFree() bool {
 			return false
 		}
 		for _, other := range t.a.tasks {
-			if other != t && !other.status.GetState().Ended() && (other.record == nil || other.stopping && other.record.HasVolume(name)) {
+			writes := other.record.HasVolume(name) && !other.record.OnlyReads(name)
+			if other != t && !other.status.GetState().Ended() && (other.record == nil || other.stopping && writes) {
 				return false
 			}
 		}

@@ -61,6 +61,9 @@ type Config struct {
 	GenericResources map[string]int64
 	Version          string
 	Executor         executor.Executor
+	// EngineVolumes returns the names of the volumes of the host's Docker Engine. It may be nil, and
+	// must not block.
+	EngineVolumes func() []string
 	// Metrics is the address that serves metrics, in the syntax of plainhttp.Purpose.Address. If it
 	// is empty, metrics are not served.
 	Metrics string
@@ -615,11 +618,15 @@ func (d *Daemon) describe() *api.NodeDescription {
 			IdMax: a.IDMax, LacksFiles: a.LacksFiles, LacksBridge: a.LacksBridge, UnusedLogDriver: agent.OneLine(a.UnusedLogDriver)})
 	}
 	short, _ := d.lookAtDisks()
+	var engineVolumes []string
+	if d.cfg.EngineVolumes != nil {
+		engineVolumes = d.cfg.EngineVolumes()
+	}
 	return &api.NodeDescription{
 		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, ArchVariant: cpulevel.Highest(), NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
 		EngineLabels: d.cfg.EngineLabels, GenericResources: d.cfg.GenericResources, Version: d.cfg.Version, Executor: d.cfg.Executor.Name(), SecretMounts: d.cfg.Executor.SecretMounts(),
 		Advertise: d.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities, ShortDisks: short,
-		ManagerPorts: portsOf(d.managerAddresses()), KernelVersion: kernelVersion(),
+		ManagerPorts: portsOf(d.managerAddresses()), KernelVersion: kernelVersion(), EngineVolumes: engineVolumes,
 	}
 }
 

@@ -205,6 +205,8 @@ func checkDescription(d *api.NodeDescription) error {
 		return bad("the number of CPUs or the size of the memory")
 	case len(d.GetEngineLabels()) > warden.LabelsMax:
 		return bad("the list of labels")
+	case len(api.CutEngineVolumes(d.GetEngineVolumes())) < len(d.GetEngineVolumes()):
+		return bad("the list of its engine's volumes")
 	}
 	for _, s := range []string{d.GetOs(), d.GetArch(), d.GetArchVariant(), d.GetVersion(), d.GetExecutor(), d.GetSecretMounts(),
 		d.GetKernelVersion()} {

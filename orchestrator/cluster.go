@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/volumerule"
 	"warden/scheduler"
 	"warden/store"
 )
@@ -59,6 +60,8 @@ type cluster struct {
 	ports    map[string][]scheduler.Port // cache of portsOf, by service ID
 	company  *company                    // cache of affinities; nil until first use
 	failures failures                    // recent task failures; may be nil
+	// followers is the rule that astray uses; nil until first use.
+	followers *volumerule.Rule
 	// matches caches the results of names.
 	matches map[groupKey][]scheduler.Affinity
 	// skipped holds the slots whose tasks are left out of the input, by service ID. See roster.
@@ -418,7 +421,7 @@ func (c *cluster) misplaced(w *want, t *api.Task, n *host) string {
 	if n.leaves {
 		return "its node moves to another zone"
 	}
-	if why := cmp.Or(g.broken, c.held(t)); why != "" {
+	if why := cmp.Or(g.broken, c.held(t), c.astray(w.service, t)); why != "" {
 		return why
 	}
 	ok, reason := scheduler.Belongs(n.Node, g.Group)

@@ -24,7 +24,7 @@ func (m *memory) involved(c *cluster, waits []*api.Task) (tasks []*api.Task) {
 		for name := range t.Volumes() {
 			if key := [2]string{id, name}; !seen[key] {
 				seen[key] = true
-				for _, v := range c.copiesOf(t, name) {
+				for _, v := range c.volumeState().Copies(t, name) {
 					tasks = append(tasks, m.view.TasksByVolume(v.GetId())...)
 				}
 			}

@@ -29,6 +29,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -249,10 +250,17 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 		todo.now, todo.all = true, true
 		return
 	}
+	volumes := make(map[string]bool) // the names of those that have changed, or whose task has started
+	defer o.noteData(v, volumes, todo)
 	for _, k := range c.Keys {
 		switch k.Kind {
 		case api.Kind_KIND_TASK:
-			o.noteTask(k.ID, v.Task(k.ID), todo)
+			t := v.Task(k.ID)
+			if o.noteTask(k.ID, t, todo); t.GetStatus().GetState() >= api.TaskState_TASK_RUNNING {
+				for name := range t.Volumes() {
+					volumes[name] = true
+				}
+			}
 		case api.Kind_KIND_SERVICE:
 			todo.service(k.ID)
 		case api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE:
@@ -269,7 +277,7 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 					todo.service(t.GetServiceId())
 				}
 			}
-			todo.now = todo.now || len(o.waiting) > 0
+			volumes[path.Base(k.ID)] = true // See store.VolumeID.
 		// More addresses may be available.
 		case api.Kind_KIND_CLUSTER, api.Kind_KIND_NETWORK:
 			todo.now = todo.now || len(o.waiting) > 0

@@ -93,6 +93,10 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 			changed = c.appendWaits(changed, t, why)
 			continue
 		}
+		if at := volumes.until[t.GetId()]; at > now {
+			next = min(cmp.Or(next, at), at)
+			continue
+		}
 		if t.GetOnlyNode() != "" {
 			g = g.bound(t.GetOnlyNode())
 		}

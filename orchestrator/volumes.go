@@ -3,10 +3,10 @@ package orchestrator
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"warden"
 	"warden/api"
+	"warden/internal/volumerule"
 	"warden/scheduler"
 	"warden/store"
 )
@@ -15,8 +15,10 @@ import (
 type volumes struct {
 	needs map[string][]scheduler.Volume             // by task ID
 	on    map[string]map[string]scheduler.VolumeUse // by node ID, then by the volume's name
-	// by task ID: why the task waits for an operator
+	// by task ID: why the task waits for an operator, a hold or a writer
 	waits map[string]warden.Reason
+	// by task ID: the command time until which a follower waits for a writer; see writerGrace
+	until map[string]int64
 	// kept reserves room for the tasks that wait for a hold. It has a copy of each such task for
 	// each node on which the task may restart.
 	kept []*api.Task
@@ -25,9 +27,7 @@ type volumes struct {
 // findVolumes locates the volumes of all waiting tasks. It includes tasks in backoff, so that their
 // volumes stay reserved for them.
 //
-// A task returns to the volume that the last task of its slot used. Failing that, it takes a volume
-// that its slot owns, for example after the service was scaled down and up, or removed and created
-// again. If any waiting task needs a volume, the cost is linear in the number of tasks.
+// If any waiting task needs a volume, the cost is linear in the number of tasks.
 func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 	found := volumes{}
 	// For each slot with a waiting task, last holds the newest task that had a node.
@@ -54,7 +54,9 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 		}
 		if t.Holds() && t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN {
 			for name := range t.Volumes() {
-				inUse[store.VolumeID(t.GetNodeId(), name)] = true
+				if !c.service(t.GetServiceId()).Follows(t, name) {
+					inUse[store.VolumeID(t.GetNodeId(), name)] = true
+				}
 			}
 		}
 	}
@@ -68,26 +70,7 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 			last[at] = newer
 		}
 	}
-	copies := make(map[string][]*api.Volume) // by name
-	for _, t := range waits {
-		before := last[place{t.GetServiceId(), t.GetSlot()}]
-		for name := range t.Volumes() {
-			all, known := copies[name]
-			if !known {
-				for _, v := range c.copiesOf(t, name) {
-					if c.host(v.GetNodeId()) != nil {
-						all = append(all, v)
-					}
-				}
-				copies[name] = all
-			}
-			home := c.home(t, before, all)
-			if i := slices.IndexFunc(all, func(v *api.Volume) bool { return v.GetNodeId() == home }); i >= 0 {
-				inUse[all[i].GetId()] = true
-			}
-			found.needs[t.GetId()] = append(found.needs[t.GetId()], scheduler.Volume{Name: name, Home: home})
-		}
-	}
+	copies := c.judgeVolumes(&found, waits, last, inUse)
 	for name, all := range copies {
 		for _, v := range all {
 			if found.on[v.GetNodeId()] == nil {
@@ -110,23 +93,40 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 	return found
 }
 
-// copiesOf returns the volumes that the waiting task would find under the name, at most one on each
-// node. If the name has placeholders of the node, each node has its own name for the volume, and
-// the cost is linear in the number of nodes.
-func (c *cluster) copiesOf(t *api.Task, name string) (copies []*api.Volume) {
-	if !strings.Contains(name, "{{") {
-		return c.volumes(name)
-	}
-	mounts := t.GetSpec().GetMounts()
-	mount := mounts[slices.IndexFunc(mounts, func(m *api.Mount) bool { return t.VolumeName(m) == name })]
-	named := map[string][]*api.Volume{}
-	for _, id := range c.ids() {
-		own := t.On(c.record(id)).VolumeName(mount)
-		if _, known := named[own]; !known && own != "" {
-			named[own] = c.volumes(own)
-		}
-		if i := slices.IndexFunc(named[own], func(v *api.Volume) bool { return v.GetNodeId() == id }); i >= 0 {
-			copies = append(copies, named[own][i])
+// judgeVolumes enters the verdicts of package volumerule into found, and adds the volumes to which
+// writers return to inUse. It sorts waits, and returns the copies of their volumes by name.
+func (c *cluster) judgeVolumes(found *volumes, waits []*api.Task, last map[place]*api.Task, inUse map[string]bool) map[string][]*api.Volume {
+	slices.SortFunc(waits, func(a, b *api.Task) int {
+		return cmp.Or(cmp.Compare(made(a), made(b)), cmp.Compare(a.GetServiceId(), b.GetServiceId()),
+			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
+	})
+	found.waits, found.until = make(map[string]warden.Reason), make(map[string]int64)
+	state := c.volumeState()
+	rule, copies := volumerule.New(state), make(map[string][]*api.Volume)
+	for _, t := range waits {
+		id, s := t.GetId(), c.service(t.GetServiceId())
+		for _, v := range rule.Place(s, t, last[place{t.GetServiceId(), t.GetSlot()}]) {
+			all, known := copies[v.Name]
+			if !known {
+				all = slices.DeleteFunc(slices.Clone(state.Copies(t, v.Name)), func(o *api.Volume) bool { return c.host(o.GetNodeId()) == nil })
+				copies[v.Name] = all
+			}
+			need := scheduler.Volume{Name: v.Name, Home: v.Home, Near: v.Near, Follows: v.Follows}
+			if need.Home == "" && t.GetOfRun() {
+				need.Home = c.oldestCopy(t, all)
+			}
+			if i := slices.IndexFunc(all, func(o *api.Volume) bool { return o.GetNodeId() == need.Home }); i >= 0 && !v.Follows {
+				inUse[all[i].GetId()] = true
+			}
+			found.needs[id] = append(found.needs[id], need)
+			if v.Waits && v.Kind == volumerule.Early {
+				found.waits[id] = warden.Reason{Class: scheduler.ClassVolume, Text: v.Text()}
+			} else if v.Waits {
+				found.waits[id] = scheduler.Unfit(scheduler.ClassVolume, v.Text())
+			}
+			if v.Alone && s.GetSpec().GetLabels()[api.StackLabel] != "" {
+				found.until[id] = s.GetMeta().GetCreatedNs() + int64(writerGrace)
+			}
 		}
 	}
 	return copies
@@ -138,30 +138,17 @@ func (c *cluster) shut(v *api.Volume) bool {
 	return v.GetRemoving() || v.GetZone() != c.host(v.GetNodeId()).Zone
 }
 
-// home returns the ID of the node whose copy of a volume t should return to, or "" if there is
-// none. before is the last task of the same slot that had a node. A container without a copy of
-// its own goes to the oldest copy that its constraints allow, because containers that name the same
-// volume expect the same data.
-func (c *cluster) home(t, before *api.Task, copies []*api.Volume) string {
-	var mine, oldest *api.Volume
+// oldestCopy returns the ID of the node with the oldest copy that a container's constraints allow,
+// or "". Containers that name the same volume expect the same data.
+func (c *cluster) oldestCopy(t *api.Task, copies []*api.Volume) string {
+	var oldest *api.Volume
 	for _, v := range copies {
-		if t.GetOnlyNode() != "" && t.GetOnlyNode() != v.GetNodeId() || v.GetMovedTo() != "" || v.GetHold().GetIncoming() {
+		if c.shut(v) || v.GetHold().GetIncoming() || oldest != nil && v.GetMeta().GetCreatedNs() >= oldest.GetMeta().GetCreatedNs() {
 			continue
 		}
-		if host := c.host(v.GetNodeId()).Zone; host != t.GetSpec().GetZone() || host != v.GetZone() {
-			continue
-		}
-		if v.GetNodeId() == before.GetNodeId() && before.HasVolume(v.GetName()) {
-			return v.GetNodeId()
-		}
-		if v.Shares(t.GetServiceName(), t.GetSlot()) && (mine == nil || v.GetMeta().GetCreatedNs() > mine.GetMeta().GetCreatedNs()) {
-			mine = v
-		}
-		if t.GetOfRun() && !v.GetRemoving() && (oldest == nil || v.GetMeta().GetCreatedNs() < oldest.GetMeta().GetCreatedNs()) {
-			if fits, _ := scheduler.Belongs(c.host(v.GetNodeId()).Node, c.group(t).Group); fits {
-				oldest = v
-			}
+		if fits, _ := scheduler.Belongs(c.host(v.GetNodeId()).Node, c.group(t).Group); fits {
+			oldest = v
 		}
 	}
-	return cmp.Or(mine, oldest).GetNodeId()
+	return oldest.GetNodeId()
 }

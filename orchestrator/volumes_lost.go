@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"warden"
 	"warden/api"
 	"warden/scheduler"
 )
@@ -19,7 +18,6 @@ func (c *cluster) awaitOperators(found *volumes, waits []*api.Task, copies map[s
 	slices.SortFunc(waits, func(a, b *api.Task) int {
 		return cmp.Or(cmp.Compare(a.GetServiceName(), b.GetServiceName()), cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
-	found.waits = make(map[string]warden.Reason)
 	for _, t := range waits {
 		s, needs := c.service(t.GetServiceId()), found.needs[t.GetId()]
 		for i, need := range needs {
@@ -65,7 +63,9 @@ func (c *cluster) reserve(found *volumes, t *api.Task, copies map[string][]*api.
 	for _, v := range copies[needs[0].Name] {
 		if suits(v.GetNodeId()) {
 			for i := range needs {
-				needs[i].Home, found.on[v.GetNodeId()][needs[i].Name] = v.GetNodeId(), scheduler.VolumeTaken
+				if needs[i].Home = v.GetNodeId(); !needs[i].Follows {
+					found.on[v.GetNodeId()][needs[i].Name] = scheduler.VolumeTaken
+				}
 			}
 			return
 		}

@@ -319,7 +319,9 @@ func (p *placer) take(i int, g *Group, id string, placed *[]Placement) {
 		n.addresses++
 	}
 	for _, v := range g.Volumes {
-		p.volume(v.Name).put(i, VolumeTaken)
+		if !v.Follows {
+			p.volume(v.Name).put(i, VolumeTaken)
+		}
 	}
 	for _, port := range g.Ports {
 		if n.ports == nil {

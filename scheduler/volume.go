@@ -21,6 +21,11 @@ type Volume struct {
 	Name string
 	// Home is the ID of the node that holds the task's existing data, or "" if there is none.
 	Home string
+	// Near is the ID of a node that the task prefers if it fits there, or "".
+	Near string
+	// Follows is true if the task only reads the data of others. A free volume then neither ties the
+	// task to a node, nor becomes taken.
+	Follows bool
 }
 
 // VolumeUse says whether a volume on a node is available to a task.
@@ -70,7 +75,7 @@ func (p *placer) bind(s set, g *Group, need *Volume) (bound set) {
 		s.keep(bound)
 		return bound
 	}
-	if v == nil {
+	if v == nil || need.Follows {
 		return nil
 	}
 	// A free volume ties the task to a node only if the task's zone, constraints and other volumes
@@ -93,8 +98,11 @@ func (p *placer) bind(s set, g *Group, need *Volume) (bound set) {
 }
 
 // home returns a set that contains only the volume's home node, or nil if there is no such node.
-func (p *placer) home(need *Volume) set {
-	i, found := slices.BinarySearchFunc(p.nodes, need.Home, func(n host, id string) int { return cmp.Compare(n.ID, id) })
+func (p *placer) home(need *Volume) set { return p.only(need.Home) }
+
+// only returns a set that contains only the node with the ID, or nil if there is no such node.
+func (p *placer) only(id string) set {
+	i, found := slices.BinarySearchFunc(p.nodes, id, func(n host, id string) int { return cmp.Compare(n.ID, id) })
 	if !found {
 		return nil
 	}
@@ -149,20 +157,35 @@ func (p *placer) explainKept(g *Group) warden.Reason {
 }
 
 // apart avoids sharing volumes. It narrows s to the nodes on which no other task uses the group's
-// volumes, provided that one of those nodes has room for the task.
+// volumes, and then to a preferred node, each time provided that a remaining node has room.
 func (p *placer) apart(s set, g *Group) {
 	if len(g.Volumes) == 0 {
 		return
 	}
 	alone := slices.Clone(s)
-	for i := range g.Volumes {
-		if v := p.volumes[g.Volumes[i].Name]; v != nil {
-			alone.without(v[VolumeTaken])
+	for _, need := range g.Volumes {
+		if v := p.volumes[need.Name]; v != nil {
+			taken := slices.Clone(v[VolumeTaken])
+			if near := p.only(need.Near); near != nil && p.nodes[near.nth(0)].Volumes[need.Name] == VolumeTaken {
+				taken.without(near) // Only followers use the volume there.
+			}
+			alone.without(taken)
 		}
 	}
-	for i := range alone.all {
+	p.narrow(s, alone, g)
+	for _, need := range g.Volumes {
+		if near := p.only(need.Near); near != nil {
+			near.keep(s)
+			p.narrow(s, near, g)
+		}
+	}
+}
+
+// narrow replaces s with its subset, if a node of the subset has room for a task of the group.
+func (p *placer) narrow(s, subset set, g *Group) {
+	for i := range subset.all {
 		if p.nodes[i].room(g) == fits {
-			copy(s, alone)
+			copy(s, subset)
 			return
 		}
 	}

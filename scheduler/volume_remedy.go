@@ -11,8 +11,9 @@ import (
 
 // A tie is a volume that keeps a task on certain nodes.
 type tie struct {
-	name  string
-	nodes set
+	name    string
+	nodes   set
+	follows bool
 }
 
 // volumeRemedy returns advice for an unplaced task that volumes tie to certain nodes, or "" if no
@@ -29,7 +30,7 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 	common := slices.Clone(p.zones[g.Zone])
 	for i := range g.Volumes {
 		if bound := p.bind(newSet(len(p.nodes)), g, &g.Volumes[i]); bound != nil {
-			ties = append(ties, tie{g.Volumes[i].Name, bound})
+			ties = append(ties, tie{g.Volumes[i].Name, bound, g.Volumes[i].Follows})
 			common.keep(bound)
 		}
 	}
@@ -47,6 +48,7 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 		}
 		text = ": " + p.keepData(g, last, common.nth(0), ties)
 	}
+	ties = slices.DeleteFunc(ties, func(t tie) bool { return t.follows }) // That data is not the task's own.
 	return text + p.deletions(ties, last == elsewhere, room-len(text))
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
@@ -92,7 +93,7 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			case s.writes:
 				err = s.made(update(s.spec))
 			}
-			s.Warnings = slices.DeleteFunc(s.Warnings, func(w string) bool { return slices.Contains(s.warned, w) })
+			s.Warnings = slices.DeleteFunc(s.Warnings, s.hasWarned)
 			if err == nil {
 				err = p.hasten(ctx, s)
 			}
@@ -105,6 +106,13 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 		}
 	}
 	return nil
+}
+
+// hasWarned reports whether the plan has reported the warning. Only the first sentence counts,
+// because the advice that follows can depend on tasks that the deploy has started since.
+func (s *serviceChange) hasWarned(warning string) bool {
+	fact, _, _ := strings.Cut(warning, ". ")
+	return slices.ContainsFunc(s.warned, func(w string) bool { return w == warning || strings.HasPrefix(w, fact+". ") })
 }
 
 // made notes the reply to a change, and returns its error.

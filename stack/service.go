@@ -245,13 +245,15 @@ func orderServices(all []*serviceChange) {
 			})
 		}
 	}
-	waiting := slices.Clone(all)
+	waiting, writers := slices.Clone(all), firstWriters(all)
 	for wave := 1; len(waiting) > 0; wave++ {
 		n := len(waiting)
 		later := func(o *serviceChange) bool { return o.wave == 0 || o.wave == wave }
-		for _, begins := range []bool{false, true} {
+		// A service also follows the writers of its volumes, unless that leaves the wave empty.
+		for _, try := range []struct{ begins, follows bool }{{false, true}, {false, false}, {true, false}} {
 			waiting = slices.DeleteFunc(waiting, func(s *serviceChange) bool {
-				if s.begins != begins || slices.ContainsFunc(s.awaits, later) || slices.ContainsFunc(rivals[s], later) ||
+				if s.begins != try.begins || try.follows && slices.ContainsFunc(writers[s], later) ||
+					slices.ContainsFunc(s.awaits, later) || slices.ContainsFunc(rivals[s], later) ||
 					slices.ContainsFunc(wants[s], func(c string) bool { return slices.ContainsFunc(frees[c], later) }) {
 					return false
 				}

@@ -171,5 +171,8 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 		return plane.Start(ctx, plane.Config{StateDir: dir, Version: version, Logger: cfg.Logger.With("part", "network"), Guard: l})
 	}
 	cfg.Executor, err = o.newExecutor(cmd.Context(), filepath.Join(dir, "tasks"), cfg.Logger)
+	if err == nil {
+		cfg.EngineVolumes = o.engineVolumes().Watch(cmd.Context())
+	}
 	return cfg, err
 }

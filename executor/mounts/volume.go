@@ -25,6 +25,7 @@ const (
 	labelsFile  = "labels.json" // the labels that the volume was created with
 	ownerFile   = "zone"        // the CLUSTER/ZONE that owns the data
 	newFile     = "new"         // exists until a task has filled the volume
+	readFile    = "read"        // exists while only tasks with read-only mounts have filled the volume
 	lockFile    = "lock"        // locked while the volume is being filled or removed
 	fillingFile = "filling"     // exists while a task fills the volume
 	making      = ".new-"       // name prefix of a volume that is being created
@@ -90,6 +91,12 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	data = filepath.Join(path, dataDir)
 	_, cut := os.Lstat(filepath.Join(path, fillingFile))
 	_, isNew := os.Lstat(filepath.Join(path, newFile))
+	// A reader that came first must not decide who owns the volume, so the first writer fills it again.
+	if !m.ReadOnly && os.Remove(filepath.Join(path, readFile)) == nil {
+		isNew = nil
+	} else if m.ReadOnly && isNew == nil {
+		_ = os.WriteFile(filepath.Join(path, readFile), nil, 0o600) // The reader does not need the file.
+	}
 	// Fill the volume if an earlier fill was interrupted, or if the volume is new and empty. Data
 	// that was restored by hand counts as filled.
 	if cut == nil || isNew == nil && isEmpty(data) {

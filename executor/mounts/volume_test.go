@@ -302,3 +302,15 @@ func TestDataOfAnotherService(t *testing.T) {
 		}
 	}
 }
+
+// A reader that comes first leaves an empty volume for the first writer to fill.
+func TestTheFirstWriterFills(t *testing.T) {
+	needsRoot(t)
+	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
+	for i, c := range []struct{ reads, fills bool }{{true, true}, {true, false}, {false, true}, {false, false}} {
+		sources := open(t, node, taskspec.Mount{Type: taskspec.MountVolume, Source: "data", Target: "/data", ReadOnly: c.reads})
+		if got, err := sources[0].Fills(), sources.Filled(); got != c.fills || err != nil {
+			t.Errorf("task %d: Fills() = %v, Filled() = %v, want %v", i+1, got, err, c.fills)
+		}
+	}
+}

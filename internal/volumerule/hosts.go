@@ -1,6 +1,8 @@
 package volumerule
 
 import (
+	"sync"
+
 	"warden/api"
 	"warden/scheduler"
 )
@@ -29,4 +31,21 @@ func Hosts(nodes []*api.Node, spec *api.TaskSpec) (hosts []*api.Node) {
 		}
 	}
 	return hosts
+}
+
+// scope says where the tasks of one spec may run.
+type scope struct {
+	allows func(nodeID string) bool
+	hosts  func() []*api.Node // see Hosts
+}
+
+func (r *Rule) scopeOf(spec *api.TaskSpec) *scope {
+	if r.scopes[spec] == nil {
+		allows := allowedBy(spec)
+		r.scopes[spec] = &scope{
+			allows: func(id string) bool { return allows(r.state.Node(id)) },
+			hosts:  sync.OnceValue(func() []*api.Node { return Hosts(r.state.Nodes(), spec) }),
+		}
+	}
+	return r.scopes[spec]
 }

@@ -28,6 +28,9 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 		}
 		next.Removing = next.Removing || next.MovedTo != ""
 	}
+	if x.version() >= warden.DataElsewhereVersion {
+		next.BeganEmpty, next.Unwritten = old.GetBeganEmpty(), old.GetUnwritten()
+	}
 	if old != nil {
 		if next.GetRemoving() && !old.GetRemoving() {
 			orphanAbsentUsers(x, old.GetId())
@@ -106,10 +109,11 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 	if err := replaceVolumes(x, node, t); err != nil {
 		return err
 	}
-	tracked := x.version() >= warden.LostVolumesVersion
+	tracked, traced := x.version() >= warden.LostVolumesVersion, x.version() >= warden.DataElsewhereVersion
 	for name, labels := range x.understood(t).Volumes() {
 		id := VolumeID(node.GetId(), name)
 		old := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, id))
+		follows := traced && x.service(t.GetServiceId()).Follows(t, name)
 		switch {
 		case old == nil:
 			if err := x.room(api.Kind_KIND_VOLUME, warden.VolumesMax); err != nil {
@@ -118,20 +122,27 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 			if x.version() >= warden.QuotasVersion && !x.txn.use.KeepsLabels(x.cluster(), x.zoneNamed(node.GetZone()), labels) {
 				labels = nil
 			}
+			empty := traced && !node.ClaimsVolume(name)
 			x.store(api.Kind_KIND_VOLUME, nil, &api.Volume{Id: id, Name: name, NodeId: node.GetId(), Zone: node.GetZone(), Labels: labels,
-				ServiceName: t.GetServiceName(), Slot: t.GetSlot(), Fresh: tracked})
+				ServiceName: t.GetServiceName(), Slot: t.GetSlot(), Fresh: tracked, BeganEmpty: empty, Unwritten: empty && follows})
 		case old.GetZone() != node.GetZone():
 			return warden.Errorf(warden.CodeWrongZone, "", "volume %s of node %s has data of zone %s", name, node.GetHostname(), old.GetZone())
 		case old.GetHold() != nil && x.version() >= warden.VolumeTransferVersion:
 			return errHeld(warden.CodeNoFit, old)
 		case old.GetRemoving():
 			return warden.Errorf(warden.CodeNoFit, "", "volume %s of node %s is being removed", name, node.GetHostname())
-		// The volume has no owner, or the service that owned it was removed.
-		case !KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()), old, x.version()):
+		case follows:
+		// The volume has no owner, the service that owned it was removed, or that service only follows.
+		case traced && old.GetUnwritten(),
+			!KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()), old, x.version()):
 			next := api.Shallow(old)
 			next.ServiceName, next.Slot = t.GetServiceName(), t.GetSlot()
 			next.Fresh = old.GetFresh() || tracked && old.GetServiceName() == ""
 			next.Confirmed = old.GetConfirmed() && !tracked
+			if traced { // To its new owner, the volume of a removed service is data.
+				next.BeganEmpty = old.GetUnwritten() || !old.GetConfirmed() && (old.GetServiceName() == "" || old.GetFresh() && old.GetBeganEmpty())
+				next.Unwritten = false
+			}
 			x.amend(api.Kind_KIND_VOLUME, next)
 		case tracked && old.GetConfirmed():
 			next := api.Shallow(old)
@@ -149,6 +160,17 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 func KeepsVolume(s *api.Service, v *api.Volume, applyVersion uint32) bool {
 	return s != nil && (applyVersion < warden.OperatorsVersion || s.GetSpec().GetTask().GetZone() == v.GetZone() ||
 		s.GetMeta().GetCreatedNs() <= v.GetMeta().GetCreatedNs())
+}
+
+// Borrows reports whether t only follows a volume that belongs to another service.
+func (v *View) Borrows(t *api.Task, volume *api.Volume) bool {
+	return borrows(v.txn(), t, volume, v.ApplyVersion())
+}
+
+func borrows(db source, t *api.Task, v *api.Volume, version uint32) bool {
+	return version >= warden.DataElsewhereVersion && v.GetServiceName() != t.GetServiceName() &&
+		first[*api.Service](db, api.Kind_KIND_SERVICE, byID, t.GetServiceId()).Follows(t, v.GetName()) &&
+		KeepsVolume(first[*api.Service](db, api.Kind_KIND_SERVICE, byName, v.GetServiceName()), v, version)
 }
 
 // forgetVolumes removes the records of a node's volumes. Their data stays on the host.

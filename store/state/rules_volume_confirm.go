@@ -77,7 +77,12 @@ func confirmVolume(x *tx, node *api.Node, v *api.Volume) error {
 			back = slices.DeleteFunc(open, func(l slotLoss) bool { return l.loss.NodeId != from })
 		}
 	} else if back, _ = heirs(x.txn, node, v.Name); len(back) > 0 {
-		v.ServiceName, v.Slot = back[0].task.ServiceName, back[0].task.Slot
+		if i := slices.IndexFunc(back, func(l slotLoss) bool {
+			s := x.service(l.task.ServiceId)
+			return !s.Follows(&api.Task{ServiceName: l.task.ServiceName, Slot: l.task.Slot, Spec: s.GetSpec().GetTask()}, v.Name)
+		}); i >= 0 {
+			v.ServiceName, v.Slot = back[i].task.ServiceName, back[i].task.Slot
+		}
 	}
 	v.Confirmed = true
 	for _, l := range back {

@@ -53,6 +53,9 @@ func holdVolume(x *tx, h *api.HoldVolume) error {
 		err = warden.Errorf(warden.CodeWrongZone, "", "the node has left zone %s", old.Zone)
 	case h.GetFromNodeId() != "":
 		err = moveVolume(x, next, h)
+	case old.Unwritten: // The follower that has created the volume does not own the restored data.
+		next.ServiceName, next.Slot = h.GetOwner().GetServiceName(), h.GetOwner().GetSlot()
+		err = confirmVolume(x, x.node(old.NodeId), next)
 	case !KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.ServiceName), old, x.version()):
 		// Restored data ends a loss in the same way as a confirmed claim.
 		next.ServiceName, next.Slot = h.GetOwner().GetServiceName(), h.GetOwner().GetSlot()
@@ -62,6 +65,9 @@ func holdVolume(x *tx, h *api.HoldVolume) error {
 	}
 	if err != nil {
 		return err
+	}
+	if h.GetStep() == api.HoldVolume_FINISH && h.GetFromNodeId() == "" {
+		next.BeganEmpty, next.Unwritten = false, false
 	}
 	if next.Stop != nil {
 		next.Stop = api.Shallow(next.Stop)
@@ -145,6 +151,10 @@ func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 		return err
 	}
 	to.Labels, to.Fresh, to.Confirmed, to.NodeImplied = from.Labels, from.Fresh, from.Confirmed, from.NodeImplied
+	if to.Unwritten {
+		to.ServiceName, to.Slot = "", 0
+	}
+	to.BeganEmpty, to.Unwritten = from.BeganEmpty, from.Unwritten
 	to.BackedUpNs, to.Stop = from.BackedUpNs, from.Stop
 	// A service of the same name in another zone must not own the new record; see KeepsVolume. A
 	// removed service stays the owner, so that its slots find their data if it is created again.

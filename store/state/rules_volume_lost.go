@@ -92,6 +92,9 @@ func (v *View) VolumesAtStake(node *api.Node) map[string][]*api.LostVolume {
 	all := make(map[string][]*api.LostVolume)
 	for name, tasks := range slotsOn(v.txn(), node, v.ApplyVersion()) {
 		for _, t := range tasks {
+			if v.Borrows(t, v.Volume(node.GetId(), name)) {
+				continue
+			}
 			all[t.ServiceName] = append(all[t.ServiceName], newLoss(t, name, node, api.LossCause_LOSS_CAUSE_UNSPECIFIED))
 		}
 	}
@@ -104,7 +107,8 @@ func losses(x *tx, node *api.Node, cause api.LossCause) (all []slotLoss) {
 	users := slotsOn(x.txn, node, x.version())
 	for v := range each[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byNode, node.GetId()) {
 		for _, t := range users[v.Name] {
-			if t.OnlyNode == "" {
+			// A follower goes where the owner finds its data again.
+			if t.OnlyNode == "" && !borrows(x.txn, t, v, x.version()) {
 				all = append(all, slotLoss{t, newLoss(t, v.Name, node, cause)})
 			}
 		}
@@ -165,6 +169,9 @@ func ruleServiceVolumes(x *tx, old, next *api.Service) {
 		return
 	}
 	next.VolumesHeld = old.GetVolumesHeld()
+	if x.version() >= warden.DataElsewhereVersion {
+		next.FollowsData, next.AcceptedEmpty = old.GetFollowsData(), old.GetAcceptedEmpty()
+	}
 	zone := old.GetSpec().GetTask().GetZone()
 	if zone == next.GetSpec().GetTask().GetZone() || !old.GetSpec().GetTask().KeepsVolumes() || !next.GetSpec().GetTask().KeepsVolumes() {
 		return
@@ -191,7 +198,8 @@ func replaceVolumes(x *tx, node *api.Node, t *api.Task) error {
 		if why := s.VolumeWait(zone, t, name, v.GetNodeId()); why != "" {
 			return warden.Errorf(warden.CodeNoFit, "", "the task waits for an operator: %s", why)
 		}
-		if v.GetServiceName() != "" && !v.GetFresh() {
+		// A follower leaves restored data without an owner, and must still notice if it is gone.
+		if v.GetServiceName() != "" && !v.GetFresh() || v.GetConfirmed() && !v.GetFresh() && s.Follows(t, name) {
 			t.ExpectedVolumes = append(t.ExpectedVolumes, name)
 		}
 		if i := s.LossOf(t, name); i >= 0 && s.LostVolumes[i].GetReplacedOn() == "" && s.LostVolumes[i].GetNodeId() != v.GetNodeId() {
@@ -278,6 +286,14 @@ func decideVolumes(x *tx, d *api.DecideVolumes) (uint64, error) {
 	next := api.Shallow(old)
 	if next.VolumesHeld = d.GetHold(); !d.GetHold() {
 		next.LostVolumes = nil
+		if x.version() >= warden.DataElsewhereVersion {
+			next.AcceptedEmpty = nil
+			for _, m := range old.GetSpec().GetTask().GetMounts() {
+				if slices.Contains(d.GetAcceptedEmpty(), m.GetSource()) {
+					next.AcceptedEmpty = append(next.AcceptedEmpty, m.GetSource())
+				}
+			}
+		}
 		for _, l := range old.GetLostVolumes() {
 			if l.GetCause() == api.LossCause_LOSS_CAUSE_MISSING && l.GetReplacedOn() == "" {
 				setFresh(x, l.GetNodeId(), l.GetName(), true)

@@ -63,6 +63,7 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 		if err := checkService(v, op, spec, nil); err != nil {
 			return c, err
 		}
+		service.FollowsData = v.ApplyVersion() >= warden.DataElsewhereVersion && spec.Run == nil
 		service.VolumesHeld = r.Recreated && volumes.HoldsRecreated(v, service)
 		err = secrets.PlanMade(s, &c, v, op, spec.Task, logins)
 		return c, err
@@ -255,7 +256,7 @@ func RemoveService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (
 func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 	if r := *reply; r != nil {
 		v := s.Seen()
-		r.Warnings = slices.Concat(r.Warnings, secrets.StolenPins(v, v.Service(r.Id)),
+		r.Warnings = slices.Concat(r.Warnings, secrets.StolenPins(v, v.Service(r.Id)), volumes.ElsewhereWarnings(before, v.Service(r.Id)),
 			socketWarnings(v, v.Service(r.Id).GetSpec().GetName(), v.Service(r.Id).GetSpec().GetTask(), before.Service(r.Id).GetSpec().GetTask()))
 	}
 }

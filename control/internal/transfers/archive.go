@@ -109,7 +109,13 @@ func (j *job) download(node *api.Node, start *api.TransferStart) error {
 // copies of moved volumes.
 func (j *job) find(v *store.View, ref string) (*api.Volume, error) {
 	found, err := lookup.VolumesOf(v, ref, j.request.Node)
-	switch found = slices.DeleteFunc(found, func(o *api.Volume) bool { return o.MovedTo != "" }); {
+	found = slices.DeleteFunc(found, func(o *api.Volume) bool { return o.MovedTo != "" })
+	// The copies that followers have created for themselves make no name ambiguous.
+	if written := slices.DeleteFunc(slices.Clone(found), (*api.Volume).GetUnwritten); len(written) == 1 &&
+		!slices.ContainsFunc(found, func(o *api.Volume) bool { return o.Zone != written[0].Zone }) {
+		found = written
+	}
+	switch {
 	case err != nil:
 		return nil, err
 	case len(found) == 0:

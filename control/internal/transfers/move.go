@@ -1,6 +1,7 @@
 package transfers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,6 +69,9 @@ func (j *job) move() error {
 	}
 	// Check all groups first, so that a refusal stops no task.
 	slots := v.VolumeSlots(from)
+	for name := range slots { // The task of a global follower stays behind.
+		slots[name] = slices.DeleteFunc(slots[name], func(t *api.Task) bool { return t.OnlyNode != "" && v.Borrows(t, v.Volume(from.Id, name)) })
+	}
 	var groups [][]string
 	for _, group := range together(names, slots) {
 		op := "moving volume " + report.Some(group)
@@ -114,6 +118,8 @@ func (j *job) sources(v *store.View, to *api.Node) (from *api.Node, names []stri
 		for _, o := range v.VolumesByNode(from.Id) {
 			if o.Zone != from.Zone {
 				j.warn(fmt.Sprintf("volume %s stays on node %s: it has data of the node's former zone", o.Name, from.Hostname))
+			} else if o.Unwritten && v.Volume(to.Id, o.Name) != nil {
+				j.warn(fmt.Sprintf("volume %s stays on node %s: no task has written it", o.Name, from.Hostname))
 			} else if !o.Removing {
 				names = append(names, o.Name)
 			}
@@ -199,15 +205,23 @@ func (j *job) checkGroup(from, to *api.Node, group []string, slots map[string][]
 		if err := j.signed(v, to.Zone, name, to.GetDescription().GetHostname()); err != nil {
 			return err
 		}
-		if err := j.makeRoom(to, name); err != nil {
+		var err error
+		if there := yielding(v, to, volume); there != nil {
+			err = checkStop(v, there, to)
+		} else {
+			err = j.makeRoom(to, name)
+		}
+		if err != nil {
 			return err
 		}
 		for _, t := range slots[name] {
 			if s := v.Service(t.ServiceId); s != nil && !fitting[s.Id] {
-				if err := j.checkFit(v, s, to); err != nil {
+				err := j.checkFit(v, s, to)
+				if fitting[s.Id] = err == nil; err != nil && !v.Borrows(t, volume) {
 					return err
+				} else if err != nil {
+					j.warn(fmt.Sprintf("%v. It only reads volume %s, and waits after the move", err, name))
 				}
-				fitting[s.Id] = true
 			}
 		}
 		if err := checkStop(v, volume, to); err != nil {
@@ -250,6 +264,16 @@ func (j *job) checkFit(v *store.View, s *api.Service, to *api.Node) error {
 			"if the updated service cannot run on its old node, its task waits until the volume has moved")
 }
 
+// yielding returns the node's volume that the moved volume may replace, or nil. That is one which
+// only followers have mounted. A guarded node replaces nothing in a move.
+func yielding(v *store.View, node *api.Node, moved *api.Volume) *api.Volume {
+	if o := v.Volume(node.Id, moved.Name); o.GetUnwritten() && !moved.Unwritten && !o.Removing && o.Zone == node.Zone &&
+		guarded.FirstGuarded(v, node.Zone) == "" {
+		return o
+	}
+	return nil
+}
+
 // makeRoom frees the name on the node by deleting the old copy of a moved volume. It refuses if any
 // other volume has the name.
 func (j *job) makeRoom(node *api.Node, name string) error {
@@ -282,7 +306,7 @@ func (j *job) moveGroup(from, to *api.Node, group []string) error {
 		if volume == nil {
 			return warden.Errorf(warden.CodeConflict, "", "volume %s was removed", name)
 		}
-		held = append(held, volume, &api.Volume{NodeId: to.Id, Name: name})
+		held = append(held, volume, cmp.Or(yielding(j.Seen(), to, volume), &api.Volume{NodeId: to.Id, Name: name}))
 	}
 	if err := j.note(from, group, field("to_node", to.Id), field("to_hostname", to.Hostname)); err != nil {
 		return err
@@ -344,7 +368,7 @@ func (j *job) discard(h *hold, to *api.Node, receipts []*api.TransferOutput) {
 
 // copy passes a volume's archive from one node to the other, and returns the last receipt.
 func (j *job) copy(from, to *api.Node, volume *api.Volume) (*api.TransferOutput, error) {
-	receiver, err := j.open(to, &api.TransferStart{Volume: volume.Name, Labels: volume.Labels})
+	receiver, err := j.open(to, &api.TransferStart{Volume: volume.Name, Labels: volume.Labels, Replace: yielding(j.Seen(), to, volume) != nil})
 	if err != nil {
 		return nil, err
 	}

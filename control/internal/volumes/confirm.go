@@ -97,6 +97,9 @@ func needsOwner(v *store.View, n *api.Node, volume string) error {
 	var lacking []*api.Task
 	for _, s := range v.Services() {
 		for _, t := range slotsMounting(v, s, n, volume) {
+			if s.Follows(t.On(n), volume) {
+				continue
+			}
 			// The task of a global service gets no volume of another node.
 			slot, global := slotName(t.ServiceName, t.Slot), s.Spec.Mode.Global()
 			if t.NodeId == "" && (global || !owners[slot]) || !global && rejoined[slot] {
@@ -231,7 +234,7 @@ func OwnerOfRestored(v *store.View, n *api.Node, volume *api.Volume, ref string)
 		return nil, nil, nil
 	}
 	for _, o := range v.VolumesByName(volume.Name) {
-		if o.Zone == n.Zone && owned(v, o) && len(warnings) < copiesShown {
+		if o.Zone == n.Zone && owned(v, o) && !o.Unwritten && len(warnings) < copiesShown {
 			warnings = append(warnings, fmt.Sprintf("slot %s keeps its volume on node %s, and does not get the restored data. "+
 				"If that node is lost, run %s, and then remove the node", slotName(o.ServiceName, o.Slot), v.Node(o.NodeId).GetHostname(),
 				confirmCommand(v, n, "--for "+slotName(o.ServiceName, o.Slot)+" "+o.Name)))

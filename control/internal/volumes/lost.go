@@ -17,7 +17,8 @@ import (
 	"warden/store"
 )
 
-// AcceptEmptyVolumes acknowledges a service's lost volumes, and lets its waiting tasks start.
+// AcceptEmptyVolumes acknowledges that a service's data is lost or elsewhere, and lets its waiting
+// tasks start.
 func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "accepting empty volumes for service " + warden.Clip(r.Reference)
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
@@ -31,10 +32,18 @@ func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceReque
 		for _, l := range now.LostVolumes {
 			c.Warnings = append(c.Warnings, lossText(now, l))
 		}
-		if len(now.LostVolumes) == 0 && !now.VolumesHeld {
+		decision := decideVolumes(c.ID, false)
+		all, added := acceptable(v, now)
+		if v.ApplyVersion() >= warden.DataElsewhereVersion {
+			decision.GetDecideVolumes().AcceptedEmpty = all
+			for _, source := range added {
+				c.Warnings = append(c.Warnings, "service "+c.Name+" goes on without the data that volume "+source+" has elsewhere")
+			}
+		}
+		if len(c.Warnings) == 0 && !now.VolumesHeld {
 			c.Already, c.Warnings = now.Meta, []string{"service " + c.Name + " has lost no volume, and waits for none"}
 		}
-		c.Ops = []*api.Operation{decideVolumes(c.ID, false)}
+		c.Ops = []*api.Operation{decision}
 		return c, nil
 	})
 }
@@ -58,8 +67,8 @@ func lossText(s *api.Service, l *api.LostVolume) string {
 	return task + " got another volume of the same name on node " + l.ReplacedOn + ": " + l.Text()
 }
 
-// Report reports lost volumes, held services and claims. A claim is only a note, because any node
-// can make one.
+// Report reports lost volumes, held services, data that is elsewhere, and claims. A claim is only a
+// note, because any node can make one.
 func Report(r report.Status, v *store.View) {
 	var unwell, notes []string
 	for _, s := range v.Services() {
@@ -70,7 +79,7 @@ func Report(r report.Status, v *store.View) {
 		replaced := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn == "" })
 		pending := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn != "" })
 		if len(replaced) > 0 {
-			unwell = append(unwell, lossesText(s, replaced)+". To replace that volume's data with a backup, run "+
+			unwell = append(unwell, lossesText(s, replaced)+". To give the task a backup in place of its present data, run "+
 				restoreOffer(v, s, replaced[0])+". Afterwards, or to go on without the data, run "+accept)
 		}
 		// A slot whose data is back keeps its loss until a task runs. It must not get a second restore.
@@ -99,6 +108,9 @@ func Report(r report.Status, v *store.View) {
 		}
 	}
 	r.Unwell, r.Notes = append(r.Unwell, firstLines(unwell)...), append(r.Notes, firstLines(append(movedClaims(v), notes...))...)
+	if v.ApplyVersion() >= warden.DataElsewhereVersion { // Until then, nobody could accept a note.
+		r.Notes = append(r.Notes, elsewhereNotes(v)...)
+	}
 }
 
 // movedClaims returns warnings for a restored cluster. It warns if a node claims a volume, and a

@@ -21,13 +21,13 @@ func restoreOffer(v *store.View, s *api.Service, l *api.LostVolume, gone ...*api
 		return volumehint.Restore(NodeRef(v, v.Node(l.NodeId)), "", l.Name)
 	}
 	for _, o := range v.VolumesByName(l.Name) {
-		if n := v.Node(o.NodeId); stays(n) && !o.Removing && strings.EqualFold(n.Hostname, l.ReplacedOn) {
+		if n := v.Node(o.NodeId); stays(n) && !o.Removing && o.Shares(s.Spec.Name, l.Slot) && strings.EqualFold(n.Hostname, l.ReplacedOn) {
 			return volumehint.Restore(NodeRef(v, n), "", l.Name)
 		}
 	}
 	// The slot's volumes must end up on one node, and must not replace the data of another slot.
 	var first, beside string
-	t := &api.Task{ServiceId: s.Id, ServiceName: s.Spec.Name, Slot: l.Slot, Spec: s.Spec.Task}
+	t := volumerule.TaskOf(s, l.Slot)
 	for _, n := range volumerule.Hosts(v.Nodes(), t.Spec) {
 		if !stays(n) || v.Volume(n.Id, l.Name) != nil {
 			continue

@@ -21,8 +21,8 @@ func AcceptEmptyCommand(c *cli.Run) *cobra.Command {
 		Use:   "accept-empty SERVICE...",
 		Short: "Accept that the tasks of services have empty volumes in place of their data",
 		Long: `Accept that the tasks of services have empty volumes in place of their data. "wardenctl status" reports a lost
-volume until you run this command. Tasks that wait for a lost volume, or for volumes that nodes may have, then start with empty
-ones. The command deletes no data.`,
+volume, and data of the same name that a task does not get, until you run this command. Tasks that wait for such data, or for
+volumes that nodes may have, then start with empty ones. The command deletes no data.`,
 		Example:           "  wardenctl service accept-empty db",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),

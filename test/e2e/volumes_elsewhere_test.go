@@ -1,0 +1,68 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"warden/test/testcluster"
+)
+
+// TestTasksFindTheirData: a reader that was created first joins its writer, and follows a move onto
+// its own former volume. Then the data loses its owner, and the operator pastes the first hints.
+func TestTasksFindTheirData(t *testing.T) {
+	t.Parallel()
+	testcluster.Need(t, "age")
+	c := testcluster.New(t)
+	m, w := c.Host("m"), c.Host("w")
+	m.Ctl("swarm", "init")
+	m.Ctl(append(strings.Fields("service create --network host --stop-grace-period 1s --mount source=data,target=/mnt,readonly --name reader"),
+		"host", "sh", "-c", "while sleep 0.2; do echo saw $(wc -l </mnt/runs); done")...)
+	saw := func(runs int) {
+		t.Helper()
+		testcluster.Await(t, limit, func() error {
+			if out, _, _ := m.Try("service", "logs", "--tail", "3", "reader"); !strings.Contains(out, fmt.Sprint("saw ", runs)) {
+				return fmt.Errorf("the reader says %q, want %d runs", out, runs)
+			}
+			return nil
+		})
+	}
+	paste := func(pattern string, well bool) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.Join(awaitStatus(t, m, well, pattern+"[^`]*`([^`]*)`"), " "))
+		cmd.Dir = t.TempDir()
+		cmd.Env = append(os.Environ(), "WARDEN_HOST=unix://"+m.Sock, "PATH="+testcluster.Bin(t)+string(filepath.ListSeparator)+os.Getenv("PATH"))
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s = %v, %s", cmd, err, out)
+		}
+	}
+	w.Join(m.Token("worker"), m)
+	m.Ctl("node", "update", "--availability", "active", "m")
+	m.Ctl(countsRuns("db", "--constraint", "node.hostname==w")...)
+	saw(1)
+	m.Ctl("service", "update", "--detach", "--constraint-rm", "node.hostname==w", "db")
+	m.Ctl("volume", "move", "--to", "m", "data")
+	saw(2)
+	m.Ctl("node", "update", "--availability", "drain", "m")
+	paste("paused or drained", false)
+	saw(3)
+	m.Ctl("node", "update", "--availability", "active", "m")
+	m.Ctl("service", "rm", "db", "reader")
+
+	m.Ctl("zone", "update", "--lost-volume", "wait", "default")
+	m.Ctl(countsRuns("careful", "--constraint", "node.hostname==m")...)
+	paste("service careful waits for volume data", false)
+	awaitRuns(t, m, 4)
+	m.Ctl("service", "rm", "careful")
+
+	m.Ctl("zone", "update", "--lost-volume", "empty", "default")
+	m.Ctl(countsRuns("hasty", "--constraint", "node.hostname==w")...)
+	paste("service hasty got an empty volume data on node w", true)
+	awaitRuns(t, w, 5)
+	if out, _, _ := m.Try("status"); strings.Contains(out, "got an empty volume") {
+		t.Errorf("after the restore, status says:\n%s", out)
+	}
+}
