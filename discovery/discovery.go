@@ -16,6 +16,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"regexp"
@@ -25,6 +26,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/internal/invisible"
 	"warden/internal/pasted"
 )
 
@@ -105,7 +107,7 @@ func (s *Source) parse(getenv func(string) string) (finder, error) {
 	case !isURL:
 		return parseList(s.text)
 	case !warden.Printable(s.text):
-		return nil, invalid("the URL has invisible characters")
+		return nil, invalid("the URL has %s", cmp.Or(invisible.First(s.text), "invisible characters"))
 	}
 	scheme, transport, _ := strings.Cut(strings.ToLower(scheme), "+")
 	secure := transport == "https" || transport == "tls"

@@ -18,6 +18,7 @@ import (
 
 	"warden"
 	"warden/internal/durable"
+	"warden/internal/invisible"
 	"warden/internal/textfile"
 )
 
@@ -44,6 +45,9 @@ func CheckName(name string) error {
 	switch {
 	case strings.EqualFold(name, Default):
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "the context %q is built in, and stands for the local socket", Default), "name another context")
+	case invisible.First(name) != "":
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "a context cannot have this name: it has %s", invisible.First(name)),
+			"type the name again")
 	case !validName.MatchString(name) || IsPath(name) || !filepath.IsLocal(name):
 		// Windows reserves names such as "nul".
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "a context cannot have this name"),

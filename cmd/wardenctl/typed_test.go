@@ -17,6 +17,10 @@ func TestNamesLoseAnEditorsCharacters(t *testing.T) {
 	if _, out, errs := ctl(nil, "service", "inspect", "pasted\r"); !strings.Contains(out, `"B=2"`) {
 		t.Errorf("service inspect prints %s%s after %q, want B=2", out, errs, created)
 	}
+	t.Setenv("WARDEN_CONFIG", t.TempDir())
+	if _, _, errs := ctl(nil, "context", "use", "a\u200bb"); !strings.Contains(errs, "a zero-width space") {
+		t.Errorf("context use prints %q, want the name of the character", errs)
+	}
 }
 
 // The flags are read before --help ends the command, so these lines need no daemon.
