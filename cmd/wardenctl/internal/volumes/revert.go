@@ -14,6 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/typed"
 )
 
 // reverting is one run of `volume revert`.
@@ -43,7 +44,7 @@ A revert keeps the data that it replaces too, and repeating the command changes 
 			if r.list && (chosen || r.discard) {
 				return opt.Usage(cmd, "--list cannot be combined with --to or --discard")
 			}
-			if r.to, err = time.Parse(time.RFC3339, strings.ToUpper(strings.TrimSpace(to))); chosen && (err != nil || r.to.IsZero()) {
+			if r.to, err = typed.Date(to, time.Local); chosen && (err != nil || r.to.IsZero()) {
 				return opt.Usage(cmd, "--to takes a time as --list shows it, such as 2026-03-01T11:00:00Z")
 			}
 			return nil
