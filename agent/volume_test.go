@@ -110,3 +110,20 @@ func TestDeleteVolume(t *testing.T) {
 		t.Error("a node that is not there deleted a volume")
 	}
 }
+
+func TestAStoppingReaderDelaysNoWriter(t *testing.T) {
+	var reader, writer *api.Task
+	c := newCluster(t, func(c *cluster) []*api.Object {
+		reader, writer = c.mounted("stubborn"), c.mounted("host")
+		reader.Spec.Mounts[0].ReadOnly = true
+		writer.NodeId, writer.Status.State = "", api.TaskState_TASK_PENDING
+		return []*api.Object{store.Wrap(reader), store.Wrap(writer),
+			store.Wrap(&api.Volume{Id: store.VolumeID(c.node.Id, "data"), NodeId: c.node.Id, Name: "data", Zone: "default"})}
+	})
+	c.run()
+	c.awaitState(reader.Id, api.TaskState_TASK_RUNNING)
+	c.setDesired(reader.Id, api.TaskState_TASK_SHUTDOWN)
+	c.place(writer)
+	c.awaitState(writer.Id, api.TaskState_TASK_RUNNING)
+	c.exec.end(reader.Id)
+}

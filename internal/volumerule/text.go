@@ -13,8 +13,8 @@ import (
 // hostsShown bounds the hosts that one text lists.
 const hostsShown = 5
 
-// Text names the data, and the commands that bring it together with the task. No text begins with a
-// command that loses data. The cost is linear in the number of nodes.
+// Text names the data, and the commands that bring it together with the task. A command that
+// deletes or replaces data says so. The cost is linear in the number of nodes.
 func (v *Verdict) Text() string {
 	x := v.slot
 	service := x.task.GetServiceName()
@@ -27,6 +27,11 @@ func (v *Verdict) Text() string {
 		return fmt.Sprintf("%s, because the data is on node %s, and its other volumes are on node %s. %s",
 			v.fate(v.Name), x.ref(v.data), x.ref(x.node), v.bring()) + accept
 	case Stranded:
+		// Data that came after the service may be a trial restore, and older than the task's own.
+		if o := v.stock.byNode[v.data]; v.own != nil && !blank(v.own) && o.Meta.GetCreatedNs() > x.service.GetMeta().GetCreatedNs() {
+			return fmt.Sprintf("service %s keeps its volume %s on node %s, while node %s has data of that name that no service owns%s. %s",
+				service, v.Name, x.ref(v.own.NodeId), x.ref(v.data), accept, v.bring())
+		}
 		return fmt.Sprintf("%s, while node %s has data of that name that no service owns. %s", v.fate(v.Name), x.ref(v.data), v.bring()) + accept
 	case Excluded:
 		return fmt.Sprintf("service %s waits for volume %s, because its constraints exclude node %s, which has the data. %s",
@@ -74,7 +79,7 @@ func (v *Verdict) bring() string {
 	case i >= 0:
 		return "To move the data, run " + volumehint.Move(from, x.ref(nodes[i].Id), v.Name) + v.later()
 	case v.Kind == Stranded && (v.own != nil || blank(v.stock.byNode[nodes[0].Id])):
-		return "To replace the new volume's contents with that data, run " + volumehint.Copy(from, x.ref(nodes[0].Id), v.Name)
+		return "To put that data in place of whatever the task has written, run " + volumehint.Copy(from, x.ref(nodes[0].Id), v.Name)
 	case v.Kind == Split:
 		var others []string
 		for _, o := range x.verdicts {
@@ -139,7 +144,7 @@ func (v *Verdict) engineText() string {
 	}
 	does := "bring that data over"
 	if v.own != nil {
-		does = "replace the new volume's contents with that data"
+		does = "put that data in place of whatever the task has written"
 	}
 	text := fmt.Sprintf("%s, while node %s says that its Docker Engine has a volume of that name. "+
 		"To %s, stop the containers that use it, and run %s as root on %[2]s%[5]s",
