@@ -247,7 +247,7 @@ func (a *Agent) adopt(ctx context.Context) error {
 			t.status.State = api.TaskState_TASK_STARTING
 		}
 		if hasLostNext(e) {
-			t.making = making{deadline: time.Now(), failure: nextLost}
+			t.making.deadline, t.failure = time.Now(), nextLost
 		}
 		a.tasks[t.id] = t
 		a.cfg.Logger.Info("adopted task", "task_id", t.id)
@@ -255,6 +255,7 @@ func (a *Agent) adopt(ctx context.Context) error {
 	if a.cfg.Guard != nil {
 		for id, record := range a.cfg.Guard.Bound(func(id string) bool { return a.tasks[id] != nil }) {
 			a.tasks[id].signed = record
+			a.tasks[id].limitJob(record.Task)
 		}
 	}
 	return nil

@@ -64,6 +64,9 @@ func (a *Agent) vet(claimed *api.Task, self *api.NodeDescription) (*api.Task, er
 	record.Node = &api.TaskNode{Hostname: self.GetHostname(), Os: self.GetOs(), Arch: self.GetArch()}
 	// The node holds secrets only as the manager sent them, so a login can reveal nothing.
 	record.Login = claimed.GetLogin()
+	if spec.GetTimeoutNs() != 0 { // The ledger keeps this time, so no manager can prolong the task.
+		record.RunningNs = time.Now().UnixNano()
+	}
 	if orders[0].Spec.Mode.Global() {
 		record.OnlyNode = a.cfg.NodeID
 	}

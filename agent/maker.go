@@ -3,7 +3,6 @@ package agent
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -25,7 +24,6 @@ const nextLost = "the node's daemon has restarted, so the values in " + warden.N
 // making is the state of a maker's task. It is guarded by Agent.mu.
 type making struct {
 	deadline time.Time // when the node kills the task; zero for other tasks
-	failure  string    // the task's error, if the node has given the task up
 	// values is nil unless the task is complete and the node has its values.
 	values map[string]sensitive.Bytes
 	expiry *time.Timer // wipes values
@@ -83,7 +81,7 @@ func (a *Agent) addNext(spec *executor.Spec, record *api.Task) error {
 // manager for that. The caller calls end when the task or ctx has ended.
 func (t *task) limitMaker(ctx context.Context) (end func()) {
 	t.a.mu.Lock()
-	deadline, timeout := t.making.deadline, t.record.GetSpec().GetMakes().Timeout()
+	deadline, spec := t.making.deadline, t.record.GetSpec()
 	t.a.mu.Unlock()
 	if deadline.IsZero() || t.ended() {
 		return func() {}
@@ -92,14 +90,7 @@ func (t *task) limitMaker(ctx context.Context) (end func()) {
 	due := make(chan struct{})
 	timer := time.AfterFunc(time.Until(deadline), func() { close(due) })
 	settled := onClose(ctx, due, func() {
-		t.a.mu.Lock()
-		if !t.stopping && !t.status.GetState().Ended() {
-			if t.making.failure == "" {
-				t.making.failure = fmt.Sprintf("the task did not end within %s, the job's --makes-timeout", timeout)
-			}
-			t.order(false)
-		}
-		t.a.mu.Unlock()
+		t.timeOut(spec)
 		if executor.Await(ctx, t.begun) == nil && t.exec != nil {
 			t.insist(ctx, "killing task", func() error { return t.exec.Stop(ctx, 0) })
 		}
@@ -120,7 +111,7 @@ func (t *task) takeMade() error {
 	t.a.mu.Lock()
 	// An adopted task has no folder. Either the node has already given that task up, or an earlier
 	// daemon has reported the task's end.
-	makes, skip := t.record.GetSpec().GetMakes(), t.making.deadline.IsZero() || t.making.failure != ""
+	makes, skip := t.record.GetSpec().GetMakes(), t.making.deadline.IsZero() || t.failure != ""
 	t.a.mu.Unlock()
 	if skip {
 		return nil

@@ -217,6 +217,32 @@ func TestAMakerTimesOut(t *testing.T) {
 	}
 }
 
+// The limit of another job needs no manager either, and a restart of the daemon does not prolong it.
+func TestAJobTimesOut(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMaker(t, "stubborn", func(s *api.TaskSpec) { s.Makes, s.TimeoutNs = nil, int64(time.Hour) })
+			m.awaitState(m.id, api.TaskState_TASK_RUNNING)
+			if time.Sleep(30 * time.Minute); restarts {
+				m.stop()
+				m.agent = m.newAgent()
+				m.runAgent()
+			}
+			time.Sleep(29 * time.Minute)
+			m.setAway(true)
+			task := m.exec.task(m.id)
+			if time.Sleep(5 * time.Minute); hasEnded(task) {
+				t.Error("the task has ended before its grace period")
+			}
+			if time.Sleep(2 * time.Minute); !hasEnded(task) {
+				t.Errorf("restarts = %t: the task outlasts its limit and its grace period", restarts)
+			}
+			m.setAway(false)
+			m.failed("within 1h0m0s, the job's --job-timeout")
+		})
+	}
+}
+
 func hasEnded(t *fakeTask) bool {
 	select {
 	case <-t.ended:

@@ -395,6 +395,7 @@ func (a *Agent) put(record *api.Task) {
 	if !t.dropping {
 		t.record = record
 		t.grace = graceOf(record)
+		t.limitJob(record)
 	}
 	if !named { // the task was adopted from an earlier daemon
 		a.attachAgain(t)

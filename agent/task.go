@@ -84,6 +84,9 @@ type task struct {
 	anonymous bool         // an earlier daemon started the task without an identity
 	unrenewed string       // why the task lacks the newest SVID or bundle
 
+	limit   *time.Timer // calls timeOut; nil unless limitJob has found a limit
+	failure string      // the task's error, if the node has given the task up
+
 	making making
 	shares shares
 }
@@ -95,6 +98,9 @@ func (t *task) order(drop bool) {
 		t.stopping = true
 		t.unwant()
 		t.making.wipe()
+		if t.limit != nil {
+			t.limit.Stop()
+		}
 		t.wantIdentity()
 	}
 	if drop && !t.dropping {
@@ -447,8 +453,8 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 		return
 	}
 	switch {
-	case state.Ended() && t.making.failure != "":
-		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.making.failure
+	case state.Ended() && t.failure != "":
+		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.failure
 	case state == api.TaskState_TASK_SHUTDOWN && t.shares.refusal != "":
 		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.shares.refusal
 	case state == api.TaskState_TASK_RUNNING:

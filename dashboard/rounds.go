@@ -59,7 +59,7 @@ func (s *scene) roundsOf(sv *api.Service) *roundsRow {
 func (s *scene) whyFailed(sv *api.Service) string {
 	message := sv.GetRounds().GetMessage()
 	head, _, _ := strings.Cut(message, ": ")
-	if !strings.HasSuffix(head, " failed") && !strings.HasSuffix(head, "(--makes-timeout)") {
+	if !strings.HasSuffix(head, " failed") && !strings.HasSuffix(head, "-timeout)") {
 		return message
 	}
 	for _, l := range s.tasks[sv.GetId()] {

@@ -14,7 +14,7 @@ import (
 // the tasks have ended. The exception is a maker's success, which needs the values from the node.
 // Package control/internal/renewal ends such a round, and begins all rounds.
 
-// roundMargin is added to a maker's timeout on the leader, so that the node's more detailed report
+// roundMargin is added to a job's timeout on the leader, so that the node's more detailed report
 // of the timeout arrives first.
 const roundMargin = 30 * time.Second
 
@@ -50,31 +50,52 @@ func (r *reconciler) idle(s *api.Service, tasks []*api.Task) {
 	}
 }
 
-// givesUp returns why a maker's open round cannot succeed any more, or "". A maker's task is not
-// replaced within its round, because the next round must know that the task may still run.
+// givesUp returns why an open round with a time limit cannot succeed any more, or "". A maker's
+// task is not replaced within its round, because the next round must know that it may still run.
 func (r *reconciler) givesUp(s *api.Service, tasks []*api.Task) string {
-	m := s.GetSpec().GetTask().GetMakes()
-	if m == nil {
+	spec := s.GetSpec().GetTask()
+	if spec.Timeout() == 0 {
 		return ""
 	}
 	var current *api.Task
 	for _, t := range tasks {
-		if s.InRound(t) && t.GetDesiredState() == api.TaskState_TASK_RUNNING {
+		if s.InRound(t) && t.GetDesiredState() == api.TaskState_TASK_RUNNING && (current == nil || !current.Failed()) {
 			current = t
 		}
 	}
-	if lost := r.cluster.lost(current); lost != "" {
+	at := s.GetRounds().GetBegunNs() + int64(spec.Timeout()+roundMargin)
+	switch lost := r.cluster.lost(current); {
+	case spec.GetMakes() != nil && lost != "":
 		return "the task was lost: " + lost
+	case spec.GetMakes() != nil:
+	case finishedRound(s, tasks): // The leader may look late, as after an election.
+		return ""
+	case current != nil && current.Failed() && spec.GetRestart() != api.RestartCondition_RESTART_NONE:
+		at -= int64(roundMargin) // No task is restarted after the limit.
 	}
-	if at := s.GetRounds().GetBegunNs() + int64(m.Timeout()+roundMargin); r.in.Now < at {
+	if r.in.Now < at {
 		r.wake(s, at)
 		return ""
 	}
-	why := fmt.Sprintf("the round took longer than %s (--makes-timeout)", warden.FormatSpan(m.Timeout()))
+	why := fmt.Sprintf("the round took longer than %s (%s)", warden.FormatSpan(spec.Timeout()), spec.TimeoutFlag())
 	if reason := current.Reason(); reason != "" {
 		why += ": " + reason
 	}
 	return why
+}
+
+// finishedRound reports whether each slot of the open round has a task that has succeeded.
+func finishedRound(s *api.Service, tasks []*api.Task) bool {
+	var finished uint64
+	for _, t := range tasks {
+		if s.InRound(t) && t.GetDesiredState() == api.TaskState_TASK_RUNNING {
+			if !api.Finished(s.GetSpec().GetTask(), t) {
+				return false
+			}
+			finished++
+		}
+	}
+	return finished >= max(1, s.GetSpec().GetReplicas())
 }
 
 // closeRound ends the round once the task of each slot has ended for good.

@@ -124,3 +124,33 @@ func TestAMakersRoundEndsAfterItsTimeout(t *testing.T) {
 	b.wantRound(id, "1 node that cannot honour --log-driver, --makes")
 	b.want(id, "")
 }
+
+func TestARoundEndsAtItsTimeLimit(t *testing.T) {
+	b := newBed(t)
+	b.node("a", b.token, func(n *api.Node) {
+		n.Description = &api.NodeDescription{Executor: "process", ApplyVersion: warden.JobLimitsVersion}
+	})
+	id := b.scheduled(1, func(s *api.Service) {
+		s.Spec.Task.TimeoutNs, s.Spec.Task.Restart = int64(time.Hour), api.RestartCondition_RESTART_ON_FAILURE
+	})
+	// The node says nothing.
+	b.report(b.begin(id)[0], api.TaskState_TASK_RUNNING)
+	b.after(time.Hour)
+	b.wantRound(id, "open")
+	hung := b.wanted(id)[0]
+	b.after(time.Minute)
+	b.wantRound(id, "(--job-timeout)")
+	b.report(hung, api.TaskState_TASK_SHUTDOWN)
+
+	// The node stops the task, which must not be restarted.
+	task := b.begin(id)[0]
+	b.after(time.Hour)
+	b.report(task, api.TaskState_TASK_FAILED)
+	b.wantRound(id, "(--job-timeout)")
+
+	// The leader learns of a success only after the limit.
+	task = b.begin(id)[0]
+	b.now = b.now.Add(2 * time.Hour)
+	b.report(task, api.TaskState_TASK_COMPLETE)
+	b.wantRound(id, "succeeded")
+}

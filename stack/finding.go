@@ -31,7 +31,7 @@ var flagsAsKeys = strings.NewReplacer(
 	"--publish", "the ports", "--subnet", "the subnet", "--health-cmd", "healthcheck.test", "--dns", "the key dns", "--cap-drop", "cap_drop:",
 	"--endpoint-mode", "deploy.endpoint_mode:", "--confinement", "x-warden.confinement:", "--template-driver", "template_driver:",
 	"--identity-dns", "x-warden.identity_dns", "--audience", "x-warden.identity_audiences",
-	"--makes-timeout", "makes_timeout", "--makes", "makes", "--every", "every",
+	"--job-timeout", "job_timeout", "--makes-timeout", "makes_timeout", "--makes", "makes", "--every", "every",
 	"--schedule", "schedule", "--time-zone", "time_zone", "--rotate-every", "rotate_every",
 	"give the service --secret source=NAME,target=TARGET", "list it in the service's secrets, with this target",
 	"give the service --config source=NAME,target=TARGET", "list it in the service's configs, with this target",
@@ -53,7 +53,7 @@ const containerFields = "TaskTemplate.ContainerSpec."
 var dockerFields = map[string]string{
 	"update": "UpdateConfig", "rollback": "RollbackConfig", "task.network": "TaskTemplate.Networks",
 	"task.image": imageField, "task.identity": compose.IdentityField,
-	"task.makes": compose.MakesField, "schedule": compose.ScheduleField,
+	"task.makes": compose.MakesField, "schedule": compose.ScheduleField, "task.timeout_ns": compose.TimeoutField,
 }
 
 // dockerField returns the field of the declared spec that a finding is about, and the object that

@@ -22,6 +22,8 @@ func (p *planner) refuseNewer(s *serviceChange) bool {
 		switch f.Name() {
 		case "log_forward":
 			what, at = "the log driver", "task.log_forward"
+		case "timeout_ns":
+			what, at = "the job's time limit", "task.timeout_ns"
 		case "audiences":
 			what, at = "the audiences of the identity", "task.identity"
 		case "driver_options":

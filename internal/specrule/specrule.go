@@ -55,11 +55,11 @@ func CheckSize(op string, t *api.TaskSpec) error {
 	return nil
 }
 
-// CheckRounds refuses a schedule or a Making that cannot work. named returns the secret with a
-// name, or nil, and serves only to recognise registry logins.
+// CheckRounds refuses a time limit, a schedule or a Making that cannot work. named returns the
+// secret with a name, or nil, and serves only to recognise registry logins.
 func CheckRounds(op string, spec *api.ServiceSpec, applyVersion uint32, named func(string) *api.Secret, now time.Time) error {
-	if !spec.HasRounds() {
-		return nil
+	if err := spec.CheckTimeout(); err != nil || !spec.HasRounds() {
+		return warden.Wrap(op, err)
 	}
 	if err := spec.CheckRounds(); err != nil {
 		return warden.Wrap(op, err)

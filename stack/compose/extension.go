@@ -38,6 +38,7 @@ func serviceExtensionShape() *shape {
 		"makes":              setOfTexts(),
 		"seed":               aName.merged(mergeAlways),
 		"makes_timeout":      periodShape(),
+		"job_timeout":        periodShape(),
 		"every":              periodShape(),
 		"schedule":           aText.merged(mergeAlways),
 		"time_zone":          aText.merged(mergeAlways),

@@ -18,6 +18,7 @@ import (
 const (
 	MakesField       = "Makes"       // of a Service
 	ScheduleField    = "Schedule"    // of a Service
+	TimeoutField     = "Timeout"     // of a Service
 	RotateEveryField = "RotateEvery" // of a Secret
 )
 
@@ -47,6 +48,7 @@ func madeBy(service *node) []*node {
 func (b *builder) rounds(x *node) {
 	b.making(x)
 	b.schedule(x)
+	b.timeout(x)
 	if b.node.get("deploy", "restart_policy", "condition").empty() && b.node.get("restart").empty() {
 		b.extend(func(spec *api.ServiceSpec) {
 			if spec.HasRounds() { // The next round is the next attempt.
@@ -56,10 +58,10 @@ func (b *builder) rounds(x *node) {
 	}
 }
 
-// making reads makes, seed and makes_timeout. "makes: []" overrules the other two.
+// making reads makes and seed. "makes: []" overrules the seed.
 func (b *builder) making(x *node) {
-	makes, seed, timeout := x.get("makes"), x.get("seed"), x.get("makes_timeout")
-	if b.from(MakesField, cmp.Or(makes, seed, timeout)) == nil {
+	makes, seed := x.get("makes"), x.get("seed")
+	if b.from(MakesField, cmp.Or(makes, seed)) == nil {
 		return
 	}
 	if makes != nil && makes.empty() {
@@ -91,9 +93,6 @@ func (b *builder) making(x *node) {
 		if seed != nil {
 			m.Seed = asked.Seed
 		}
-		if timeout != nil {
-			m.TimeoutNs = int64(timeout.period())
-		}
 		if m.Files == nil {
 			m.Files = map[string]string{}
 		}
@@ -102,6 +101,19 @@ func (b *builder) making(x *node) {
 			spec.Task.Makes = nil
 		}
 	})
+}
+
+// timeout reads job_timeout, or its other name makes_timeout, which "makes: []" overrules.
+func (b *builder) timeout(x *node) {
+	n, other := x.get("job_timeout"), x.get("makes_timeout")
+	if makes := x.get("makes"); makes != nil && makes.empty() {
+		other = nil
+	}
+	if n != nil && other != nil && n.period() != other.period() {
+		b.fail(other, "contradicts the key job_timeout", "remove one of them")
+	} else if n = b.from(TimeoutField, cmp.Or(n, other)); n != nil {
+		b.extend(func(spec *api.ServiceSpec) { spec.Task.SetTimeout(n.period()) })
+	}
 }
 
 // schedule reads every, schedule and time_zone. Each of the first two keys replaces the other.

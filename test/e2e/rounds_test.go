@@ -88,3 +88,29 @@ func TestRounds(t *testing.T) {
 		t.Errorf("the made value has %d characters, or is in an output or a log", len(rot13))
 	}
 }
+
+// TestAJobThatHangs gives jobs a time limit by a flag and by a stack file, and suspends one.
+func TestAJobThatHangs(t *testing.T) {
+	t.Parallel()
+	testcluster.Root(t)
+	m := testcluster.New(t).Host("m1")
+	m.Ctl("swarm", "init")
+	says := func(want string, args ...string) {
+		t.Helper()
+		if _, stderr, _ := m.Try(args...); !strings.Contains(stderr, want) {
+			t.Errorf("wardenctl %q says %q, want %q", args, stderr, want)
+		}
+	}
+	says("only a job can have a time limit", "service", "create", "--name", "web", "--job-timeout", "1s", "host", "true")
+	m.Ctl("service", "create", "--name", "hangs", "--every", "1s", "host", "sleep", "1000")
+	testcluster.AwaitRunning(t, m, "hangs", 1)
+	m.Ctl("service", "update", "--job-timeout", "1s", "hangs")
+	const stopped = "within 1s, the job's --job-timeout"
+	testcluster.AwaitOutput(t, m, "(?s)"+stopped+".*"+stopped, "service", "ps", "--no-trunc", "hangs")
+	says("runs once as soon as you scale it up", "service", "scale", "hangs=0")
+
+	m.CtlIn(`services: {once: {image: host, command: [sleep, "1000"], x-warden: {host_program: true, job_timeout: 1s},
+  deploy: {mode: replicated-job, restart_policy: {condition: none}}}}`, "stack", "deploy", "-c", "-", "app")
+	testcluster.AwaitOutput(t, m, stopped, "service", "ps", "--no-trunc", "app_once")
+	says("so it runs once now", "service", "update", "--replicas", "1", "hangs")
+}

@@ -111,8 +111,14 @@ func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
 	case rounds.VolumeRestored && rounds.Settled() && s.Spec.Task.Makes != nil:
 		return "a restored volume may hold older passwords than this job has made: run `wardenctl secret rotate --job " +
 			s.Spec.Task.Makes.Secrets[0] + "`", true
+	case s.Spec.Suspended() && scheduled != 0 && scheduled <= d.now:
+		return "it is scaled to 0, so no round begins; the round that was due at " + moment(scheduled) +
+			" begins as soon as you scale the job up", !rounds.Settled()
 	case s.Spec.Suspended():
 		return "it is scaled to 0, so no round begins", !rounds.Settled()
+	// A job whose rounds keep reaching their limit is described by its failures.
+	case r.Running && (d.late(scheduled) || rounds.Prompt && d.late(rounds.AskedNs)) && (rounds.Failures == 0 || s.Spec.Task.Timeout() == 0):
+		return blocking(s, scheduled), true
 	case rounds.Failures > 0:
 		text = "the last round has failed: "
 		if rounds.Failures > 1 {
@@ -127,14 +133,42 @@ func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
 		return text + "; see `wardenctl service logs " + s.Spec.Name + "`", true
 	case len(r.HeldBy) > 0:
 		return "its round " + api.HeldText(s.Spec.Name, r.HeldBy), d.late(r.DueNs) || rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION
-	case r.Running && (d.late(scheduled) || rounds.Prompt && d.late(rounds.AskedNs)):
-		return "the round that began at " + moment(rounds.BegunNs) + " still runs, and delays the next one", true
 	case !r.Running && d.late(r.DueNs):
 		return "its round was due at " + moment(r.DueNs) + ", and has not begun; the leader's log says why", true
 	case rounds.Cause == api.RoundCause_ROUND_CAUSE_RESTORE && s.Spec.Task.Makes.GetSeed() != "" && !d.v.Held():
 		return "older passwords may work until its rounds after the restore have ended", false
 	}
 	return "", false
+}
+
+// blocking describes an open round that delays the next one, which was scheduled for the time due.
+func blocking(s *api.Service, due int64) string {
+	text := fmt.Sprintf("the round that began at %s still runs, and delays the next one: see `wardenctl service ps %s`",
+		moment(s.Rounds.BegunNs), s.Spec.Name)
+	if limit := s.Spec.Task.Timeout(); limit != 0 {
+		return text + "; its time limit ends at " + moment(s.Rounds.BegunNs+int64(limit))
+	}
+	// The proposed limit is one period of the schedule.
+	next, _ := scheduleDue(&api.Service{Spec: s.Spec, Rounds: &api.Rounds{BegunNs: due}})
+	return fmt.Sprintf("%s; `wardenctl service update --job-timeout %s %s` stops its tasks, and limits later rounds",
+		text, max(time.Duration(next-due), time.Minute), s.Spec.Name)
+}
+
+// Suspension says what happens to missed rounds, if a change suspends or resumes a scheduled job.
+// old is nil for a new job.
+func Suspension(old, next *api.Service, now time.Time) []string {
+	if next.GetSpec().GetSchedule() == nil || next.Spec.Suspended() == (old != nil && old.Spec.Suspended()) {
+		return nil
+	}
+	if next.Spec.Suspended() {
+		return []string{"job " + next.Spec.Name + " is suspended; if it misses rounds, it runs once as soon as you scale it up"}
+	}
+	// The round may have begun since the change, so the old record says what was missed.
+	rounds := old.GetRounds().Respecified(old.Spec, next.Spec, now.UnixNano())
+	if due, _ := scheduleDue(&api.Service{Spec: next.Spec, Rounds: rounds}); due != 0 && due < now.UnixNano() {
+		return []string{"job " + next.Spec.Name + " has missed the round that was due at " + moment(due) + ", so it runs once now"}
+	}
+	return nil
 }
 
 // late reports whether a step should have happened by now. Nothing happens in a held cluster.

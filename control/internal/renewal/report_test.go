@@ -23,6 +23,7 @@ func TestTrouble(t *testing.T) {
 		{"an old request", nil, &api.Rounds{Owed: 1, Prompt: true, AskedNs: hour}, nil, "has not begun"},
 		{"a long requested round", nil, &api.Rounds{Open: 1, Owed: 1, AskedNs: hour, BegunNs: hour}, nil, ""},
 		{"a requested round that delays the schedule", hourly, &api.Rounds{Open: 1, Owed: 1, BegunNs: hour}, nil, "still runs"},
+		{"a round that hangs after a failure", hourly, &api.Rounds{Open: 1, Failures: 1, BegunNs: hour}, nil, "--job-timeout 1h0m0s job`"},
 		{"a round that delays a request", nil, &api.Rounds{Open: 1, Owed: 1, Prompt: true, AskedNs: hour}, nil, "still runs"},
 		{"a retry that tasks delay", nil, &api.Rounds{Owed: 1, Failures: 1}, []string{"app"}, "the next one waits for tasks of app"},
 	} {

@@ -110,6 +110,9 @@ func partsOf(spec *api.ServiceSpec) (parts []part) {
 	if spec.Task.Identity != nil {
 		parts = append(parts, part{field: "task.identity"})
 	}
+	if spec.Task.TimeoutNs != 0 {
+		parts = append(parts, part{field: "task.timeout_ns"})
+	}
 	if spec.Schedule != nil {
 		parts = append(parts, part{field: "schedule"})
 	}

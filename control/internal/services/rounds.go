@@ -14,10 +14,10 @@ import (
 	"warden/store"
 )
 
-// checkRounds refuses a schedule or a Making that cannot work.
+// checkRounds refuses a time limit, a schedule or a Making that cannot work.
 func checkRounds(v *store.View, op string, spec *api.ServiceSpec) error {
 	if !spec.HasRounds() {
-		return nil
+		return warden.Wrap(op, spec.CheckTimeout())
 	}
 	if err := needs.Rounds.Check(op, v.ApplyVersion()); err != nil {
 		return err

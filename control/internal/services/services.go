@@ -18,6 +18,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/networks"
+	"warden/control/internal/renewal"
 	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
 	"warden/internal/fieldrule"
@@ -179,7 +180,7 @@ func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest)
 		if now.Spec.Replicas == r.Replicas {
 			c.Already = now.Meta
 		}
-		c.Ops = []*api.Operation{store.Put(sv, now.Meta.Version)}
+		c.Ops, c.Warnings = []*api.Operation{store.Put(sv, now.Meta.Version)}, renewal.Suspension(now, sv, time.Now())
 		return c, nil
 	})
 }
@@ -257,6 +258,7 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 	if r := *reply; r != nil {
 		v := s.Seen()
 		r.Warnings = slices.Concat(r.Warnings, secrets.StolenPins(v, v.Service(r.Id)), volumes.ElsewhereWarnings(before, v.Service(r.Id)),
+			renewal.Suspension(before.Service(r.Id), v.Service(r.Id), time.Now()),
 			socketWarnings(v, v.Service(r.Id).GetSpec().GetName(), v.Service(r.Id).GetSpec().GetTask(), before.Service(r.Id).GetSpec().GetTask()))
 	}
 }

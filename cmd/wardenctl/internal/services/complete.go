@@ -89,6 +89,8 @@ func (u *serviceChange) refuseNewer(spec, current *api.ServiceSpec, version uint
 			return cli.NotUpgraded("--" + u.adds("secret") + " with env")
 		case f.FullName() == "warden.v1.Mount.driver_options":
 			return cli.NotUpgraded("--" + u.adds("mount") + " with volume-opt")
+		case f.FullName() == "warden.v1.TaskSpec.timeout_ns":
+			return cli.NotUpgraded("--job-timeout")
 		case f.FullName() == "warden.v1.TaskSpec.log_forward":
 			return cli.NotUpgraded("--log-driver " + u.logs.driver)
 		default:

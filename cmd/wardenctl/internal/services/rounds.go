@@ -17,7 +17,8 @@ import (
 const roundsHelp = `
 
 --schedule or --every runs a job again and again; each run is a round. Rounds do not overlap, and all the times that were missed
-give one round as soon as possible. "service update --force" starts a round, and "service scale" to 0 suspends the job.
+give one round as soon as possible. A round that hangs delays all later ones, unless --job-timeout ends it. "service update --force"
+starts a round. "service scale" to 0 suspends the job. If a suspended job misses rounds, it runs once as soon as you scale it up.
 
 With --makes NAME, what the job writes to ` + warden.NextDir + `/NAME becomes the next version of that secret, if the job exits with 0.
 The job finds the present value in ` + warden.SecretsDir + `. --seed gives each round a new random value, such as the next password. The
@@ -42,8 +43,10 @@ func (u *serviceChange) addRounds(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&r.makesAdd, u.adds("makes"), nil,
 		"let the job make the next value of the secret `NAME`, which is created if it is missing (repeatable)")
 	flags.StringVar(&r.seed, "seed", "", "generate the secret `NAME` anew for each round, and give it to the job"+none)
+	opt.Var(flags, &r.timeout, "job-timeout", "duration",
+		"stop a run of the job after this time"+u.byDefault("10m with --makes, else no limit"), opt.ZeroOr(opt.ParseDuration))
 	opt.Var(flags, &r.timeout, "makes-timeout", "duration",
-		"kill a job that makes secrets after this time"+u.byDefault("10m"), opt.ZeroOr(opt.ParseDuration))
+		"another name for --job-timeout, for a job that makes secrets"+u.byDefault("10m"), opt.ZeroOr(opt.ParseDuration))
 	opt.Var(flags, &r.every, "every", "duration", "run the job with this period, such as 30d", opt.ZeroOr(opt.ParseDuration))
 	flags.StringVar(&r.cron, "schedule", "", "run the job at the times of a `CRON` expression, such as \"30 4 * * *\""+none)
 	flags.StringVar(&r.timeZone, "time-zone", "", "`ZONE` of the times in --schedule, such as Europe/Berlin"+u.byDefault("UTC"))
@@ -72,7 +75,6 @@ func (u *serviceChange) repeat(spec *api.ServiceSpec) (missing []string) {
 		m = &api.Making{}
 	}
 	set(u, "seed", &m.Seed, r.seed)
-	set(u, "makes-timeout", &m.TimeoutNs, int64(r.timeout))
 	if u.given("every") || u.given("schedule") {
 		if at.EveryNs, at.Cron = int64(r.every), r.cron; r.cron == "" {
 			at.TimeZone = ""
@@ -81,6 +83,9 @@ func (u *serviceChange) repeat(spec *api.ServiceSpec) (missing []string) {
 	set(u, "time-zone", &at.TimeZone, r.timeZone)
 	if spec.Task.Makes = m; proto.Size(m) == 0 {
 		spec.Task.Makes = nil
+	}
+	if u.given("job-timeout") || u.given("makes-timeout") {
+		spec.Task.SetTimeout(r.timeout)
 	}
 	if spec.Schedule = at; proto.Size(at) == 0 {
 		spec.Schedule = nil

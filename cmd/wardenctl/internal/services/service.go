@@ -151,8 +151,11 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 func scaleCommand(c *cli.Run) *cobra.Command {
 	var wait await.Flags
 	cmd := &cobra.Command{
-		Use:     "scale SERVICE=REPLICAS...",
-		Short:   "Set the number of tasks of services",
+		Use:   "scale SERVICE=REPLICAS...",
+		Short: "Set the number of tasks of services",
+		Long: `Set the number of tasks of services.
+
+0 suspends a scheduled job. If a suspended job misses rounds, it runs once as soon as you scale it up.`,
 		Example: "  wardenctl service scale web=5 worker=0",
 		Args:    opt.Takes(1, -1),
 		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {

@@ -48,6 +48,7 @@ var (
 		{path: "UpdateStatus",
 			below: []Fact{{path: "State"}, {label: "Started", path: "StartedAt"}, {label: "Ended", path: "CompletedAt"}, {path: "Message"}}},
 		{label: "Schedule", path: "Spec.Schedule", below: []Fact{{path: "Every"}, {path: "Cron"}, {label: "Time Zone", path: "TimeZone"}}},
+		{label: "Job Timeout", path: "Spec.TaskTemplate.JobTimeout"},
 		{label: "Makes", path: "Spec.TaskTemplate.Makes", below: []Fact{{path: "Secrets"}, {path: "Seed"}, {path: "Timeout"}}},
 		{path: "Rounds", below: []Fact{{label: "Last begun", path: "BegunAt"}, {label: "Last success", path: "SucceededAt"},
 			{path: "Failures", text: notZero}, {path: "Owed", text: notZero}, {path: "Message"}}},
