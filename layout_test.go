@@ -138,12 +138,12 @@ var may = map[string]string{
 	"tmpfsmount":       ". taskspec internal/sensitive internal/thread",
 	"executor":         ". internal/egress taskspec internal/sensitive",
 	"executor/confine": "",
-	"executor/health":  ". executor executor/confine taskspec internal/drain internal/unixsocket",
+	"executor/health":  ". executor executor/confine executor/internal/foster taskspec internal/drain internal/unixsocket",
 	"executor/mounts":  ". internal/diskspace internal/unowned executor/confine taskspec internal/durable internal/thread internal/shellword",
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". internal/egress executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
-		"executor/internal/netshare executor/internal/meter executor/internal/copier executor/internal/proclist " +
+		"executor/internal/netshare executor/internal/meter executor/internal/copier executor/internal/proclist executor/internal/foster " +
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
 	"executor/docker": ". internal/egress executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
@@ -243,6 +243,7 @@ var may = map[string]string{
 	"executor/internal/runner":  ". executor executor/confine executor/health executor/internal/copier internal/drain internal/unixsocket",
 	"executor/process/helper":   "executor/process executor/internal/gate",
 	"executor/internal/nextdir": ". executor tmpfsmount internal/sensitive",
+	"executor/internal/foster":  "executor/confine",
 	"executor/internal/meter":   "executor internal/cgroups",
 	"executor/internal/etcfile": "executor taskspec",
 	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner executor/internal/copier internal/hosttasks",

@@ -27,6 +27,8 @@ func RunProcesses(t *testing.T, open func(t *testing.T) executor.Executor, h Hos
 		{"ExecAtTheLimit", testExecAtTheLimit}, {"First", testFirst}, {"FirstEnds", testFirstEnds}, {"Inits", testInits},
 		{"FirstKillsAll", testFirstKillsAll}, {"OutputOfInit", testOutputOfInit}, {"ControllingTerminal", testControllingTerminal},
 		{"StopWithSIGPIPE", testStopWithSIGPIPE},
+		{"Leftovers", func(t *testing.T, s suite) { testLeftovers(t, s, taskspec.InitAlways) }},
+		{"LeftoversBesideFirst", func(t *testing.T, s suite) { testLeftovers(t, s, taskspec.InitNever) }},
 	})
 }
 

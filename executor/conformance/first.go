@@ -21,9 +21,7 @@ func testFirst(t *testing.T, s suite) {
 		touch /data/file; echo $$ $(cat /run/secrets/key) $(cat /proc/1/comm) >/proc/1/fd/1; `+Idle)
 	spec = mounting(spec, volume(s.newVolume(t), "/data"))
 	spec.Secrets, spec.Container.StopSignal = value("well"), "SIGUSR1"
-	// Each check leaves a process behind, which the next check must not find.
-	spec.Health = shell(`test -e /tmp/stray && grep -qs sleeping /proc/$(cat /tmp/stray)/status && exit 9
-		setsid sleep 1000 & echo $! >/tmp/stray; grep -q well /run/secrets/key`)
+	spec.Health = shell(`setsid sleep 1000 & grep -q well /run/secrets/key`)
 	spec.Health.Timeout = patience
 	task, line := s.startFollowed(t, spec)
 	if got := line(); got != "1 well sh" {

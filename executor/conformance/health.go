@@ -122,22 +122,20 @@ func testHealthFails(t *testing.T, s suite) {
 	}
 }
 
-// testHealthLeavesNothing checks that all processes of a health check end with the check, even
-// those that left its session, and whether or not the check timed out.
+// testHealthLeavesNothing checks that all processes of a health check end at its timeout, even those
+// that left its session.
 func testHealthLeavesNothing(t *testing.T, s suite) {
-	for end, timeout := range map[string]time.Duration{"exec sleep 1000": scriptTimeout, "exit 1": patience} {
-		spec := s.spec("exec sleep 1000")
-		// The second check searches for processes of the first, which have a unique argument.
-		spec.Health = shell(`if test -e /tmp/again; then ! grep -lsa 'stray[1]' /proc/[0-9]*/cmdline; exit; fi
+	spec := s.spec("exec sleep 1000")
+	// The second check searches for processes of the first, which have a unique argument.
+	spec.Health = shell(`if test -e /tmp/again; then ! grep -lsa 'stray[1]' /proc/[0-9]*/cmdline; exit; fi
 			n=1; touch /tmp/again
 			for i in 1 2 3; do
 				perl -e '$0 = "x"; sleep 1000' stray$n &
 				setsid sh -c "setsid perl -e 'sleep 1000' stray$n & setsid perl -e 'close STDOUT; close STDERR; sleep 1000' stray$n &" &
 			done
-			perl -e 'select undef, undef, undef, 0.2'; ` + end)
-		spec.Health.Timeout, spec.Health.Retries = timeout, 2
-		health(t, s.start(t, spec), executor.HealthHealthy)
-	}
+			perl -e 'select undef, undef, undef, 0.2'; exec sleep 1000`)
+	spec.Health.Timeout, spec.Health.Retries = scriptTimeout, 2
+	health(t, s.start(t, spec), executor.HealthHealthy)
 }
 
 // testHealthAdopt checks that a restarted daemon knows a task's health at once and continues the

@@ -10,6 +10,8 @@
 // Invariants:
 //   - A check and all its child processes are killed when the check times out or the daemon hangs
 //     up.
+//   - The result depends only on the command's exit status and time, never on what a check has left
+//     behind.
 //   - Only a short tail of a check's output is kept.
 //   - The command is never written to disk.
 //   - The daemon does not trust answers, because the program may be able to impersonate the runner.

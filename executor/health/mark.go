@@ -2,11 +2,7 @@ package health
 
 import (
 	"os"
-	"strconv"
 	"strings"
-	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Mark distinguishes the processes of health checks from those of the program by a special
@@ -21,13 +17,10 @@ const marked = "997"
 // ofProgram is the oom_score_adj that both executors give a task's program.
 const ofProgram = "500"
 
-// sweepTime is how long sweep waits for killed processes to exit.
-const sweepTime = 2 * time.Second
-
 // NewMark returns a Mark for the children of this process, which must be a task's runner. Call
 // it before the process drops its privileges. If marking is impossible, for example because /proc
-// is read-only, the Mark does nothing. Only the processes that stay in a check's process group are
-// then killed with the check.
+// is read-only, the Mark does nothing. The processes that stay in a check's process group are then
+// killed when the check ends.
 func NewMark() *Mark {
 	f, err := os.OpenFile("/proc/self/oom_score_adj", os.O_RDWR, 0)
 	if err != nil {
@@ -69,63 +62,4 @@ func (m *Mark) with(value string, start func() error) error {
 	m.set(value)
 	defer m.set(before)
 	return start()
-}
-
-// sweep kills all marked processes, and reports whether none is left.
-func (m *Mark) sweep() bool {
-	if m.own == nil {
-		return true
-	}
-	stopped := map[int]bool{}
-	for deadline := time.Now().Add(sweepTime); ; time.Sleep(time.Millisecond) {
-		// Stop all marked processes before killing them, so that none can fork in between.
-		for more := true; more; {
-			more = false
-			for _, pid := range m.find() {
-				if !stopped[pid] {
-					stopped[pid], more = true, true
-					signal(pid, unix.SIGSTOP)
-				}
-			}
-		}
-		if len(stopped) == 0 {
-			return true
-		}
-		for pid := range stopped {
-			signal(pid, unix.SIGKILL)
-		}
-		clear(stopped)
-		if time.Now().After(deadline) {
-			return false
-		}
-	}
-}
-
-// signal signals the process that has the ID pid in /proc. This process may be outside the PID
-// namespace that /proc shows, where kill(2) would take the ID for another process.
-func signal(pid int, s unix.Signal) {
-	if fd, err := unix.Open("/proc/"+strconv.Itoa(pid), unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0); err == nil {
-		_ = unix.PidfdSendSignal(fd, s, nil, 0)
-		unix.Close(fd)
-	}
-}
-
-// find returns the marked processes of the task.
-func (m *Mark) find() (pids []int) {
-	proc, err := os.Open("/proc")
-	if err != nil {
-		return nil
-	}
-	defer proc.Close()
-	names, _ := proc.Readdirnames(-1)
-	for _, name := range names {
-		pid, err := strconv.Atoi(name)
-		if err != nil || pid == os.Getpid() {
-			continue
-		}
-		if b, err := os.ReadFile("/proc/" + name + "/oom_score_adj"); err == nil && strings.TrimSpace(string(b)) == marked {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
 }

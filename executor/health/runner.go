@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/executor/confine"
+	"warden/executor/internal/foster"
 	"warden/internal/drain"
 	"warden/internal/unixsocket"
 )
@@ -22,8 +23,13 @@ type Runner struct {
 	Start  func(output *os.File) (pid int, err error)
 	Reaper *confine.Reaper // reaps all children of this process
 	Mark   *Mark
+	// StartParent starts a process that calls foster.Serve. It is nil if this process inherits the
+	// orphans of its checks.
+	StartParent func(socket *os.File) (pid int, err error)
 
-	left bool // whether processes of the previous check survived the sweep
+	left      leftovers
+	parent    *foster.Parent // nil until zombies pile up
+	tolerated int            // the number of zombies at the last call of StartParent
 }
 
 // Serve accepts the daemon's requests on the socket that Prepare created, and runs one check for
@@ -78,50 +84,86 @@ const endTime = 500 * time.Millisecond
 
 // check runs the command until it exits, the timeout passes, or gone is closed.
 func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
-	if r.left = r.left && !r.Mark.sweep(); r.left {
-		return answer{Problem: "processes of an earlier check are still running"}
-	}
 	ours, theirs, err := os.Pipe()
 	if err != nil {
 		return answer{Problem: err.Error()}
 	}
-	defer ours.Close()
-	pid, end, err := r.Reaper.Start(func() (pid int, err error) {
-		err = r.Mark.give(func() error {
-			pid, err = r.Start(theirs)
-			return err
-		})
-		return pid, err
-	})
+	defer ours.Close() // As in Docker, a leftover that writes later gets SIGPIPE.
+	pid, wait := r.start(theirs)
 	theirs.Close()
-	if err != nil {
-		if errors.Is(err, unix.ENOMEM) {
-			time.Sleep(endTime)
-		}
-		return answer{Problem: err.Error()}
-	}
+	ended := make(chan foster.End, 1)
+	go func() { ended <- wait() }() // ends with the command
 	var kept tail
 	finish := drain.Copy(&kept, ours)
 	late := time.NewTimer(timeout)
 	defer late.Stop()
+	aborted := true
 	select {
-	case status := <-end:
-		a.Code = status.ExitStatus()
-		if status.Signaled() {
-			a.Code = 128 + int(status.Signal())
+	case end := <-ended:
+		aborted, a.Code, a.Problem = false, end.Status.ExitStatus(), end.Problem
+		if end.Status.Signaled() {
+			a.Code = 128 + int(end.Status.Signal())
 		}
-		if status.Signal() == unix.SIGKILL {
+		if end.Status.Signal() == unix.SIGKILL {
 			time.Sleep(endTime)
 		}
 	case <-late.C:
 		a.Late = true
 	case <-gone:
 	}
-	_ = unix.Kill(-pid, syscall.SIGKILL) // kill the process group, which works even without a mark
-	r.left = !r.Mark.sweep()
+	if pid != 0 && (aborted || r.Mark.own == nil) {
+		_ = unix.Kill(-pid, syscall.SIGKILL) // kill the process group, which works even without a mark
+	}
+	if r.parent != nil {
+		r.left.settle(aborted, r.parent.PID)
+	} else if r.Mark.own != nil {
+		r.left.settle(aborted, 0)
+	}
 	finish()
 	a.Output = kept.bytes
 	return a
+}
+
+// zombiesMax is the number of new zombies at which the runner starts a foster parent. Most tasks
+// never need that process, which costs memory and about as many threads.
+const zombiesMax = 6
+
+// start starts the command, and returns a function that waits for its end. pid is 0 unless the
+// command is a child of this process.
+func (r *Runner) start(output *os.File) (pid int, wait func() foster.End) {
+	if r.parent == nil && r.StartParent != nil && r.left.zombies >= r.tolerated+zombiesMax {
+		r.tolerated = r.left.zombies
+		r.parent, _ = foster.New(func(socket *os.File) error { // Checks also work without a parent.
+			_, _, err := r.fork(r.StartParent, socket)
+			return err
+		})
+	}
+	if r.parent != nil {
+		if wait, err := r.parent.Start(output); err == nil {
+			return 0, wait
+		}
+		r.parent.Close()
+		r.parent = nil
+	}
+	pid, status, err := r.fork(r.Start, output)
+	if err != nil {
+		if errors.Is(err, unix.ENOMEM) {
+			time.Sleep(endTime)
+		}
+		return 0, func() foster.End { return foster.End{Problem: err.Error()} }
+	}
+	return pid, func() foster.End { return foster.End{Status: <-status} }
+}
+
+// fork calls start with f, and marks the new child.
+func (r *Runner) fork(start func(*os.File) (int, error), f *os.File) (int, <-chan syscall.WaitStatus, error) {
+	return r.Reaper.Start(func() (pid int, err error) {
+		err = r.Mark.give(func() error {
+			pid, err = start(f)
+			return err
+		})
+		return pid, err
+	})
 }
 
 // tail keeps the last outputMax bytes of a check's output.

@@ -107,7 +107,11 @@ func runInit() int {
 	// These goroutines end with the process.
 	go (&runner.Server{Env: j.environment(), Reaper: reaper, Mark: mark, Fork: j.fork}).Serve(os.NewFile(initExecFD, "commands"))
 	if len(j.Check) > 0 {
-		go (&health.Runner{Start: j.check, Reaper: reaper, Mark: mark}).Serve(os.NewFile(initChecksFD, "checks"))
+		checks := &health.Runner{Start: j.check, Reaper: reaper, Mark: mark}
+		if j.isFirst() {
+			checks.StartParent = j.startFoster
+		}
+		go checks.Serve(os.NewFile(initChecksFD, "checks"))
 	}
 	return reap(reaper, pid, reports, drained)
 }

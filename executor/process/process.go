@@ -90,6 +90,7 @@ const (
 	superviseVerb = hosttasks.Supervisor
 	initVerb      = "internal-init"
 	firstVerb     = "internal-first"
+	fosterVerb    = "internal-foster"
 	limitVerb     = "internal-limit"
 )
 
@@ -114,6 +115,8 @@ func Main(args []string) (handled bool) {
 		os.Exit(runInit())
 	case firstVerb:
 		os.Exit(runForerunner())
+	case fosterVerb:
+		os.Exit(runFoster())
 	case limitVerb:
 		os.Exit(runLimited(args[2:]))
 	case copier.Verb:
