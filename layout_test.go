@@ -39,6 +39,7 @@ var may = map[string]string{
 	"shares":             ". api internal/sensitive",
 	"internal/tally":     ". api",
 	"internal/quota":     ". api",
+	"internal/emptyflag": "",
 	"internal/manpage":   ".",
 	"internal/shellword": "",
 	"internal/releases":  "",
@@ -228,7 +229,7 @@ var may = map[string]string{
 	"internal/cpulevel":  "",
 	"cmd/warden": ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane " +
 		"network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker " +
-		"executor/process internal/durable internal/host internal/collector internal/manpage internal/prompt " +
+		"executor/process internal/durable internal/host internal/collector internal/emptyflag internal/manpage internal/prompt " +
 		"internal/sensitive dockertls discovery tokens internal/keyio backup internal/backupcmd " +
 		"internal/pasted internal/releases internal/namelist guard internal/typedflag cmd/warden/internal/devnet cmd/warden/internal/enginevolumes",
 	"cmd/warden/internal/enginevolumes": ". api",

@@ -87,10 +87,15 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	return cmd
 }
 
+// variableOf returns the name of the environment variable that stands for a flag.
+func variableOf(f *pflag.Flag) string {
+	return "WARDEN_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+}
+
 // fromEnvironment sets each flag that is missing on the command line from its WARDEN_* variable.
 func fromEnvironment(flags *pflag.FlagSet) (err error) {
 	flags.VisitAll(func(f *pflag.Flag) {
-		name := "WARDEN_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		name := variableOf(f)
 		if v, ok := os.LookupEnv(name); ok && !f.Changed && err == nil {
 			if serr := flags.Set(f.Name, v); serr != nil {
 				err = warden.Recode(warden.CodeUsage, "reading "+name, typedflag.Plain(serr))

@@ -62,7 +62,9 @@ func main() {
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	c := cli.New(stdin, stdout, stderr)
 	root := newRoot(c)
-	root.SetArgs(stacks.ContextBeforeStack(args))
+	args = stacks.ContextBeforeStack(args)
+	root.SetArgs(args)
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return c.CheckEmpty(cmd, args) }
 	root.SetIn(stdin)
 	root.SetOut(c.Stdout)
 	root.SetErr(stderr)

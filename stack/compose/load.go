@@ -137,7 +137,11 @@ func (l *loader) load() *Stack {
 	if l.opt.StandIn != "" && l.opt.Name == "" && warden.CheckNameAnyCase("stack", name+"_x") != nil {
 		name = l.opt.StandIn
 	}
-	return l.convert(name, tree)
+	stack := l.convert(name, tree)
+	if l.errors == 0 { // An error may be about the same value.
+		l.warnOfEmpty(fileShape(), tree, nil)
+	}
+	return stack
 }
 
 // name returns the name of the stack, and sets the variable that the specification has for it.
@@ -183,6 +187,7 @@ func (l *loader) selectProfiles(tree *node) *node {
 	needed := map[[2]string]bool{} // by section and key
 	for key, service := range services.entries() {
 		profiles := service.get("profiles").strings()
+		l.warnOfEmpty(texts, service.get("profiles"), nil)
 		on := len(profiles) == 0 || slices.Contains(l.opt.Profiles, "*")
 		for _, profile := range profiles {
 			used[profile] = true

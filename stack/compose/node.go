@@ -33,6 +33,7 @@ type node struct {
 	reset    bool // tagged !reset
 	override bool // tagged !override
 	variable bool // the text depends on a variable, so messages must show written instead
+	gap      gap  // whether a variable in the text was empty
 	bare     bool // a list or a mapping that was written without a value
 	opaque   bool // a variable was left in it, so the node is not checked
 
@@ -149,7 +150,7 @@ func optional[T any](n *node, read func(*node) T) *T {
 
 // part returns a new scalar that was cut out of n.
 func (n *node) part(k kind, text string) *node {
-	p := &node{kind: k, text: text, written: text, variable: n.variable, at: n.at, parent: n}
+	p := &node{kind: k, text: text, written: text, variable: n.variable, gap: n.gap, at: n.at, parent: n}
 	if n.variable {
 		p.written = n.written
 	}

@@ -85,7 +85,9 @@ func (l *loader) interpolate(n *node, s *scope) {
 		value, length := "$", 2
 		if !strings.HasPrefix(rest[i:], "$$") {
 			value, length = replace(rest[i:])
-			n.variable = true
+			if n.variable = true; isBlank(value) {
+				n.gap = max(n.gap, knownGap)
+			}
 		}
 		if l.spend(n, 1, len(value)) {
 			out.WriteString(rest[:i])
@@ -116,7 +118,9 @@ func (r *replacer) refuse(text, hint string) {
 
 func (r *replacer) plain(name string) string {
 	value, ok := r.scope.vars.lookup(name)
-	if !ok {
+	if ok && isBlank(value) {
+		r.node.gap = silentGap
+	} else if !ok {
 		r.warn(r.node, "the variable "+printable(name)+" is not set, so it is empty", r.setHint()+", or write $$ for a dollar sign")
 	}
 	return value

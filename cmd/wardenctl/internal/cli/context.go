@@ -34,7 +34,11 @@ func (c *Run) ChosenContext() (string, error) {
 	case variable != "":
 		return notContent("WARDEN_CONTEXT", variable)
 	}
-	return remote.UserFolder().Current()
+	current, err := remote.UserFolder().Current()
+	if err == nil {
+		c.warnOfEmptyTarget(current)
+	}
+	return current, err
 }
 
 // referenceMax is longer than a path in common use, and shorter than an exported context.

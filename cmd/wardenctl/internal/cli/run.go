@@ -33,6 +33,7 @@ type Run struct {
 	// Connect therefore share one client, which is kept in opened. If SignerPaths opens the client,
 	// the field unused also holds it until Connect takes it.
 	opened, unused *remote.Client
+	warnedOfTarget bool // see warnOfEmptyTarget
 }
 
 // New returns a run on these streams.

@@ -146,7 +146,7 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 	}
 	if !u.dry && slices.ContainsFunc(plan.Problems, func(p stack.Problem) bool { return p.Confirm }) {
 		resume := c.Signing.Deadline.Pause()
-		err := c.Confirm(ctx, "A secret or config has lost a part of its value. Deploy anyway?")
+		err := c.Confirm(ctx, "A value is empty, or has lost a part. Deploy anyway?")
 		if resume(); err != nil {
 			return err
 		}

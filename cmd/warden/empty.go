@@ -1,0 +1,49 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"warden/internal/emptyflag"
+)
+
+// effectOfEmpty says what an empty value does to some flags. None is refused, because a daemon that
+// has run with such a value must start again after an upgrade.
+var effectOfEmpty = map[string]string{
+	"state-dir":       "the working directory holds the node's keys and state",
+	"backup-dir":      "this manager writes no backups",
+	"metrics":         "no metrics are served",
+	"crl":             "no revocation lists are served",
+	"unlock-program":  "this manager does not unlock itself",
+	"join-token-file": "this node does not join by itself",
+}
+
+// warnOfEmpty warns of each empty flag among args, and of each empty variable that cmd reads in
+// place of a flag.
+func warnOfEmpty(cmd *cobra.Command, args []string) {
+	format := cmd.Flags().Lookup("log-format")
+	isJSON := format != nil && (format.Value.String() == "json" || !format.Changed && os.Getenv(variableOf(format)) == "json")
+	warn := func(source, flag string) {
+		text := source + " is empty, so " + cmp.Or(effectOfEmpty[flag], "it sets nothing")
+		if isJSON {
+			slog.New(slog.NewJSONHandler(cmd.ErrOrStderr(), nil)).Warn(text)
+		} else {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warden: warning:", text)
+		}
+	}
+	for _, e := range emptyflag.Find(cmd, args) {
+		warn(e.String(), e.Flag)
+	}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		value, set := os.LookupEnv(variableOf(f))
+		if set && !f.Changed && strings.TrimSpace(value) == "" && (cmd.Name() == "run" || f.Name == "state-dir") {
+			warn(variableOf(f), f.Name)
+		}
+	})
+}
