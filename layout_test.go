@@ -234,7 +234,7 @@ var may = map[string]string{
 		"internal/pasted internal/releases internal/namelist guard internal/typedflag cmd/warden/internal/devnet cmd/warden/internal/enginevolumes",
 	"cmd/warden/internal/enginevolumes": ". api",
 	"cmd/warden/internal/devnet":        "internal/netns internal/thread",
-	"cmd/wardenctl": ". internal/makerlogin internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
+	"cmd/wardenctl": ". internal/emptyflag internal/makerlogin internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"internal/workerzones convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/typedflag internal/idtoken internal/oidcrule internal/specrule internal/agefile internal/volumetar" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +

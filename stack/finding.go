@@ -31,6 +31,7 @@ var flagsAsKeys = strings.NewReplacer(
 	"--publish", "the ports", "--subnet", "the subnet", "--health-cmd", "healthcheck.test", "--dns", "the key dns", "--cap-drop", "cap_drop:",
 	"--endpoint-mode", "deploy.endpoint_mode:", "--confinement", "x-warden.confinement:", "--template-driver", "template_driver:",
 	"--identity-dns", "x-warden.identity_dns", "--audience", "x-warden.identity_audiences",
+	"create the service with --mode", "set deploy.mode to",
 	"--job-timeout", "job_timeout", "--makes-timeout", "makes_timeout", "--makes", "makes", "--every", "every",
 	"--schedule", "schedule", "--time-zone", "time_zone", "--rotate-every", "rotate_every",
 	"give the service --secret source=NAME,target=TARGET", "list it in the service's secrets, with this target",

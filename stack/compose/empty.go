@@ -3,6 +3,8 @@ package compose
 import (
 	"slices"
 	"strings"
+
+	"warden/dockerspec"
 )
 
 // This file warns of empty values. Numbers, sizes, durations and booleans refuse such a value. Most
@@ -36,6 +38,8 @@ var harmOfEmpty = map[string]string{
 	"services.deploy.resources.limits":      "it limits nothing",
 	"services.deploy.resources.limits.cpus": "tasks have no limit on CPU",
 	"services.deploy.placement.constraints": "it keeps tasks off no node",
+	dockerspec.ZoneLabel:                    "it names no zone",
+	dockerspec.ZonesLabel:                   "it names no zone",
 	"volumes.name":                          "the volume is named after its key, and may be a new one",
 }
 
@@ -55,6 +59,11 @@ func (l *loader) warnOfEmpty(s *shape, n *node, path []string) {
 			l.warnOfEmpty(s.each, v, path)
 		// The empty variables, labels and arguments of a program are its own business.
 		case slices.Contains([]string{"environment", "labels", "command", "entrypoint"}, key) && !v.empty():
+			for _, label := range []string{dockerspec.ZoneLabel, dockerspec.ZonesLabel} {
+				if key == "labels" {
+					l.warnOfEmpty(aText, v.get(label), []string{label})
+				}
+			}
 		// An override file writes schedule: "" beside every, or to get an ordinary job.
 		case key == "x-warden" && v.get("schedule") != nil && (v.get("every").period() != 0 ||
 			v.get("schedule").gap == noGap && (hasRounds(n) || !n.get("deploy", "mode").empty())):

@@ -63,9 +63,10 @@ func TestEmptyValues(t *testing.T) {
 		{`volumes: [{type: volume, source: "$EMPTY", target: /a}]`, "data is lost", true},
 		{`ports: ["$EMPTY:80"]`, "the cluster chooses", false},
 		{`ports: ["$EMPTY:80:80"]`, "all addresses", false},
+		{`deploy: {labels: ["warden.zone=$EMPTY"]}`, "names no zone", true},
 		{`cap_drop: null`, "drops no capability", false},
 		{`hostname: "$EMPTY"`, "is empty", false},
-		{`hostname: "${EMPTY:-}", environment: {A: "$EMPTY"}, command: [a, "$EMPTY"], entrypoint: ""`, "", false},
+		{`hostname: "${EMPTY:-}", environment: {A: "$EMPTY"}, command: [a, "$EMPTY"]`, "", false},
 	} {
 		got := problemsOfEmpty(t, "services: {a: {image: a, "+c.keys+"}}")
 		fits := func(p Problem) bool { return p.Warning && strings.Contains(p.Text, c.want) && p.Confirm == c.asks }

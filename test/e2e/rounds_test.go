@@ -95,6 +95,7 @@ func TestAJobThatHangs(t *testing.T) {
 	testcluster.Root(t)
 	m := testcluster.New(t).Host("m1")
 	m.Ctl("swarm", "init")
+	m.Ctl("node", "update", "--availability", "active", "m1")
 	says := func(want string, args ...string) {
 		t.Helper()
 		if _, stderr, _ := m.Try(args...); !strings.Contains(stderr, want) {
@@ -113,4 +114,14 @@ func TestAJobThatHangs(t *testing.T) {
   deploy: {mode: replicated-job, restart_policy: {condition: none}}}}`, "stack", "deploy", "-c", "-", "app")
 	testcluster.AwaitOutput(t, m, stopped, "service", "ps", "--no-trunc", "app_once")
 	says("so it runs once now", "service", "update", "--replicas", "1", "hangs")
+}
+
+// A guarded zone has no schedules, but its node enforces the signed limit of an ordinary job.
+func TestAJobThatHangsInAGuardedZone(t *testing.T) {
+	t.Parallel()
+	z := newSignersZone(t)
+	z.join(z.Host("w1"), z.m)
+	z.alice.does("service create --detach --zone pci --name job --network host --mode replicated-job --restart-condition none " +
+		"--job-timeout 2s host sleep 3600")
+	testcluster.AwaitOutput(t, z.m, "within 2s, the job's --job-timeout", "service", "ps", "--no-trunc", "job")
 }

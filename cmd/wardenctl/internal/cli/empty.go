@@ -22,7 +22,7 @@ var plainlyEmpty = []string{"--format", "--args", "--entrypoint"}
 var clearedByEmpty = map[string]string{
 	"service update --schedule": "the job has no schedule from now on",
 	"service update --seed":     "the job has no seed from now on",
-	"--health-cmd":              "only the image's health check applies, if it has one",
+	"--health-cmd":              "at most the image's health check applies",
 }
 
 // harmOfEmpty says what an empty value does where it turns off a protection, widens a right, or
@@ -35,8 +35,6 @@ var harmOfEmpty = map[string]string{
 	"--time-zone": "the schedule is in UTC",
 	"--user":      "tasks run as the default user, which may be root",
 	"--makes":     "it names no secret to make",
-	"--root-out":  "the root key is not written to a file",
-	"--root-kms":  "the root key is not kept in an HSM",
 	"--zone":      "the command may apply to other zones than you mean",
 
 	"source= of --mount": "a volume has no name, and its data is lost with each task",
@@ -44,8 +42,6 @@ var harmOfEmpty = map[string]string{
 
 	"swarm join-token --cidr":      "the token may work from any address",
 	"swarm join-token --node-name": "the token works for any host name",
-	"node approve --key":           "the node's key is not compared",
-	"image prune --node":           "images are removed from all nodes",
 	"volume rm --node":             "the volume is removed from whichever node has it",
 }
 
