@@ -15,17 +15,17 @@ func testLeftovers(t *testing.T, s suite, init string) {
 	const helper = `(while echo >>/tmp/beats; do sleep 0.1; done) &`
 	const helperLives = `rm -f /tmp/beats; until test -e /tmp/beats; do sleep 0.05; done`
 	for name, c := range map[string]struct {
-		checks     int    // that run leave, with their number in $n
-		leave      string // never succeeds, so that the task becomes healthy only through verify
-		verify     string
-		hasTimeout bool
+		checks  int    // that run leave, with their number in $n
+		leave   string // never succeeds, so that the task becomes healthy only through verify
+		verify  string
+		timeout time.Duration
 	}{
-		"one timeout":             {1, `sleep 1000 | cat`, "true", true},
-		"many timeouts":           {8, `for i in 1 2 3 4 5 6 7 8; do setsid sleep 1000 & done; wait`, "true", true},
-		"zombies":                 {30, `(true &); (true &); (true &)`, `test "$(` + surroundings + `)" = "$(cat /tmp/program)"`, false},
-		"holders of the output":   {30, `sleep 1000 & sleep 1000 & setsid sleep 1000 &`, "sleep 1000 &", false},
-		"a helper":                {1, helper, helperLives, false},
-		"a helper, then timeouts": {3, `if test $n = 0; then ` + helper + ` else sleep 1000; fi`, helperLives, true},
+		"one timeout":              {1, `sleep 1000 | cat`, "true", time.Second},
+		"many timeouts":            {8, `for i in 1 2 3 4 5 6 7 8; do setsid sleep 1000 & done; wait`, "true", time.Second},
+		"zombies":                  {30, `(true &); (true &); (true &)`, `test "$(` + surroundings + `)" = "$(cat /tmp/program)"`, patience},
+		"holders of the output":    {30, `sleep 1000 & sleep 1000 & setsid sleep 1000 &`, "sleep 1000 &", patience},
+		"a helper":                 {1, helper, helperLives, patience},
+		"a helper, then a timeout": {2, `if test $n = 0; then ` + helper + ` else sleep 1000; fi`, helperLives, scriptTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec := s.under(init, "("+surroundings+") >/tmp/program; echo 0 >/tmp/n; echo ready; exec sleep 1000")
@@ -34,10 +34,7 @@ func testLeftovers(t *testing.T, s suite, init string) {
 			}
 			spec.Health = shell(fmt.Sprintf("read n </tmp/n; if test $n -lt %d; then echo $((n+1)) >/tmp/n; %s\nexit 1; fi; %s",
 				c.checks, c.leave, c.verify))
-			spec.Health.Timeout, spec.Health.Retries = scriptTimeout, uint32(c.checks+5)
-			if c.hasTimeout {
-				spec.Health.Timeout = time.Second
-			}
+			spec.Health.Timeout, spec.Health.Retries = c.timeout, uint32(c.checks+5)
 			task := s.startReady(t, spec)
 			health(t, task, executor.HealthHealthy)
 			if exit, _, errs := execute(t, task, script("for i in 1 2 3 4 5 6 7 8; do sleep 1000 & done")); exit.Code != 0 {
