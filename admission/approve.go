@@ -28,7 +28,8 @@ func (r *Registrar) approve(ctx context.Context, a join.Admission) (*api.JoinGra
 		case t == nil:
 			return nil, warden.Errorf(warden.CodeUnknownToken, op, "the token does not exist")
 		case i < 0:
-			return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "no node of the token's cluster has this host's key"), "to join as a new node, run `wardenctl swarm leave` first")
+			return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "no node of the token's cluster has this host's key"),
+				"to join as a new node, run `wardenctl swarm leave` first, which stops this node's tasks and deletes its keys")
 		}
 		n, role := nodes[i], nodes[i].EffectiveRole()
 		// The node may have been stolen and removed after the backup. A token would give the thief

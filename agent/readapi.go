@@ -14,7 +14,8 @@ import (
 // The answers of the read-only API while this node is not allowed to hold the view of its zone.
 var (
 	errViewOff = warden.Hint(warden.Errorf(warden.CodeDenied, "", "the read-only API is turned off in the task's zone"),
-		"an admin can turn it on: `wardenctl zone update --docker-api read-only ZONE`")
+		"an admin can turn it on for every service of the zone: "+
+			"`wardenctl zone update --docker-api read-only ZONE`")
 	errViewCut  = warden.Errorf(warden.CodeUnavailable, "", "this node has had no contact with a manager for longer than its zone allows")
 	errViewGone = warden.Errorf(warden.CodeUnavailable, "", "this node is leaving its zone")
 )

@@ -27,7 +27,9 @@ func (c *Cluster) BackupKeyIDs() (ids []string) {
 func (c *Cluster) CheckBackupReady() error {
 	switch {
 	case c == nil:
-		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager has not loaded the cluster's state yet"), "try again when `wardenctl status` shows a leader; if the other managers are lost, use `warden recover`")
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager has not loaded the cluster's state yet"),
+			"try again when `wardenctl status` shows a leader; if the other managers are lost, use `warden recover`, "+
+				"which loses the changes that this manager lacks")
 	case c.ApplyVersion < warden.BackupVersion:
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "backups become available when all managers are upgraded"), "`wardenctl status` names the managers that are left")
 	case len(c.BackupRecipients) == 0:

@@ -59,7 +59,7 @@ func HostNetworkRefusal(name string, zone HostNetworkRules, service string) erro
 		why = ", which would bypass its egress list"
 	}
 	if zone.GetTaskPolicy().Protected(service) != nil {
-		hint += ". To allow the host network for this service alone, run " +
+		hint += ". From the host network, a task reaches every task of its node. To allow that for this service alone, run " +
 			"`wardenctl zone update --protect " + service + " --host-network allow " + name + "`"
 	}
 	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network%s", name, why), hint)

@@ -181,7 +181,8 @@ func (p *TaskPolicy) CheckExec(zone string) error {
 		return nil
 	}
 	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %q forbids exec", zone),
-		"read the task's output with `wardenctl service logs`, or allow exec with `wardenctl zone update --exec allow "+zone+"`")
+		"read the task's output with `wardenctl service logs`, or let operators reach the secrets of the zone's tasks: "+
+			"`wardenctl zone update --exec allow "+zone+"`")
 }
 
 // ExecCall is the caller's end of a command that a node has accepted. The node runs the command

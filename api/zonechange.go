@@ -114,7 +114,7 @@ func changeImages(now, remove, add []string) ([]string, error) {
 		return nil, nil
 	case len(next) == 0 && len(now) > 0:
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "this would remove the last image that the zone allows"),
-			"allow another one in the same command with --image-add, or any image: --image-add '*'")
+			"allow another one in the same command with --image-add, or let the zone run any image: --image-add '*'")
 	}
 	slices.Sort(next)
 	return slices.Compact(next), nil

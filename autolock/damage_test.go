@@ -231,7 +231,7 @@ func TestStrictBlocks(t *testing.T) {
 		if err == nil {
 			_, err = f.Unlock(unlock)
 		}
-		for _, want := range []string{path, "backup", "remove the state directory and join"} {
+		for _, want := range []string{path, "backup", "keeps its volumes"} {
 			if text := fmt.Sprint(err, warden.HintOf(err)); !strings.Contains(text, want) {
 				t.Errorf("%s: %q does not say %q", name, text, want)
 			}

@@ -112,7 +112,8 @@ func restoreHint(path string) string {
 	if path == "" {
 		path = "the key file"
 	}
-	return "restore " + path + " from a backup of this node; or remove the state directory and join the cluster again as a new node"
+	return "restore " + path + " from a backup of this node; " +
+		"or replace the node as \"Damaged files\" in the manual says, which keeps its volumes"
 }
 
 // Recipient returns the public key that a locked file is sealed to, or nil if the file is not

@@ -128,7 +128,7 @@ func NotServing(info *api.InfoReply) error {
 func judgeNode(info *api.InfoReply, now time.Time, add func(class, text, hint string)) {
 	if info.GetSessionManager() == "" && info.GetRole() == api.Role_ROLE_WORKER {
 		add(ClassDisconnected, "this node is not connected to any manager",
-			"start a manager; if all managers have new addresses, give this node one of them with `wardenctl swarm reconnect`")
+			"start or unlock a manager; if all managers have new addresses, give this node one of them with `wardenctl swarm reconnect`")
 	}
 	if info.GetNeedsApproval() {
 		approve := "`wardenctl node approve " + info.GetNodeId() + "`"
@@ -137,7 +137,8 @@ func judgeNode(info *api.InfoReply, now time.Time, add func(class, text, hint st
 	}
 	if begin := time.Unix(0, info.GetLeafNotBeforeNs()); begin.After(now) {
 		add(ClassNotYetValid, "this node's certificate is valid from "+warden.FormatTime(begin)+", but this host's clock says "+warden.FormatTime(now)+
-			": correct the clock. If it is right and was ahead before, run `wardenctl swarm reset-time` on a manager", "")
+			": correct the clock. If it is right and was ahead before, run `wardenctl swarm reset-time` on a manager, "+
+			"which revokes all join tokens and invitations", "")
 	}
 	if end := time.Unix(0, info.GetLeafNotAfterNs()); info.GetLeafNotAfterNs() != 0 && end.Before(now) {
 		add(ClassExpired, "this node's certificate expired at "+warden.FormatTime(end)+"; this host's clock says "+warden.FormatTime(now), "")

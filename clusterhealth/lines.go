@@ -27,12 +27,12 @@ func AboutNode(n *api.Node) string { return fmt.Sprintf("%s (%s)", n.GetHostname
 
 // RemoveStolen ends the message of a node whose key is also used elsewhere.
 func RemoveStolen(nodeID string) string {
-	return ". Remove the node with `wardenctl node rm --force --compromised " + nodeID + "`"
+	return ". Remove the node for good with `wardenctl node rm --force --compromised " + nodeID + "`"
 }
 
 // RemoveIfStolen ends the note about the secrets of a node that is down.
 func RemoveIfStolen(nodeID string) string {
-	return ". If the host is stolen, run `wardenctl node rm --compromised --rotate " + nodeID + "`"
+	return ". If the host is stolen, remove the node for good: `wardenctl node rm --compromised --rotate " + nodeID + "`"
 }
 
 // AboutManagers begins the line that names the unreachable managers.

@@ -112,7 +112,8 @@ func TestReadAPINeedsItsRules(t *testing.T) {
 		wantError(t, method, err, warden.CodeUnsupported, "when all managers are upgraded")
 	}
 	_, err := call(t.Context(), w.Server, "CreateService", mountingSocket(engineSocket))
-	if got, want := warden.HintOf(err), "an operator can allow it: `wardenctl zone update --bind-mount-add /var/run/docker.sock default`"; got != want {
+	if got, want := warden.HintOf(err), "use a volume, which keeps tasks away from the node's files; or "+
+		"an operator can allow it for every service of the zone: `wardenctl zone update --bind-mount-add /var/run/docker.sock default`"; got != want {
 		t.Errorf("the hint is %q, want %q", got, want)
 	}
 }

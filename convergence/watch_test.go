@@ -272,6 +272,7 @@ func TestVerdict(t *testing.T) {
 
 func TestRemedy(t *testing.T) {
 	nodes := []*api.Node{{Hostname: "w1", Zone: "default", Availability: api.Availability_AVAILABILITY_ACTIVE},
+		{Hostname: "m", Zone: "pci", Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER, Availability: api.Availability_AVAILABILITY_DRAIN},
 		{Hostname: "w;2", Zone: "pci", Availability: api.Availability_AVAILABILITY_PAUSE}}
 	for zone, want := range map[string]string{"dmz": "join-token --zone dmz worker", "pci": "--availability active 'w;2'", "default": "`wardenctl node ls`"} {
 		if got := convergence.Remedy(&api.ServiceSpec{Name: "web", Task: &api.TaskSpec{Zone: zone}}, nodes); !strings.Contains(got, want) {

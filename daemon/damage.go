@@ -85,11 +85,14 @@ func (s stateDir) advise(err error) error {
 	others := slices.ContainsFunc(managers, func(m *api.ManagerInfo) bool { return m.NodeId != id })
 
 	const putBack = "if files were moved or their disk is not mounted, put them back. "
-	remove := "run `wardenctl node rm --force " + cmp.Or(id, "NODE") + "` on "
+	remove := "remove the node for good with `wardenctl node rm --force " + cmp.Or(id, "NODE") + "` on "
 	reset := "delete the folder " + s.file(identityDir) + ", create the empty file " + s.file(unfinishedFile) +
 		" and start the daemon: it stops this node's tasks and keeps their volumes. Then "
-	replace := remove + "another manager, or `warden recover` if the others have no majority. On this host, " + reset + "join the cluster again"
-	restore := "move the two folders " + s.file(identityDir) + " and " + s.file(raftDir) + " away and run `warden restore` with the latest backup, or replace both with a copy"
+	replace := remove + "another manager. If the others have no majority, run `warden recover` there, " +
+		"which loses the changes that they lack. On this host, " + reset + "join the cluster again"
+	restore := "move the two folders " + s.file(identityDir) + " and " + s.file(raftDir) + " away and run `warden restore` with the latest backup, " +
+		"or replace both with a copy; " +
+		"either loses all later changes"
 	switch {
 	case role == ca.RoleWorker || role == "" && !s.has(raftDir):
 		return warden.Hint(err, putBack+"Otherwise "+remove+"a manager. On this host, "+reset+"join the cluster again")

@@ -248,7 +248,7 @@ func TestAdviceToOtherNodes(t *testing.T) {
 		return state.Raft == "voter" && len(list.Managers) == 2
 	})
 	hint = second.lose(raftDir)
-	named(t, hint, "do not restore a backup: run `wardenctl node rm --force ("+id+")` on another manager, or `warden recover`")
+	named(t, hint, "do not restore a backup: remove the node for good with `wardenctl node rm --force ("+id+")` on another manager.* `warden recover`")
 	first.end() // One of two managers has no majority.
 	must[Recovered](t)(Recover(t.Context(), Recovery{StateDir: first.cfg.StateDir, Logger: first.cfg.Logger}))
 	first.start()

@@ -127,7 +127,8 @@ func (d *Daemon) settleGuard(unguard bool, reply *api.LeaveReply) (*api.LeaveRep
 	if !d.dir.has(guardDir) {
 		return reply, nil
 	}
-	warning := "this host stays guarded, and joins only with --guard: `wardenctl swarm leave --unguard` ends that"
+	warning := "this host stays guarded, and joins only with --guard: `wardenctl swarm leave --unguard` ends that, " +
+		"and gives managers control of its volumes"
 	if unguard {
 		if err := durable.RemoveAll(d.dir.file(guardDir)); err != nil {
 			return nil, warden.Wrap("ending the guard", err)
@@ -155,7 +156,7 @@ func (d *Daemon) removeVolume(ctx context.Context, name string) error {
 	d.op.Lock()
 	defer d.op.Unlock()
 	if d.hostGuard() == nil {
-		return warden.Hint(errNotGuarded, "run `wardenctl volume rm` on a manager")
+		return warden.Hint(errNotGuarded, "to delete the volume's data, run `wardenctl volume rm` on a manager")
 	}
 	_, _, a := d.parts()
 	// A missing volume is removed too, which completes an interrupted removal.

@@ -70,9 +70,11 @@ func (d *Daemon) checkUnguardedMember() error {
 	const why = "this node has joined its cluster without --guard, and a member cannot become guarded"
 	switch {
 	case d.cfg.GuardKeyFile != "":
-		return warden.Hint(warden.Errorf(warden.CodeDenied, "starting with --guard", why), "start the daemon without --guard and --guard-key, or install the host anew")
+		return warden.Hint(warden.Errorf(warden.CodeDenied, "starting with --guard", why), "start the daemon without --guard and --guard-key, "+
+			"or back up its volumes and install the host anew")
 	case d.dir.has(guardDir):
-		return warden.Hint(warden.Errorf(warden.CodeForeign, "reading "+d.dir.file(guardDir), why), "delete that folder to run the node unguarded, or install the host anew")
+		return warden.Hint(warden.Errorf(warden.CodeForeign, "reading "+d.dir.file(guardDir), why), "delete that folder to run the node unguarded, "+
+			"or back up its volumes and install the host anew")
 	}
 	return nil
 }
@@ -103,7 +105,8 @@ func (d *Daemon) pinsFor(g *joinGuard) (pins, error) {
 		return pins{zone: g.keys.Zone()}.with(g.pin), nil
 	case !d.dir.has(guardDir):
 		return pins{}, warden.Hint(warden.Errorf(warden.CodeDenied, "", "this host has been in a cluster and is not guarded, so managers may have had root here"),
-			"install the host anew. If you trust the host as it is, delete "+d.dir.file(joinedFile)+" and join again")
+			"back up the host's volumes, and install the host anew. "+
+				"If you trust the host as it is, delete "+d.dir.file(joinedFile)+" and join again")
 	}
 	p, err := d.dir.readPins()
 	if err != nil {
@@ -127,7 +130,8 @@ func (p pins) checkKeys(keys *guard.Keys) error {
 		return nil
 	}
 	return warden.Hint(warden.Errorf(warden.CodeDenied, "", "this host is guarded for zone %s, but the key file is for zone %s", p.zone, keys.Zone()),
-		"use the key file of zone "+p.zone+", or end the guard with `wardenctl swarm leave --unguard`")
+		"use the key file of zone "+p.zone+", or give managers control of this host and its volumes "+
+			"with `wardenctl swarm leave --unguard`")
 }
 
 // storeGuard checks the grant against g, and stores the pin and the keys. d.op is held.

@@ -207,7 +207,7 @@ func (d *Daemon) withdraw(ctx context.Context, r *api.LocalJoinRequest, token to
 		return why
 	}
 	d.logger.Warn("failed to cancel the join", "node_id", nodeID, "error", mostTelling(failures))
-	left := "the cluster still has a record of this node: remove it with `wardenctl node rm --force " + nodeID + "` on a manager"
+	left := "the cluster still has a record of this node: remove it for good with `wardenctl node rm --force " + nodeID + "` on a manager"
 	if h := warden.HintOf(why); h != "" {
 		left = h + "; " + left
 	}

@@ -27,7 +27,8 @@ func (d *Daemon) fresh(op string) error {
 	defer d.mu.Unlock()
 	if d.state == StateLocked || d.identity != nil {
 		return warden.Hint(warden.Errorf(warden.CodeInitialized, op, "this node belongs to a cluster already"),
-			"leave it first with `wardenctl swarm leave`")
+			"`wardenctl status` shows that cluster. "+
+				"To change clusters, first run `wardenctl swarm leave`, which stops this node's tasks and deletes its keys")
 	}
 	return nil
 }
@@ -141,10 +142,12 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 		return nil, warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster")
 	case kf != nil && !r.Force:
 		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op, "this manager is locked, and leaving deletes its copy of the cluster's state"),
-			"unlock it first, or use --force if you do not need its state")
+			"unlock it first with `wardenctl swarm unlock`, or use --force if you do not need its state")
 	case m != nil && !r.Force:
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "this node is a manager"),
-			"demote it first with `wardenctl node demote`. With --force, the remaining managers still count it for their majority")
+			"demote it first with `wardenctl node demote`. "+
+				"With --force, the remaining managers still count it for their majority. "+
+				"If the last manager leaves, the cluster and all its secrets are lost")
 	}
 	if d.ctx.Err() != nil {
 		return nil, warden.Errorf(warden.CodeUnavailable, op, "the daemon is stopping")
@@ -200,13 +203,14 @@ func (d *Daemon) inForce(id string) string {
 // reports whether the leader knows that the node has left.
 func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bool) []string {
 	if m != nil && len(m.Managers().GetManagers()) == 1 {
-		return []string{"this was the only manager, so the cluster no longer exists: run `wardenctl swarm leave` on each of its workers"}
+		return []string{"this was the only manager, so the cluster no longer exists: run `wardenctl swarm leave` on each of its workers, " +
+			"which stops their tasks and deletes their keys"}
 	}
 	if m != nil || kf != nil {
-		return []string{"the cluster still counts this manager: remove it with `wardenctl node rm --force` on another manager"}
+		return []string{"the cluster still counts this manager: remove it for good with `wardenctl node rm --force` on another manager"}
 	}
 	id, _ := i.now()
-	remove := "remove its record with `wardenctl node rm " + id.NodeID + "` on a manager"
+	remove := "remove its record for good with `wardenctl node rm " + id.NodeID + "` on a manager"
 	if told {
 		return []string{"the cluster still lists this node with the status down: " + remove}
 	}

@@ -37,7 +37,8 @@ func (d *Daemon) hostNotes() (notes []string) {
 	case c.GetAutoUnlock() && !hasProgram:
 		notes = append(notes, "stays locked after a restart, because its daemon runs without --unlock-program")
 	case c.GetAutolock() && !c.GetAutoUnlock() && hasProgram:
-		notes = append(notes, "its unlock program is not used until you run `wardenctl swarm update --auto-unlock allow`")
+		notes = append(notes, "its unlock program is not used until you run `wardenctl swarm update --auto-unlock allow`, "+
+			"after which whoever can run that program can unlock the manager")
 	case warning != "":
 		notes = append(notes, "its unlock program warns: "+warning)
 	}

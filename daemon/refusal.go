@@ -99,11 +99,15 @@ func (a *attempts) refused(leaf ca.Identity, now time.Time) error {
 	}
 	if now.Before(leaf.NotBefore) {
 		return warden.Hint(warden.Errorf(warden.CodeClock, "", "the managers refuse this node, whose certificate is not valid yet"),
-			"if this host's clock is behind, correct it. If the managers' clocks were ahead and are right again, run `wardenctl swarm reset-time` on a manager")
+			"if this host's clock is behind, correct it. "+
+				"If the managers' clocks were ahead and are right again, run `wardenctl swarm reset-time` on a manager, "+
+				"which revokes all join tokens and invitations")
 	}
 	const stale = "this node's state directory comes from an old disk image or backup, or the managers were restored from a backup"
-	rejoin := "run `wardenctl swarm leave --force` here and join again with a new token. " +
-		"Unless this node also runs on another host, remove its record with `wardenctl node rm --force " + leaf.NodeID + "` on a manager. " +
+	rejoin := "run `wardenctl swarm leave --force` here, which stops this node's tasks and deletes its keys, " +
+		"and join again with a new token. " +
+		"Unless this node also runs on another host, remove its record for good " +
+		"with `wardenctl node rm --force " + leaf.NodeID + "` on a manager. " +
 		"If nothing was restored or copied, someone else may have this node's key: add --compromised"
 	r, _ := errors.AsType[refusal](errors.Join(a.failures...))
 	if r.alert {
@@ -138,7 +142,8 @@ func (a *attempts) unreached() error {
 			hint = "the manager may have renewed its key while this node was cut off, or was restored from a backup. This node accepts the new key " + warden.FormatSpan(warden.PinStale) + " after its last contact"
 		default:
 			hint = "this node does not trust the host that answers there. If the managers have moved, name one with `wardenctl swarm reconnect`. " +
-				"If the cluster was replaced, run `wardenctl swarm leave --force` and join again"
+				"If the cluster was replaced, run `wardenctl swarm leave --force`, " +
+				"which stops this node's tasks and deletes its keys, and join again"
 		}
 		texts = append(texts, text)
 	}

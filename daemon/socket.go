@@ -27,7 +27,8 @@ const socketGroup = "warden"
 const socketWindow = 1 << 20
 
 // groupHint is the hint that the daemon logs if socketGroup does not exist.
-const groupHint = "to let other users use it, run `groupadd --system " + socketGroup + "` and `usermod -aG " + socketGroup + " USER`, and restart the daemon"
+const groupHint = "to give other users full control of this daemon, " +
+	"run `groupadd --system " + socketGroup + "` and `usermod -aG " + socketGroup + " USER`, and restart the daemon"
 
 // listenSocket opens a socket with mode 0660 and the group socketGroup. It replaces a stale socket
 // that no process listens on. flag is the flag that has chosen the path. Call listenSocket before

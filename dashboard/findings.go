@@ -95,7 +95,7 @@ func (s *scene) findingOf(line string, order int) findingRow {
 		switch st, remedy := s.states[n.GetId()], clusterhealth.RemoveStolen(n.GetId()); {
 		case strings.HasSuffix(line, clusterhealth.RemoveIfStolen(n.GetId())):
 			row.Text = "node " + n.GetHostname() + strings.TrimSuffix(strings.TrimPrefix(text, ":"), clusterhealth.RemoveIfStolen(n.GetId()))
-			row.Steps = []step{s.removeStolen(n, "If the host is stolen, remove the node, and give its secrets new values")}
+			row.Steps = []step{s.removeStolen(n, "If the host is stolen, remove the node for good, and give its secrets new values")}
 		case order == orderNote:
 		case strings.HasSuffix(st.GetMessage(), remedy): // The node's address may be the thief's.
 			row.Text = strings.TrimSuffix(row.Text, remedy)

@@ -46,7 +46,7 @@ func (s *scene) theftOf(n *api.Node) theft {
 	switch guarded := s.guardedZones(); {
 	case slices.Contains(guarded, n.GetZone()):
 		t.Summary += " The node also has the zone key. A thief who gets the managers' state or the guard folder as well can open every secret of the zone."
-		t.Steps = []step{s.onNode(n, policy.Drain, "If the node is stolen, remove it", "node rm --compromised %s"),
+		t.Steps = []step{s.onNode(n, policy.Drain, "If the node is stolen, remove it for good", "node rm --compromised %s"),
 			s.step("Ask an owner to replace the zone key in FILE, and only then rotate every secret of the zone", "zone rotate-key FILE")}
 	case t.Everything && len(guarded) > 0:
 		t.Summary += " Guarded zones are the exception: a manager has their secrets only in encrypted form, and their nodes run only signed services."

@@ -217,7 +217,7 @@ func (f files) checkDestination(r *request, stored *api.Secret, update *api.Upda
 	noun, zones := nounOf(f.kind), strings.Join(stored.Zones, ",")
 	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "updating "+noun+" "+stored.Name,
 		"the request is for zone %s, but the new value would go to the zones of the existing %s: %s", zone, noun, zones),
-		"if that is intended, set the label "+dockerspec.ZonesLabel+"="+zones+", or the header "+zoneHeader)
+		"choose another name. If those zones may read the value, set the label "+dockerspec.ZonesLabel+"="+zones+", or the header "+zoneHeader)
 }
 
 func (f files) delete(r *request) error {

@@ -65,7 +65,8 @@ func initSwarm(r *request) error {
 	}
 	if request.Availability != api.Availability_AVAILABILITY_ACTIVE {
 		r.server.cfg.Logger.Info("this manager runs no tasks: services start once a worker has joined",
-			"hint", "to run tasks here too, run `docker node update --availability active "+reply.GetNodeId()+"`")
+			"hint", "join a worker. To run tasks on this manager, where a task that escapes gets every key, "+
+				"run `docker node update --availability active "+reply.GetNodeId()+"`")
 	}
 	return r.reply(http.StatusOK, reply.GetNodeId())
 }

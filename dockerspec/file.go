@@ -47,7 +47,7 @@ func parseFile(a swarm.Annotations, data []byte, templating *swarm.Driver, opt O
 func UpdateFile(stored *api.Secret, wanted *api.CreateSecretRequest, namesZones bool) (*api.UpdateSecretRequest, Findings) {
 	var found Findings
 	fixed := func(field, what string) {
-		found.refuse(field, what+" cannot change", "create one with another name, or remove this one first")
+		found.refuse(field, what+" cannot change", "create one with another name, or remove this one first, which destroys its value")
 	}
 	if wanted.Name != "" && wanted.Name != stored.Name {
 		fixed("Name", "the name of a secret or config")

@@ -142,7 +142,9 @@ func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
 	found.fixedSettings("Spec.", &r.Spec)
 	found.dataPathAddr(r.DataPathAddr)
 	if r.ForceNewCluster {
-		found.refuse("ForceNewCluster", "a cluster is recovered while its daemons are stopped", "stop this daemon and run `warden recover`")
+		found.refuse("ForceNewCluster", "a cluster is recovered while its daemons are stopped",
+			"start or unlock the missing managers. If they are gone for good, "+
+				"stop this daemon and run `warden recover`, which loses the changes that this manager lacks")
 	}
 	request := &api.InitRequest{
 		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: found.availability(r.Availability), DataPathPort: r.DataPathPort,
@@ -174,10 +176,11 @@ func ParseJoin(r *swarm.JoinRequest) (*api.LocalJoinRequest, Findings) {
 	// The refusal does not quote NoToken, because Ansible masks the token's text in errors.
 	switch request.Token {
 	case NoToken:
-		found.refuse("JoinToken", NoTokenReason, NoTokenHint)
+		found.refuse("JoinToken", NoTokenReason, NoTokenAdvice)
 	case "":
 		found.refuse("JoinToken", "the request has no valid token: Warden stores no join tokens, and shows a new one only for a minute",
-			"run `docker swarm join-token --rotate worker` on a manager (with Ansible, set rotate_worker_token), or `wardenctl swarm join-token worker`")
+			"on a manager, run `wardenctl swarm join-token worker`; or `docker swarm join-token --rotate worker` "+
+				"(with Ansible, set rotate_worker_token), which revokes the earlier tokens")
 	}
 	for i, address := range r.RemoteAddrs {
 		if strings.TrimSpace(address) == "" || len(address) > warden.HostnameMax+len(":65535") || strings.Contains(address, "TKN-") {
@@ -192,11 +195,11 @@ func ParseJoin(r *swarm.JoinRequest) (*api.LocalJoinRequest, Findings) {
 // prints it as part of a command line, so it is one word without a meaning for a shell.
 const NoToken = "not-stored:repeat-join-token-with--rotate"
 
-// NoTokenReason and NoTokenHint refuse a join with NoToken.
+// NoTokenReason and NoTokenAdvice refuse a join with NoToken.
 const (
 	NoTokenReason = "the token is only the placeholder that `docker swarm join-token` prints without --rotate: Warden stores no join tokens"
-	NoTokenHint   = "run `TOKEN=$(docker swarm join-token --rotate -q worker)` on a manager (with Ansible, set rotate_worker_token), " +
-		"or `wardenctl swarm join-token worker`"
+	NoTokenAdvice = "on a manager, run `wardenctl swarm join-token worker`; or `TOKEN=$(docker swarm join-token --rotate -q worker)` " +
+		"(with Ansible, set rotate_worker_token), which revokes the earlier tokens"
 )
 
 func (all *Findings) dataPathAddr(address string) {

@@ -21,7 +21,8 @@ func CheckLost(ctx context.Context, backup *store.View) error {
 	cfg := Config{ClusterID: backup.Cluster().Id, Root: func() *x509.Certificate { return root }, Certificate: func() *tls.Certificate { return nil }}
 	if up := answering(ctx, cfg, backup, backup.Managers()); len(up) > 0 {
 		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "managers of this cluster are up: %s", strings.Join(up, ", ")),
-			"a surviving manager has a newer state than the backup: if its cluster has no majority, run `warden recover` there. To restore anyway, stop the daemons of all managers first")
+			"a surviving manager has a newer state than the backup: if its cluster has no majority, run `warden recover` there, "+
+				"which loses fewer changes. To restore anyway, stop the daemons of all managers first")
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ func (m *Members) KeepsHistory(ctx context.Context, id string) error {
 			return warden.Errorf(warden.CodeNotLeader, op, "the leader changed meanwhile")
 		case alone || time.Since(start) > warden.LeasePush || !warden.Sleep(ctx, warden.ReportPeriod/20):
 			return warden.Hint(warden.Errorf(warden.CodeInUse, op, "no other reachable manager has the audit records %d to %d", only.From, only.To),
-				"wait until `wardenctl status` shows that the other managers have fetched the records. To give the records up, remove this manager with `wardenctl node rm --force`")
+				"wait until `wardenctl status` shows that the other managers have fetched the records. "+
+					"To give the records up, remove this manager for good with `wardenctl node rm --force`")
 		}
 	}
 }

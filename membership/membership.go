@@ -241,7 +241,7 @@ func quorumWithout(id string, voters, silent []string) error {
 	if reachable, need := len(voters)-len(silent), len(voters)/2+1; reachable < need {
 		return warden.Hint(warden.Errorf(warden.CodeNoQuorum, op,
 			"of the %d managers that would remain, %d can be reached; a majority needs %d", len(voters), reachable, need),
-			"first start these managers again, or replace them: "+strings.Join(silent, ", "))
+			"first start or unlock these managers, or replace them: "+strings.Join(silent, ", "))
 	}
 	return nil
 }

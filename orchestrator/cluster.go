@@ -335,7 +335,8 @@ func (c *cluster) remedy(t *api.Task) string {
 	case len(spec.GetConstraints()) == 0:
 		return ""
 	case spec.OwnNetwork() && len(spec.GetNetwork().GetNetworks()) == 0 && len(c.service(t.GetServiceId()).GetPorts()) == 0:
-		return fmt.Sprintf("so let the tasks share the network of their node with `wardenctl service update --network-add host %s`, or remove the constraint", name)
+		return fmt.Sprintf("so remove the constraint, or let each task reach every task of its node "+
+			"with `wardenctl service update --network-add host %s`", name)
 	}
 	return fmt.Sprintf("so choose other nodes with `wardenctl service update --constraint-rm '%s' %s`", spec.GetConstraints()[0], name)
 }

@@ -131,7 +131,11 @@ func (p *Peers) leader() (api.PeerClient, error) {
 	switch id {
 	case "":
 		return nil, warden.Hint(warden.Errorf(warden.CodeNoLeader, "asking the leader", "the managers have no leader"),
-			"a majority of the managers must be up and unlocked: see `wardenctl status` on each. If all have new addresses, name one with `wardenctl swarm reconnect`. If a majority is gone for good, stop this daemon and run `warden recover`")
+			"a majority of the managers must be up and unlocked: see `wardenctl status` on each, "+
+				"and run `wardenctl swarm unlock` on those that are locked. "+
+				"If all have new addresses, name one with `wardenctl swarm reconnect`. "+
+				"If a majority is gone for good, stop this daemon and run `warden recover`, "+
+				"which loses the changes that this manager lacks")
 	case p.self.NodeID:
 		return nil, warden.Errorf(warden.CodeNotLeader, "asking the leader", "this manager is becoming the leader")
 	}

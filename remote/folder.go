@@ -126,7 +126,8 @@ func (f Folder) Read(reference string) (*Context, error) {
 	}
 	c, err := Parse(data)
 	if warden.CodeOf(err) == warden.CodeCorrupt {
-		err = warden.Hint(err, "run `wardenctl context rm "+reference+"`, then log in with a new invitation")
+		err = warden.Hint(err, "put back a sound copy of the file; "+
+			"or delete its key with `wardenctl context rm "+reference+"`, then log in with a new invitation")
 	}
 	return c, warden.Wrap(op, err)
 }
@@ -218,7 +219,7 @@ func (f Folder) add(ctx context.Context, name string, c *Context) error {
 	old, err := f.Read(name)
 	if warden.CodeOf(err) != warden.CodeNotFound && (err != nil || old.ClusterID != c.ClusterID || old.Operator != c.Operator) {
 		return warden.Hint(warden.Errorf(warden.CodeExists, "", "context %s exists, and is damaged or belongs to another operator or cluster", name),
-			"repeat the command with another name, or after `wardenctl context rm "+name+"`")
+			"repeat the command with another name, or first delete that context's key with `wardenctl context rm "+name+"`")
 	}
 	if old != nil && old.Issuer == "" && c.Issuer != "" {
 		return warden.Hint(warden.Errorf(warden.CodeExists, "", "context %s was made with an invitation, and works without the provider", name),

@@ -62,9 +62,11 @@ func (r *restorer) listLosses() {
 			lose("on node %s was removed with its data, but its record is back", f.value("hostname"))
 		case f.removed:
 		case !known && f.Kind == api.Kind_KIND_NODE && push != "":
-			lose("joined: after %s, run `wardenctl swarm leave --force` on it, and join it again with --guard", push)
+			lose("joined: after %s, run `wardenctl swarm leave --force` on it, "+
+				"which stops its tasks and deletes its keys, and join it again with --guard", push)
 		case !known && f.Kind == api.Kind_KIND_NODE:
-			lose("joined: run `wardenctl swarm leave --force` on it, and join it again")
+			lose("joined: run `wardenctl swarm leave --force` on it, " +
+				"which stops its tasks and deletes its keys, and join it again")
 		case !known && f.Kind == api.Kind_KIND_VOLUME:
 			lose("was created on node %s: its data is still there, but tasks do not follow it until you run `wardenctl volume confirm`", f.value("hostname"))
 		case !known && slices.ContainsFunc(v.Candidates(f.Kind, f.name), func(id string) bool { return r.Later.of(f.Kind, id) != nil }):

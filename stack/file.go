@@ -142,7 +142,7 @@ func (p *planner) checkFileZones(ctx context.Context) error {
 			}
 			p.report(f.origin, "", warden.CodeWrongZone,
 				fmt.Sprintf("%s %s is open to zone %s, where the files have no service, so it does not get the new value", f.Noun(), f.Name, zone),
-				fmt.Sprintf("if that zone may read the value, give the %s `x-warden: {zones: [%s]}`; otherwise choose another name",
+				fmt.Sprintf("choose another name; or, if that zone may read the value, give the %s `x-warden: {zones: [%s]}`",
 					f.Noun(), strings.Join(f.stored.Zones, ", ")))
 			break
 		}
@@ -219,7 +219,8 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 // deploy never generates a second value, because a database may know only the first one.
 func (p *planner) compareRecipe(f *fileChange) {
 	asked, has := f.request.Generate, f.stored.Recipe
-	rotate := "`wardenctl secret rotate " + f.Name + " --generate`, with --length and --alphabet as in the file, makes a new value"
+	rotate := "`wardenctl secret rotate " + f.Name + " --generate`, with --length and --alphabet as in the file, " +
+		"makes a new value, which a database that knows the old one refuses"
 	switch {
 	case f.byJob, f.stored.CurrentVersion == 0:
 	case asked == nil && has != nil && f.rotates:

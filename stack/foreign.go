@@ -62,8 +62,8 @@ func (p *planner) checkAuthors(ctx context.Context) error {
 	for _, zone := range foreign {
 		p.report(nil, "", warden.CodeWrongZone,
 			fmt.Sprintf("another operator has created stack %s in zone %s, and this deploy does not name that zone", p.stack.Name, zone),
-			fmt.Sprintf("to update that stack, add --zone %s, or give its services `x-warden: {zone: %[1]s}`; "+
-				"otherwise choose another name for your stack", zone))
+			fmt.Sprintf("choose another name for your stack. To give that stack your variables and secrets, "+
+				"add --zone %s, or give its services `x-warden: {zone: %[1]s}`", zone))
 	}
 	if len(unknown) > 0 {
 		p.report(nil, "", "", fmt.Sprintf("stack %s is in zone %s, which this deploy does not name, "+

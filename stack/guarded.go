@@ -186,7 +186,8 @@ func (p *planner) meet(at *compose.Origin, c *Change) record {
 func (p *planner) checkMet(at *compose.Origin, c *Change, zones []string) {
 	if c.Action != Create && !slices.Equal(zones, c.Zones) {
 		p.report(at, "", warden.CodeWrongZone, fmt.Sprintf("%s %s exists outside the guarded zone %s", c.Noun(), c.Name, p.opt.Zone),
-			"remove the stack first with `wardenctl stack rm "+p.stack.Name+"`, and give its secrets new values")
+			"give the stack another name; or first delete its services and secrets "+
+				"with `wardenctl stack rm "+p.stack.Name+"`, and give its secrets new values")
 	}
 }
 

@@ -54,7 +54,7 @@ func (p *planner) compareNetwork(c *networkChange, now *api.Network, namesZones 
 	differs := func(is bool, code warden.Code, field, has string) {
 		if is {
 			p.report(c.origin, field, code, fmt.Sprintf("network %s exists %s, and a network cannot be changed", c.Name, has),
-				"give the network another name, or remove the stack first: `wardenctl stack rm "+p.stack.Name+"`")
+				"give the network another name, or first delete the stack's services and secrets: `wardenctl stack rm "+p.stack.Name+"`")
 		}
 	}
 	differs(r.Internal != now.Internal, warden.CodeInvalid, "Internal", fmt.Sprintf("with `internal: %t`", now.Internal))

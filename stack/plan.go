@@ -180,7 +180,7 @@ func (p *planner) planRemovals(wanted []string) {
 	}
 	if p.opt.Prune && len(wanted) == 0 { // The usual cause is a truncated file.
 		p.report(nil, "", warden.CodeInvalid, "the files have no services, so --prune would remove all services of the stack",
-			"if that is intended, run `wardenctl stack rm "+p.stack.Name+"`")
+			"check the files. To delete the stack's services and secrets, run `wardenctl stack rm "+p.stack.Name+"`")
 		return
 	}
 	wanted = slices.Sorted(slices.Values(slices.Concat(wanted, p.stack.Inactive)))
@@ -196,7 +196,8 @@ func (p *planner) planRemovals(wanted []string) {
 		}
 	}
 	if len(left) > 0 {
-		p.report(nil, "", "", "the stack has services that the files do not name, and they keep running: "+some(left), "--prune removes them")
+		p.report(nil, "", "", "the stack has services that the files do not name, and they keep running: "+some(left),
+			"add them to the files, or delete them with --prune")
 	}
 }
 

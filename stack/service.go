@@ -201,7 +201,7 @@ func (p *planner) compareService(s *serviceChange) {
 	now := s.stored.Spec
 	if now.Mode.Word() != s.spec.Mode.Word() {
 		p.report(&s.declared.Origin, "Mode", warden.CodeInvalid, fmt.Sprintf("the service has the mode %s, and the mode of a service never changes", now.Mode.Word()),
-			"remove the service first: `wardenctl service rm "+s.Name+"`")
+			"keep the mode, or first delete the service and its logs: `wardenctl service rm "+s.Name+"`")
 	}
 	s.Fields = specFields(now, s.spec)
 	paused := s.stored.UpdateStatus.GetState().Paused()

@@ -45,7 +45,7 @@ func checkAskedPropagation(s Spec) error {
 func (p Policy) CheckHostMounts(zone string, mounts, had []Mount) error {
 	refuse := func(flag, instead, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow "+format, append([]any{zone}, args...)...),
-			instead+"; or an operator can allow it: `wardenctl zone update "+flag+" allow "+zone+"`")
+			instead+"; or an operator can allow it for every service of the zone: `wardenctl zone update "+flag+" allow "+zone+"`")
 	}
 	for _, m := range mounts {
 		if m.IsHostSys() && !p.HostSys && !slices.ContainsFunc(had, Mount.IsHostSys) {

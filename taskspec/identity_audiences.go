@@ -78,7 +78,8 @@ func (p Policy) CheckAudiences(zone string, audiences, had []string) error {
 	for _, a := range audiences {
 		if !slices.Contains(p.Audiences, a) && !slices.Contains(had, a) {
 			return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow the audience %q", zone, a),
-				fmt.Sprintf("an admin can allow it: `wardenctl zone update --audience-add %s %s`", shellword.Quote(a), zone))
+				fmt.Sprintf("an admin can allow it for every service of the zone: "+
+					"`wardenctl zone update --audience-add %s %s`", shellword.Quote(a), zone))
 		}
 	}
 	return nil

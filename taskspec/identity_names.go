@@ -144,7 +144,8 @@ func (p Policy) CheckDNSNames(zone string, names, had []string) error {
 	for _, name := range names {
 		if !p.AllowsIdentityDNS(name) && !slices.Contains(had, name) {
 			return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow the DNS name %s in identities", zone, name),
-				fmt.Sprintf("an admin can allow it: `wardenctl zone update --identity-dns-add %s %s`", name, zone))
+				fmt.Sprintf("an admin can allow it for every service of the zone: "+
+					"`wardenctl zone update --identity-dns-add %s %s`", name, zone))
 		}
 	}
 	return nil

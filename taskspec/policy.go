@@ -104,7 +104,7 @@ func (p Policy) Valid() error {
 func (p Policy) Check(zone string, s Program, had *Program) error {
 	refuse := func(change, also, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s "+format, append([]any{zone}, args...)...),
-			fmt.Sprintf("%san operator can allow it: `wardenctl zone update %s %s`", also, change, zone))
+			fmt.Sprintf("%san operator can allow it for every service of the zone: `wardenctl zone update %s %s`", also, change, zone))
 	}
 	if p.Strict && !s.Container.IsStrict() && (had == nil || had.Container.IsStrict()) {
 		return refuse("--confinement ordinary", "use --confinement strict; or ", "allows only strict confinement")
@@ -134,7 +134,7 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 			continue
 		}
 		if paths := LacksPaths(m.Source, p.BindMounts, guarded); len(paths) > 0 {
-			err := refuse(shellword.Flags("--bind-mount-add", paths), "",
+			err := refuse(shellword.Flags("--bind-mount-add", paths), "use a volume, which keeps tasks away from the node's files; or ",
 				"does not allow tasks to mount %s of their nodes", strings.Join(paths, ", "))
 			if p.OffersReadAPI {
 				return offerReadAPI(err, zone, asked, paths)

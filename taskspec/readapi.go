@@ -33,9 +33,11 @@ func (p Policy) GivesReadAPI(m Mount) bool {
 func offerReadAPI(err error, zone string, m Mount, lacks []string) error {
 	switch {
 	case m.IsEngineSocket():
-		return warden.Hint(err, fmt.Sprintf("for a proxy or monitoring, an admin can put a read-only API of the zone in the socket's place: `wardenctl zone update --docker-api read-only %s`. "+
+		return warden.Hint(err, fmt.Sprintf("for a proxy or monitoring, an admin can put a read-only API of the zone in the socket's place, "+
+			"for every service of the zone: `wardenctl zone update --docker-api read-only %s`. "+
 			"The engine's own socket gives root on the node and knows nothing of this cluster. "+
-			"To allow it anyway: `wardenctl zone update --bind-mount-add %s %s`", zone, shellword.Quote(m.Source), zone))
+			"To allow it for every service of the zone anyway: "+
+			"`wardenctl zone update --bind-mount-add %s %s`", zone, shellword.Quote(m.Source), zone))
 	case m.Source == "/run" || m.Source == "/var/run":
 		if slices.ContainsFunc(lacks, func(path string) bool { return slices.Contains(engineSockets, path) }) {
 			return warden.Hint(err, "the folder holds the Docker Engine's socket, which gives root on the node. "+

@@ -56,7 +56,8 @@ func (p Policy) CheckSecretEnv(zone string, secrets, had []File) error {
 		if f.Env != "" && !slices.ContainsFunc(had, func(h File) bool { return h.Env == f.Env && h.Secret == f.Secret }) {
 			return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow secrets as environment variables, and secret %q has env=",
 				zone, warden.Clip(f.Secret)),
-				fmt.Sprintf("let the program read the file; or an operator can allow it: `wardenctl zone update --secret-env allow %s`", zone))
+				fmt.Sprintf("let the program read the file; or an operator can allow it for every service of the zone: "+
+					"`wardenctl zone update --secret-env allow %s`", zone))
 		}
 	}
 	return nil

@@ -268,5 +268,6 @@ func (p Policy) checkShare(zone string, m Mount, had *Program) error {
 		return nil
 	}
 	err = warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow shares of the server %s", zone, strings.Join(lacks, " or "))
-	return warden.Hint(err, "an admin can allow it: `wardenctl zone update "+shellword.Flags("--share-server-add", lacks)+" "+zone+"`")
+	return warden.Hint(err, "an admin can allow it for every service of the zone: "+
+		"`wardenctl zone update "+shellword.Flags("--share-server-add", lacks)+" "+zone+"`")
 }

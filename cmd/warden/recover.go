@@ -96,7 +96,8 @@ func writeRecovered(w io.Writer, r daemon.Recovered, dryRun bool, now time.Time)
 		b.WriteString("\nNothing was changed.\n")
 		return flush(w, &b)
 	}
-	const zonesWait = "These zones now wait for lost volumes (`wardenctl zone update --lost-volume empty ZONE` undoes that):"
+	const zonesWait = "These zones now wait for lost volumes (`wardenctl zone update --lost-volume empty ZONE` " +
+		"lets tasks start without their data):"
 	if len(r.Gone) == 0 { // the recovery is repeated
 		writeLosses(&b, r, zonesWait)
 		b.WriteString("\nNext:\n  start the daemon of this manager\n")
@@ -110,7 +111,7 @@ func writeRecovered(w io.Writer, r daemon.Recovered, dryRun bool, now time.Time)
 Next:
   start the daemon of this manager
   add managers: wardenctl swarm join-token manager (all earlier join tokens are revoked)
-  before you use a removed manager again: wardenctl swarm leave --force on it, then join
+  before you use a removed manager again: wardenctl swarm leave --force on it, which deletes its state; then join
   if Docker's clients use --docker-listen, export their folders again: wardenctl context export --docker
 `)
 	return flush(w, &b)

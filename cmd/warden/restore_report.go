@@ -33,7 +33,8 @@ func (o *restoreOptions) writeReport(w io.Writer, file *backup.File, r restore.R
 	}
 	section(&b, "Repeated from the audit log:", r.Repeated)
 	section(&b, "Lost since the backup:", r.Lost)
-	section(&b, "Left behind. Keep these hosts off, or run `wardenctl swarm leave --force` on them:", nodeLines(r.LeftBehind))
+	section(&b, "Left behind. Keep these hosts off, or run `wardenctl swarm leave --force` on them, "+
+		"which deletes their state:", nodeLines(r.LeftBehind))
 	section(&b, "Warnings:", r.Warnings)
 	return flush(w, &b)
 }
@@ -62,7 +63,8 @@ func (o *restoreOptions) writeNextSteps(w io.Writer, r restore.Report) error {
 			": only then do nodes accept the new manager's key")
 		steps = append(steps, "check the nodes: wardenctl node ls")
 		if o.export == "" {
-			steps = append(steps, "remove each node that was removed after the backup, or the next step lets it back in: wardenctl node rm --force NAME")
+			steps = append(steps, "remove for good each node that was removed after the backup, "+
+				"or the next step lets it back in: wardenctl node rm --force NAME")
 		}
 		steps = append(steps, "approve the nodes: wardenctl node approve --all")
 	}

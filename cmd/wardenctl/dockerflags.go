@@ -39,7 +39,7 @@ var (
 		{"external-ca", "", nil, "managers sign the certificates of nodes themselves, and call no signing server",
 			"keep the root key in an HSM with --root-kms, or put the cluster under your own CA: see `wardenctl swarm ca --help`"},
 		{"max-snapshots", "", nil, "managers decide which snapshots they keep, so that none outlives the rotation of its key",
-			leaveOut + "; for a backup, copy the state directory of a stopped manager"},
+			leaveOut + "; for a backup, run `wardenctl backup create FILE`"},
 		{"snapshot-interval", "", nil, "managers take snapshots at a fixed interval, which bounds the time of a restart", leaveOut},
 		{"task-history-limit", "", []string{strconv.Itoa(warden.TaskHistoryPerSlot)},
 			fmt.Sprintf("the cluster always keeps the last %d ended tasks of each slot", warden.TaskHistoryPerSlot), leaveOut},
@@ -84,7 +84,8 @@ var dockerFlags = map[string][]dockerFlag{
 	"swarm init": append([]dockerFlag{dockerDataPathFlag,
 		{"force-new-cluster", "", []string{"false"},
 			"a cluster is recovered while its daemon is stopped, so that no other manager still uses the state",
-			"stop the daemons of all managers, and run `warden recover` on the one with the newest state"},
+			"start or unlock the missing managers. If they are gone for good, stop the daemons of all managers, " +
+				"and run `warden recover` on the one with the newest state, which loses the changes that it lacks"},
 	}, dockerClusterFlags...),
 	"swarm join":   {dockerDataPathFlag},
 	"swarm update": dockerClusterFlags,

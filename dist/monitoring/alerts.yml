@@ -335,7 +335,8 @@ groups:
         expr: max without (instance) (warden_leader_reachable_managers < warden_raft_voters)
         for: 2m
         labels: {severity: critical}
-        annotations: {summary: 'The leader reaches only {{ $value }} managers. Run `wardenctl node ls`.'}
+        annotations:
+          summary: 'The leader reaches only {{ $value }} managers. Unlock a restarted one with `wardenctl swarm unlock`.'
       - alert: WardenFewVoters
         expr: |
           max without (instance) (warden_raft_voters) % 2 == 0
@@ -354,7 +355,8 @@ groups:
           or ignoring (instance) warden_raft_leader_known == 0
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: '{{ or $labels.instance "The cluster" }} has no single leader, so no change is possible.'}
+        annotations:
+          summary: '{{ or $labels.instance "The cluster" }} has no single leader, so no change is possible. Start or unlock the managers.'
       - alert: WardenLeaderChanges
         expr: max without (instance) (increase(warden_raft_leader_changes_total[1h])) > 5
         labels: {severity: warning}

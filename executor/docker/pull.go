@@ -317,7 +317,8 @@ var refusals = []refusalOf{
 		"check the name and the tag; or load the image on the node (docker load)"},
 	{[]string{"no matching manifest", "no match for platform", "cannot be used on this platform"}, warden.CodeInvalid, otherArchitectures, "build the image for this node's architecture"},
 	{[]string{"x509: ", "http response to https client"}, warden.CodeInvalid, "the engine does not trust its registry",
-		"install the registry's CA in /etc/docker/certs.d, or list the registry under insecure-registries"},
+		"install the registry's CA in /etc/docker/certs.d, or list the registry under insecure-registries, " +
+			"which lets anyone on the path pose as the registry"},
 }
 
 // registryError classifies the engine's message about a failed pull. It does no I/O.

@@ -19,7 +19,8 @@ var (
 	errRootless = errors.New("the Docker Engine is rootless and cannot enter Warden's state directory; name the system's engine in DOCKER_HOST, or run warden with --executor process")
 	// The policy for containers forbids connecting to a socket of a host daemon. Warden does not
 	// turn the labels off for its containers, because the operator has asked for them.
-	errSELinux = errors.New("the Docker Engine confines containers with SELinux, which keeps them from reaching Warden's socket; run dockerd without --selinux-enabled, or run warden with --executor process")
+	errSELinux = errors.New("the Docker Engine confines containers with SELinux, which keeps them from reaching Warden's socket; " +
+		"run warden with --executor process, or run dockerd without --selinux-enabled, which takes SELinux from all its containers")
 )
 
 // readSecurity sets the facts that follow from the engine's security options. host is the root

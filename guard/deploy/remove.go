@@ -42,7 +42,7 @@ func (e *Edit) Remove(kind api.Kind, name string, version uint64) error {
 	r, config := removal{object{kind, name}, version}, kind == api.Kind_KIND_CONFIG
 	if version != 0 && version == e.charter.Value(config, name, 0).GetVersion() {
 		return warden.Hint(warden.Errorf(warden.CodeInUse, "removing "+r.String(), "it is the current version"),
-			fmt.Sprintf("rotate the %[1]s first, or remove the whole %[1]s: `wardenctl %[1]s rm %[2]s`", noun(kind), name))
+			fmt.Sprintf("rotate the %[1]s first, or destroy all its versions: `wardenctl %[1]s rm %[2]s`", noun(kind), name))
 	}
 	for _, service := range e.charter.Services() {
 		if kind == api.Kind_KIND_SERVICE || e.removes(service) {
@@ -54,7 +54,7 @@ func (e *Edit) Remove(kind api.Kind, name string, version uint64) error {
 		}
 		if r.neededBy(newest.Spec.Task) {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "removing "+r.String(), "service %s uses it", service),
-				fmt.Sprintf("remove the service, or run `wardenctl service update --%s-rm %s %s`", noun(kind), name, service))
+				fmt.Sprintf("run `wardenctl service update --%s-rm %s %s`, or remove the service", noun(kind), name, service))
 		}
 	}
 	e.removed = append(e.removed, r)

@@ -205,7 +205,7 @@ func (s *past) wasIdle(p *Plan, o *guard.Order, created bool, replicas uint64) b
 func (s *past) warnOfGlobalJob(p *Plan, o *guard.Order) {
 	if mode := o.Spec.Mode; mode.Job() && mode.Global() && s.forgotten {
 		p.warn("global job %[1]s runs on each node, even if it has run already. "+
-			"To prevent that, run `wardenctl service rm %[1]s` %[2]s", o.Service, s.inTime(p))
+			"To prevent that, delete the job with `wardenctl service rm %[1]s` %[2]s", o.Service, s.inTime(p))
 	}
 }
 

@@ -83,8 +83,9 @@ func checkBranch(c *guard.Charter, p *api.CharterProgress) error {
 
 func otherBranch(zone string) error {
 	return warden.Hint(warden.Errorf(warden.CodeConflict, "", "the managers and the guard folder have different chains for zone %s", zone),
-		"first update the folder from version control. If another signer signed at the same time as you, run `wardenctl zone pull --discard "+zone+
-			"`. If you have just made a new charter, run `wardenctl zone push --replace "+zone+"`")
+		"first update the folder from version control. If another signer signed at the same time as you, "+
+			"give up your entries with `wardenctl zone pull --discard "+zone+
+			"`. If you have just made a new charter, overwrite the managers' chain with `wardenctl zone push --replace "+zone+"`")
 }
 
 // pullMissing stores the missing specs and values that the managers have.

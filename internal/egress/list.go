@@ -85,7 +85,8 @@ func Refusal(zone string, call Rule) error {
 
 // Remedy says how to allow a call.
 func Remedy(zone string, call Rule) string {
-	return "to allow it, run `wardenctl zone update --egress-add " + shellword.Quote(call.String()) + " " + shellword.Quote(zone) + "`"
+	return "to allow it for every service of the zone, " +
+		"run `wardenctl zone update --egress-add " + shellword.Quote(call.String()) + " " + shellword.Quote(zone) + "`"
 }
 
 // Disjoint returns the IPv4 part of the list in the form that the kernel's interval sets need,

@@ -100,7 +100,8 @@ func (k *keeper) resolverNotes() []*api.NetworkFinding {
 	zone, entry := k.believed().Settings.GetZone(), netip.AddrPortFrom(barred[0].Addr().WithZone("").Unmap(), barred[0].Port())
 	return []*api.NetworkFinding{{Class: "egress",
 		Text: fmt.Sprintf("tasks cannot resolve outside names, because the egress list of zone %s lacks the node's resolver %s", zone, barred[0]),
-		Hint: fmt.Sprintf("if they need such names, run `wardenctl zone update --egress-add %s %s`", shellword.Quote(entry.String()), zone)}}
+		Hint: fmt.Sprintf("if they need such names, open the resolver to every service of the zone: "+
+			"`wardenctl zone update --egress-add %s %s`", shellword.Quote(entry.String()), zone)}}
 }
 
 const firewalls = "check the firewalls of both nodes: they must accept packets from and to the devices wd*"

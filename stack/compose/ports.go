@@ -38,7 +38,8 @@ func longPort(c *checker, n *node) *node {
 	case publishedText != "" && targets != publisheds && targets != 1:
 		return wrong("has ranges of different lengths")
 	case count > warden.PortsMax:
-		c.fail(n, fmt.Sprintf("%s has more than the %d ports that a service may publish", n.shown(), warden.PortsMax), "publish fewer ports, or use the network host")
+		c.fail(n, fmt.Sprintf("%s has more than the %d ports that a service may publish", n.shown(), warden.PortsMax),
+			"publish fewer ports, or use the network host, from which a task reaches every task of its node")
 		return nil
 	case !c.spend(n, 5*count, 0):
 		return nil

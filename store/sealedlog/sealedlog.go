@@ -81,7 +81,8 @@ func (o owner) check(path string, header []byte) (int, error) {
 
 // hintCorrupt is the hint for a damaged file. The package never repairs a file by dropping data,
 // because a manager that forgets a vote or an acknowledged entry could break consensus.
-const hintCorrupt = "if there are other managers, remove this one with `wardenctl node rm --force` and join it again as a new node. " +
+const hintCorrupt = "if files were moved, put them back. " +
+	"Otherwise, if there are other managers, remove this one for good with `wardenctl node rm --force` and join it again as a new node. " +
 	"If this is the only manager, restore its state directory from a backup"
 
 func corrupt(path, why string, args ...any) error {

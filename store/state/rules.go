@@ -374,7 +374,8 @@ func ruleToken(x *tx, old, next *api.Token) error {
 	}
 	if outstanding >= warden.TokensMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the cluster already has %d usable tokens, which is the limit", outstanding),
-			"revoke some: `wardenctl swarm join-token --rotate ROLE`")
+			"revoke some of those in `wardenctl swarm token ls`; "+
+				"`wardenctl swarm join-token --rotate ROLE` revokes all tokens of a role")
 	}
 	return cmp.Or(
 		checkPurpose(x, next),

@@ -40,7 +40,8 @@ func ruleRun(x *tx, old, next *api.Service) error {
 	spec, task := next.GetSpec(), next.GetSpec().GetTask()
 	if task.GetContainer().GetStdin() != api.Stdin_STDIN_UNSPECIFIED && starts(x, old, next) && taskPolicy(x, task.GetZone()).GetExecForbidden() {
 		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids exec, so nobody may write to the input of its tasks", task.GetZone()),
-			"leave out -i, or allow exec with `wardenctl zone update --exec allow "+task.GetZone()+"`")
+			"leave out -i, or let operators reach the secrets of the zone's tasks: "+
+				"`wardenctl zone update --exec allow "+task.GetZone()+"`")
 	}
 	switch {
 	case old != nil && x.isContainer(old) != x.isContainer(next):

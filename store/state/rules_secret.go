@@ -237,7 +237,7 @@ func ruleSecretVersion(x *tx, kind api.Kind, old, next *api.SecretVersion) error
 	}
 	if n := len(idsOf(x.txn, kind, bySecret, next.GetSecretId())); n >= warden.SecretVersionsMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the %s has %d versions, which is the limit", Noun(of), n),
-			"remove unused versions: `wardenctl "+Noun(of)+" rm NAME@VERSION`")
+			"destroy unused versions: `wardenctl "+Noun(of)+" rm NAME@VERSION`")
 	}
 	x.after = append(x.after, func(x *tx) error {
 		if current := as[*api.Secret](x.find(of, next.GetSecretId())); current.GetCurrentVersion() != next.GetVersion() {

@@ -17,7 +17,8 @@ func (v *View) CheckTime(now time.Time) error {
 		return nil
 	}
 	return warden.Hint(warden.Errorf(warden.CodeClock, "", "this manager's clock says %s, but the last change was made at %s", warden.FormatTime(now), warden.FormatTime(last)),
-		"if this clock is wrong, correct it. If the clock is right now and was ahead before, run `wardenctl swarm reset-time` on a manager")
+		"if this clock is wrong, correct it. If the clock is right now and was ahead before, run `wardenctl swarm reset-time` on a manager, "+
+			"which revokes all join tokens and invitations")
 }
 
 // resetTime sets the time of the state back to the time of the command. It revokes all join tokens

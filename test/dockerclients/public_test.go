@@ -166,7 +166,7 @@ func createExternal(c *cluster, f *publicFile) {
 	}
 }
 
-var allowingHint = regexp.MustCompile("an operator can allow it: `(wardenctl zone update [^`]+)`")
+var allowingHint = regexp.MustCompile("an operator can allow it for every service of the zone: `(wardenctl zone update [^`]+)`")
 
 // followHints runs the commands that the hints of a dry run name, until the dry run passes or names
 // no new command. It reports whether the dry run has passed.

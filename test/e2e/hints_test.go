@@ -40,6 +40,14 @@ secrets: {pw: {x-warden: {generate: true}}}
 		t.Fatal(err)
 	}
 	deploy := "stack deploy -c " + file + " shop"
+	for _, command := range []string{deploy, "network create lost", "service create --name web host sleep 1000"} {
+		if out, err := typed(t, m, "n", strings.Fields(command)...); err == nil || !strings.Contains(out, "with `--zone prod`") {
+			t.Fatalf("%s with the answer no = %v, %q, want a refusal that names zone prod", command, err, out)
+		}
+	}
+	if made := m.Ctl("service", "ls", "-q") + m.Ctl("secret", "ls", "-q"); made != "" {
+		t.Fatalf("the answer no has created %q", made)
+	}
 	for _, tc := range []struct {
 		command string
 		warns   bool

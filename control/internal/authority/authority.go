@@ -104,7 +104,7 @@ func Report(r report.Status, v *store.View, now time.Time) {
 		if rotation := c.GetRootRotation(); !rotation.UnderWay() && n.LeafGeneration < rotation.GetGeneration() && n.RenewsAlone() {
 			r.Notes = append(r.Notes,
 				fmt.Sprintf("manager %s has missed the root rotation, and gets all keys when it comes back: "+
-					"if you do not trust its disk, run `wardenctl node rm --force %s`", n.Hostname, n.Id))
+					"if you do not trust its disk, remove it for good with `wardenctl node rm --force %s`", n.Hostname, n.Id))
 		}
 	}
 	for _, ca := range []struct {

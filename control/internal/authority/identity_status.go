@@ -120,7 +120,8 @@ func withheldTokens(v *store.View) []string {
 		}
 	}
 	return report.Line("these services get no token for an audience, because their zone does not allow it: ", slices.Sorted(maps.Keys(found)),
-		"; run `wardenctl service update --audience-rm` or `wardenctl zone update --audience-add`")
+		"; run `wardenctl service update --audience-rm`, "+
+			"or allow it for every service of the zone with `wardenctl zone update --audience-add`")
 }
 
 // ReportOutsideHosts names the outside hosts that need a new certificate. The lines are only notes,

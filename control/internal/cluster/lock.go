@@ -140,7 +140,8 @@ func checkAutoUnlock(op string, c *api.Cluster, r *api.UpdateClusterRequest) err
 		return needs.Upgrade(op, "older managers cannot unlock themselves")
 	case !locked:
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "automatic unlock needs autolock"),
-			"turn both on with `wardenctl swarm update --autolock=true --auto-unlock allow`")
+			"turn both on with `wardenctl swarm update --autolock=true --auto-unlock allow`; "+
+				"whoever can run a manager's unlock program can then unlock that manager")
 	}
 	return nil
 }

@@ -32,10 +32,12 @@ func checkShares(old, next *api.Cluster) error {
 		return nil
 	case old.SharesRequired && next.Autolock:
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the cluster requires shares, and the new unlock key would be whole"),
-			"make new shares with "+hintMakeShares+". To allow a whole key, run `wardenctl swarm update --unlock-shares optional`")
+			"make new shares with "+hintMakeShares+". To let one person hold the whole key, "+
+				"run `wardenctl swarm update --unlock-shares optional`")
 	case old.SharesRequired:
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the cluster requires shares of the unlock key, so autolock must stay on"),
-			"run `wardenctl swarm update --unlock-shares optional` first")
+			"keep autolock on. Otherwise first run `wardenctl swarm update --unlock-shares optional`, "+
+				"which also lets one person hold the whole key")
 	case next.Autolock:
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "shares cannot be required while the unlock key is whole"),
 			"make shares first with "+hintMakeShares)
@@ -55,7 +57,8 @@ func DroppedShares(c *api.Cluster) []string {
 		effect, remedy = "autolock was turned off", "`wardenctl swarm update --autolock=true --shares N --threshold K`"
 	}
 	return []string{"the unlock key has had no shares since " + warden.FormatTime(time.Unix(0, c.SharesDroppedNs)) + ": " + effect +
-		". Make new shares with " + remedy + ", or accept the change with `wardenctl swarm update --unlock-shares optional`"}
+		". Make new shares with " + remedy + ", " +
+		"or let one person hold the whole key with `wardenctl swarm update --unlock-shares optional`"}
 }
 
 // UnlockThreshold returns how many shares make the unlock key: 1 for a whole key, 0 for no key.

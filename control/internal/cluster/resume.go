@@ -37,7 +37,8 @@ func Resume(ctx context.Context, s *core.Call, r *api.ResumeRequest) (*api.Resum
 	if len(busy) > 0 && !r.DryRun && !r.Force {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "resuming the cluster",
 			"some nodes are not ready, so their tasks would start again elsewhere: %s", report.Hosts(busy)),
-			"approve these nodes with `wardenctl node approve`, remove them with `wardenctl node rm --force`, or resume without them with --force")
+			"approve these nodes with `wardenctl node approve`, remove them for good with `wardenctl node rm --force`, "+
+				"or resume without them with --force")
 	}
 	unpushed, err := checkPushed(ctx, s, v, absent, r)
 	if err != nil {

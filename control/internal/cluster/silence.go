@@ -55,7 +55,8 @@ func Brakes(v *store.View, states []*api.NodeState) (lines []string) {
 		slices.Sort(zones[zone])
 		lines = append(lines,
 			fmt.Sprintf("the brake is on in zone %s: many nodes fell silent together, so the tasks of %s are not replaced yet. "+
-				"Check the network and the managers' load first. If the hosts are really down, run `wardenctl swarm release-brake`",
+				"Check the network and the managers' load first. If the hosts are really down, run `wardenctl swarm release-brake`; "+
+				"the tasks of a host that is only cut off then run twice",
 				zone, report.Some(zones[zone])))
 	}
 	return lines

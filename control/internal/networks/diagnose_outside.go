@@ -91,13 +91,15 @@ func (d *diagnosis) call(s *api.Service, zone *api.Zone, call egress.Rule) {
 		refuse("ipv4", "call an IPv4 address", "tasks have no IPv6")
 	case to.IsLoopback():
 		refuse("loopback", "to call the task's node, run `wardenctl service update --host-add NAME:host-gateway "+name+"`, "+
-			"and open the port with `wardenctl zone update --host-port-add`", "a loopback address leads to the task itself")
+			"and open the port to every service of the zone with `wardenctl zone update --host-port-add`",
+			"a loopback address leads to the task itself")
 	case node != nil && !isInternal && d.publishes(node, port):
 		d.note("published", "%s is a published port, which no egress list closes", call)
 	case node != nil && node.Zone == zone.GetName() && port.In(zone.GetHostPorts()):
 		d.note("host-port", "%s is a host port of zone %s, which only the tasks on node %s reach", call, zone.GetName(), node.Hostname)
 	case node != nil:
-		refuse("node", "publish the port, or open it to the node's own tasks with `wardenctl zone update --host-port-add`",
+		refuse("node", "publish the port, or open it on their own nodes to every service of the zone "+
+			"with `wardenctl zone update --host-port-add`",
 			"tasks reach only the published ports of node "+node.Hostname+", whatever an egress list says")
 	case to.IsLinkLocalUnicast():
 		refuse("link-local", "", "no task reaches link-local addresses, whatever an egress list says")

@@ -390,21 +390,23 @@ func evict(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*evicti
 func mayRemove(ctx context.Context, s *core.Call, op string, n *api.Node, manager, force bool) error {
 	itself := func(code warden.Code) error {
 		return warden.Hint(warden.Errorf(code, op, "a manager cannot remove itself"),
-			"run this on another manager, or `wardenctl swarm leave --force` on this one")
+			"run this on another manager, or `wardenctl swarm leave --force` on this one, which deletes its copy of the cluster's state")
 	}
 	switch {
 	case manager && !force && s.Actor.Via == n.Id:
 		return itself(warden.CodeInUse)
 	case manager && !force:
 		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is a manager"),
-			"demote it first with `wardenctl node demote`, or remove it now with --force")
+			"if it only needs a start or `wardenctl swarm unlock`, keep it. Otherwise "+
+				"demote it first with `wardenctl node demote`, or remove it now and for good with --force")
 	case manager && s.Actor.Via == n.Id:
 		return cmp.Or(s.Cluster.CanRemoveManager(n.Id), itself(warden.CodeInvalid))
 	case manager:
 		return beforeManagerGoes(ctx, s, n.Id)
 	case !force && s.Cluster.NodeStates([]string{n.Id})[0].Liveness != api.Liveness_LIVENESS_DOWN:
 		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is not down"),
-			fmt.Sprintf("run `wardenctl swarm leave` on it first, or remove it now with --force; "+
+			fmt.Sprintf("run `wardenctl swarm leave` on it first, which stops its tasks and deletes its keys, "+
+				"or remove it now and for good with --force; "+
 				"a node that was switched off counts as down after %s", s.Seen().Cluster().DownAfter()))
 	}
 	return nil

@@ -23,7 +23,7 @@ func versionToPrune(guards guarded.Checker, v *store.View, op string, of *api.Se
 	if v.ApplyVersion() < warden.PruneVersionsVersion {
 		return nil, warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "it has %d versions, and cannot have more", count),
 			fmt.Sprintf("remove old versions that nothing uses: `wardenctl %[1]s inspect %[2]s` shows them, "+
-				"`wardenctl %[1]s rm %[2]s@N` removes one", noun, of.Name))
+				"`wardenctl %[1]s rm %[2]s@N` destroys one", noun, of.Name))
 	}
 	for _, version := range UnusedVersions(v, of, RollbackVersions(v)) {
 		switch err := guards.CheckGuardedRemoval(v, store.Wrap(version)); warden.CodeOf(err) {
@@ -41,7 +41,7 @@ func versionToPrune(guards guarded.Checker, v *store.View, op string, of *api.Se
 // FreeVersions says how to make room in a secret or config whose versions are all in use.
 func FreeVersions(of *api.Secret) string {
 	return fmt.Sprintf("`wardenctl %[1]s inspect %[2]s` shows the users: update the services that pin old versions, "+
-		"or give up a rollback with `wardenctl %[1]s rm %[2]s@N`", lookup.NounOf(of), of.Name)
+		"or destroy a version that a rollback needs with `wardenctl %[1]s rm %[2]s@N`", lookup.NounOf(of), of.Name)
 }
 
 // UnusedVersions returns the versions that are not current and that no task, service or rollback

@@ -79,7 +79,7 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 				"choose another name")
 		} else if now != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a %s with this name exists", noun),
-				"choose another name, or remove that "+noun)
+				"choose another name; a removal destroys the values of that "+noun)
 		}
 		for _, z := range zones {
 			if v.Zone(z) == nil {
@@ -404,7 +404,7 @@ func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) err
 	noun := lookup.NounOf(secret)
 	if secret.CurrentVersion == version {
 		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is the current version"),
-			fmt.Sprintf("rotate the %[1]s first: `wardenctl %[1]s rotate %[2]s FILE`; or remove the whole %[1]s: `wardenctl %[1]s rm %[2]s`",
+			fmt.Sprintf("rotate the %[1]s first: `wardenctl %[1]s rotate %[2]s FILE`; or destroy all its versions: `wardenctl %[1]s rm %[2]s`",
 				noun, secret.Name))
 	}
 	// Without this version, a later eviction would not notice that the node had it.

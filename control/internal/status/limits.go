@@ -26,7 +26,7 @@ func nearLimits(v *store.View, now time.Time) (notes []string) {
 	hosts := slices.DeleteFunc(slices.Clone(c.GetWorkloadCa().GetExternals()), func(e *api.ExternalIdentity) bool {
 		return e.NotAfterNs < now.UnixNano()
 	})
-	removeWith := func(noun string) string { return "remove the unused ones with `wardenctl " + noun + " rm`" }
+	removeWith := func(noun string) string { return "delete the unused ones for good with `wardenctl " + noun + " rm`" }
 	for _, list := range []struct {
 		what        string
 		used, limit int
@@ -72,7 +72,7 @@ func crowdedFiles(v *store.View) (notes []string) {
 		if f.CurrentVersion < warden.SecretVersionsMax/2 { // Most files need no closer look.
 			continue
 		}
-		kept, advice := len(v.SecretVersions(f.Id)), "remove old ones with `wardenctl "+lookup.NounOf(f)+" rm`, or upgrade all managers"
+		kept, advice := len(v.SecretVersions(f.Id)), "upgrade all managers, or delete old ones for good with `wardenctl "+lookup.NounOf(f)+" rm`"
 		if near(kept, warden.SecretVersionsMax) && v.ApplyVersion() >= warden.PruneVersionsVersion {
 			if rollbacks == nil {
 				rollbacks = secrets.RollbackVersions(v)

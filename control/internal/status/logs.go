@@ -51,7 +51,8 @@ func reportLogs(r report.Status, v *store.View, nodes []*api.Node, states []*api
 	r.Unwell = slices.Concat(r.Unwell, withHosts(failures),
 		report.Line("these nodes do not forward the logs of their zone until they are upgraded: ", older, ""),
 		report.Line("the logs of these services are not forwarded, because their zone does not allow the destination: ", unforwarded(v),
-			". Allow it with `wardenctl zone update --log-destination-add`, or run `wardenctl service update --log-driver local`"))
+			". Run `wardenctl service update --log-driver local`, "+
+				"or allow it for every service of the zone with `wardenctl zone update --log-destination-add`"))
 	r.Notes = append(r.Notes, withHosts(notes)...)
 }
 

@@ -88,7 +88,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 		if n.EffectiveRole() == api.Role_ROLE_MANAGER && !n.WasManager {
 			r.Notes = append(r.Notes,
 				fmt.Sprintf("%s (%s): joined as a manager, but has never connected. It does not count towards the majority. "+
-					"If it will never connect, remove it with `wardenctl node rm`", n.Hostname, n.Id))
+					"If it will never connect, remove it for good with `wardenctl node rm`", n.Hostname, n.Id))
 			continue
 		}
 		reportNode(out, n, state, now)

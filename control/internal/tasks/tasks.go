@@ -45,10 +45,10 @@ func mayRemoveTask(service *api.Service, t *api.Task, slot []*api.Task) error {
 		return refuse("the task has not ended", "stop the task first, or scale service "+name+" down")
 	case service == nil:
 	case service.GetSpec().GetRun() != nil && !succeeded:
-		return refuse("the task holds the exit code and the log of container "+name, "remove the container with `docker rm "+name+"`")
+		return refuse("the task holds the exit code and the log of container "+name, "delete the container and its logs with `docker rm "+name+"`")
 	case !t.Past():
 		return refuse("the task is the last of its slot, and service "+name+" would start the slot's work again without it",
-			"remove the service with `wardenctl service rm "+name+"`, or scale the service down")
+			"scale the service down, or delete it and its logs with `wardenctl service rm "+name+"`")
 	case t.GetSpec().KeepsVolumes() && !succeeded:
 		return refuse("the next task of the slot finds its volumes through this task", "remove the task once its successor has a node")
 	}

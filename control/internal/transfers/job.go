@@ -167,7 +167,8 @@ func checkZone(v *store.View, zone string) error {
 	if err := v.Zone(zone).GetTaskPolicy().CheckExec(zone); err != nil && guarded.FirstGuarded(v, zone) == "" {
 		return core.AsDenial(warden.Hint(warden.Errorf(warden.CodeWrongZone, "",
 			"zone %q forbids exec, and with it all access to volumes", zone),
-			"let a job of the zone copy the data, or allow exec with `wardenctl zone update --exec allow "+zone+"`"))
+			"let a job of the zone copy the data, or let operators reach the data and the secrets of the zone's tasks: "+
+				"`wardenctl zone update --exec allow "+zone+"`"))
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func protectionChange(v *store.View, op string, r *api.UpdateZoneRequest, now, n
 		if next.TaskPolicy.Protected(was.Name) == nil && hasTasks(v, was.Name, next.Name) {
 			return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op,
 				"service %s has tasks, and deployers would get whatever these were allowed", was.Name),
-				"remove the service or scale it to 0, and wait until its tasks have ended")
+				"scale the service to 0 or remove it, and wait until its tasks have ended")
 		}
 	}
 	if r.Protect == nil {
@@ -42,7 +42,7 @@ func protectionChange(v *store.View, op string, r *api.UpdateZoneRequest, now, n
 		// The service may have left tasks of a deployer's spec behind in this zone.
 		if s.DeployerWrote || s.Author == "" {
 			return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "zone %s has a service %s, which a deployer may have written", zone, name),
-				"remove that service, or protect another name")
+				"protect another name, or remove that service")
 		}
 		warnings = append(warnings, "service "+name+" is in zone "+zone+", where this protection does not apply")
 	}

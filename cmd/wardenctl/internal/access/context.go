@@ -199,7 +199,7 @@ after a manager was removed.`,
 			}
 			if _, err := os.Lstat(path); err == nil {
 				return warden.Hint(warden.Errorf(warden.CodeExists, "exporting context "+args[0], "%s exists", path),
-					"remove the file, or name another; \"-\" is standard output")
+					"name another file, or delete this one; \"-\" is standard output")
 			}
 			if err := durable.WriteFile(path, data, 0o600); err != nil {
 				return err

@@ -49,7 +49,8 @@ func publish(dir string, st *api.IdentityStatusReply) error {
 	const op = "publishing the keys for tokens"
 	if len(st.GetCa().TokenKeys()) == 0 {
 		return warden.Hint(warden.Errorf(warden.CodeNotFound, op, "the cluster has no such key yet"),
-			"the leader creates one just after an admin has run `wardenctl zone update --audience-add AUDIENCE ZONE`")
+			"the leader creates one just after an admin has run `wardenctl zone update --audience-add AUDIENCE ZONE`, "+
+				"which lets every service of the zone get such tokens")
 	}
 	keySet, err := jwtsvid.KeySet(st.GetCa().TokenKeys())
 	if err != nil {

@@ -109,10 +109,12 @@ const socketGroup = "warden"
 
 // groupHint says how to get the right to use the socket.
 func groupHint() string {
-	hint := "run the command as root, or join the group `" + socketGroup + "`: `sudo usermod -aG " + socketGroup + " $USER`, then log in again"
+	hint := "run the command as root, or join the group `" + socketGroup + "`: `sudo usermod -aG " + socketGroup + " $USER`, then log in again. " +
+		"Members have full control of this daemon"
 	if _, err := user.LookupGroup(socketGroup); err != nil {
 		hint = "run the command as root; or create the group `" + socketGroup + "` and join it: `sudo groupadd --system " + socketGroup +
-			" && sudo usermod -aG " + socketGroup + " $USER`, then restart the daemon and log in again"
+			" && sudo usermod -aG " + socketGroup + " $USER`, then restart the daemon and log in again. " +
+			"Members have full control of this daemon"
 	}
 	return hint
 }

@@ -13,6 +13,9 @@ import (
 	"warden/internal/prompt"
 )
 
+// YesAfterWarning is the help of --yes for a command that signs, and also asks after some warnings.
+const YesAfterWarning = "do not ask before signing in a guarded zone, or after a warning"
+
 // Confirm asks a question if standard input is a terminal, unless --yes was given. The caller
 // pauses the deadline. Errors: CodeDenied unless the answer is yes.
 func (c *Run) Confirm(ctx context.Context, question string) error {

@@ -163,7 +163,8 @@ func writeInit(w io.Writer, reply *api.InitReply, worker *api.CreateTokenReply, 
 	fmt.Fprintln(w, `To add a manager to this swarm, run "wardenctl swarm join-token manager" and follow the instructions.`)
 	if !takesTasks {
 		fmt.Fprintln(w,
-			"\nThis manager runs no tasks: services start once a worker has joined. To run tasks on this node too:\n\n"+
+			"\nThis manager runs no tasks: services start once a worker has joined. To run tasks on this node too,\n"+
+				"where a task that escapes gets every key:\n\n"+
 				"    wardenctl node update --availability active self")
 	}
 }

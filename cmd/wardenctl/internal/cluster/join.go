@@ -60,7 +60,7 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A
 			case token == "":
 				return opt.Usage(cmd, "the join token is empty")
 			case strings.TrimSpace(token) == dockerspec.NoToken:
-				return warden.Hint(warden.Errorf(warden.CodeInvalid, "joining", "%s", dockerspec.NoTokenReason), dockerspec.NoTokenHint)
+				return warden.Hint(warden.Errorf(warden.CodeInvalid, "joining", "%s", dockerspec.NoTokenReason), dockerspec.NoTokenAdvice)
 			case !utf8.ValidString(token):
 				return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the join token has characters that cannot be in a token"),
 					"copy the whole token as `wardenctl swarm join-token` printed it")

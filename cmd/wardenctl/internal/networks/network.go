@@ -81,6 +81,7 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 	}
 	c.SignFlags(cmd)
 	flags := cmd.Flags()
+	flags.Lookup("yes").Usage = cli.YesAfterWarning
 	flags.BoolVar(&request.Attachable, "attachable", false,
 		"record the network as attachable, as files written for Docker expect; only tasks of services can join it")
 	subnet := &opt.EachOf{Kind: "string", Take: func(text string) error {

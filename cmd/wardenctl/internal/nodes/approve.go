@@ -137,7 +137,7 @@ func confirmRestored(ctx context.Context, c *cli.Run, d *cli.Daemon, hosts []str
 	slices.Sort(hosts)
 	c.Warn("the restore had no export of the audit log, so --all also approves a node that was removed after the backup, "+
 		"and that node gets secrets again. "+
-		"Remove such a node with `wardenctl node rm --force NAME`. These nodes wait: %s", strings.Join(hosts, ", "))
+		"Remove such a node for good with `wardenctl node rm --force NAME`. These nodes wait: %s", strings.Join(hosts, ", "))
 	defer c.Signing.Deadline.Pause()()
 	return c.Confirm(ctx, "Approve "+namelist.Plural(len(hosts), "node", "nodes")+"?")
 }

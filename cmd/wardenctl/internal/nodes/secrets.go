@@ -45,7 +45,7 @@ func mayRotateUnasked(c *cli.Run, cmd *cobra.Command) error {
 		return err
 	}
 	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--rotate needs a terminal to ask for the new values; nothing was done"),
-		"add --generate to create random values, or run the command at a terminal")
+		"run the command at a terminal; or add --generate, which replaces supplied values with random ones that no outside system accepts")
 }
 
 // rotateSeen rotates each secret whose current value an evicted node had, and reports the services

@@ -116,7 +116,8 @@ func managerTasks(f facts, add report) {
 	for _, n := range f.nodes {
 		if isManager(n) && n.GetAvailability() != api.Availability_AVAILABILITY_DRAIN {
 			// Host names need not be unique, so the difference is named after the node's ID.
-			add(n.GetId(), fmt.Sprintf("manager %s can run tasks, and a task that escapes there gets every key", n.GetHostname()),
+			add(n.GetId(), fmt.Sprintf("manager %s can run tasks, and a task that escapes there gets every key. "+
+				"A drain stops its tasks, so move its volumes first", n.GetHostname()),
 				"wardenctl node update --availability drain "+shellword.Quote(n.GetId()))
 		}
 	}
@@ -233,7 +234,8 @@ func staticAdmins(f facts, add report) {
 			}
 		}
 		if flags != "" && policy.Holds(o.GetGrants(), policy.Administer, "") {
-			add(o.GetName(), "admin "+o.GetName()+" has a static key, and a copy of such a key raises no alarm",
+			add(o.GetName(), "admin "+o.GetName()+" has a static key, and a copy of such a key raises no alarm. "+
+				"The removal locks out whoever uses the key, so give them another login first",
 				"wardenctl operator update "+shellword.Quote(o.GetName())+flags)
 		}
 	}
@@ -242,7 +244,8 @@ func staticAdmins(f facts, add report) {
 func plainIssuers(f facts, add report) {
 	for _, i := range f.cluster.GetOidcIssuers() {
 		if strings.HasPrefix(i.GetUrl(), "http:") && len(i.GetKeys()) == 0 {
-			add(i.GetName(), "OIDC issuer "+i.GetName()+" uses plain HTTP, so any program on a manager that gets its port can sign logins",
+			add(i.GetName(), "OIDC issuer "+i.GetName()+" uses plain HTTP, so any program on a manager that gets its port can sign logins. "+
+				"The removal deletes its bindings, so give its users another login first",
 				"wardenctl oidc rm "+shellword.Quote(i.GetName()))
 		}
 	}

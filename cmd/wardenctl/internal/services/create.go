@@ -53,6 +53,7 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 	}
 	cmd.Flags().SetInterspersed(false) // what follows IMAGE belongs to the command
 	u := newServiceChange(c, cmd, true)
+	cmd.Flags().Lookup("yes").Usage = cli.YesAfterWarning
 	dry := false
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "create nothing: say which nodes would take a task, as \"service explain\" does")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {

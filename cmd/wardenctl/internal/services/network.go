@@ -54,7 +54,7 @@ func (u *serviceChange) checkNetwork() (err error) {
 	}
 	if len(n.ports) > warden.PortsMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "%d published ports; the limit is %d", len(n.ports), warden.PortsMax),
-			"publish a shorter range, or let the tasks use the ports of their node with --"+u.adds("network")+" host")
+			"publish a shorter range, or give up the isolation of the tasks' network with --"+u.adds("network")+" host")
 	}
 	if n.unport, err = parseRemovedPorts(n.publishRemove); err != nil {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --publish-rm", "%w", err), "write [PUBLISHED:]TARGET[/udp]")

@@ -94,7 +94,7 @@ func updateOrder(c *cli.Run, ctx context.Context, d *cli.Daemon, e *signing.Edit
 	if spec.Task.Zone != base.Spec.Task.Zone {
 		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "updating service "+name, "a service cannot leave the guarded zone %s",
 			base.Spec.Task.Zone),
-			"remove the service, and create it in the other zone")
+			"create a service with another name in the other zone, and then remove this one; the data of its volumes does not follow")
 	}
 	if u.force { // Tasks may run any listed order, and all of them must be replaced.
 		for _, o := range e.Charter().Orders(name) {

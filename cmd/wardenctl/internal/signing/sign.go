@@ -110,7 +110,7 @@ func writeProposal(ctx context.Context, c *cli.Run, z *signer.Zone, r *guard.Rev
 	path, rest := c.Signing.Propose, r.Tally
 	if _, err := os.Lstat(path); err == nil {
 		if old, err := ReadProposal(path); err != nil || !z.Outdates(old) {
-			return warden.Hint(warden.Errorf(warden.CodeExists, "writing the proposal", "%s exists", path), "remove the file, or name another")
+			return warden.Hint(warden.Errorf(warden.CodeExists, "writing the proposal", "%s exists", path), "name another file, or delete this one")
 		}
 	}
 	switch key, err := keyFor(ctx, c, r); {

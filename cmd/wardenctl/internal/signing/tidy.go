@@ -94,7 +94,8 @@ func printStays(c *cli.Run, stays []signer.Stay) error {
 	}
 	err := ui.Table(rows, "Stays", "Reason").Write(c.Stdout, "")
 	if claimed > 0 {
-		c.Warn("the charter keeps %s that the managers report as in use: repeat the command when the updates have finished, or add --force",
+		c.Warn("the charter keeps %s that the managers report as in use: repeat the command when the updates have finished, "+
+			"or add --force, after which nodes stop the tasks that still need them",
 			namelist.Plural(claimed, "older line", "older lines"))
 	}
 	return err

@@ -72,7 +72,7 @@ is created after the job's first round. The command waits for both, even with --
 	c.SignFlags(cmd)
 	c.UnguardedFlag(cmd)
 	flags := cmd.Flags()
-	flags.Lookup("yes").Usage = "do not ask before signing in a guarded zone, or after a warning"
+	flags.Lookup("yes").Usage = cli.YesAfterWarning
 	flags.BoolVar(&u.opt.Prune, "prune", false, "remove the stack's services that the files do not name")
 	flags.StringVar(&u.opt.Zone, "zone", "", "`ZONE` of new services whose file names none (default: your only zone, or else default)")
 	flags.BoolVar(&u.dry, "dry-run", false, "check the stack and show what would change, but change nothing")

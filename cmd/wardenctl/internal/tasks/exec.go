@@ -145,7 +145,8 @@ func refusedExecFlags(flags *pflag.FlagSet) func() error {
 	all := []struct{ name, why, hint string }{
 		{"user", "a command runs as the user of its task", "in a task that runs as root, use a program such as su or setpriv"},
 		{"privileged", "a command has the confinement of its task",
-			"give the service the capability that it needs with `wardenctl service update --cap-add`"},
+			"give the service the capability that it needs with `wardenctl service update --cap-add`; " +
+				"all its processes then have that right"},
 		{"detach", attached, job},
 		{"detach-keys", attached, job},
 	}

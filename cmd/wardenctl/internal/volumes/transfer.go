@@ -140,7 +140,7 @@ func (t *transfer) guardedZone(ctx context.Context) (*signer.Zone, error) {
 	if folder == nil || t.c.Unguarded {
 		return nil, err
 	}
-	const confirm = "if the volume is not in a guarded zone, add --unguarded"
+	const confirm = "if the volume is not in a guarded zone, and managers may read its data, add --unguarded"
 	if t.request.Node == "" {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "",
 			"in a guarded zone, the command needs the host name of the volume's node"),
