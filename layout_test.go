@@ -150,7 +150,7 @@ var may = map[string]string{
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
 		"executor/internal/netshare executor/internal/meter executor/internal/proclist internal/cgroups " +
 		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host internal/unixsocket",
-	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel internal/unixsocket",
+	"executor/conformance": ". executor executor/mounts internal/unowned taskspec internal/sensitive internal/cpulevel internal/unixsocket",
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
 	"internal/backoff":     ".",
 	"agent": ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host" +

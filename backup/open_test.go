@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"filippo.io/age/armor"
 
 	"warden"
 	"warden/api"
@@ -89,6 +90,19 @@ func TestBackupHoldsTheWholeState(t *testing.T) {
 	if bytes.Contains(file, c.View().Cluster().Keyset) || bytes.Contains(file, []byte("secret1")) {
 		t.Error("the file has a part of the state in clear")
 	}
+}
+
+func TestAnArmoredBackupOpens(t *testing.T) {
+	c := backuptest.Filled(t, 0, 1)
+	text := bytes.NewBufferString("\ufeff")
+	w := armor.NewWriter(text)
+	must(w.Write(write(t, c.Source())))
+	w.Close()
+	file := bytes.ReplaceAll(text.Bytes(), []byte("\n"), []byte("\r\n"))
+	if err := refusal(file, c.Key); err != nil {
+		t.Errorf("Open of the output of age -a = %v", err)
+	}
+	wantError(t, "Open of half that text", refusal(file[:len(file)/2], c.Key), warden.CodeCorrupt, "cut or damaged")
 }
 
 func TestDamageIsRefusedByName(t *testing.T) {

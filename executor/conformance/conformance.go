@@ -72,6 +72,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"Next", testNext}, {"NextRefusals", testNextRefusals}, {"NextLost", testNextLost},
 		{"Health", testHealth}, {"HealthFails", testHealthFails}, {"HealthLeavesNothing", testHealthLeavesNothing}, {"HealthAdopt", testHealthAdopt},
 		{"Volumes", testVolumes}, {"MountOverSecrets", testMountOverSecrets}, {"VolumeFill", testVolumeFill},
+		{"UnownedVolume", testUnownedVolume},
 		{"EmptyFolder", testEmptyFolder}, {"VolumeOwners", testVolumeOwners}, {"BindMounts", testBindMounts},
 		{"Socket", testSocket}, {"Tmpfs", testTmpfs}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},
 		{"LimitsVisible", testLimitsVisible}, {"MemoryLimit", testMemoryLimit}, {"PidsLimit", testPidsLimit}, {"Adopt", testAdopt}, {"Remove", testRemove}, {"Many", testMany},

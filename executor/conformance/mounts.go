@@ -260,7 +260,8 @@ func testVolumeOwners(t *testing.T, s suite) {
 
 // Mounts runs only the mount cases of Run. It is meant for engines with other settings.
 func Mounts(t *testing.T, e executor.Executor, h Host) {
-	for _, test := range []func(*testing.T, suite){testVolumes, testMountOverSecrets, testVolumeFill, testVolumeOwners, testBindMounts, testTmpfs, testSecretPaths, testSocket} {
+	for _, test := range []func(*testing.T, suite){testVolumes, testMountOverSecrets, testVolumeFill, testVolumeOwners,
+		testUnownedVolume, testBindMounts, testTmpfs, testSecretPaths, testSocket} {
 		test(t, suite{Host: h, e: e})
 	}
 }

@@ -235,6 +235,11 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 		t.Error("the second backup has needed a signature")
 	}
 	bob.says(3, "have not signed", restore, "data", file)
+	sh := newArchiveShell(t, testcluster.Bin(t), z.m)
+	sh.says(0, "", "mkdir top; tar -czf plain top; age -a -r "+recipient+" plain >sealed")
+	alice.says(1, "only an encrypted file.*`age -r ", "volume restore --node w1 data", sh.dir+"/plain")
+	alice.says(1, "as it is signed", restore+" --node w1 --strip-components 1 data", sh.dir+"/sealed")
+	alice.says(0, `folder "top".*tar -C.*Restored`, restore+" --node w1 data", sh.dir+"/sealed")
 	change := filepath.Join(z.dir, "change")
 	alice.says(0, "allow one restore of volume data.*without --propose", restore+" --node w1 --propose "+change+" data", file)
 	alice.does("zone sign --yes", change)
