@@ -17,6 +17,7 @@ import (
 	"warden/guard/ledger"
 	"warden/image"
 	"warden/internal/collector"
+	"warden/internal/durable"
 	"warden/internal/typedflag"
 	"warden/network/plane"
 	"warden/taskspec"
@@ -175,7 +176,11 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	cfg.GuardedNetwork = func(ctx context.Context, l *ledger.Ledger) (daemon.Network, error) {
 		return plane.Start(ctx, plane.Config{StateDir: dir, Version: version, Logger: cfg.Logger.With("part", "network"), Guard: l})
 	}
-	cfg.Executor, err = o.newExecutor(cmd.Context(), filepath.Join(dir, "tasks"), cfg.Logger)
+	// A disk counts as new only until the executor has written to it.
+	tasks := filepath.Join(dir, "tasks")
+	durable.ProtectNewDisk(dir)
+	durable.ProtectNewDisk(tasks)
+	cfg.Executor, err = o.newExecutor(cmd.Context(), tasks, cfg.Logger)
 	if err == nil {
 		cfg.EngineVolumes = o.engineVolumes().Watch(cmd.Context())
 	}

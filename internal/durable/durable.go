@@ -248,7 +248,7 @@ func MkdirPrivate(path string) error {
 	if err := SyncDir(parent); err != nil {
 		return fail(op, err)
 	}
-	closeDisk(path)
+	ProtectNewDisk(path)
 	info, err := os.Lstat(path)
 	if err != nil {
 		return fail(op, err)
@@ -270,7 +270,6 @@ func AbsPrivateDir(op, path string) (string, error) {
 	if err != nil {
 		return "", warden.Recode(warden.CodeInternal, op, err)
 	}
-	closeDisk(dir)
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o077 != 0 {
 		return "", warden.Hint(warden.Errorf(warden.CodePermissions, op, "other users can open %s", dir), "chmod 700 "+dir)
 	}

@@ -43,10 +43,10 @@ func rename(from, to string) error { return os.Rename(from, to) }
 
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// closeDisk gives mode 0700 to a new disk, and to a directory that was made only to mount one. mkfs
-// and mkdir -p give them mode 0755. A directory with files keeps its mode, because others may need
-// those files, or may have read them. The caller checks the mode afterwards.
-func closeDisk(path string) {
+// ProtectNewDisk gives mode 0700 to a new disk, or to a directory that was made only to mount one.
+// mkfs and mkdir -p give them mode 0755. A directory with files keeps its mode, because others may
+// need those files, or may have read them. The mode must still be checked afterwards.
+func ProtectNewDisk(path string) {
 	if isNewDisk(path) {
 		_ = os.Chmod(path, 0o700)
 	}

@@ -165,5 +165,5 @@ func checkPrivate(op, path string, _ fs.FileInfo) error {
 	return nil
 }
 
-// closeDisk does nothing, because Windows has no modes.
-func closeDisk(string) {}
+// ProtectNewDisk does nothing, because Windows has no modes.
+func ProtectNewDisk(string) {}

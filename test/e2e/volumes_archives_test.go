@@ -48,10 +48,13 @@ func TestArchivesAsPeopleMakeThem(t *testing.T) {
 	t.Parallel()
 	testcluster.Need(t, "xz")
 	m := testcluster.New(t).Host("m")
-	m.Ctl("swarm", "init")
+	m.Stop()
 	sh, disk := newArchiveShell(t, testcluster.Bin(t), m), filepath.Dir(volumePath(m, ""))
+	sh.says(0, "", "rm -r "+m.State) // The disk is mounted before the first start.
 	sh.says(0, "", "truncate -s 64M disk && mkfs.ext4 -q disk && mkdir -p "+disk+" && mount -o loop disk "+disk)
 	t.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) })
+	m.Start()
+	m.Ctl("swarm", "init")
 	m.Ctl(countsRuns("db")...)
 	awaitRuns(t, m, 1)
 	const restore = "wardenctl volume restore data "
