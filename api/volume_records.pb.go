@@ -739,7 +739,7 @@ type ArchiveFindings struct {
 	AppleFiles uint64 `protobuf:"varint,4,opt,name=apple_files,json=appleFiles,proto3" json:"apple_files,omitempty"`
 	// The archive has nothing but the root.
 	Empty bool `protobuf:"varint,5,opt,name=empty,proto3" json:"empty,omitempty"`
-	// The user who owned the volume, if the archive has no file of that user. Otherwise 0.
+	// The user who owned the volume, if others now own its root or all its files. Otherwise 0.
 	MissingUid    uint32 `protobuf:"varint,6,opt,name=missing_uid,json=missingUid,proto3" json:"missing_uid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -60,7 +60,7 @@ func TestArchivesOfOtherTools(t *testing.T) {
 			if strip > 0 {
 				archive = volumetar.Strip(archive, strip)
 			}
-			if found, err := volumetar.Restore(t.Context(), copy, dir, archive); err != nil || proto.Size(found) > 0 {
+			if found, err := volumetar.Restore(t.Context(), copy, dir, archive, nil); err != nil || proto.Size(found) > 0 {
 				t.Fatalf("Restore() = %v, %v, want no findings", found, err)
 			}
 			output(t, copy, "touch -d @9 .")
@@ -77,12 +77,13 @@ func TestFindings(t *testing.T) {
 		"tar -c --no-recursion . ./a":                       {},
 		"tar -c --no-recursion .":                           {Empty: true},
 		"tar -c --owner=501 .":                              {MissingUid: 1000},
+		"mkdir x; cp -a a x; tar -C x -c .":                 {MissingUid: 1000},
 		"touch ._a; tar -c ._a a":                           {AppleFiles: 1, TopFolder: "a", TopDepth: 1},
 		"tar -c -H pax --pax-option=SCHILY.acl.ace:=x BZh9": {LostAcls: 1},
 		"tar -c --acls .":                                   {LostAcls: 3}, // GNU tar writes only the name of the user 7.
 	} {
 		dir := database(t)
-		got, err := volumetar.Restore(t.Context(), t.TempDir(), dir, bytes.NewReader(output(t, dir, script)))
+		got, err := volumetar.Restore(t.Context(), t.TempDir(), dir, bytes.NewReader(output(t, dir, script)), nil)
 		if !proto.Equal(got, want) || err != nil {
 			t.Errorf("Restore(%s) = %v, %v, want %v", script, got, err, want)
 		}

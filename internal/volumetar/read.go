@@ -153,6 +153,8 @@ func damaged(err error) error {
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
 		err = errors.New("it ends early")
+	} else if errors.Is(err, tar.ErrHeader) {
+		err = errors.New("the header of an entry is malformed")
 	}
 	return warden.Hint(warden.Errorf(warden.CodeCorrupt, "", "the archive is cut or damaged: %w", err),
 		"the old data is unchanged; check the command that has made the archive, which must not run under `docker run -t` or `ssh -t`")

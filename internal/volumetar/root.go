@@ -15,6 +15,7 @@ import (
 type rootOwner struct {
 	former    *tar.Header // the root of the replaced data, or nil
 	hasFormer bool        // an entry belongs to the owner of that root
+	taken     bool        // the archive gives the root to another user
 	uid, gid  int         // the first owner in the archive other than root
 }
 
@@ -40,12 +41,16 @@ func (o *rootOwner) see(h *tar.Header) {
 	if o.uid == 0 && max(h.Uid, h.Gid) < 1<<16 { // A task cannot take a folder from a higher ID.
 		o.uid, o.gid = h.Uid, h.Gid
 	}
-	o.hasFormer = o.hasFormer || o.former != nil && h.Uid == o.former.Uid
+	if o.former != nil && h.Uid == o.former.Uid {
+		o.hasFormer = true
+	} else if h.Name == "." {
+		o.taken = true
+	}
 }
 
-// missing returns the former owner if no entry belongs to that user, and otherwise 0.
+// missing returns the former owner if others own the root or all entries, and otherwise 0.
 func (o *rootOwner) missing() uint32 {
-	if o.former == nil || o.hasFormer {
+	if o.former == nil || o.hasFormer && !o.taken {
 		return 0
 	}
 	return uint32(o.former.Uid)

@@ -55,6 +55,7 @@ func TestArchivesAsPeopleMakeThem(t *testing.T) {
 	t.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) })
 	m.Start()
 	m.Ctl("swarm", "init")
+	m.Ctl("node", "update", "--availability", "active", "m")
 	m.Ctl(countsRuns("db")...)
 	awaitRuns(t, m, 1)
 	const restore = "wardenctl volume restore data "
@@ -73,7 +74,7 @@ func TestArchivesAsPeopleMakeThem(t *testing.T) {
 		sh.says(1, cause, line)
 	}
 	sh.says(2, "needs --identity", "age -r $R plain | "+restore+"-")
-	hint := sh.says(1, "run `(.*)`", "xz -0 <plain | age -r $R >'a b'; "+restore+"-i $KEY 'a b'")
+	hint := sh.says(1, "run `(.* --node=m .*)`", "xz -0 <plain | age -r $R >'a b'; "+restore+"--node m -i $KEY 'a b'")
 	awaitRuns(t, m, 1)
 
 	sh.says(1, "ends early", "head -c $((1024 + 2*1024*1024)) plain | "+restore+"-") // between two entries

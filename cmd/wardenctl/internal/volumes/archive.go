@@ -6,6 +6,7 @@ import (
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"warden"
 	"warden/backup/backupkey"
@@ -24,6 +25,7 @@ const passphraseMax = 1024 // bytes
 type archive struct {
 	*input
 	identities []string // the files with keys
+	flags      string   // the other flags, so that a hint names the same cluster and node
 	strip      uint8    // the value of --strip-components
 	key        []byte   // opens only this file; nil if the archive is not encrypted
 	label      volumelabel.Label
@@ -43,6 +45,11 @@ func openArchive(cmd *cobra.Command, path string, identities []string) (*archive
 	}
 	a := &archive{input: in, identities: identities}
 	a.strip, _ = cmd.Flags().GetUint8("strip-components")
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if f.Name != "identity" {
+			a.flags += " --" + f.Name + "=" + shellword.Quote(f.Value.String())
+		}
+	})
 	if err := a.unlock(cmd); err != nil {
 		a.Close()
 		return nil, warden.Wrap("opening "+a.name(), err)

@@ -86,23 +86,15 @@ func (a *archive) checkSignable() error {
 
 // formatHint says how to restore an input that is not a tar archive.
 func (t *transfer) formatHint(volume string, a *archive, format *volumetar.Format) string {
-	restore := "wardenctl volume restore"
-	for _, flag := range [][2]string{{"--node", t.request.Node}, {"--for", t.request.Owner}} {
-		if flag[1] != "" {
-			restore += " " + flag[0] + " " + shellword.Quote(flag[1])
-		}
-	}
-	if a.strip > 0 {
-		restore += fmt.Sprint(" --strip-components ", a.strip)
-	}
-	if restore += " " + shellword.Quote(volume) + " -"; t.zone != nil {
+	restore := "wardenctl volume restore" + a.flags + " " + shellword.Quote(volume) + " -"
+	if t.zone != nil {
 		restore = sealCommand
 	}
 	switch {
 	case len(a.head) == 0:
 		return "the volume's data is unchanged; check the command that should have written the archive"
 	case format.Filter != "":
-		return "run `" + a.through(format.Filter) + " | " + restore + "`"
+		return "to replace the volume's data with it, run `" + a.through(format.Filter) + " | " + restore + "`"
 	}
 	return "load a dump with the database's own client. To replace the volume's files, unpack the new ones into a folder, " +
 		"and run `tar -C FOLDER -c . | " + restore + "`"
@@ -138,7 +130,7 @@ func (t *transfer) checkOldNode(a *archive) error {
 func (t *transfer) explain(a *archive, found *api.ArchiveFindings) {
 	t.progress.End()
 	if uid := found.GetMissingUid(); uid != 0 {
-		t.c.Warn("the volume belonged to user %d, who owns no file of the archive; if the task cannot use its files, "+
+		t.c.Warn("the volume belonged to user %d, but the archive names another owner; if the task cannot write, "+
 			"make the archive again with `tar --owner=%[1]d`", uid)
 	}
 	if found == nil || a.isBackup {
@@ -149,7 +141,8 @@ func (t *transfer) explain(a *archive, found *api.ArchiveFindings) {
 		if t.zone != nil {
 			way = "make the archive with `tar -C FOLDER -c .` or `docker cp CONTAINER:FOLDER/. -`"
 		}
-		t.c.Note("all files are in the folder %q inside the volume; to drop that folder, %s", warden.Clip(found.TopFolder), way)
+		t.c.Note("all files are in the folder %q inside the volume; if the task does not expect that folder, %s",
+			warden.Clip(found.TopFolder), way)
 	}
 	if found.Empty {
 		t.c.Warn("the archive has no files, so the volume is empty")
