@@ -71,6 +71,7 @@ func TestSlipsWithVolumes(t *testing.T) {
 	if out, err := typed(t, m, "n", strings.Fields(restore)...); err == nil || !strings.Contains(out, "[y/N]") {
 		t.Fatalf("restore at a terminal = %v, want a question:\n%s", err, out)
 	}
+	dora.says(1, "hint: see `wardenctl volume ls`", "volume revert dat")
 	dora.says(1, "w1 has none", "volume revert data")
 	for range 2 {
 		dora.says(0, "^[^`]*from volume logs, but [^`]*`wardenctl volume revert --node w1 data`", restore)

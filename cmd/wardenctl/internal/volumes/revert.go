@@ -70,7 +70,9 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 		return err
 	}
 	listed, err := r.look(ctx)
-	if err != nil {
+	if cli.Code(err) == warden.CodeNotFound && r.request.Node == "" { // The manager's hint is for a restore.
+		return warden.Hint(api.FromError(err), "see `wardenctl volume ls`")
+	} else if err != nil {
 		return err
 	}
 	if listed.Replaced == nil {
