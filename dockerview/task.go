@@ -129,7 +129,7 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 		view = append(view, Member{"Makes", makes})
 	}
 	if t.GetTimeoutNs() != 0 {
-		view = append(view, Member{"JobTimeout", t.Timeout().String()})
+		view = append(view, Member{"JobTimeout", length(t.GetTimeoutNs())})
 	}
 	if t.GetEdition() != 0 {
 		view = append(view, Member{"Edition", t.GetEdition()})
