@@ -24,6 +24,10 @@
 // manager's CAs. After each episode, a CI job also signs on and meets its zone's quota
 // (signon_test.go).
 //
+// A tired operator takes the wrong file, omits the zone, drains the database's host, leaves a
+// manager locked, repeats commands, presses Ctrl-C, and pastes the first hint (slips_test.go). No
+// row may be lost for good, and no node, grant or rule of a zone may have changed afterwards.
+//
 // To cover a new feature, add a row to one of these tables: services, events, advice or verdicts.
 //
 // TestYear is the short run. `make life` runs one year after the other, each with a new seed. A

@@ -70,6 +70,13 @@ var events = []event{
 	{"restore the database", afterwards("restore the last archive", restoreDatabase)},
 	{"a bad release", afterwards("deploy, renew and roll back", rollBack)},
 
+	{"the wrong file", slip("restore the wrong file", takeWrongFile)},
+	{"Ctrl-C", slip("interrupt a restore and a move", pressCtrlC)},
+	{"no zone", slip("omit the zone", omitZone)},
+	{"a hasty drain", slip("drain the host of the database", drainDatabase)},
+	{"a forgotten unlock", slip("leave a manager locked", forgetUnlock)},
+	{"a lost database", afterwards("remove the host, and restore its volume", loseDatabase)},
+
 	{"rotate secrets", rotateSecrets},
 	{"request rounds", requestRounds},
 	{"a hundred days", hundredDays},

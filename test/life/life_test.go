@@ -30,6 +30,7 @@ var holds = []time.Duration{1, 1, 8, 11, 13, 16, 25, 60}
 // TestYear has fixed episodes, and draws only their details.
 func TestYear(t *testing.T) {
 	s := newStory(t)
+	s.tell("the wrong file + no zone + a hasty drain for 0s")
 	// A silent node is down after 12 s.
 	s.tell("cut the managers off + remove an operator for 16s")
 	s.tell("unplug the database + wrong clock + stop the log receiver + widen the egress list for 16s")

@@ -42,10 +42,18 @@ var sabotages = []struct {
 		defer s.as(admin, "service", "rm", "large")
 		return s.judgeQuota(facts{})
 	}},
-	{"reached the forbidden address", func(s *story) error {
-		s.must(s.as(admin, "zone", "update", "--egress", "open", shop))
-		return soon(func() error { return s.judgeEgress(facts{}) })
+	{"node m1 is Active", func(s *story) error {
+		s.safeguards = s.readSafeguards()
+		s.must(s.as(admin, "node", "update", "--availability", "active", "m1"))
+		return s.judgeSafeguards(facts{})
 	}},
+	{"zone shop has", func(s *story) error {
+		s.safeguards = s.readSafeguards()
+		s.must(s.as(admin, "zone", "update", "--egress", "open", shop))
+		return s.judgeSafeguards(facts{})
+	}},
+	// The egress is open since the row above.
+	{"reached the forbidden address", func(s *story) error { return soon(func() error { return s.judgeEgress(facts{}) }) }},
 	{"reaches the task", func(s *story) error {
 		// At least one of the two hosts does not run all tasks of web, so its probe reaches another
 		// host.

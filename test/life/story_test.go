@@ -47,6 +47,7 @@ type story struct {
 	lostRows    int // how many of the first rows a command has declared lost
 	firstSizes  map[*machine]map[string]int
 	eventCount  int
+	safeguards  []string // from before the slip of this episode, or nil
 
 	calmSince time.Time // when the last event ended
 	// every starts a goroutine that calls f again and again, until the test ends.

@@ -20,6 +20,7 @@ const (
 	statusIsTrue       = "status is never well while a service is down, and it becomes well again"
 	removedGetNothing  = "a removed host gets nothing more"
 	theftsAreNamed     = "whatever a thief can still use is named by status"
+	hintsAreSafe       = "the first hint mends a slip, and leaves the cluster as safe as it was"
 	quotaHolds         = "a CI job can sign on, and cannot exceed its zone's quota"
 	forbiddenStaysShut = "no task keeps a connection that the rules forbid"
 	secretsStayNew     = "no task gets an old value of a secret again"
@@ -43,6 +44,7 @@ var verdicts = []struct {
 	{statusIsTrue, func(s *story, _ facts) error { return s.seen.statusLied() }},
 	{removedGetNothing, (*story).judgeRemoved},
 	{theftsAreNamed, (*story).judgeThief},
+	{hintsAreSafe, (*story).judgeSafeguards},
 	{quotaHolds, (*story).judgeQuota},
 	{forbiddenStaysShut, (*story).judgeEgress},
 	{secretsStayNew, func(s *story, _ facts) error { return s.seen.relapsed() }},
@@ -53,7 +55,9 @@ var verdicts = []struct {
 	{nothingGrows, (*story).judgeGrowth},
 }
 
-func (s *story) judgeRows(facts) error {
+// missingRows returns the acknowledged rows that the database lacks, apart from those that a command
+// has declared lost.
+func (s *story) missingRows() ([]int, error) {
 	want, has := s.seen.acknowledged(), map[int]bool{}
 	err := s.query(s.members(shop)[0], "SMEMBERS rows", func(line string) error {
 		if n, err := strconv.Atoi(line); err == nil {
@@ -61,13 +65,15 @@ func (s *story) judgeRows(facts) error {
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	missing := filter(want[s.lostRows:], func(n int) bool { return !has[n] })
+	return filter(want[s.lostRows:], func(n int) bool { return !has[n] }), err
+}
+
+func (s *story) judgeRows(facts) error {
+	want := s.seen.acknowledged()
+	missing, err := s.missingRows()
 	switch {
-	case len(missing) == 0:
-		return nil
+	case err != nil, len(missing) == 0:
+		return err
 	case s.excuses.rows:
 		s.note("%d rows are lost, as the command said", len(missing))
 		s.lostRows = len(want)

@@ -91,23 +91,24 @@ func moveDatabase(s *story, r *rand.Rand) (end func()) {
 	to := pick(r, filter(s.members(shop), func(m *machine) bool { return m != s.seen.dbHost() }))
 	s.note("event: the volume of the database moves to %s", to)
 	s.excuses.oldData = s.excuses.oldData || to.hasOldData
-	args := []string{"volume", "move", "--to", to.Name, dbVolume}
-	s.copyVolume(args, func(bool) error {
-		if to.isRemoved {
-			return nil
-		}
-		// The command is repeated even after a success, because another move may have followed.
-		if out, err := s.as(deployer, args...); err != nil {
-			if to.hasOldData && strings.Contains(out, "run `wardenctl volume confirm` and then `wardenctl volume rm`") {
-				s.removeOldData(to)
-			}
-			return err
-		}
-		if at := s.seen.dbHost(); at != to {
-			return fmt.Errorf("the volume has moved to %s, but the database last ran on %s", to, at)
-		}
+	s.copyVolume([]string{"volume", "move", "--to", to.Name, dbVolume}, func(bool) error { return s.finishMove(to) })
+	return nil
+}
+
+// finishMove repeats a move. It does so even after a success, because another move may have followed.
+func (s *story) finishMove(to *machine) error {
+	if to.isRemoved {
 		return nil
-	})
+	}
+	if out, err := s.as(deployer, "volume", "move", "--to", to.Name, dbVolume); err != nil {
+		if to.hasOldData && strings.Contains(out, "run `wardenctl volume confirm` and then `wardenctl volume rm`") {
+			s.removeOldData(to)
+		}
+		return err
+	}
+	if at := s.seen.dbHost(); at != to {
+		return fmt.Errorf("the volume has moved to %s, but the database last ran on %s", to, at)
+	}
 	return nil
 }
 
@@ -134,6 +135,14 @@ func (s *story) judgeArchive(facts) error {
 // addedRow matches the command that adds a row, as Redis writes it to its files.
 var addedRow = regexp.MustCompile(`SADD\r\n\$4\r\nrows\r\n\$\d+\r\n(\d+)\r\n`)
 
+// findRows adds the rows in a file of Redis to has.
+func findRows(content []byte, has map[int]bool) {
+	for _, found := range addedRow.FindAllSubmatch(content, -1) {
+		n, _ := strconv.Atoi(string(found[1]))
+		has[n] = true
+	}
+}
+
 // archiveHas reads the backup without Warden, and returns an error if it lacks one of the rows.
 func (s *story) archiveHas(rows []int) error {
 	f, err := os.Open(s.path(archiveFile))
@@ -154,10 +163,7 @@ func (s *story) archiveHas(rows []int) error {
 		if err = errors.Join(err, readErr); err != nil {
 			return fmt.Errorf("reading the backup: %w", err)
 		}
-		for _, found := range addedRow.FindAllSubmatch(content, -1) {
-			n, _ := strconv.Atoi(string(found[1]))
-			has[n] = true
-		}
+		findRows(content, has)
 	}
 	if missing := filter(rows, func(n int) bool { return !has[n] }); len(missing) > 0 {
 		return fmt.Errorf("the backup lacks %d of %d rows, from %d to %d", len(missing), len(rows), slices.Min(missing), slices.Max(missing))
