@@ -45,7 +45,8 @@ var harms = []struct{ command, cost, safer string }{
 // fragments matches the texts that have a harmful command but are no advice by themselves.
 var fragments = regexp.MustCompile(strings.Join([]string{
 	`^\s*  wardenctl `, // examples in the help
-	"^\\W*(%s`)?(wardenctl )?(node rm|volume rm|service accept-empty)( --\\S+| %s| _)*\\W*$", // the caller words the sentence
+	// the caller words the sentence
+	"^\\W*(%s`)?(wardenctl )?(node rm|volume rm|service accept-empty)( --\\S+| %s| _)*\\W*$",
 	`the node was removed at`, // the harm is done
 }, "|"))
 

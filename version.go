@@ -235,7 +235,8 @@ const (
 	AuditDetailsVersion = 14
 	// DataElsewhereVersion places the tasks of new services with the data that their volumes name.
 	DataElsewhereVersion = 14
-	// ReplacedDataVersion keeps the data that a restore replaces, and records a volume's last backup.
+	// ReplacedDataVersion keeps the data that a restore replaces, and records a volume's last
+	// backup.
 	ReplacedDataVersion = 14
 	// JobLimitsVersion lets a scheduled job have a time limit.
 	JobLimitsVersion = 14

@@ -217,7 +217,8 @@ func TestAMakerTimesOut(t *testing.T) {
 	}
 }
 
-// The limit of another job needs no manager either, and a restart of the daemon does not prolong it.
+// The limit of another job needs no manager either, and a restart of the daemon does not prolong
+// it.
 func TestAJobTimesOut(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

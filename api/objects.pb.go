@@ -7061,8 +7061,8 @@ type Service struct {
 	// Requires apply version 13.
 	VolumesHeld bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
 	// True if the service was created at apply version 14 or later. Package internal/volumerule says
-	// how that changes its placement. This is no edition, because nodes need not know it, and an older
-	// guarded node refuses a new edition. The field never changes.
+	// how that changes its placement. This is no edition, because nodes need not know it, and an
+	// older guarded node refuses a new edition. The field never changes.
 	// Requires apply version 14.
 	FollowsData bool `protobuf:"varint,240,opt,name=follows_data,json=followsData,proto3" json:"follows_data,omitempty"`
 	// The sources of the mounts for which an operator has accepted an empty volume, although data of

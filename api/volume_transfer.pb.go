@@ -44,7 +44,8 @@ type VolumeTransferRequest struct {
 	Nonce []byte `protobuf:"bytes,7,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// For a restore: when the archive was made, or 0 if that is unknown.
 	ArchivedNs int64 `protobuf:"varint,8,opt,name=archived_ns,json=archivedNs,proto3" json:"archived_ns,omitempty"`
-	// For a restore: the call is about replaced data, and takes no archive. Requires apply version 14.
+	// For a restore: the call is about replaced data, and takes no archive. Requires apply version
+	// 14.
 	Replaced *ReplacedRequest `protobuf:"bytes,20,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	// For a restore: see TransferStart.spare_replaced.
 	SpareReplaced bool `protobuf:"varint,21,opt,name=spare_replaced,json=spareReplaced,proto3" json:"spare_replaced,omitempty"`

@@ -29,7 +29,8 @@ func mounting(name, words string) *api.Service {
 	return s
 }
 
-// A dry run, the deploy and `status` say the same about data that is elsewhere, until it is accepted.
+// A dry run, the deploy and `status` say the same about data that is elsewhere, until it is
+// accepted.
 func TestDataElsewhereIsAnnounced(t *testing.T) {
 	a, b, far := worker("a"), worker("b"), worker("far")
 	b.Description.EngineVolumes = []string{"old", "logs-b", "restored", "`id`"}

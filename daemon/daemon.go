@@ -61,8 +61,8 @@ type Config struct {
 	GenericResources map[string]int64
 	Version          string
 	Executor         executor.Executor
-	// EngineVolumes returns the names of the volumes of the host's Docker Engine. It may be nil, and
-	// must not block.
+	// EngineVolumes returns the names of the volumes of the host's Docker Engine. It may be nil,
+	// and must not block.
 	EngineVolumes func() []string
 	// Metrics is the address that serves metrics, in the syntax of plainhttp.Purpose.Address. If it
 	// is empty, metrics are not served.

@@ -250,7 +250,8 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 		todo.now, todo.all = true, true
 		return
 	}
-	volumes := make(map[string]bool) // the names of those that have changed, or whose task has started
+	// the names of those that have changed, or whose task has started
+	volumes := make(map[string]bool)
 	defer o.noteData(v, volumes, todo)
 	for _, k := range c.Keys {
 		switch k.Kind {

@@ -23,8 +23,8 @@ type Volume struct {
 	Home string
 	// Near is the ID of a node that the task prefers if it fits there, or "".
 	Near string
-	// Follows is true if the task only reads the data of others. A free volume then neither ties the
-	// task to a node, nor becomes taken.
+	// Follows is true if the task only reads the data of others. A free volume then neither ties
+	// the task to a node, nor becomes taken.
 	Follows bool
 }
 

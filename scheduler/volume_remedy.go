@@ -17,8 +17,8 @@ type tie struct {
 }
 
 // volumeRemedy returns advice for an unplaced task that volumes tie to certain nodes, or "" if no
-// volume ties the task. last is the last filter that rejected a node. The advice begins with the way
-// that keeps the data. The commands that delete it follow as far as they fit into room bytes.
+// volume ties the task. last is the last filter that rejected a node. The advice begins with the
+// way that keeps the data. The commands that delete it follow as far as they fit into room bytes.
 func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 	if last == diskFull {
 		return ": make room on that disk"
@@ -48,7 +48,8 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 		}
 		text = ": " + p.keepData(g, last, common.nth(0), ties)
 	}
-	ties = slices.DeleteFunc(ties, func(t tie) bool { return t.follows }) // That data is not the task's own.
+	// That data is not the task's own.
+	ties = slices.DeleteFunc(ties, func(t tie) bool { return t.follows })
 	return text + p.deletions(ties, last == elsewhere, room-len(text))
 }
 
@@ -75,7 +76,8 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 	return "move the data with " + volumehint.Move(p.ref(from), to, names...) + ", or " + do
 }
 
-// destination returns the least busy node that could take the task together with its volumes, or "".
+// destination returns the least busy node that could take the task together with its volumes, or
+// "".
 func (p *placer) destination(g *Group) string {
 	bare, left := *g, slices.Clone(p.zones[g.Zone])
 	for _, need := range g.Volumes {

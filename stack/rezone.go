@@ -22,7 +22,8 @@ func (p *planner) refuseOtherZone(ctx context.Context) {
 		has := s.stored.Spec.GetTask().GetZone()
 		hint := fmt.Sprintf("give it `x-warden: {zone: %s}` to keep it there, or `x-warden: {zone: %s}` to move it; "+
 			"a move leaves the data of its volumes behind", has, p.opt.Zone)
-		if unused { // Networks and secrets never change their zones, so the stack must be made anew.
+		// Networks and secrets never change their zones, so the stack must be made anew.
+		if unused {
 			hint = "no task of the stack has run, so `wardenctl stack rm " + p.stack.Name + "` deletes only what the files make again; " +
 				"then repeat this command"
 		}
@@ -31,8 +32,8 @@ func (p *planner) refuseOtherZone(ctx context.Context) {
 	}
 }
 
-// filesHaveAll reports whether the files declare all services, secrets and configs of the stack, and
-// nobody has given one of them a second value.
+// filesHaveAll reports whether the files declare all services, secrets and configs of the stack,
+// and nobody has given one of them a second value.
 func (p *planner) filesHaveAll() bool {
 	made := map[key]bool{}
 	for _, v := range p.stack.Services {

@@ -122,8 +122,8 @@ func testHealthFails(t *testing.T, s suite) {
 	}
 }
 
-// testHealthLeavesNothing checks that all processes of a health check end at its timeout, even those
-// that left its session.
+// testHealthLeavesNothing checks that all processes of a health check end at its timeout, even
+// those that left its session.
 func testHealthLeavesNothing(t *testing.T, s suite) {
 	spec := s.spec("exec sleep 1000")
 	// The second check searches for processes of the first, which have a unique argument.

@@ -112,7 +112,8 @@ func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 	case <-gone:
 	}
 	if pid != 0 && (aborted || r.Mark.own == nil) {
-		_ = unix.Kill(-pid, syscall.SIGKILL) // kill the process group, which works even without a mark
+		// kill the process group, which works even without a mark
+		_ = unix.Kill(-pid, syscall.SIGKILL)
 	}
 	if r.parent != nil {
 		r.left.settle(aborted, r.parent.PID)

@@ -21,15 +21,16 @@ import (
 
 // Each volume is a directory that has the volume's name and contains these files.
 const (
-	dataDir     = "data"        // the directory that tasks mount
-	labelsFile  = "labels.json" // the labels that the volume was created with
-	ownerFile   = "zone"        // the CLUSTER/ZONE that owns the data
-	newFile     = "new"         // exists until a task has filled the volume
-	readFile    = "read"        // exists while only tasks with read-only mounts have filled the volume
-	lockFile    = "lock"        // locked while the volume is being filled or removed
-	fillingFile = "filling"     // exists while a task fills the volume
-	making      = ".new-"       // name prefix of a volume that is being created
-	removing    = ".removing-"  // name prefix of a volume that is being removed
+	dataDir    = "data"        // the directory that tasks mount
+	labelsFile = "labels.json" // the labels that the volume was created with
+	ownerFile  = "zone"        // the CLUSTER/ZONE that owns the data
+	newFile    = "new"         // exists until a task has filled the volume
+	// exists while only tasks with read-only mounts have filled the volume
+	readFile    = "read"
+	lockFile    = "lock"       // locked while the volume is being filled or removed
+	fillingFile = "filling"    // exists while a task fills the volume
+	making      = ".new-"      // name prefix of a volume that is being created
+	removing    = ".removing-" // name prefix of a volume that is being removed
 )
 
 // Remove deletes a volume with its replaced data; see executor.Volumes.
@@ -91,11 +92,13 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	data = filepath.Join(path, dataDir)
 	_, cut := os.Lstat(filepath.Join(path, fillingFile))
 	_, isNew := os.Lstat(filepath.Join(path, newFile))
-	// A reader that came first must not decide who owns the volume, so the first writer fills it again.
+	// A reader that came first must not decide who owns the volume, so the first writer fills it
+	// again.
 	if !m.ReadOnly && os.Remove(filepath.Join(path, readFile)) == nil {
 		isNew = nil
 	} else if m.ReadOnly && isNew == nil {
-		_ = os.WriteFile(filepath.Join(path, readFile), nil, 0o600) // The reader does not need the file.
+		// The reader does not need the file.
+		_ = os.WriteFile(filepath.Join(path, readFile), nil, 0o600)
 	}
 	// Fill the volume if an earlier fill was interrupted, or if the volume is new and empty. Data
 	// that was restored by hand counts as filled.

@@ -75,7 +75,8 @@ func writeJSON(path string, value any) error {
 }
 
 func (n Node) arrivalOf(volume string) (a arrival) {
-	_ = readJSON(filepath.Join(n.Volumes, volume, arrivalFile), &a) // Without it, no copy is the default.
+	// Without it, no copy is the default.
+	_ = readJSON(filepath.Join(n.Volumes, volume, arrivalFile), &a)
 	return a
 }
 

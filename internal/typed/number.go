@@ -155,7 +155,8 @@ func sizeDoubt(text string, usual int64) *Doubt {
 	if r := scaled(text, 1); r != nil && r.Sign() > 0 && r.Cmp(big.NewRat(usual, 1)) < 0 {
 		return &Doubt{fmt.Sprintf("is read as %d bytes", truncated(r)), "it has no unit", "add a unit such as m or g, or b for bytes"}
 	}
-	if strings.ContainsAny(text, "gtp") && !strings.Contains(text, ".000") { // 1.125g is a usual size.
+	// 1.125g is a usual size.
+	if strings.ContainsAny(text, "gtp") && !strings.Contains(text, ".000") {
 		return nil
 	}
 	return CountDoubt(text)

@@ -50,7 +50,8 @@ func Adopt(cmd *cobra.Command, warn func(string), names ...string) {
 			return
 		}
 		f.Value = &value{Value: f.Value, flag: f, warn: warn, isName: slices.Contains(names, f.Name)}
-		if f.DefValue == "[]" || f.DefValue == "0s" { // The help hides these only for pflag's own types.
+		// The help hides these only for pflag's own types.
+		if f.DefValue == "[]" || f.DefValue == "0s" {
 			f.DefValue = ""
 		}
 	}

@@ -27,7 +27,8 @@ type stock struct {
 	owned   []*api.Volume // the first source of each service that still exists
 	// Volumes leave these two lists when they are promised to a task.
 	ownerless, unwritten []*api.Volume
-	imported             map[string]bool // the IDs of the nodes whose engine's volume a verdict names
+	// the IDs of the nodes whose engine's volume a verdict names
+	imported map[string]bool
 }
 
 func (r *Rule) stockOf(t *api.Task, name string) *stock {

@@ -80,7 +80,8 @@ func TestFindings(t *testing.T) {
 		"mkdir x; cp -a a x; tar -C x -c .":                 {MissingUid: 1000},
 		"touch ._a; tar -c ._a a":                           {AppleFiles: 1, TopFolder: "a", TopDepth: 1},
 		"tar -c -H pax --pax-option=SCHILY.acl.ace:=x BZh9": {LostAcls: 1},
-		"tar -c --acls .":                                   {LostAcls: 3}, // GNU tar writes only the name of the user 7.
+		// GNU tar writes only the name of the user 7.
+		"tar -c --acls .": {LostAcls: 3},
 	} {
 		dir := database(t)
 		got, err := volumetar.Restore(t.Context(), t.TempDir(), dir, bytes.NewReader(output(t, dir, script)), nil)

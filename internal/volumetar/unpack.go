@@ -40,8 +40,8 @@ func Unpack(ctx context.Context, dir string, from io.Reader) error {
 // Restore is like Unpack for data that will replace the folder old, or nothing if old is "". If the
 // archive has no entry for the root, dir gets the owner, the mode and the ACLs of old.
 //
-// Before each measurement of the disk, Restore calls reclaim with the bytes that it needs next. That
-// function may be nil. It can free space, or refuse the archive.
+// Before each measurement of the disk, Restore calls reclaim with the bytes that it needs next.
+// That function may be nil. It can free space, or refuse the archive.
 func Restore(ctx context.Context, dir, old string, from io.Reader, reclaim func(bytes int64) error) (*api.ArchiveFindings, error) {
 	owner, err := newRootOwner(old)
 	if err != nil {
@@ -187,7 +187,8 @@ func (u *unpacker) leave(depth int) (err error) {
 
 // create creates the file of one entry.
 func (u *unpacker) create(ctx context.Context, h *tar.Header, data content) error {
-	name, overhead := h.Name, 3*pageBytes // for the folder's entry, the attributes and the last block
+	// for the folder's entry, the attributes and the last block
+	name, overhead := h.Name, 3*pageBytes
 	for key, value := range h.PAXRecords {
 		overhead += len(key) + len(value)
 	}
@@ -286,7 +287,8 @@ func (u *unpacker) writeAt(f *os.File, data []byte, at int64, sparse bool) error
 			n, hole = run(data)
 		}
 		if !hole {
-			if err := u.room.take(int64(n)+2*pageBytes, 0); err != nil { // Both ends may begin a block.
+			// Both ends may begin a block.
+			if err := u.room.take(int64(n)+2*pageBytes, 0); err != nil {
 				return err
 			}
 			if _, err := f.WriteAt(data[:n], at); err != nil {

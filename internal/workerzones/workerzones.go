@@ -1,6 +1,6 @@
 // Package workerzones notices that work goes to the default zone while all workers are in other
-// zones, and words the advice. It is pure. Callers pass only the nodes that the operator may see, so
-// the advice names no hidden zone. Never store the advice in a record that other operators read.
+// zones, and words the advice. It is pure. Callers pass only the nodes that the operator may see,
+// so the advice names no hidden zone. Never store the advice in a record that other operators read.
 package workerzones
 
 import (

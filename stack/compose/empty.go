@@ -45,7 +45,8 @@ var harmOfEmpty = map[string]string{
 
 func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
 
-// warnOfEmpty reports the empty values in the merged tree n, whose fixed keys from the top are path.
+// warnOfEmpty reports the empty values in the merged tree n, whose fixed keys from the top are
+// path.
 func (l *loader) warnOfEmpty(s *shape, n *node, path []string) {
 	if s == nil || n == nil || l.stopped || s.verdict != nil && !(s.verdict.dockerOnly && l.compose) {
 		return

@@ -132,7 +132,8 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 		case old.GetRemoving():
 			return warden.Errorf(warden.CodeNoFit, "", "volume %s of node %s is being removed", name, node.GetHostname())
 		case follows:
-		// The volume has no owner, the service that owned it was removed, or that service only follows.
+		// The volume has no owner, the service that owned it was removed, or that service only
+		// follows.
 		case traced && old.GetUnwritten(),
 			!KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()), old, x.version()):
 			next := api.Shallow(old)

@@ -12,8 +12,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// blockReading keeps the daemon from opening a new file of the volume. await returns once the daemon
-// has tried.
+// blockReading keeps the daemon from opening a new file of the volume. await returns once the
+// daemon has tried.
 func blockReading(t *testing.T, h *testcluster.Host) (await, resume func()) {
 	f, err := os.Create(volumePath(h, "data/pages"))
 	if err == nil {

@@ -81,7 +81,8 @@ func (s *story) typeIn(line string) (string, error) {
 	return out, err
 }
 
-// paste runs the first command that a text offers, and sometimes repeats it. The repetition may fail.
+// paste runs the first command that a text offers, and sometimes repeats it. The repetition may
+// fail.
 func (s *story) paste(r *rand.Rand, text string) {
 	s.t.Helper()
 	s.must(s.typeIn(s.firstHint(text)))

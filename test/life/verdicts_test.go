@@ -55,8 +55,8 @@ var verdicts = []struct {
 	{nothingGrows, (*story).judgeGrowth},
 }
 
-// missingRows returns the acknowledged rows that the database lacks, apart from those that a command
-// has declared lost.
+// missingRows returns the acknowledged rows that the database lacks, apart from those that a
+// command has declared lost.
 func (s *story) missingRows() ([]int, error) {
 	want, has := s.seen.acknowledged(), map[int]bool{}
 	err := s.query(s.members(shop)[0], "SMEMBERS rows", func(line string) error {

@@ -95,7 +95,8 @@ func moveDatabase(s *story, r *rand.Rand) (end func()) {
 	return nil
 }
 
-// finishMove repeats a move. It does so even after a success, because another move may have followed.
+// finishMove repeats a move. It does so even after a success, because another move may have
+// followed.
 func (s *story) finishMove(to *machine) error {
 	if to.isRemoved {
 		return nil

@@ -71,8 +71,9 @@ func (t *Transfer) listKept(kept time.Time) (*api.ReplacedData, error) {
 	return list, err
 }
 
-// reclaim deletes replaced data if the next bytes of an archive would make the disk short. A guarded
-// node refuses the archive instead, because it cannot know yet whether these bytes are signed.
+// reclaim deletes replaced data if the next bytes of an archive would make the disk short. A
+// guarded node refuses the archive instead, because it cannot know yet whether these bytes are
+// signed.
 func (t *Transfer) reclaim(bytes int64) error {
 	const shown = 5
 	short := func() bool { return t.Node.Room() < bytes }

@@ -20,7 +20,8 @@ type survey struct {
 	rule  *volumerule.Rule
 }
 
-// newSurvey returns a survey of the view in which changed, if not nil, is the record of its service.
+// newSurvey returns a survey of the view in which changed, if not nil, is the record of its
+// service.
 func newSurvey(v *store.View, changed *api.Service) survey {
 	state := volumerule.State{ApplyVersion: v.ApplyVersion(), Nodes: sync.OnceValue(v.Nodes), Node: v.Node, Zone: v.Zone,
 		Services: v.Services, Service: v.ServiceByName, Volumes: v.VolumesByName}
@@ -91,9 +92,9 @@ func texts(verdicts []*volumerule.Verdict) (lines []string) {
 	return lines
 }
 
-// ElsewhereWarnings names the data that the tasks of a created or changed service do not get. before
-// is the state from before the change, so that a deploy says the same as its dry run, however fast
-// the tasks are placed. s may be nil.
+// ElsewhereWarnings names the data that the tasks of a created or changed service do not get.
+// before is the state from before the change, so that a deploy says the same as its dry run,
+// however fast the tasks are placed. s may be nil.
 func ElsewhereWarnings(before *store.View, s *api.Service) []string {
 	if !s.GetSpec().GetTask().KeepsVolumes() {
 		return nil

@@ -82,7 +82,8 @@ func Report(r report.Status, v *store.View) {
 			unwell = append(unwell, lossesText(s, replaced)+". To give the task a backup in place of its present data, run "+
 				restoreOffer(v, s, replaced[0])+". Afterwards, or to go on without the data, run "+accept)
 		}
-		// A slot whose data is back keeps its loss until a task runs. It must not get a second restore.
+		// A slot whose data is back keeps its loss until a task runs. It must not get a second
+		// restore.
 		open := slices.DeleteFunc(slices.Clone(pending), func(l *api.LostVolume) bool { return isBack(v, s, l) })
 		switch {
 		case len(pending) == 0:

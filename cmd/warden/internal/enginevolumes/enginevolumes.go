@@ -30,7 +30,8 @@ const period = 15 * time.Second
 
 // Source says where to look. Each field may be empty.
 type Source struct {
-	// Socket is the path of the engine's socket. Connecting to it can make systemd start the engine.
+	// Socket is the path of the engine's socket. Connecting to it can make systemd start the
+	// engine.
 	Socket string
 	// Config is the path of the engine's settings, which need not exist. If no engine answers, the
 	// names come from the data folder of these settings.

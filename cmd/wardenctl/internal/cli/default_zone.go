@@ -27,7 +27,8 @@ func (c *Run) WarnOfDefaultZone(ctx context.Context, d *Daemon, object string) w
 	return zones
 }
 
-// ConfirmDefaultZone asks at a terminal if WarnOfDefaultZone has returned zones. Errors: CodeDenied.
+// ConfirmDefaultZone asks at a terminal if WarnOfDefaultZone has returned zones. Errors:
+// CodeDenied.
 func (c *Run) ConfirmDefaultZone(ctx context.Context, zones workerzones.Zones) error {
 	if zones == nil {
 		return nil

@@ -133,7 +133,8 @@ func (u *stackDeploy) plan(ctx context.Context, d *cli.Daemon, s *compose.Stack,
 func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stack, plan *stack.Plan) error {
 	c, op := u.c, "deploying stack "+s.Name
 	var elsewhere workerzones.Zones
-	if u.opt.Zone == "" && landsInDefault(s, plan) { // The wrong zone may be the cause of the problems.
+	// The wrong zone may be the cause of the problems.
+	if u.opt.Zone == "" && landsInDefault(s, plan) {
 		elsewhere = c.WarnOfDefaultZone(ctx, d, "stack "+s.Name)
 	}
 	if err := reportProblems(c, u.cmd, plan.Problems, op, nothingChanged); err != nil {

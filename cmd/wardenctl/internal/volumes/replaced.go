@@ -24,7 +24,8 @@ func (t *transfer) askNode(ctx context.Context, request *api.VolumeTransferReque
 	if err != nil {
 		return nil, err
 	}
-	_ = stream.Send(&api.RestoreVolumeInput{Start: request}) // Recv returns the reason for a failure.
+	// Recv returns the reason for a failure.
+	_ = stream.Send(&api.RestoreVolumeInput{Start: request})
 	err = t.follow(stream, func(out *api.TransferOutput) (err error) {
 		if out.Receipt != nil {
 			receipt, err = check(out)
@@ -67,7 +68,8 @@ func (t *transfer) askBeforeRestore(ctx context.Context, label volumelabel.Label
 	} else if warden.CodeOf(err) == warden.CodeUnsupported {
 		err = nil
 	}
-	if err != nil && !signing.Proposes(t.c) { // A proposal needs neither the node nor the right to restore.
+	// A proposal needs neither the node nor the right to restore.
+	if err != nil && !signing.Proposes(t.c) {
 		return warden.Wrap("restoring volume "+warden.Clip(ref), t.d.Explain(ctx, err))
 	}
 	var doubts []string

@@ -68,7 +68,8 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 	if err := t.askBeforeRestore(ctx, file.label, file.size()); err != nil {
 		return err
 	}
-	// Only what a script could restore with release 0.4 may push replaced data off the disk unasked.
+	// Only what a script could restore with release 0.4 may push replaced data off the disk
+	// unasked.
 	attended := ui.TerminalOf(t.c.Stdin) != nil && !t.c.Signing.Yes
 	t.request.SpareReplaced = attended || file.key == nil || file.file == nil || file.compressed
 	if made := file.label.Time; !made.IsZero() {

@@ -70,7 +70,8 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 		return err
 	}
 	listed, err := r.look(ctx)
-	if cli.Code(err) == warden.CodeNotFound && r.request.Node == "" { // The manager's hint is for a restore.
+	// The manager's hint is for a restore.
+	if cli.Code(err) == warden.CodeNotFound && r.request.Node == "" {
 		return warden.Hint(api.FromError(err), "see `wardenctl volume ls`")
 	} else if err != nil {
 		return err
