@@ -57,7 +57,7 @@ func TestEveryFieldIsShown(t *testing.T) {
 			before = proto.Clone(m)
 		})
 	}
-	for m, known := range map[proto.Message]int{&api.CharterEntry{}: 7, &api.CharterLines{}: 4, &api.OrderLine{}: 3, &api.VolumeLine{}: 6} {
+	for m, known := range map[proto.Message]int{&api.CharterEntry{}: 7, &api.CharterLines{}: 4, &api.OrderLine{}: 3, &api.VolumeLine{}: 7} {
 		if m.ProtoReflect().Descriptor().Fields().Len() != known {
 			t.Errorf("%T has a new field, which Show and Log must learn", m)
 		}

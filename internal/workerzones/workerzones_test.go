@@ -6,7 +6,10 @@ import (
 	"testing"
 
 	"warden/api"
+	"warden/test/leaktest"
 )
+
+func TestMain(m *testing.M) { leaktest.Main(m) }
 
 func TestOf(t *testing.T) {
 	const active, drain = api.Availability_AVAILABILITY_ACTIVE, api.Availability_AVAILABILITY_DRAIN
