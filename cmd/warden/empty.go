@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -27,8 +26,11 @@ var effectOfEmpty = map[string]string{
 // warnOfEmpty warns of each empty flag among args, and of each empty variable that cmd reads in
 // place of a flag.
 func warnOfEmpty(cmd *cobra.Command, args []string) {
-	format := cmd.Flags().Lookup("log-format")
-	isJSON := format != nil && (format.Value.String() == "json" || !format.Changed && os.Getenv(variableOf(format)) == "json")
+	isJSON := false
+	if format := cmd.Flags().Lookup("log-format"); format != nil {
+		_, value, _ := variableOf(format)
+		isJSON = format.Value.String() == "json" || !format.Changed && value == "json"
+	}
 	warn := func(source, flag string) {
 		text := source + " is empty, so " + cmp.Or(effectOfEmpty[flag], "it sets nothing")
 		if isJSON {
@@ -41,9 +43,9 @@ func warnOfEmpty(cmd *cobra.Command, args []string) {
 		warn(e.String(), e.Flag)
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		value, set := os.LookupEnv(variableOf(f))
+		name, value, set := variableOf(f)
 		if set && !f.Changed && strings.TrimSpace(value) == "" && (cmd.Name() == "run" || f.Name == "state-dir") {
-			warn(variableOf(f), f.Name)
+			warn(name, f.Name)
 		}
 	})
 }

@@ -88,16 +88,17 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	return cmd
 }
 
-// variableOf returns the name of the environment variable that stands for a flag.
-func variableOf(f *pflag.Flag) string {
-	return "WARDEN_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+// variableOf looks up the environment variable that stands for a flag.
+func variableOf(f *pflag.Flag) (name, value string, isSet bool) {
+	name = "WARDEN_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+	value, isSet = os.LookupEnv(name)
+	return name, value, isSet
 }
 
 // fromEnvironment sets each flag that is missing on the command line from its WARDEN_* variable.
 func fromEnvironment(flags *pflag.FlagSet) (err error) {
 	flags.VisitAll(func(f *pflag.Flag) {
-		name := variableOf(f)
-		if v, ok := os.LookupEnv(name); ok && !f.Changed && err == nil {
+		if name, v, ok := variableOf(f); ok && !f.Changed && err == nil {
 			if serr := flags.Set(f.Name, v); serr != nil {
 				err = warden.Recode(warden.CodeUsage, "reading "+name, typedflag.Plain(serr))
 			}
