@@ -127,8 +127,9 @@ func CheckText(what, s string, max int) error {
 	if len(s) > max {
 		return Errorf(CodeTooLarge, "", "%s has %d bytes; the limit is %d", what, len(s), max)
 	}
-	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f }) {
-		return Errorf(CodeInvalid, "", "%s has control characters", what)
+	if i := strings.IndexFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f }); i >= 0 {
+		// wardenctl adds the name of a quoted character.
+		return Errorf(CodeInvalid, "", "%s has control characters, such as %q", what, s[i:i+1])
 	}
 	return nil
 }
