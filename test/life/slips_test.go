@@ -185,6 +185,7 @@ func pressCtrlC(s *story, r *rand.Rand) {
 	}
 	s.settle()
 	to := pick(r, filter(s.members(shop), func(m *machine) bool { return m != s.seen.dbHost() }))
+	s.excuses.oldData = s.excuses.oldData || to.hasOldData
 	interrupted("wardenctl volume move --to " + to.Name + " " + dbVolume)
 	s.awaited = append(s.awaited, func() error { return s.finishMove(to) })
 }
@@ -220,7 +221,14 @@ func drainDatabase(s *story, r *rand.Rand) {
 		}
 		return err
 	}))
-	s.paste(r, reason)
+	// A move must not replace the data of an earlier database, of which the managers may not know.
+	if !slices.ContainsFunc(s.members(shop), func(o *machine) bool { return o != m && o.hasOldData }) {
+		s.paste(r, reason)
+	} else if out, err := s.typeIn(s.firstHint(reason)); !strings.Contains(out, "other data") {
+		s.must(out, err)
+	} else {
+		x.oldData = true
+	}
 	s.must(s.typeIn("wardenctl node update --availability active " + m.Name))
 }
 
