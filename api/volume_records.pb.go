@@ -605,7 +605,9 @@ type ReplacedCopy struct {
 	ReplacedNs int64 `protobuf:"varint,1,opt,name=replaced_ns,json=replacedNs,proto3" json:"replaced_ns,omitempty"`
 	ByRevert   bool  `protobuf:"varint,2,opt,name=by_revert,json=byRevert,proto3" json:"by_revert,omitempty"`
 	// The oldest copy that a restore has left since the last revert.
-	Default       bool `protobuf:"varint,3,opt,name=default,proto3" json:"default,omitempty"`
+	Default bool `protobuf:"varint,3,opt,name=default,proto3" json:"default,omitempty"`
+	// The data came from the archive of another volume. That affects only the order of hints.
+	Foreign       bool `protobuf:"varint,4,opt,name=foreign,proto3" json:"foreign,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +659,13 @@ func (x *ReplacedCopy) GetByRevert() bool {
 func (x *ReplacedCopy) GetDefault() bool {
 	if x != nil {
 		return x.Default
+	}
+	return false
+}
+
+func (x *ReplacedCopy) GetForeign() bool {
+	if x != nil {
+		return x.Foreign
 	}
 	return false
 }
@@ -1016,12 +1025,13 @@ const file_volume_records_proto_rawDesc = "" +
 	"\breplaced\x18\a \x01(\v2\x1a.warden.v1.ReplacedRequestR\breplaced\"C\n" +
 	"\x0fReplacedRequest\x12\x16\n" +
 	"\x06copies\x18\x01 \x03(\x03R\x06copies\x12\x18\n" +
-	"\adiscard\x18\x02 \x01(\bR\adiscard\"f\n" +
+	"\adiscard\x18\x02 \x01(\bR\adiscard\"\x80\x01\n" +
 	"\fReplacedCopy\x12\x1f\n" +
 	"\vreplaced_ns\x18\x01 \x01(\x03R\n" +
 	"replacedNs\x12\x1b\n" +
 	"\tby_revert\x18\x02 \x01(\bR\bbyRevert\x12\x18\n" +
-	"\adefault\x18\x03 \x01(\bR\adefault\"\x7f\n" +
+	"\adefault\x18\x03 \x01(\bR\adefault\x12\x18\n" +
+	"\aforeign\x18\x04 \x01(\bR\aforeign\"\x7f\n" +
 	"\fReplacedData\x12/\n" +
 	"\x06copies\x18\x01 \x03(\v2\x17.warden.v1.ReplacedCopyR\x06copies\x12\x1d\n" +
 	"\n" +

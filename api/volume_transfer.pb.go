@@ -47,8 +47,11 @@ type VolumeTransferRequest struct {
 	// For a restore: the call is about replaced data, and takes no archive. Requires apply version
 	// 14.
 	Replaced *ReplacedRequest `protobuf:"bytes,20,opt,name=replaced,proto3" json:"replaced,omitempty"`
-	// For a restore: see TransferStart.spare_replaced.
-	SpareReplaced bool `protobuf:"varint,21,opt,name=spare_replaced,json=spareReplaced,proto3" json:"spare_replaced,omitempty"`
+	// For a restore: see the fields of TransferStart with these names.
+	SpareReplaced bool  `protobuf:"varint,21,opt,name=spare_replaced,json=spareReplaced,proto3" json:"spare_replaced,omitempty"`
+	SpareDisk     bool  `protobuf:"varint,23,opt,name=spare_disk,json=spareDisk,proto3" json:"spare_disk,omitempty"`
+	Foreign       bool  `protobuf:"varint,24,opt,name=foreign,proto3" json:"foreign,omitempty"`
+	ArchiveBytes  int64 `protobuf:"varint,25,opt,name=archive_bytes,json=archiveBytes,proto3" json:"archive_bytes,omitempty"`
 	// For a backup: the call copies nothing, and records that the caller has saved a whole archive.
 	// Requires apply version 14.
 	Saved         bool `protobuf:"varint,22,opt,name=saved,proto3" json:"saved,omitempty"`
@@ -154,6 +157,27 @@ func (x *VolumeTransferRequest) GetSpareReplaced() bool {
 		return x.SpareReplaced
 	}
 	return false
+}
+
+func (x *VolumeTransferRequest) GetSpareDisk() bool {
+	if x != nil {
+		return x.SpareDisk
+	}
+	return false
+}
+
+func (x *VolumeTransferRequest) GetForeign() bool {
+	if x != nil {
+		return x.Foreign
+	}
+	return false
+}
+
+func (x *VolumeTransferRequest) GetArchiveBytes() int64 {
+	if x != nil {
+		return x.ArchiveBytes
+	}
+	return 0
 }
 
 func (x *VolumeTransferRequest) GetSaved() bool {
@@ -330,7 +354,15 @@ type TransferStart struct {
 	// guarded node always does that.
 	SpareReplaced bool `protobuf:"varint,21,opt,name=spare_replaced,json=spareReplaced,proto3" json:"spare_replaced,omitempty"`
 	// For the label of a backup. The node uses its own values where it has any.
-	Place         *VolumePlace `protobuf:"bytes,22,opt,name=place,proto3" json:"place,omitempty"`
+	Place *VolumePlace `protobuf:"bytes,22,opt,name=place,proto3" json:"place,omitempty"`
+	// The node refuses the archive before the disk runs short. It always does that for a compressed
+	// archive. Other archives may use the whole disk, as in release 0.4.
+	SpareDisk bool `protobuf:"varint,23,opt,name=spare_disk,json=spareDisk,proto3" json:"spare_disk,omitempty"`
+	// The archive is from another volume; see ReplacedCopy.foreign.
+	Foreign bool `protobuf:"varint,24,opt,name=foreign,proto3" json:"foreign,omitempty"`
+	// The size of the archive, or 0 if it is unknown. The node deletes no replaced data for an
+	// archive that cannot fit.
+	ArchiveBytes  int64 `protobuf:"varint,25,opt,name=archive_bytes,json=archiveBytes,proto3" json:"archive_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -447,6 +479,27 @@ func (x *TransferStart) GetPlace() *VolumePlace {
 		return x.Place
 	}
 	return nil
+}
+
+func (x *TransferStart) GetSpareDisk() bool {
+	if x != nil {
+		return x.SpareDisk
+	}
+	return false
+}
+
+func (x *TransferStart) GetForeign() bool {
+	if x != nil {
+		return x.Foreign
+	}
+	return false
+}
+
+func (x *TransferStart) GetArchiveBytes() int64 {
+	if x != nil {
+		return x.ArchiveBytes
+	}
+	return 0
 }
 
 // TransferOutput is a message from a node, or from a manager to the operator. Both send a message
@@ -640,7 +693,7 @@ var File_volume_transfer_proto protoreflect.FileDescriptor
 
 const file_volume_transfer_proto_rawDesc = "" +
 	"\n" +
-	"\x15volume_transfer.proto\x12\twarden.v1\x1a\rcommand.proto\x1a\vguard.proto\x1a\x14volume_records.proto\"\xd1\x02\n" +
+	"\x15volume_transfer.proto\x12\twarden.v1\x1a\rcommand.proto\x1a\vguard.proto\x1a\x14volume_records.proto\"\xaf\x03\n" +
 	"\x15VolumeTransferRequest\x12\x1e\n" +
 	"\n" +
 	"references\x18\x01 \x03(\tR\n" +
@@ -656,7 +709,11 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\varchived_ns\x18\b \x01(\x03R\n" +
 	"archivedNs\x126\n" +
 	"\breplaced\x18\x14 \x01(\v2\x1a.warden.v1.ReplacedRequestR\breplaced\x12%\n" +
-	"\x0espare_replaced\x18\x15 \x01(\bR\rspareReplaced\x12\x14\n" +
+	"\x0espare_replaced\x18\x15 \x01(\bR\rspareReplaced\x12\x1d\n" +
+	"\n" +
+	"spare_disk\x18\x17 \x01(\bR\tspareDisk\x12\x18\n" +
+	"\aforeign\x18\x18 \x01(\bR\aforeign\x12#\n" +
+	"\rarchive_bytes\x18\x19 \x01(\x03R\farchiveBytes\x12\x14\n" +
 	"\x05saved\x18\x16 \x01(\bR\x05saved\"|\n" +
 	"\x12RestoreVolumeInput\x126\n" +
 	"\x05start\x18\x01 \x01(\v2 .warden.v1.VolumeTransferRequestR\x05start\x12.\n" +
@@ -666,7 +723,7 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\bR\x03end\x128\n" +
-	"\tstatement\x18\x05 \x01(\v2\x1a.warden.v1.SignedStatementR\tstatement\"\x86\x04\n" +
+	"\tstatement\x18\x05 \x01(\v2\x1a.warden.v1.SignedStatementR\tstatement\"\xe4\x04\n" +
 	"\rTransferStart\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06volume\x18\x02 \x01(\tR\x06volume\x12\x1e\n" +
@@ -681,7 +738,11 @@ const file_volume_transfer_proto_rawDesc = "" +
 	"\x06caller\x18\t \x01(\v2\x10.warden.v1.ActorR\x06caller\x126\n" +
 	"\breplaced\x18\x14 \x01(\v2\x1a.warden.v1.ReplacedRequestR\breplaced\x12%\n" +
 	"\x0espare_replaced\x18\x15 \x01(\bR\rspareReplaced\x12,\n" +
-	"\x05place\x18\x16 \x01(\v2\x16.warden.v1.VolumePlaceR\x05place\x1a9\n" +
+	"\x05place\x18\x16 \x01(\v2\x16.warden.v1.VolumePlaceR\x05place\x12\x1d\n" +
+	"\n" +
+	"spare_disk\x18\x17 \x01(\bR\tspareDisk\x12\x18\n" +
+	"\aforeign\x18\x18 \x01(\bR\aforeign\x12#\n" +
+	"\rarchive_bytes\x18\x19 \x01(\x03R\farchiveBytes\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x02\n" +

@@ -38,7 +38,7 @@ func (n Node) Remove(ctx context.Context, name string) error {
 	if err := n.RemoveCurrent(ctx, name); err != nil {
 		return err
 	}
-	return warden.Wrap("removing the replaced data of volume "+name, n.discardAll(name))
+	return warden.Wrap("removing the replaced data of volume "+name, n.removeCopies(name, func(Kept) bool { return true }))
 }
 
 // RemoveCurrent is like Remove, but leaves the replaced data until it expires.

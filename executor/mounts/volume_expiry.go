@@ -24,9 +24,9 @@ import (
 // tendPeriod is short, because tasks must not use up the disk's reserve between two looks.
 const tendPeriod = time.Second
 
-// byWorth sorts the copy first whose loss costs least. A default copy comes last. Of restored data,
-// only the writes since the restore exist nowhere else, so the copy that served longer is worth
-// more. Pure.
+// byWorth sorts copies in the order of deletion, with default copies last. Restored data is also in
+// its archive, apart from later writes, so the copy that was in use for the shortest time is first.
+// Pure.
 func byWorth(a, b Kept) int {
 	switch {
 	case a.Default && !b.Default:
@@ -38,8 +38,10 @@ func byWorth(a, b Kept) int {
 	return cmp.Or(cmp.Compare(a.Time.Sub(a.Restored), b.Time.Sub(b.Restored)), a.Time.Compare(b.Time))
 }
 
-// allCopies returns the copies of all volumes, sorted by byWorth. The caller holds keptMu.
+// allCopies returns the copies of all volumes, sorted by byWorth.
 func (n Node) allCopies() (all []Kept, err error) {
+	keptMu.Lock()
+	defer keptMu.Unlock()
 	volumes, err := os.ReadDir(filepath.Join(n.Volumes, keptDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -67,10 +69,30 @@ func (n Node) Room() int64 {
 	}
 }
 
+// CopiesCannotHelp reports whether the node has copies, and the disk would lack the bytes even
+// without them. It may look at every file of the copies.
+func (n Node) CopiesCannotHelp(bytes int64) bool {
+	all, _ := n.allCopies()
+	s, err := diskspace.Of(n.Volumes)
+	if len(all) == 0 || err != nil {
+		return false
+	}
+	bytes -= s.Free
+	_ = filepath.WalkDir(filepath.Join(n.Volumes, keptDir), func(path string, _ fs.DirEntry, _ error) error {
+		if bytes <= 0 {
+			return fs.SkipAll
+		}
+		var stat unix.Stat_t
+		if unix.Lstat(path, &stat) == nil {
+			bytes -= stat.Blocks * 512
+		}
+		return nil
+	})
+	return bytes > 0
+}
+
 // KeptVolumes returns the sorted names of the volumes that have replaced data of m's zone.
 func (n Node) KeptVolumes(m taskspec.Mount) (names []string) {
-	keptMu.Lock()
-	defer keptMu.Unlock()
 	all, _ := n.allCopies()
 	for _, k := range all {
 		if k.Owner == m.Cluster+"/"+m.Zone {
@@ -103,8 +125,6 @@ func (n Node) MakeRoom(short func() bool, log *slog.Logger) error {
 }
 
 func (n Node) deleteCopies(due func(Kept) bool, log *slog.Logger, level slog.Level, message string) error {
-	keptMu.Lock()
-	defer keptMu.Unlock()
 	all, err := n.allCopies()
 	for _, k := range all {
 		if !due(k) {
@@ -113,7 +133,9 @@ func (n Node) deleteCopies(due func(Kept) bool, log *slog.Logger, level slog.Lev
 		if !k.Time.IsZero() {
 			log.Log(context.Background(), level, message, "volume", k.volume(), "replaced_at", warden.FormatTime(k.Time))
 		}
-		if failed := k.remove(); failed != nil {
+		// A revert may have put other data at the path, or another call may be deleting the copy.
+		same := func(now Kept) bool { return now.path == k.path && (now.Time.Equal(k.Time) || now.Time.IsZero()) }
+		if failed := n.removeCopies(k.volume(), same); failed != nil {
 			err = errors.Join(err, failed)
 		} else {
 			n.settle()

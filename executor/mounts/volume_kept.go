@@ -25,13 +25,14 @@ import (
 // leaves the state before or after the swap, and never a mix.
 const (
 	keptDir = ".replaced"
-	// keptFile holds a Kept. It counts only below keptDir, where a folder without it is waste.
+	// keptFile holds a Kept. It is read only below keptDir. A folder there without it is waste,
+	// which Tend deletes.
 	keptFile = "replaced.json"
-	// arrivalFile holds an arrival. It counts only in a volume's current folder.
+	// arrivalFile holds an arrival. It is read only in a volume's current folder.
 	arrivalFile = "arrival.json"
 )
 
-// keptMu guards the folders below keptDir. Only the daemon uses them.
+// keptMu guards the folders below keptDir, except the content of waste. Only the daemon uses them.
 var keptMu sync.Mutex
 
 // Kept is a copy of the data that a volume had before a restore or a revert.
@@ -41,6 +42,8 @@ type Kept struct {
 	ByRevert bool
 	// Restored is when the data came from an archive. It is zero for all other data.
 	Restored time.Time
+	// Foreign says that this archive was from another volume.
+	Foreign bool
 	// Series is the same for the copies that restores have left between two reverts.
 	Series string
 	// Owner is the CLUSTER/ZONE that may have the data.
@@ -55,6 +58,7 @@ type Kept struct {
 type arrival struct {
 	Time     time.Time
 	ByRevert bool
+	Foreign  bool
 	Series   string
 }
 
@@ -125,8 +129,8 @@ func (n Node) keptFor(m taskspec.Mount) ([]Kept, error) {
 
 // exchange swaps the volume's folder with next, which is below keptDir, and returns the time of the
 // copy that results. If the volume then has more than most copies, one of the others becomes waste.
-// The caller holds keptMu and the volume's lock.
-func (n Node) exchange(m taskspec.Mount, next string, byRevert bool, most int) (time.Time, error) {
+// how needs no Time and no Series. The caller holds keptMu and the volume's lock.
+func (n Node) exchange(m taskspec.Mount, next string, how arrival, most int) (time.Time, error) {
 	copies, err := n.keptFor(m)
 	if err != nil {
 		return time.Time{}, err
@@ -137,21 +141,21 @@ func (n Node) exchange(m taskspec.Mount, next string, byRevert bool, most int) (
 	for _, k := range copies {
 		times = append(times, k.Time.Add(time.Second))
 	}
-	old := Kept{Time: slices.MaxFunc(times, time.Time.Compare), ByRevert: byRevert, Owner: m.Cluster + "/" + m.Zone}
+	old := Kept{Time: slices.MaxFunc(times, time.Time.Compare), ByRevert: how.ByRevert, Foreign: was.Foreign, Owner: m.Cluster + "/" + m.Zone}
 	if !was.ByRevert {
 		old.Restored = was.Time
 	}
-	if !byRevert {
+	if !how.ByRevert {
 		old.Series = cmp.Or(was.Series, rand.Text())
 	}
-	if err := cmp.Or(writeJSON(filepath.Join(path, keptFile), old),
-		writeJSON(filepath.Join(next, arrivalFile), arrival{old.Time, byRevert, old.Series})); err != nil {
+	how.Time, how.Series = old.Time, old.Series
+	if err := cmp.Or(writeJSON(filepath.Join(path, keptFile), old), writeJSON(filepath.Join(next, arrivalFile), how)); err != nil {
 		return time.Time{}, err
 	}
 	if err := n.swapIn(next, m.Source, unix.RENAME_EXCHANGE); err != nil {
 		return time.Time{}, err
 	}
-	if !byRevert && len(copies) >= most {
+	if !how.ByRevert && len(copies) >= most {
 		_ = slices.MinFunc(copies, byWorth).abandon() // Otherwise the copy expires.
 	}
 	return old.Time, nil
@@ -183,14 +187,15 @@ func (n Node) Revert(ctx context.Context, m taskspec.Mount, to time.Time, origin
 	copies, err := n.keptFor(m)
 	i := slices.IndexFunc(copies, func(k Kept) bool { return k.Time.Equal(to) })
 	if i < 0 {
-		return kept, cmp.Or(err, warden.Errorf(warden.CodeNotFound, "", "the node no longer has the data of %s", warden.FormatTime(to)))
+		return kept, cmp.Or(err, warden.Errorf(warden.CodeNotFound, "",
+			"the node no longer has the data that was replaced at %s", warden.FormatTime(to)))
 	}
 	next := copies[i].path
 	if err := cmp.Or(markUsed(next), durable.WriteFile(filepath.Join(next, originFile), []byte(origin), 0o600), ctx.Err()); err != nil {
 		return kept, err
 	}
 	if lock != nil {
-		return n.exchange(m, next, true, 0)
+		return n.exchange(m, next, arrival{ByRevert: true}, 0)
 	}
 	if err := writeJSON(filepath.Join(next, arrivalFile), arrival{Time: copies[len(copies)-1].Time, ByRevert: true}); err != nil {
 		return kept, err
@@ -200,39 +205,44 @@ func (n Node) Revert(ctx context.Context, m taskspec.Mount, to time.Time, origin
 
 // Discard deletes those copies of the volume m.Source that have one of the times.
 func (n Node) Discard(m taskspec.Mount, times []time.Time) error {
-	keptMu.Lock()
-	defer keptMu.Unlock()
-	copies, err := n.keptFor(m)
-	for _, k := range copies {
-		if slices.ContainsFunc(times, k.Time.Equal) {
-			err = errors.Join(err, k.remove())
-		}
+	if err := taskspec.CheckVolumeName(m.Source); err != nil {
+		return err
 	}
-	return err
+	return n.removeCopies(m.Source, func(k Kept) bool { return k.Owner == m.Cluster+"/"+m.Zone && slices.ContainsFunc(times, k.Time.Equal) })
 }
 
-// discardAll deletes the volume's copies, whatever their zone.
-func (n Node) discardAll(volume string) error {
+// removeCopies deletes the chosen copies of the volume, and the two folders above them if these are
+// empty. Deleting many files takes long, so other transfers go on meanwhile.
+func (n Node) removeCopies(volume string, chosen func(Kept) bool) error {
+	keptMu.Lock()
+	copies, err := n.copiesOf(volume)
+	var waste []string
+	for _, k := range copies {
+		if !chosen(k) {
+			continue
+		}
+		if failed := k.abandon(); failed != nil {
+			err = errors.Join(err, failed)
+		} else {
+			waste = append(waste, k.path)
+		}
+	}
+	keptMu.Unlock()
+	for _, path := range waste {
+		err = errors.Join(err, os.RemoveAll(path))
+	}
 	keptMu.Lock()
 	defer keptMu.Unlock()
-	copies, err := n.copiesOf(volume)
-	for _, k := range copies {
-		err = errors.Join(err, k.remove())
+	if all := filepath.Join(n.Volumes, keptDir); os.Remove(filepath.Join(all, volume)) == nil {
+		_ = os.Remove(all)
 	}
 	return err
 }
 
 // abandon turns the copy into waste, so that a partly deleted copy never comes back.
-func (k Kept) abandon() error { return durable.RemoveAll(filepath.Join(k.path, keptFile)) }
-
-// remove deletes the copy, and the two folders above it if they are empty.
-func (k Kept) remove() error {
-	if err := k.abandon(); err != nil {
-		return err
+func (k Kept) abandon() error {
+	if k.Time.IsZero() { // It is waste already, and its folder may vanish at any moment.
+		return nil
 	}
-	err := os.RemoveAll(k.path)
-	if dir := filepath.Dir(k.path); os.Remove(dir) == nil {
-		_ = os.Remove(filepath.Dir(dir))
-	}
-	return err
+	return durable.RemoveAll(filepath.Join(k.path, keptFile))
 }

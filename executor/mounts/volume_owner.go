@@ -16,8 +16,8 @@ func (s *Source) isUnowned() bool {
 	return s.Type == taskspec.MountVolume && s.file != nil && !s.ReadOnly && s.Subpath == "" && unowned.Is(s.file.Name())
 }
 
-// Own gives the root of the detached mount tree to the task's user. An ordinary task of root can
-// write anyway, and may change to the user who owns the files, so it takes nothing.
+// Own gives the root of the detached mount tree to the task's user. It changes nothing for an
+// ordinary task of root, which can write anyway, and may switch to the user who owns the files.
 func Own(tree *os.File, ids TaskIDs) error {
 	if ids.User[0] == ids.Root[0] && !ids.IsStrict {
 		return nil

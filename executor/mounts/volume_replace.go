@@ -90,6 +90,8 @@ type Replacement struct {
 	Data string
 	// KeepMost makes Commit keep the old data, as one of at most so many copies; see Kept.
 	KeepMost int
+	// Foreign says that the new data is from another volume.
+	Foreign bool
 	// KeptAt is the time of the copy that Commit has kept, or zero.
 	KeptAt time.Time
 
@@ -168,12 +170,12 @@ func (r *Replacement) keepOld() (err error) {
 	if err := cmp.Or(durable.MkdirPrivate(all), durable.MkdirPrivate(filepath.Dir(next)), os.Rename(r.temp, next)); err != nil {
 		return err
 	}
-	r.KeptAt, err = r.node.exchange(r.mount, next, false, r.KeepMost)
+	r.KeptAt, err = r.node.exchange(r.mount, next, arrival{Foreign: r.Foreign}, r.KeepMost)
 	return err
 }
 
-// Close deletes the new data unless Commit has swapped the folders. Otherwise it deletes the old
-// data, unless that is kept.
+// Close deletes the temporary folder. It has the new data before Commit, and afterwards the old
+// data, unless Commit has kept that.
 func (r *Replacement) Close() error {
 	err := os.RemoveAll(r.temp)
 	if r.node.Room() < 0 { // Tend must not count the deleted data.

@@ -1308,6 +1308,12 @@ func ruleOf(field string) Rule {
 		return Rule{words: Checked}
 	case "warden.v1.TransferStart.place":
 		return Rule{words: Obeyed}
+	case "warden.v1.TransferStart.spare_disk":
+		return Rule{words: Obeyed}
+	case "warden.v1.TransferStart.foreign":
+		return Rule{words: Obeyed}
+	case "warden.v1.TransferStart.archive_bytes":
+		return Rule{words: Obeyed}
 	case "warden.v1.VolumePlace.volume":
 		return Rule{words: Ignored}
 	case "warden.v1.VolumePlace.zone":

@@ -18,7 +18,8 @@ type Label struct {
 	Source string    // the ID of the folder from which the archive was made
 	Time   time.Time // when the node began to read that folder
 
-	// Volume is the volume's name. The others tell it from its namesakes; see api.VolumePlace.
+	// Volume is the volume's name. The other fields distinguish volumes of one name; see
+	// api.VolumePlace.
 	Volume, Zone, Cluster, Slot string
 }
 
@@ -47,7 +48,7 @@ func (r reading) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 			r.label.Time, _ = time.Parse(time.RFC3339Nano, args[1])
 		}
 		if args := stanzas[0].Args; len(args) > 2 {
-			names, _ := url.ParseQuery(args[2]) // So does a malformed name.
+			names, _ := url.ParseQuery(args[2]) // A malformed name counts as unknown.
 			r.label.Volume, r.label.Zone = names.Get("volume"), names.Get("zone")
 			r.label.Cluster, r.label.Slot = names.Get("cluster"), names.Get("slot")
 		}

@@ -60,7 +60,7 @@ func TestArchivesOfOtherTools(t *testing.T) {
 			if strip > 0 {
 				archive = volumetar.Strip(archive, strip)
 			}
-			if found, err := volumetar.Restore(t.Context(), copy, dir, archive, nil); err != nil || proto.Size(found) > 0 {
+			if found, err := volumetar.Unpack(t.Context(), copy, dir, archive, volumetar.Disk{}); err != nil || proto.Size(found) > 0 {
 				t.Fatalf("Restore() = %v, %v, want no findings", found, err)
 			}
 			output(t, copy, "touch -d @9 .")
@@ -84,7 +84,7 @@ func TestFindings(t *testing.T) {
 		"tar -c --acls .": {LostAcls: 3},
 	} {
 		dir := database(t)
-		got, err := volumetar.Restore(t.Context(), t.TempDir(), dir, bytes.NewReader(output(t, dir, script)), nil)
+		got, err := volumetar.Unpack(t.Context(), t.TempDir(), dir, bytes.NewReader(output(t, dir, script)), volumetar.Disk{})
 		if !proto.Equal(got, want) || err != nil {
 			t.Errorf("Restore(%s) = %v, %v, want %v", script, got, err, want)
 		}
@@ -93,7 +93,7 @@ func TestFindings(t *testing.T) {
 
 func TestFoldersWithoutEntriesBelongToTheOwnerOfTheFiles(t *testing.T) {
 	copy := t.TempDir()
-	must(t, volumetar.Unpack(t.Context(), copy, bytes.NewReader(output(t, database(t), "tar -c a/rows"))))
+	must(t, unpack(t, copy, bytes.NewReader(output(t, database(t), "tar -c a/rows"))))
 	if got := string(output(t, copy, "stat -c %u:%g . a")); got != "1000:1001\n1000:1001\n" || !unowned.Is(copy) {
 		t.Errorf("the owners = %q, and unowned.Is() = %v, want 1000:1001 and true", got, unowned.Is(copy))
 	}
@@ -135,12 +135,13 @@ func TestTheDiskNeverRunsShort(t *testing.T) {
 		used, files, size, depth int
 		want                     warden.Code
 	}{
-		"one file":             {0, 1, 14 << 20, 0, warden.CodeTooLarge},
-		"many files":           {0, 200, 70_000, 0, warden.CodeTooLarge},
-		"inodes":               {0, 490, 0, 0, warden.CodeTooLarge},
-		"implied folders":      {0, 1, 0, 490, warden.CodeTooLarge},
-		"just enough room":     {0, 11, 1 << 20, 0, ""},
-		"a disk that is short": {13 << 20, 1, 1 << 20, 0, ""},
+		"one file":                    {0, 1, 14 << 20, 0, warden.CodeTooLarge},
+		"many files":                  {0, 200, 70_000, 0, warden.CodeTooLarge},
+		"inodes":                      {0, 490, 0, 0, warden.CodeTooLarge},
+		"implied folders":             {0, 1, 0, 490, warden.CodeTooLarge},
+		"a disk that is nearly short": {11500 << 10, 1, 1 << 20, 0, warden.CodeTooLarge},
+		"just enough room":            {0, 11, 1 << 20, 0, ""},
+		"a disk that is short":        {13 << 20, 1, 1 << 20, 0, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := t.TempDir()
@@ -156,7 +157,7 @@ func TestTheDiskNeverRunsShort(t *testing.T) {
 				w.Write(make([]byte, c.size))
 			}
 			must(t, w.Close(), z.Close(), os.WriteFile(disk+"/used", make([]byte, c.used), 0o600))
-			if err := volumetar.Unpack(t.Context(), disk, &archive); warden.CodeOf(err) != c.want {
+			if err := unpack(t, disk, &archive); warden.CodeOf(err) != c.want {
 				t.Errorf("Unpack() = %v, want the code %q", err, c.want)
 			}
 			s, _ := diskspace.Of(disk)
@@ -164,5 +165,14 @@ func TestTheDiskNeverRunsShort(t *testing.T) {
 				t.Errorf("the disk has run short: %+v", s)
 			}
 		})
+	}
+}
+
+func TestStrippingMergesNoFolders(t *testing.T) {
+	archive := output(t, t.TempDir(), "mkdir -p top/a top/b; touch top/a/rows top/b/rows; tar -c top/*")
+	for n, want := range map[uint8]warden.Code{1: "", 2: warden.CodeInvalid} {
+		if _, err := volumetar.Check(t.Context(), volumetar.Strip(bytes.NewReader(archive), n)); warden.CodeOf(err) != want {
+			t.Errorf("Check(without %d folders) = %v, want the code %q", n, err, want)
+		}
 	}
 }

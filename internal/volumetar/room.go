@@ -13,25 +13,35 @@ const (
 	stepInodes = 64
 )
 
-// room keeps an archive from making its disk short of space.
-type room struct {
-	dir                   string
-	keptBytes, keptInodes int64                   // what must stay free
-	bytes, inodes         int64                   // what may be used before the next measurement
-	reclaim               func(bytes int64) error // see Restore
+// Disk says how much of its disk an archive may use.
+type Disk struct {
+	// Spare refuses the archive before the disk runs short. Without it, an uncompressed archive may
+	// use the whole disk.
+	Spare bool
+	// Reclaim is called before each measurement of the disk, with the bytes that are needed next.
+	// It can free space, or refuse the archive. It may be nil.
+	Reclaim func(bytes int64) error
 }
 
-func newRoom(dir string) (*room, error) {
-	// A restore may be the repair of a node whose disk is already short, or nearly so. It then gets
+// room keeps an archive from making its disk short of space.
+type room struct {
+	Disk
+	dir                   string
+	keptBytes, keptInodes int64 // what must stay free
+	bytes, inodes         int64 // what may be used before the next measurement
+}
+
+func newRoom(dir string, disk Disk) (*room, error) {
+	// A restore may be the repair of a node whose disk is already short. It then gets
 	// half of what is left.
 	kept := func(short, free int64) int64 {
-		if free < short+short/4 {
+		if free < short {
 			return free / 2
 		}
 		return short
 	}
 	s, err := diskspace.Of(dir)
-	return &room{dir: dir, keptBytes: kept(diskspace.ShortBytes(s.Size), s.Free),
+	return &room{Disk: disk, dir: dir, keptBytes: kept(diskspace.ShortBytes(s.Size), s.Free),
 		keptInodes: kept(diskspace.ShortInodes(s.Inodes), s.FreeInodes)}, err
 }
 
@@ -47,17 +57,18 @@ func (r *room) check(bytes, inodes int64) error {
 	if bytes <= r.bytes && inodes <= r.inodes {
 		return nil
 	}
-	s, err := diskspace.Of(r.dir)
-	if err == nil && r.reclaim != nil && bytes <= s.Size-r.keptBytes {
-		if err = r.reclaim(bytes); err == nil {
-			s, err = diskspace.Of(r.dir)
+	if r.Reclaim != nil {
+		if err := r.Reclaim(bytes); err != nil {
+			return err
 		}
 	}
+	s, err := diskspace.Of(r.dir)
 	if err != nil {
 		return err
 	}
 	spareBytes, spareInodes := s.Free-r.keptBytes, s.FreeInodes-r.keptInodes
 	switch {
+	case !r.Spare: // A write reports the full disk.
 	case s.Size > 0 && bytes > spareBytes:
 		return tooLarge("less than %d MiB free", (r.keptBytes+1<<20-1)>>20)
 	case s.Inodes > 0 && inodes > spareInodes:

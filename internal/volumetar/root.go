@@ -63,7 +63,7 @@ func (o *rootOwner) give(root *folder) error {
 		root.acl = o.former.PAXRecords[xattrPrefix+defaultACL]
 		return describe(root.fd, ".", o.former)
 	}
-	// Where the mark cannot be set, the guess stays.
+	// If the mark cannot be set, the folder keeps the guessed owner.
 	_ = unowned.Mark(pathOf(root.fd))
 	return unix.Fchown(root.fd, o.uid, o.gid)
 }

@@ -41,25 +41,26 @@ type Survey struct {
 	HasRoot  bool // an entry describes the volume's root
 	TextACLs bool // an entry has an ACL only as text
 
-	strip   uint64
-	entries int
-	top     []string // the folders with which all paths begin
+	strip    uint64
+	stripped []string // the folders that strip drops
+	entries  int
+	top      []string // the folders with which all paths begin
 }
 
 // Check reads an archive like Unpack, but creates nothing. After an error, the survey covers the
 // entries before that error.
 func Check(ctx context.Context, from io.Reader) (*Survey, error) {
 	s := &Survey{}
+	from, _, err := Decompress(from)
+	if err != nil {
+		return s, err
+	}
 	return s, s.walk(ctx, from, func(*tar.Header, content) error { return nil })
 }
 
-// walk reads the whole archive, and calls visit for each file. The header then has clean paths
-// within the volume, and its ACLs as attributes.
+// walk reads a whole uncompressed archive, and calls visit for each file. The header then has clean
+// paths within the volume, and its ACLs as attributes.
 func (s *Survey) walk(ctx context.Context, from io.Reader, visit func(*tar.Header, content) error) error {
-	from, _, err := Decompress(from)
-	if err != nil {
-		return err
-	}
 	from = interruptible{ctx, from}
 	for archive := newReader(from); ; {
 		h, data, err := archive.next()
@@ -173,11 +174,20 @@ func split(name string, isDir bool) (folders []string, file string, err error) {
 	return parts[:len(parts)-1], parts[len(parts)-1], nil
 }
 
-// join returns the clean path in the volume. Unlike tar, it drops no file in silence.
+// join returns the clean path in the volume. Unlike tar, it neither drops a file nor merges
+// folders.
 func (s *Survey) join(folders []string, file string) (string, error) {
-	if len(folders) < int(s.strip) {
-		return "", warden.Hint(warden.Errorf(warden.CodeInvalid, "", "--strip-components %d would drop this file", s.strip),
+	refuse := func(harm string) error {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "--strip-components %d would %s", s.strip, harm),
 			"give a lower number, or leave the flag out")
+	}
+	switch {
+	case len(folders) < int(s.strip):
+		return "", refuse("drop this file")
+	case s.stripped == nil:
+		s.stripped = folders[:s.strip]
+	case !slices.Equal(s.stripped, folders[:s.strip]):
+		return "", refuse("merge different folders")
 	}
 	return path.Join(".", strings.Join(folders[s.strip:], "/"), file), nil
 }

@@ -29,29 +29,26 @@ const pageBytes = 4096
 // other process may change it. Of two entries with one path, the later one counts. After an error,
 // dir has a part of the files.
 //
+// old is the folder that dir will replace, or "". If the archive has no entry for the root, dir
+// gets the owner, the mode and the ACLs of old.
+//
 // Errors: CodeCorrupt if the archive is cut, empty or malformed; CodeInvalid for a device node, and
 // for a path or a hard link that leaves dir or leads through a symbolic link; CodeTooLarge past
-// pathMax or aclsMax, and before the disk runs short; those of the disk, of ctx and of from.
-func Unpack(ctx context.Context, dir string, from io.Reader) error {
-	_, err := Restore(ctx, dir, "", from, nil)
-	return err
-}
-
-// Restore is like Unpack for data that will replace the folder old, or nothing if old is "". If the
-// archive has no entry for the root, dir gets the owner, the mode and the ACLs of old.
-//
-// Before each measurement of the disk, Restore calls reclaim with the bytes that it needs next.
-// That function may be nil. It can free space, or refuse the archive.
-func Restore(ctx context.Context, dir, old string, from io.Reader, reclaim func(bytes int64) error) (*api.ArchiveFindings, error) {
+// pathMax or aclsMax, and as disk says; those of the disk, of ctx and of from.
+func Unpack(ctx context.Context, dir, old string, from io.Reader, disk Disk) (*api.ArchiveFindings, error) {
 	owner, err := newRootOwner(old)
 	if err != nil {
 		return nil, err
 	}
-	room, err := newRoom(dir)
+	from, compressed, err := Decompress(from)
 	if err != nil {
 		return nil, err
 	}
-	room.reclaim = reclaim
+	disk.Spare = disk.Spare || compressed
+	room, err := newRoom(dir, disk)
+	if err != nil {
+		return nil, err
+	}
 	root, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err

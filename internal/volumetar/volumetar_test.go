@@ -140,10 +140,10 @@ func TestEverythingComesBack(t *testing.T) {
 	if len(archive) > 1<<20 {
 		t.Errorf("the archive has %d bytes, so it has the holes", len(archive))
 	}
-	must(t, volumetar.Unpack(t.Context(), own, bytes.NewReader(archive)))
+	must(t, unpack(t, own, bytes.NewReader(archive)))
 	wantSame(t, own, dir)
 
-	must(t, volumetar.Unpack(t.Context(), foreign, bytes.NewReader(gnuTar(t, nil, "-cS", "--format=posix", "-C", dir, "."))))
+	must(t, unpack(t, foreign, bytes.NewReader(gnuTar(t, nil, "-cS", "--format=posix", "-C", dir, "."))))
 	wantSame(t, foreign, dir)
 
 	// GNU tar sets a default ACL before it creates the folder's files, which inherit the ACL.
@@ -168,7 +168,7 @@ func TestFileWithMoreHolesThanTheMapTakes(t *testing.T) {
 		_, err := volumetar.Write(w, dir)
 		w.CloseWithError(err)
 	}()
-	must(t, volumetar.Unpack(t.Context(), copy, r))
+	must(t, unpack(t, copy, r))
 	wantSame(t, copy, dir)
 }
 
@@ -182,7 +182,7 @@ func TestHolesAreNotRead(t *testing.T) {
 	_, err = f.WriteAt([]byte("x"), size/2)
 	must(t, err, f.Truncate(size), f.Close())
 	archive := archiveOf(t, dir)
-	must(t, volumetar.Unpack(t.Context(), copy, bytes.NewReader(archive)))
+	must(t, unpack(t, copy, bytes.NewReader(archive)))
 	f, err = os.Open(filepath.Join(copy, "huge"))
 	must(t, err)
 	defer f.Close()
@@ -193,11 +193,11 @@ func TestHolesAreNotRead(t *testing.T) {
 	}
 	// If the map claims too little, the rest of the entry must not be read as further entries.
 	short := bytes.Replace(archive, []byte("\n4096\n"), []byte("\n0000\n"), 1)
-	if err := volumetar.Unpack(t.Context(), copy, bytes.NewReader(short)); err == nil || !strings.Contains(err.Error(), "does not match") {
+	if err := unpack(t, copy, bytes.NewReader(short)); err == nil || !strings.Contains(err.Error(), "does not match") {
 		t.Errorf("Unpack(a map that is too short) = %v, want an error about the map", err)
 	}
 	for n := 0; n < len(archive); n += 256 {
-		if err := volumetar.Unpack(t.Context(), copy, bytes.NewReader(archive[:n])); warden.CodeOf(err) != warden.CodeCorrupt {
+		if err := unpack(t, copy, bytes.NewReader(archive[:n])); warden.CodeOf(err) != warden.CodeCorrupt {
 			t.Errorf("Unpack(%d of %d bytes) = %v, want the code %q", n, len(archive), err, warden.CodeCorrupt)
 		}
 	}
@@ -250,7 +250,7 @@ func TestWriteStaysInsideWhileFilesChange(t *testing.T) {
 		if bytes.Contains(archive, []byte("SECRET")) {
 			t.Fatal("the archive has a file from outside the folder")
 		}
-		must(t, volumetar.Unpack(t.Context(), t.TempDir(), bytes.NewReader(archive)))
+		must(t, unpack(t, t.TempDir(), bytes.NewReader(archive)))
 	}
 }
 
@@ -269,7 +269,7 @@ func beside(t *testing.T, archive []byte) error {
 	top := t.TempDir()
 	must(t, os.Mkdir(top+"/volume", 0o700), os.Mkdir(top+"/outside", 0o700), os.WriteFile(top+"/outside/file", nil, 0o600))
 	before := picture(t, top+"/outside")
-	err := volumetar.Unpack(t.Context(), top+"/volume", bytes.NewReader(archive))
+	err := unpack(t, top+"/volume", bytes.NewReader(archive))
 	var st unix.Stat_t
 	must(t, unix.Stat(top+"/outside/file", &st))
 	if left, _ := os.ReadDir(top); len(left) != 2 || st.Nlink != 1 || !maps.Equal(picture(t, top+"/outside"), before) {
@@ -343,4 +343,9 @@ func TestDefaultACLsAreBounded(t *testing.T) {
 	if err := beside(t, tarOf(t, folders...)); warden.CodeOf(err) != warden.CodeTooLarge {
 		t.Errorf("Unpack(nested folders with 10 MiB of ACLs) = %v, want the code %q", err, warden.CodeTooLarge)
 	}
+}
+
+func unpack(t *testing.T, dir string, from io.Reader) error {
+	_, err := volumetar.Unpack(t.Context(), dir, "", from, volumetar.Disk{})
+	return err
 }

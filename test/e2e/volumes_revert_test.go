@@ -71,6 +71,11 @@ func TestSlipsWithVolumes(t *testing.T) {
 	if out, err := typed(t, m, "n", strings.Fields(restore)...); err == nil || !strings.Contains(out, "[y/N]") {
 		t.Fatalf("restore at a terminal = %v, want a question:\n%s", err, out)
 	}
+	// The question is also asked if standard input carries the key.
+	piped := "wardenctl volume restore data " + logs + " <" + key
+	if out, err := m.Shell(t.TempDir(), "echo n | script -qec '"+piped+"' /dev/null"); err == nil || !strings.Contains(out, "[y/N]") {
+		t.Fatalf("%s = %v, want a question:\n%s", piped, err, out)
+	}
 	dora.says(1, "hint: see `wardenctl volume ls`", "volume revert dat")
 	dora.says(1, "w1 has none", "volume revert data")
 	for range 2 {
@@ -100,11 +105,24 @@ func TestSlipsWithVolumes(t *testing.T) {
 	awaitRuns(t, w1, 1)
 
 	dora.says(0, "stays on node w1", "volume move --to w2 data logs")
+	copies := strings.Split(dora.does("volume revert --list --node w1 data"), "\n")
+	dora.says(1, "no task would get the data", "volume revert --node w1 --to", strings.Fields(copies[3])[0], "data")
 	dora.does("volume move --to w1 data logs")
-	copies := strings.Split(dora.does("volume revert --list data"), "\n")
 	dora.does("volume revert --to", strings.Fields(copies[3])[0], "data")
 	awaitRuns(t, w1, 6)
 	dora.says(0, "Deleted", "volume revert --discard --to", strings.Fields(copies[1])[0], "data")
+
+	// After the right restore and two wrong ones, the first hint keeps what was written in between.
+	right := filepath.Join(t.TempDir(), "data.age")
+	dora.does(backup, "data", right)
+	dora.says(0, "`wardenctl volume revert --unguarded --node w1 data`", "volume restore --unguarded --identity", key, "data", right)
+	awaitRuns(t, w1, 7)
+	dora.does(restore)
+	running = dora.Start(strings.Fields(restore)...)
+	ends(running, 0, "To undo the restores since")
+	dora.does(strings.TrimPrefix(strings.Split(running.Output(), "`")[1], "wardenctl "))
+	awaitRuns(t, w1, 8)
+
 	m.Ctl("service", "rm", "db")
 	testcluster.AwaitSuccess(t, dora, "volume", "rm", "data")
 	if _, err := os.Stat(volumePath(w1, "../.replaced")); err == nil {

@@ -238,7 +238,7 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	sh := newArchiveShell(t, testcluster.Bin(t), z.m)
 	sh.says(0, "", "mkdir top; tar -czf plain top; age -a -r "+recipient+" plain >sealed")
 	alice.says(1, "only an encrypted file.*`age -r ", "volume restore --node w1 data", sh.dir+"/plain")
-	alice.says(1, "as it is signed", restore+" --node w1 --strip-components 1 data", sh.dir+"/sealed")
+	alice.says(1, "covers only the file", restore+" --node w1 --strip-components 1 data", sh.dir+"/sealed")
 	alice.says(0, `folder "top".*tar -C.*Restored`, restore+" --node w1 data", sh.dir+"/sealed")
 	change := filepath.Join(z.dir, "change")
 	alice.says(0, "allow one restore of volume data.*without --propose", restore+" --node w1 --propose "+change+" data", file)

@@ -66,19 +66,23 @@ func (t *Transfer) listKept(kept time.Time) (*api.ReplacedData, error) {
 	}
 	copies, err := t.Node.Kept(t.Volume)
 	for _, k := range copies {
-		list.Copies = append(list.Copies, &api.ReplacedCopy{ReplacedNs: k.Time.UnixNano(), ByRevert: k.ByRevert, Default: k.Default})
+		list.Copies = append(list.Copies,
+			&api.ReplacedCopy{ReplacedNs: k.Time.UnixNano(), ByRevert: k.ByRevert, Default: k.Default, Foreign: k.Foreign})
 	}
 	return list, err
 }
 
-// reclaim deletes replaced data if the next bytes of an archive would make the disk short. A
-// guarded node refuses the archive instead, because it cannot know yet whether these bytes are
-// signed.
-func (t *Transfer) reclaim(bytes int64) error {
+// reclaim deletes replaced data if the next bytes of an archive would make the disk short, unless
+// the archive cannot fit anyway. received is how much of the archive has arrived. A guarded node
+// always refuses the archive instead, because it cannot know yet whether these bytes are signed.
+func (t *Transfer) reclaim(bytes, received int64) error {
 	const shown = 5
 	short := func() bool { return t.Node.Room() < bytes }
 	if !short() {
 		return nil
+	}
+	if t.Node.CopiesCannotHelp(max(bytes, t.Start.ArchiveBytes-received)) {
+		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the archive is too large for the node's disk"), needsRoom)
 	}
 	if t.Permit == nil && !t.Start.SpareReplaced {
 		return t.Node.MakeRoom(short, t.Log)

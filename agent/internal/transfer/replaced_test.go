@@ -164,6 +164,29 @@ func TestCopiesGiveWayOnAShortDisk(t *testing.T) {
 	})
 }
 
+// Release 0.4 restores a backup that fits beside the old data, even if the disk is short meanwhile.
+func TestABackupMayUseTheWholeDisk(t *testing.T) {
+	a, text := newHost(t, "a", nil), strings.Repeat("n", 3700<<10)
+	a.smallDisk()
+	a.write(strings.Repeat("o", len(text)))
+	must(t, a.restore(archiveOf(t, text), true))
+	a.want(text)
+}
+
+func TestAnArchiveThatCannotFitDeletesNoCopy(t *testing.T) {
+	a, large := newHost(t, "a", nil), newHost(t, "large", nil)
+	large.write("")
+	for _, name := range strings.Fields("a b c d e f g h i") {
+		must(t, os.WriteFile(filepath.Join(large.node.Volumes, "data/data", name), []byte(strings.Repeat(name, 1<<20)), 0o600))
+	}
+	file, err := large.backUp()
+	a.smallDisk()
+	a.write("old")
+	must(t, err, a.restore(archiveOf(t, "new"), true))
+	wantCode(t, "restore(9 MiB)", a.restore(file, true), warden.CodeTooLarge)
+	a.copies(1)
+}
+
 func TestGuardedCopiesNeedASignature(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z, file := guardtest.New(t, "pci"), archiveOf(t, "new")

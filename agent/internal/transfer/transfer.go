@@ -53,6 +53,8 @@ type Transfer struct {
 	Log     *slog.Logger
 }
 
+const needsRoom = "the old data is unchanged; the disk needs room for both the old and the new data"
+
 // Run carries the request out.
 func (t *Transfer) Run(ctx context.Context) error {
 	stored, err := t.Node.Look(t.Volume)
@@ -65,8 +67,7 @@ func (t *Transfer) Run(ctx context.Context) error {
 		return t.send(stored)
 	}
 	if err = t.receive(ctx, stored); durable.IsFull(err) {
-		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the node's disk is full: %w", err),
-			"the old data is unchanged; the disk needs room for both the old and the new data")
+		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the node's disk is full: %w", err), needsRoom)
 	}
 	return err
 }
@@ -183,7 +184,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	}
 	defer next.Close() // After a failure, Node.Sweep deletes the rest.
 	if replace && old.Data != "" {
-		next.KeepMost = api.ReplacedCopiesMax
+		next.KeepMost, next.Foreign = api.ReplacedCopiesMax, t.Start.Foreign
 	}
 	recipient := own.Recipient().String()
 	if err := t.report(&api.VolumeReceipt{Step: api.VolumeReceipt_READY, Recipient: recipient, AnyTar: true}); err != nil {
@@ -196,7 +197,8 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 	}
 	var found *api.ArchiveFindings
 	if err == nil {
-		found, err = volumetar.Restore(ctx, next.Data, old.Data, plain, t.reclaim)
+		disk := volumetar.Disk{Spare: t.Start.SpareDisk, Reclaim: func(bytes int64) error { return t.reclaim(bytes, in.bytes) }}
+		found, err = volumetar.Unpack(ctx, next.Data, old.Data, plain, disk)
 	}
 	origin, maker := "", old.Maker
 	if err = cmp.Or(in.err, err); err == nil && t.Permit != nil {
@@ -218,6 +220,7 @@ type receiver struct {
 	stream Stream
 	sum    hash.Hash          // may be nil
 	last   *api.TransferInput // the newest message, without the data that was read
+	bytes  int64              // read so far
 	err    error              // why the stream has broken
 	label  volumelabel.Label  // of the archive; set by decrypt
 }
@@ -240,7 +243,7 @@ func (r *receiver) Read(p []byte) (int, error) {
 		}
 	}
 	n := copy(p, r.last.Data)
-	r.last.Data = r.last.Data[n:]
+	r.last.Data, r.bytes = r.last.Data[n:], r.bytes+int64(n)
 	return n, nil
 }
 

@@ -142,7 +142,7 @@ func (h *host) restore(file []byte, end bool) error {
 	must(h.t, err)
 	key, err := age.DecryptHeader(header, operator)
 	must(h.t, err)
-	_, err = h.run(&api.TransferStart{Replace: true}, func(ready *api.TransferOutput) []*api.TransferInput {
+	_, err = h.run(&api.TransferStart{Replace: true, ArchiveBytes: int64(len(file))}, func(ready *api.TransferOutput) []*api.TransferInput {
 		return []*api.TransferInput{{Key: encrypt(h.t, ready.Receipt.Recipient, key)}, {Data: file, End: end}}
 	})
 	return err

@@ -168,8 +168,8 @@ func (j *job) restore(from RestoreStream) error {
 	if err := j.allowVolume(v, node, volume); err != nil {
 		return err
 	}
-	start := &api.TransferStart{Volume: volume.Name, Labels: volume.Labels, Replace: volume.Meta != nil}
-	start.SpareReplaced = j.request.SpareReplaced
+	start := &api.TransferStart{Volume: volume.Name, Labels: volume.Labels, Replace: volume.Meta != nil,
+		SpareReplaced: j.request.SpareReplaced, SpareDisk: j.request.SpareDisk, Foreign: j.request.Foreign, ArchiveBytes: j.request.ArchiveBytes}
 	return j.replace(v, node, volume, func() (*api.TransferOutput, error) { return j.upload(node, start, from) })
 }
 

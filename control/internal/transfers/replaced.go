@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/control/internal/guarded"
 	"warden/control/internal/needs"
 	"warden/control/internal/volumes"
 	"warden/internal/shellword"
@@ -49,6 +50,9 @@ func (j *job) replaced() error {
 		return await(node, call, api.VolumeReceipt_STORED, nil)
 	}
 	if !r.Discard {
+		if err := j.checkNotMoved(v, node, volume); err != nil {
+			return err
+		}
 		j.action, j.request.ArchivedNs = "revert volume", r.Copies[0]
 		return j.replace(v, node, volume, ask, copies)
 	}
@@ -64,6 +68,18 @@ func (j *job) replaced() error {
 		return err
 	}
 	return j.send(done)
+}
+
+// checkNotMoved refuses a revert that would create a volume which no task gets, because the tasks
+// have moved to another node. With --for, the operator can give that volume to a slot.
+func (j *job) checkNotMoved(v *store.View, node *api.Node, volume *api.Volume) error {
+	_, elsewhere, err := volumes.OwnerOfRestored(v, node, volume, "")
+	if err != nil || len(elsewhere) == 0 || volume.Meta != nil || j.request.Owner != "" {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "volume %s has left node %s, so no task would get the data", volume.Name, node.Hostname),
+		"first run `wardenctl volume move --to "+shellword.Quote(volumes.NodeRef(v, node))+" "+volume.Name+
+			"`; if the volume's new node is lost, add --for SERVICE instead")
 }
 
 func keepsReplaced(n *api.Node) bool {
@@ -106,7 +122,11 @@ func (j *job) warnOfReplaced(from *api.Node, volume string, copies []*api.Replac
 		return
 	}
 	until := time.Unix(0, copies[len(copies)-1].GetReplacedNs()).Add(api.ReplacedKept)
+	use := "To use that data, first move the volume back. Removing the volume on its new node does not delete that data"
+	if guarded.FirstGuarded(j.Seen(), from.Zone) != "" {
+		use = "Removing the old copy on that host deletes the replaced data too, so first save what you need from tasks/.volumes/.replaced"
+	}
 	j.warn(fmt.Sprintf("the replaced data of volume %s does not move, and stays on node %s until %s; "+
-		"see `wardenctl volume revert --list --node %s %[1]s`. To use that data, first move the volume back",
-		volume, from.Hostname, warden.FormatTime(until), shellword.Quote(volumes.NodeRef(j.Seen(), from))))
+		"see `wardenctl volume revert --list --node %s %[1]s`. ",
+		volume, from.Hostname, warden.FormatTime(until), shellword.Quote(volumes.NodeRef(j.Seen(), from))) + use)
 }

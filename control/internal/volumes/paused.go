@@ -22,7 +22,7 @@ func Paused(v *store.View, now time.Time) map[string]*api.Task {
 	paused := map[string]*api.Task{}
 	for _, volume := range v.Volumes() {
 		stop, over := volume.Stop, volume.Hold == nil
-		if stop == nil || now.Sub(time.Unix(0, stop.BegunNs)) > plannedStopMax || over && now.Sub(time.Unix(0, stop.EndedNs)) > restartMax {
+		if stop == nil || now.Sub(time.Unix(0, stop.BegunNs)) > plannedStopMax {
 			continue
 		}
 		for _, slot := range stop.Slots {
@@ -31,7 +31,10 @@ func Paused(v *store.View, now time.Time) map[string]*api.Task {
 				case t.DesiredState != api.TaskState_TASK_RUNNING || t.Serves() || t.Absent() || t.Status.GetState().Ended():
 				case t.OnlyNode != "" && t.OnlyNode != volume.NodeId:
 				case over && t.Meta.GetCreatedNs() > stop.EndedNs:
-				case over && t.NodeId == "" && class != "" && class != scheduler.ClassHeld:
+				case t.NodeId == "" && class == scheduler.ClassHeld:
+					// perhaps by the copy of another volume
+					paused[t.Id] = t
+				case over && (t.NodeId == "" && class != "" || now.Sub(time.Unix(0, stop.EndedNs)) > restartMax):
 				default:
 					paused[t.Id] = t
 				}

@@ -2,8 +2,10 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"runtime"
 	"strings"
@@ -19,13 +21,18 @@ const YesAfterWarning = "do not ask before signing in a guarded zone, or after a
 // Confirm asks a question if standard input is a terminal, unless --yes was given. The caller
 // pauses the deadline. Errors: CodeDenied unless the answer is yes.
 func (c *Run) Confirm(ctx context.Context, question string) error {
-	if c.Signing.Yes || ui.TerminalOf(c.Stdin) == nil {
+	return c.ConfirmOn(ctx, c.Stdin, question)
+}
+
+// ConfirmOn is like Confirm, but reads the answer from in.
+func (c *Run) ConfirmOn(ctx context.Context, in io.Reader, question string) error {
+	if c.Signing.Yes || ui.TerminalOf(in) == nil {
 		return nil
 	}
 	fmt.Fprintf(c.Stderr, "%s [y/N] ", question)
 	answers := make(chan string, 1)
 	go func() { // ends with the line, or with the process after an interrupt
-		line, _ := bufio.NewReader(c.Stdin).ReadString('\n')
+		line, _ := bufio.NewReader(in).ReadString('\n')
 		answers <- strings.ToLower(strings.TrimSpace(line))
 	}()
 	select {
@@ -39,20 +46,26 @@ func (c *Run) Confirm(ctx context.Context, question string) error {
 	return warden.Errorf(warden.CodeDenied, "", "you did not answer yes, so nothing has changed")
 }
 
-// Passphrase implements signer.Passphrase. Standard input may carry the value of a secret, and the
-// question then goes to the terminal of the process.
-func (c *Run) Passphrase(ctx context.Context) ([]byte, error) {
-	t := c.Terminal()
-	if t == nil && ui.TerminalOf(c.Stderr) != nil {
+// Keyboard is for commands whose standard input may carry data. It returns the terminal of the
+// process if standard error goes there, and otherwise standard input. The caller must call done.
+func (c *Run) Keyboard() (in io.Reader, done func()) {
+	if ui.TerminalOf(c.Stdin) == nil && ui.TerminalOf(c.Stderr) != nil {
 		device := "/dev/tty"
 		if runtime.GOOS == "windows" {
 			device = "CONIN$"
 		}
 		if file, err := os.OpenFile(device, os.O_RDWR, 0); err == nil {
-			defer file.Close()
-			t = prompt.On(file, c.Stderr)
+			return file, func() { file.Close() }
 		}
 	}
+	return c.Stdin, func() {}
+}
+
+// Passphrase implements signer.Passphrase.
+func (c *Run) Passphrase(ctx context.Context) ([]byte, error) {
+	in, done := c.Keyboard()
+	defer done()
+	t := cmp.Or(c.Terminal(), prompt.On(in, c.Stderr))
 	if t == nil {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the signing key needs a passphrase, but there is no terminal"),
 			"load the key with `ssh-add` first")

@@ -3,6 +3,7 @@ package volumes
 import (
 	"bytes"
 	"io"
+	"slices"
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
@@ -35,6 +36,8 @@ type archive struct {
 	compressed bool
 	survey     *volumetar.Survey
 	partial    bool // the survey covers only the head
+
+	checkedForOld bool // checkOldNode has accepted the archive
 }
 
 // openArchive opens the input, and gets its key if it is encrypted.
@@ -47,7 +50,7 @@ func openArchive(cmd *cobra.Command, path string, identities []string) (*archive
 	a.strip, _ = cmd.Flags().GetUint8("strip-components")
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if f.Name != "identity" {
-			a.flags += " --" + f.Name + "=" + shellword.Quote(f.Value.String())
+			a.flags += " " + flagWord(f)
 		}
 	})
 	if err := a.unlock(cmd); err != nil {
@@ -111,6 +114,11 @@ func (a *archive) askPassphrase(cmd *cobra.Command) ([]age.Identity, error) {
 	defer clear(passphrase)
 	key, err := age.NewScryptIdentity(string(passphrase))
 	return []age.Identity{key}, warden.Recode(warden.CodeWrongKey, "", err)
+}
+
+// usesStdin reports whether the archive or its key has come from standard input.
+func (a *archive) usesStdin() bool {
+	return a.isStdin || a.key != nil && (len(a.identities) == 0 || slices.Contains(a.identities, "-"))
 }
 
 // content returns a reader of the input from its start, without the armor of `age -a`.

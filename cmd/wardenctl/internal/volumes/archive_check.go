@@ -74,7 +74,8 @@ func (a *archive) checkSignable() error {
 	unsigned := warden.Errorf(warden.CodeInvalid, "", "a guarded zone takes only an encrypted file, because its signers sign the file's hash")
 	switch {
 	case a.strip > 0:
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a guarded zone takes an archive as it is signed, without --strip-components"),
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "",
+			"--strip-components does not work in a guarded zone, because the signature covers only the file"),
 			"run `tar -C FOLDER -c . | "+sealCommand+then)
 	case a.key == nil:
 		return warden.Hint(unsigned, "run `"+a.through(sealCommand)+then)
@@ -100,10 +101,14 @@ func (t *transfer) formatHint(volume string, a *archive, format *volumetar.Forma
 		"and run `tar -C FOLDER -c . | " + restore + "`"
 }
 
-// checkOldNode is for a node of release 0.4. Where that release takes the archive, it only warns.
-func (t *transfer) checkOldNode(a *archive) error {
+// checkOldNode refuses an archive that a node of release 0.4 would restore wrongly. It only warns,
+// once, if the wardenctl of that release accepts such archives.
+func (t *transfer) checkOldNode(a *archive) (err error) {
+	defer func() { a.checkedForOld = err == nil }()
 	var flaw string
 	switch {
+	case a.checkedForOld:
+		return nil
 	case a.strip > 0:
 		flaw = "cannot strip folders"
 	case a.compressed && t.zone != nil:
@@ -148,11 +153,11 @@ func (t *transfer) explain(a *archive, found *api.ArchiveFindings) {
 		t.c.Warn("the archive has no files, so the volume is empty")
 	}
 	if found.LostAcls > 0 {
-		t.c.Warn("ACLs that have names without numbers, or that Linux does not know, are not restored in full (%d in all); "+
+		t.c.Warn("some ACLs lack numeric IDs, or have a type that Linux lacks, and are not restored in full (%d in all); "+
 			"on Linux, make the archive with `tar --xattrs`", found.LostAcls)
 	}
 	if found.AppleFiles > 0 {
-		t.c.Warn("the volume has files named ._* from macOS (%d in all), which some programs take for their own; "+
+		t.c.Warn("the volume has files named ._* from macOS (%d in all), which some programs mistake for data files; "+
 			"to leave them out, make the archive with `COPYFILE_DISABLE=1 tar`", found.AppleFiles)
 	}
 }

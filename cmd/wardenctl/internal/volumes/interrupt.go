@@ -85,9 +85,9 @@ func (t *transfer) swapOutcome(context.Context) (text, hint string) {
 	}
 	hint = "look at the data before you repeat the command"
 	if t.node != "" {
-		hint = "the old data was replaced if " + t.revertHint("--list") + " shows a copy of this moment"
+		hint = "run " + t.revertHint("--list") + "; if the newest copy has the time of this command, the data was replaced"
 	}
-	return "no receipt has arrived, so " + volume + " has either all of its old data or all of the new data", hint
+	return "the node has not confirmed the result, so " + volume + " has either all of its old data or all of the new data", hint
 }
 
 // moveOutcome waits until the managers have ended the move, and says where the volumes are.
@@ -117,5 +117,5 @@ func (t *transfer) moveOutcome(ctx context.Context) (text, hint string) {
 			return namelist.Some(places, shown), hint
 		}
 	}
-	return "each volume has all its data on the old or the new node, and `wardenctl volume ls` shows on which", hint
+	return "each volume has all its data on the old or the new node, and `wardenctl volume ls` names that node", hint
 }

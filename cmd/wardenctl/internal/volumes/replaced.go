@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -57,9 +58,16 @@ func (t *transfer) look(ctx context.Context) (*api.VolumeReceipt, error) {
 }
 
 // askBeforeRestore warns if the archive is from another volume, or if the restore cannot be undone.
-// At a terminal, it then asks. size is that of the archive, or 0 if it is unknown.
-func (t *transfer) askBeforeRestore(ctx context.Context, label volumelabel.Label, size int64) error {
-	ref := t.request.References[0]
+// At a terminal, it then asks. It sets the request's Foreign and SpareReplaced.
+func (t *transfer) askBeforeRestore(ctx context.Context, file *archive) error {
+	keyboard := t.c.Stdin
+	if file.usesStdin() {
+		var done func()
+		keyboard, done = t.c.Keyboard()
+		defer done()
+	}
+	t.request.SpareReplaced = t.request.SpareDisk || ui.TerminalOf(keyboard) != nil && !t.c.Signing.Yes
+	ref, label := t.request.References[0], file.label
 	t.place = &api.VolumePlace{Volume: ref[strings.LastIndex(ref, "/")+1:]}
 	var listed *api.VolumeReceipt
 	err := t.d.Needs(ctx, warden.ReplacedDataVersion, "")
@@ -72,8 +80,14 @@ func (t *transfer) askBeforeRestore(ctx context.Context, label volumelabel.Label
 	if err != nil && !signing.Proposes(t.c) {
 		return warden.Wrap("restoring volume "+warden.Clip(ref), t.d.Explain(ctx, err))
 	}
+	if listed != nil && listed.Replaced == nil {
+		if err := t.checkOldNode(file); err != nil {
+			return err
+		}
+	}
 	var doubts []string
 	if from, to := differences(label, t.place); from != "" {
+		t.request.Foreign = true
 		doubts = append(doubts, fmt.Sprintf("the archive was made at %s from %s, but you are restoring it to %s",
 			warden.FormatTime(label.Time), from, to))
 	} else if label.Volume != "" {
@@ -89,14 +103,17 @@ func (t *transfer) askBeforeRestore(ctx context.Context, label volumelabel.Label
 	case listed.Blank:
 	case listed.Replaced == nil:
 		doubts = append(doubts, "node "+t.node+" has an older version of Warden, and will not keep the replaced data"+first)
-	case listed.Replaced.RoomBytes < size:
+	case listed.Replaced.RoomBytes >= 0 && t.request.SpareDisk:
+	// The node refuses what does not fit.
+	case listed.Replaced.RoomBytes < file.size():
+		t.request.SpareReplaced = t.request.SpareDisk
 		doubts = append(doubts, "the disk of node "+t.node+" has too little room to keep all replaced data"+first)
 	}
 	if len(doubts) == 0 {
 		return nil
 	}
 	t.c.WarnAll(doubts)
-	return t.c.Confirm(ctx, ui.Clean("Restore volume "+t.place.Volume+" from this archive?"))
+	return t.c.ConfirmOn(ctx, keyboard, ui.Clean("Restore volume "+t.place.Volume+" from this archive?"))
 }
 
 // differences describes the archive's volume and the restored one by what tells them apart. Both
@@ -116,8 +133,9 @@ func differences(label volumelabel.Label, place *api.VolumePlace) (from, to stri
 	return from, to
 }
 
-// sayKept says what has become of the data that a restore or a revert has just replaced.
-func (t *transfer) sayKept(kept *api.ReplacedData) {
+// sayKept says what has become of the data that a restore or a revert has just replaced. took is
+// the duration of the restore.
+func (t *transfer) sayKept(kept *api.ReplacedData, took time.Duration) {
 	at := kept.GetReplacedNs()
 	if at == 0 || t.node == "" {
 		return
@@ -128,21 +146,55 @@ func (t *transfer) sayKept(kept *api.ReplacedData) {
 		return
 	}
 	t.say("Node %s keeps the replaced data until %s, while its disk has room.", t.node, stamp(at+int64(api.ReplacedKept)))
-	switch i := slices.IndexFunc(kept.Copies, (*api.ReplacedCopy).GetDefault); {
-	case i < 0:
+	oldest := slices.IndexFunc(kept.Copies, (*api.ReplacedCopy).GetDefault)
+	if oldest < 0 {
 		t.say("%s shows all kept copies. To undo this revert, run %s.", t.revertHint("--list"), t.revertHint("--to", stamp(at)))
-	case kept.Copies[i].ReplacedNs == at:
-		t.say("To bring it back, run %s. With --discard, that command deletes it instead.", t.revertHint())
-	default:
-		t.say("To undo all restores since %s, run %s.", stamp(kept.Copies[i].ReplacedNs), t.revertHint())
-		t.say("To undo only this one, and keep what tasks wrote before it, run %s.", t.revertHint("--to", stamp(at)))
+		return
 	}
+	series := kept.Copies[oldest:]
+	if len(series) == 1 {
+		t.say("To bring it back, run %s. To delete it for good, add --discard.", t.revertHint())
+		return
+	}
+	last := len(series) - 1
+	offer := func(i int) {
+		switch since := stamp(series[i].ReplacedNs); i {
+		case 0:
+			t.say("To undo all restores since %s, run %s.", since, t.revertHint())
+		case last:
+			t.say("To undo only this restore, and keep what tasks wrote before it, run %s.", t.revertHint("--to", since))
+		default:
+			t.say("To undo the restores since %s, run %s.", since, t.revertHint("--to", since))
+		}
+	}
+	first := beforeSlip(series, t.request.Foreign, took)
+	offer(first)
+	for _, i := range []int{last, 0} {
+		if i != first {
+			offer(i)
+		}
+	}
+}
+
+// retryWithin is how soon a restore must follow another one to count as part of the same mistake.
+const retryWithin = 10 * time.Minute
+
+// beforeSlip returns the index of the copy that an operator most likely wants if the latest restore
+// was a mistake. series has the copies since the last revert. foreign says whether the latest
+// archive was from another volume; if so, only the restores of such archives belong to the mistake.
+// Pure.
+func beforeSlip(series []*api.ReplacedCopy, foreign bool, took time.Duration) int {
+	for i := len(series) - 1; i > 0; i-- {
+		inUse := time.Duration(series[i].ReplacedNs-series[i-1].ReplacedNs) - took
+		if inUse > retryWithin || foreign && !series[i].Foreign {
+			return i
+		}
+	}
+	return 0
 }
 
 // revertHint returns `volume revert` with the flags, for the volume that look has found.
 func (t *transfer) revertHint(flags ...string) string {
-	if t.c.Unguarded {
-		flags = append(flags, "--unguarded")
-	}
+	flags = append(flags, t.scope...)
 	return "`wardenctl volume revert " + strings.Join(append(flags, "--node", shellword.Quote(t.node), shellword.Quote(t.place.Volume)), " ") + "`"
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/backupcmd"
 	"warden/internal/durable"
 )
@@ -65,13 +65,12 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 	if err := t.check(ctx, volume, file); err != nil {
 		return err
 	}
-	if err := t.askBeforeRestore(ctx, file.label, file.size()); err != nil {
+	// Scripts for release 0.4 must keep working, so an encrypted, uncompressed file may use the
+	// whole disk.
+	t.request.SpareDisk, t.request.ArchiveBytes = file.key == nil || file.file == nil || file.compressed, file.size()
+	if err := t.askBeforeRestore(ctx, file); err != nil {
 		return err
 	}
-	// Only what a script could restore with release 0.4 may push replaced data off the disk
-	// unasked.
-	attended := ui.TerminalOf(t.c.Stdin) != nil && !t.c.Signing.Yes
-	t.request.SpareReplaced = attended || file.key == nil || file.file == nil || file.compressed
 	if made := file.label.Time; !made.IsZero() {
 		t.request.ArchivedNs = made.UnixNano()
 	}
@@ -86,6 +85,7 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 	if goOn, err := t.sign(ctx, line); !goOn {
 		return err
 	}
+	begun := time.Now()
 	stream, err := t.d.Control.RestoreVolume(ctx)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (t *transfer) restore(ctx context.Context, volume string, file *archive) er
 		r, err := t.receipt(out, volume, t.request.Node, step)
 		if err != nil || step == api.VolumeReceipt_STORED {
 			step = api.VolumeReceipt_STEP_UNSPECIFIED
-			t.sayKept(r.GetReplaced()) // The way back precedes all other hints.
+			t.sayKept(r.GetReplaced(), time.Since(begun)) // The way back precedes all other hints.
 			t.explain(file, r.GetFindings())
 			return err
 		}

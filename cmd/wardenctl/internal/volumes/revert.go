@@ -56,7 +56,7 @@ A revert keeps the data that it replaces too, and repeating the command changes 
 	flags.Lookup("yes").Usage = "do not ask before deleting or signing"
 	flags.StringVar(&to, "to", "", "take the copy that was replaced at `TIME`")
 	flags.BoolVar(&r.list, "list", false, "list the copies, and change nothing")
-	flags.BoolVar(&r.discard, "discard", false, "delete all copies for good, or the one of --to; the volume keeps its current data")
+	flags.BoolVar(&r.discard, "discard", false, "delete all copies for good, or only the one that --to names; the volume keeps its current data")
 	flags.StringVar(&r.request.Owner, "for", "", "`SERVICE[.SLOT]` that gets the volume, if several slots lack one")
 	return cmd
 }
@@ -100,7 +100,11 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 	if goOn, err := r.sign(ctx, &api.VolumeLine{Volume: volume, To: r.request.Node, Replaced: r.request.Replaced}); !goOn {
 		return err
 	}
-	r.decisive.Store(!r.discard)
+	if r.decisive.Store(!r.discard); r.discard {
+		r.outcome = func(context.Context) (text, hint string) {
+			return "the volume's current data is unchanged, but the copies may be deleted", "see " + r.revertHint("--list")
+		}
+	}
 	stored, err := r.askNode(ctx, r.request, func(out *api.TransferOutput) (*api.VolumeReceipt, error) {
 		return r.receipt(out, volume, r.request.Node, api.VolumeReceipt_STORED)
 	})
@@ -110,8 +114,8 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 	case r.discard:
 		r.say("Deleted the data that volume %s had at %s. Its current data is unchanged.", volume, times)
 	default:
-		r.say("Reverted volume %s to its data of %s.", volume, times)
-		r.sayKept(stored.Replaced)
+		r.say("Reverted volume %s to the data that it had at %s.", volume, times)
+		r.sayKept(stored.Replaced, 0)
 	}
 	return nil
 }
@@ -124,14 +128,14 @@ func (r *reverting) choose(copies []*api.ReplacedCopy) (*api.ReplacedRequest, er
 			request.Copies = append(request.Copies, c.ReplacedNs)
 		}
 	}
-	op, why := "looking for the replaced data of volume "+r.place.Volume, "no copy is from a restore of the volume's current data"
+	op, why := "looking for the replaced data of volume "+r.place.Volume, "there is no default copy"
 	switch {
 	case len(request.Copies) > 0:
 		return request, nil
 	case len(copies) == 0:
 		return nil, warden.Errorf(warden.CodeNotFound, op, "node %s has none; a node keeps such data for a day, while its disk has room", r.node)
 	case !r.to.IsZero():
-		why = "there is no copy of " + warden.FormatTime(r.to)
+		why = "the node has no data that was replaced at " + warden.FormatTime(r.to)
 	case copies[len(copies)-1].ByRevert:
 		why = "the volume was already reverted at " + stamp(copies[len(copies)-1].ReplacedNs)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
 	"warden"
@@ -19,6 +20,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard"
 	"warden/guard/signer"
+	"warden/internal/shellword"
 )
 
 // A signed restore or move must begin within this time. Until then, a manager can delay it.
@@ -32,6 +34,7 @@ type transfer struct {
 	c       *cli.Run
 	request *api.VolumeTransferRequest
 	quiet   bool
+	scope   []string // the given flags that choose the cluster and the guard folder, for hints
 
 	d        *cli.Daemon
 	cancel   context.CancelCauseFunc
@@ -66,7 +69,7 @@ func (t *transfer) addFlags(cmd *cobra.Command, nodeHelp string) {
 
 // run returns the RunE of a command. --timeout bounds each wait for the manager.
 func (t *transfer) run(work func(context.Context, []string) error) func(*cobra.Command, []string) error {
-	return t.c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) (err error) {
+	run := t.c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) (err error) {
 		t.d, t.progress = d, ui.NewByteProgress(t.c.Stderr, "Copied", t.quiet)
 		t.outcome = func(context.Context) (text, hint string) { return "the volume's data is unchanged", "" }
 		return t.interruptibly(ctx, func(ctx context.Context) error {
@@ -79,6 +82,22 @@ func (t *transfer) run(work func(context.Context, []string) error) func(*cobra.C
 			return work(ctx, args)
 		})
 	})
+	return func(cmd *cobra.Command, args []string) error {
+		for _, name := range []string{"context", "host", "guard-dir", "unguarded"} {
+			if cmd.Flags().Changed(name) {
+				t.scope = append(t.scope, flagWord(cmd.Flag(name)))
+			}
+		}
+		return run(cmd, args)
+	}
+}
+
+// flagWord returns a flag with its value, for a shell.
+func flagWord(f *pflag.Flag) string {
+	if f.NoOptDefVal != "" && f.Value.String() == f.NoOptDefVal {
+		return "--" + f.Name
+	}
+	return "--" + f.Name + "=" + shellword.Quote(f.Value.String())
 }
 
 func (t *transfer) say(format string, args ...any) {

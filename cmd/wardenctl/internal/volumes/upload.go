@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"time"
 
 	"filippo.io/age"
 
@@ -55,7 +56,7 @@ func (a *archive) encrypted(repack bool) (content io.Reader, key []byte, err err
 	case a.key != nil:
 		return a.content(), bytes.Clone(a.key), nil
 	}
-	// A node takes an archive without a separate key for a move, so this one gets a key of its own.
+	// Without a separate file key, the node would treat the upload as a move.
 	once, err := age.GenerateHybridIdentity()
 	if err == nil {
 		content, err = age.EncryptReader(content, once.Recipient())
@@ -71,6 +72,13 @@ func (a *archive) encrypted(repack bool) (content io.Reader, key []byte, err err
 	return io.MultiReader(&start, content), key, err
 }
 
+// pauseMax is how long a silent input may keep the volume's tasks stopped.
+const pauseMax = 10 * time.Minute
+
+var errPaused = warden.Hint(
+	warden.Errorf(warden.CodeInvalid, "", "the archive has stalled for %g minutes; the volume still has its old data", pauseMax.Minutes()),
+	tasksRestart+"; save the archive in a file, and restore that file")
+
 // upload sends the key and the archive, until the call ends.
 func (t *transfer) upload(stream api.Control_RestoreVolumeClient, key []byte, archive io.Reader) {
 	var mu sync.Mutex // held during Send
@@ -82,12 +90,15 @@ func (t *transfer) upload(stream api.Control_RestoreVolumeClient, key []byte, ar
 	goOn := send(&api.TransferInput{Key: key})
 	ctx, stop := context.WithCancel(stream.Context())
 	defer stop()
-	t.sending.Go(func() { // The manager gives a silent client up, but a pipe may pause for long.
+	// The manager disconnects a silent client, but a pipe may pause for longer.
+	t.sending.Go(func() {
 		for warden.Sleep(ctx, api.TransferSilence/4) && send(&api.TransferInput{}) {
 		}
 	})
 	for buffer := make([]byte, api.TransferChunkMax); goOn; {
+		paused := time.AfterFunc(pauseMax, func() { t.cancel(errPaused) })
 		n, err := io.ReadFull(archive, buffer)
+		paused.Stop()
 		if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
 			if warden.CodeOf(err) != warden.CodeCorrupt {
 				err = durable.InputError("reading the archive", err)

@@ -31,9 +31,23 @@ func (m *impatientManager) Send(*api.RestoreVolumeInput) error {
 func TestASlowPipeKeepsTheCallAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
-		time.AfterFunc(time.Hour, func() { w.Close() })
+		time.AfterFunc(pauseMax-time.Second, func() { w.Close() })
 		run := &transfer{progress: ui.NewByteProgress(io.Discard, "Copied", true)}
 		run.upload(&impatientManager{t: t, last: time.Now()}, nil, r)
 		run.sending.Wait()
+	})
+}
+
+func TestAHungPipeEndsTheCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, w := io.Pipe()
+		defer time.AfterFunc(time.Hour, func() { w.Close() }).Stop()
+		ctx, cancel := context.WithCancelCause(t.Context())
+		context.AfterFunc(ctx, func() { r.Close() })
+		run := &transfer{progress: ui.NewByteProgress(io.Discard, "Copied", true), cancel: cancel}
+		run.upload(&impatientManager{t: t, last: time.Now()}, nil, r)
+		if run.sending.Wait(); context.Cause(ctx) != errPaused {
+			t.Errorf("upload(a silent pipe) ends with %v, want %v", context.Cause(ctx), errPaused)
+		}
 	})
 }
