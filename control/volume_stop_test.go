@@ -15,6 +15,7 @@ import (
 
 // The status and the metrics want no task during a planned stop, unless something is stuck.
 func TestPlannedStop(t *testing.T) {
+	const overlap = "a second backup"
 	for name, c := range map[string]struct {
 		before      api.TaskState
 		held, after time.Duration
@@ -24,16 +25,17 @@ func TestPlannedStop(t *testing.T) {
 		"the restart":           {api.TaskState_TASK_RUNNING, time.Minute, time.Minute, 0},
 		"a stuck backup":        {api.TaskState_TASK_RUNNING, 61 * time.Minute, 0, 1},
 		"a stuck restart":       {api.TaskState_TASK_RUNNING, time.Minute, 3 * time.Minute, 1},
+		overlap:                 {api.TaskState_TASK_RUNNING, time.Minute, 3 * time.Minute, 0},
 		"a task that never ran": {api.TaskState_TASK_STARTING, time.Minute, 0, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w1, db := copier("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
 			db.Spec.Replicas = 1
 			first, next := storetest.Placed(storetest.Task(db, 1), w1.Id), storetest.Task(db, 1)
-			w, hold := copying(t, w1, db, first, volumeOn(w1, "data", "db", 1)), &api.VolumeHold{Id: warden.NewID()}
-			step := func(step api.HoldVolume_Step) {
+			w, hold := copying(t, w1, db, first, volumeOn(w1, "data", "db", 1), volumeOn(w1, "logs", "db", 1)), &api.VolumeHold{Id: warden.NewID()}
+			step := func(step api.HoldVolume_Step, volume string) {
 				storetest.Propose(t, w.store,
-					&api.Operation{Of: &api.Operation_HoldVolume{HoldVolume: &api.HoldVolume{Step: step, NodeId: w1.Id, Name: "data", Hold: hold}}})
+					&api.Operation{Of: &api.Operation_HoldVolume{HoldVolume: &api.HoldVolume{Step: step, NodeId: w1.Id, Name: volume, Hold: hold}}})
 			}
 			set := func(desired, state api.TaskState) {
 				task := api.Clone(w.store.View().Task(first.Id))
@@ -41,12 +43,15 @@ func TestPlannedStop(t *testing.T) {
 				storetest.Propose(t, w.store, store.Put(task, task.Meta.GetVersion()))
 			}
 			set(api.TaskState_TASK_RUNNING, c.before)
-			step(api.HoldVolume_TAKE)
+			step(api.HoldVolume_TAKE, "data")
 			set(api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_SHUTDOWN)
 			next.Status = &api.TaskStatus{State: api.TaskState_TASK_PENDING, ReasonClass: scheduler.ClassHeld}
 			storetest.Propose(t, w.store, store.Put(next, 0))
+			if name == overlap {
+				step(api.HoldVolume_TAKE, "logs")
+			}
 			if time.Sleep(c.held); c.after > 0 {
-				step(api.HoldVolume_RELEASE)
+				step(api.HoldVolume_RELEASE, "data")
 				time.Sleep(c.after)
 			}
 

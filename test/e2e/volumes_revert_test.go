@@ -72,10 +72,8 @@ func TestSlipsWithVolumes(t *testing.T) {
 		t.Fatalf("restore at a terminal = %v, want a question:\n%s", err, out)
 	}
 	// The question is also asked if standard input carries the key.
-	piped := "wardenctl volume restore data " + logs + " <" + key
-	if out, err := m.Shell(t.TempDir(), "echo n | script -qec '"+piped+"' /dev/null"); err == nil || !strings.Contains(out, "[y/N]") {
-		t.Fatalf("%s = %v, want a question:\n%s", piped, err, out)
-	}
+	newArchiveShell(t, testcluster.Bin(t), m).says(1, `\[y/N\]`,
+		"echo n | script -qec 'wardenctl volume restore data "+logs+" <"+key+"' /dev/null")
 	dora.says(1, "hint: see `wardenctl volume ls`", "volume revert dat")
 	dora.says(1, "w1 has none", "volume revert data")
 	for range 2 {

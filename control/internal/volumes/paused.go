@@ -19,12 +19,18 @@ const (
 // stopped their slot. The status and the metrics do not count them as wanted. A task that fails or
 // fits no node after the copy is not among them. Paused makes one pass over the volumes. Pure.
 func Paused(v *store.View, now time.Time) map[string]*api.Task {
-	paused := map[string]*api.Task{}
+	var stopped []*api.Volume
+	paused, copying := map[string]*api.Task{}, map[string]bool{} // by task and by node
 	for _, volume := range v.Volumes() {
-		stop, over := volume.Stop, volume.Hold == nil
-		if stop == nil || now.Sub(time.Unix(0, stop.BegunNs)) > plannedStopMax {
-			continue
+		if volume.Hold != nil {
+			copying[volume.NodeId] = true
 		}
+		if volume.Stop != nil && now.Sub(time.Unix(0, volume.Stop.BegunNs)) <= plannedStopMax {
+			stopped = append(stopped, volume)
+		}
+	}
+	for _, volume := range stopped {
+		stop, over := volume.Stop, volume.Hold == nil
 		for _, slot := range stop.Slots {
 			for _, t := range v.TasksBySlot(v.ServiceByName(slot.ServiceName).GetId(), slot.Slot) {
 				switch class := t.Status.GetReasonClass(); {
@@ -34,7 +40,8 @@ func Paused(v *store.View, now time.Time) map[string]*api.Task {
 				case t.NodeId == "" && class == scheduler.ClassHeld:
 					// perhaps by the copy of another volume
 					paused[t.Id] = t
-				case over && (t.NodeId == "" && class != "" || now.Sub(time.Unix(0, stop.EndedNs)) > restartMax):
+				case over && now.Sub(time.Unix(0, stop.EndedNs)) > restartMax:
+				case over && t.NodeId == "" && class != "" && class != scheduler.ClassHeld:
 				default:
 					paused[t.Id] = t
 				}
