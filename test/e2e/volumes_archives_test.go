@@ -109,10 +109,12 @@ func TestArchivesOnAnOlderNode(t *testing.T) {
 
 // BenchmarkVolumesBesideRelease backs a volume up and restores it, in turns with release 0.4 and
 // with this version. Each metric is this version's speed as a share of the release's, from the
-// median times. "foreign" restores the output of `tar | age`.
+// median times. "pipe" is a backup without a file, and "foreign" restores the output of `tar |
+// age`.
 func BenchmarkVolumesBesideRelease(b *testing.B) {
 	steps := [][2]string{
 		{"backup", "wardenctl volume backup -r $R data own.age"},
+		{"pipe", "wardenctl volume backup -r $R data - >/dev/null"},
 		{"restore", "wardenctl volume restore -i $KEY data own.age"},
 		{"foreign", "wardenctl volume restore -i $KEY data tar.age"},
 	}
@@ -120,13 +122,17 @@ func BenchmarkVolumesBesideRelease(b *testing.B) {
 		b.Run(fmt.Sprintf("files=%d", size.files), func(b *testing.B) {
 			c := testcluster.New(b)
 			var shells [2]archiveShell
+			recipient, key := ageKey(b)
 			settle := "sync"
 			for i, bin := range []string{testcluster.Released(b, "caa155bd"), testcluster.Bin(b)} {
 				m := c.HostOf(bin, fmt.Sprint("m", i))
 				m.Ctl("swarm", "init")
 				shells[i] = newArchiveShell(b, bin, m)
+				// Both versions write the same files, because the place on the disk affects the
+				// time.
+				shells[i].dir, shells[i].env = shells[0].dir, append(shells[i].env, "R="+recipient, "KEY="+key)
 				shells[i].says(0, "", fmt.Sprintf("mkdir d; head -c %d /dev/urandom | split -a 4 -b %d - d/; "+
-					"tar -C d -c . | age -r $R >tar.age; rm -r d; %s --node %s", size.files*size.bytes, size.bytes, steps[2][1], m.Name))
+					"tar -C d -c . | age -r $R >tar.age; rm -r d; %s --node %s", size.files*size.bytes, size.bytes, steps[3][1], m.Name))
 				// A node deletes old data after the command has ended.
 				settle = fmt.Sprintf("while ls -d %s/.new-*; do sleep 0.1; done; %s", filepath.Dir(volumePath(m, "")), settle)
 			}
@@ -143,6 +149,7 @@ func BenchmarkVolumesBesideRelease(b *testing.B) {
 			}
 			median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 			for s, step := range steps {
+				b.Logf("%s: %.3f s with release 0.4, and %.3f s with this version", step[0], median(times[s][0]), median(times[s][1]))
 				b.ReportMetric(median(times[s][0])/median(times[s][1]), step[0]+"-of-0.4")
 			}
 		})
