@@ -8,7 +8,7 @@ import (
 )
 
 // DeleteVolume asks the node to delete the volume, and waits until the node has done so. The
-// volume's record must be marked as being removed.
+// volume's record must be marked as being removed, or belong to an unfinished move to that node.
 //
 // It returns CodeUnavailable if the node has no session with this manager, CodeUnsupported if the
 // node's version has no volumes, CodeInUse if the volume is still in use on the node, or another
@@ -16,7 +16,8 @@ import (
 func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) error {
 	op := "deleting volume " + warden.Clip(name)
 	volume := d.cfg.Store.View().Volume(nodeID, name)
-	if !volume.GetRemoving() {
+	arriving := volume.GetHold().GetIncoming() && volume.Hold.Purpose == "move"
+	if !volume.GetRemoving() && !arriving {
 		return warden.Errorf(warden.CodeConflict, op, "it is not being removed")
 	}
 	s, err := d.serving(nodeID)
@@ -25,7 +26,7 @@ func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) erro
 	}
 	ctx, unbind := s.bind(ctx)
 	defer unbind()
-	_, err = s.client.DeleteVolume(ctx, &api.DeleteVolumeRequest{Name: name, Moved: volume.MovedTo != ""}, recvMax(ackMessageMax))
+	_, err = s.client.DeleteVolume(ctx, &api.DeleteVolumeRequest{Name: name, Moved: arriving || volume.MovedTo != ""}, recvMax(ackMessageMax))
 	if err != nil && s.ctx.Err() != nil {
 		return warden.Errorf(warden.CodeUnavailable, op, "the session with node %s has ended", nodeID)
 	}

@@ -72,7 +72,7 @@ func TestSlipsWithVolumes(t *testing.T) {
 		t.Fatalf("restore at a terminal = %v, want a question:\n%s", err, out)
 	}
 	// The question is also asked if standard input carries the key.
-	newArchiveShell(t, testcluster.Bin(t), m).says(1, `\[y/N\]`,
+	newArchiveShell(t, testcluster.Bin(t), m).says(3, `\[y/N\]`,
 		"echo n | script -qec 'wardenctl volume restore data "+logs+" <"+key+"' /dev/null")
 	dora.says(1, "hint: see `wardenctl volume ls`", "volume revert dat")
 	dora.says(1, "w1 has none", "volume revert data")
@@ -101,6 +101,16 @@ func TestSlipsWithVolumes(t *testing.T) {
 	lock.Close()
 	ends(running, 0, "Restored volume data")
 	awaitRuns(t, w1, 1)
+
+	// A move that fails at its second volume deletes the first one from the new node.
+	device := volumePath(w1, "../logs/data/null")
+	if err := unix.Mknod(device, unix.S_IFCHR, int(unix.Mkdev(1, 3))); err != nil {
+		t.Fatal(err)
+	}
+	dora.says(1, "nothing has moved", "volume move --to w2 data logs")
+	if _, err := os.Stat(volumePath(w2, "")); err == nil || os.Remove(device) != nil {
+		t.Error("the failed move has left data on w2, or taken some from w1")
+	}
 
 	dora.says(0, "stays on node w1", "volume move --to w2 data logs")
 	copies := strings.Split(dora.does("volume revert --list --node w1 data"), "\n")

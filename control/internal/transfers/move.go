@@ -321,7 +321,7 @@ func (j *job) moveGroup(from, to *api.Node, group []string) error {
 			}
 			last, err := j.copy(from, to, volume)
 			if err != nil {
-				j.warnOfStored(to, receipts)
+				j.discard(h, to, receipts)
 				return warden.Hint(err, strings.TrimSuffix("nothing has moved; "+warden.HintOf(err), "; "))
 			}
 			op := holdStep(api.HoldVolume_FINISH, &api.Volume{NodeId: to.Id, Name: name}, &api.VolumeHold{Id: h.id})
@@ -348,10 +348,18 @@ func (j *job) moveGroup(from, to *api.Node, group []string) error {
 	return context.Cause(j.ctx)
 }
 
-// warnOfStored names the copies that a failed move has stored. The next attempt replaces them.
-func (j *job) warnOfStored(to *api.Node, receipts []*api.TransferOutput) {
+// discard deletes the copies that a failed move has stored, so that no task starts with one later.
+// The caller must not have submitted FINISH, because a submission that fails may still take effect.
+func (j *job) discard(h *hold, to *api.Node, receipts []*api.TransferOutput) {
 	for _, last := range receipts {
-		if last.Receipt.GetStep() == api.VolumeReceipt_STORED {
+		if last.Receipt.GetStep() != api.VolumeReceipt_STORED {
+			continue
+		}
+		// A successful renewal proves that the old node is still in the cluster. It also keeps
+		// tasks and other moves away from the copy until the deadline.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(j.ctx), warden.VolumeHoldLease/2)
+		gone := guarded.FirstGuarded(j.Seen(), to.Zone) == "" && h.renew(ctx) == nil && j.Cluster.DeleteVolume(ctx, to.Id, last.Moved) == nil
+		if cancel(); !gone {
 			j.warn(fmt.Sprintf("node %s keeps a copy of volume %s from this attempt; a new volume with that name there would get this data",
 				to.Hostname, last.Moved))
 		}

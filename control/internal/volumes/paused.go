@@ -37,8 +37,8 @@ func Paused(v *store.View, now time.Time) map[string]*api.Task {
 				case t.DesiredState != api.TaskState_TASK_RUNNING || t.Serves() || t.Absent() || t.Status.GetState().Ended():
 				case t.OnlyNode != "" && t.OnlyNode != volume.NodeId:
 				case over && t.Meta.GetCreatedNs() > stop.EndedNs:
-				case t.NodeId == "" && class == scheduler.ClassHeld:
-					// perhaps by the copy of another volume
+				case t.NodeId == "" && class == scheduler.ClassHeld && copying[volume.NodeId]:
+					// The copy of the task's second volume has found no running task to record.
 					paused[t.Id] = t
 				case over && now.Sub(time.Unix(0, stop.EndedNs)) > restartMax:
 				case over && t.NodeId == "" && class != "" && class != scheduler.ClassHeld:
