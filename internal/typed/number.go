@@ -51,6 +51,10 @@ func Count[T integer](text string) (T, error) {
 // DottedCount is like Count, but reads "1.000" as 1. It is for the settings in which a release has
 // accepted that text. The caller warns with CountDoubt.
 func DottedCount[T integer](text string) (T, error) {
+	// A stack file can expand to 100,000 ports, so a plain number must not allocate.
+	if n, err := strconv.ParseUint(text, 10, 31); err == nil && uint64(T(n)) == n {
+		return T(n), nil
+	}
 	r := scaled(lower(text), 1)
 	if thousands, ok := strings.CutSuffix(lower(text), "k"); ok {
 		r = scaled(thousands, 1000)
@@ -74,6 +78,9 @@ func DottedCount[T integer](text string) (T, error) {
 
 // CountDoubt doubts a number whose dot looks like a separator of thousands.
 func CountDoubt(text string) *Doubt {
+	if !strings.Contains(text, ".") {
+		return nil
+	}
 	m := grouped.FindStringSubmatch(lower(text))
 	if m == nil {
 		return nil

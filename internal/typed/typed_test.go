@@ -46,6 +46,12 @@ func TestSpellings(t *testing.T) {
 		"*/0 * * * *": "!the step", "70/80 * * * *": "!0 to 59", "0 0 0 * * *": "!seconds", "0 0": "!only 2"})
 }
 
+func TestAPlainCountAllocatesNothing(t *testing.T) {
+	if n := testing.AllocsPerRun(100, func() { _, _ = Count[int64]("8080") }); n != 0 {
+		t.Errorf("Count(8080) allocates %v times, want 0", n)
+	}
+}
+
 func TestTime(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.FixedZone("here", 3600))
 	for text, want := range map[string]string{
