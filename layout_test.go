@@ -193,7 +193,7 @@ var may = map[string]string{
 	"control/internal/status": handlers + " clusterhealth guard internal/workerzones internal/shellword internal/tally scheduler" +
 		belowControl("renewal secrets networks volumes nodes zones cluster authority transfers"),
 	"control/internal/transfers": handlers + " backup/backupkey guard internal/makerlogin internal/shellword internal/volumehint scheduler" +
-		belowControl("volumes"),
+		" internal/volumerule" + belowControl("volumes"),
 	"control/internal/gencalls": "api internal/callrule",
 
 	"internal/allowance":  ".",

@@ -39,6 +39,8 @@ type Stored struct {
 	Origin string
 	// Maker names the service that has made the volume, on a guarded node; see admitService.
 	Maker string
+	// Unwritten is true if a read-only mount has created the volume, and it is still empty.
+	Unwritten bool
 }
 
 // Look describes the volume m.Source. Errors: CodeInvalid if its data belongs to another zone or
@@ -64,6 +66,7 @@ func (n Node) Look(m taskspec.Mount) (s Stored, err error) {
 	if unix.Statx(unix.AT_FDCWD, s.Data, 0, unix.STATX_INO|unix.STATX_BTIME, &stat) == nil && stat.Mask&unix.STATX_BTIME != 0 {
 		s.ID = fmt.Sprintf("%x.%x.%x", stat.Ino, stat.Btime.Sec, stat.Btime.Nsec)
 	}
+	s.Unwritten = has(readFile) && isEmpty(s.Data)
 	if has(fillingFile) || has(newFile) && isEmpty(s.Data) {
 		s.Data = ""
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"warden"
 	"warden/api"
 	"warden/store/state"
 )
@@ -122,6 +123,16 @@ func (r *Rule) owner(o *api.Volume) *api.Service {
 func blank(o *api.Volume) bool {
 	return !o.Confirmed && (o.ServiceName == "" || o.Unwritten || o.Fresh && o.BeganEmpty)
 }
+
+// Yields reports whether a move may replace o, a volume of node n, because only followers have
+// mounted it. Somebody may have put files there on the host, so n must be able to keep replaced
+// data. o may be nil.
+func Yields(n *api.Node, o *api.Volume) bool {
+	return o.GetUnwritten() && !o.Removing && o.Zone == n.GetZone() && n.GetDescription().GetApplyVersion() >= warden.ReplacedDataVersion
+}
+
+// vacant reports whether a volume of this name can move to the node.
+func (k *stock) vacant(n *api.Node) bool { return k.byNode[n.Id] == nil || Yields(n, k.byNode[n.Id]) }
 
 func older(a, b *api.Volume) bool { return a.GetMeta().GetCreatedNs() < b.GetMeta().GetCreatedNs() }
 

@@ -222,6 +222,9 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	alice.Ctl(countsRuns("db", "--zone", "pci")...)
 	awaitRuns(t, w1, 1)
 	w2 := z.join(z.Host("w2"), z.m)
+	// The empty volume that this follower leaves on w2 must not block the move.
+	alice.does("service create --zone pci --name reader --mode replicated-job --network host --constraint node.hostname==w2 " +
+		"--mount source=data,target=/mnt,readonly host true")
 	recipient, key := ageKey(t)
 	file := filepath.Join(z.dir, "data.age")
 	backup, restore := "volume backup --recipient "+recipient, "volume restore --identity "+key

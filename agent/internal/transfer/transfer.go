@@ -6,7 +6,8 @@
 //   - The data leaves and reaches the node only encrypted.
 //   - A volume keeps its data unless a whole and verified archive is on disk.
 //   - A restore and a revert keep the data that they replace; see mounts.Kept.
-//   - A move replaces only an unused copy of the folder that it sends; see source.go.
+//   - A move replaces only an unused copy of the folder that it sends (see source.go), or a volume
+//     that no task has written. On a guarded node, that volume must be empty.
 //   - A guarded node does only what a line of its charter allows.
 package transfer
 
@@ -169,6 +170,9 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 				"to do it again, have it signed again with --propose FILE")
 		}
 		replace = t.Permit.restores()
+	}
+	if old.Unwritten {
+		old.Data = ""
 	}
 	keep := old.Data != "" && !replace
 	if keep && old.CopyOf == "" {

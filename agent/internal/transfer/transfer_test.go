@@ -344,3 +344,20 @@ func TestMoveKeepsTheDataOfAFinishedMove(t *testing.T) {
 	wantCode(t, "move(onto restored data)", err, warden.CodeExists)
 	b.want("restored")
 }
+
+func TestGuardedMoveReplacesTheEmptyVolumeOfAReader(t *testing.T) {
+	z := guardtest.New(t, "pci")
+	a, b, reader := newHost(t, "a", z), newHost(t, "b", z), volume
+	a.write("rows")
+	allow(z, &api.VolumeLine{From: "a", To: "b"}, time.Hour)
+	reader.ReadOnly = true
+	sources, err := b.node.Open(t.Context(), []taskspec.Mount{reader}, "")
+	must(t, err, sources.Filled(), os.WriteFile(b.rows(), []byte("put there by hand"), 0o600))
+	sources.Close()
+	_, err = a.moveTo(b)
+	wantCode(t, "move(onto files)", err, warden.CodeExists)
+	must(t, os.Remove(b.rows()))
+	_, err = a.moveTo(b)
+	must(t, err)
+	b.want("rows")
+}

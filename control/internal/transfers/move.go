@@ -19,6 +19,7 @@ import (
 	"warden/internal/browse"
 	"warden/internal/shellword"
 	"warden/internal/volumehint"
+	"warden/internal/volumerule"
 	"warden/scheduler"
 	"warden/store"
 )
@@ -69,8 +70,13 @@ func (j *job) move() error {
 	}
 	// Check all groups first, so that a refusal stops no task.
 	slots := v.VolumeSlots(from)
-	for name := range slots { // The task of a global follower stays behind.
-		slots[name] = slices.DeleteFunc(slots[name], func(t *api.Task) bool { return t.OnlyNode != "" && v.Borrows(t, v.Volume(from.Id, name)) })
+	for name := range slots {
+		// A follower leaves its unwritten volume for the one on the new node. The task of a global
+		// follower stays behind.
+		o := v.Volume(from.Id, name)
+		slots[name] = slices.DeleteFunc(slots[name], func(t *api.Task) bool {
+			return o.Unwritten && v.Volume(to.Id, name) != nil || t.OnlyNode != "" && v.Borrows(t, o)
+		})
 	}
 	var groups [][]string
 	for _, group := range together(names, slots) {
@@ -264,11 +270,9 @@ func (j *job) checkFit(v *store.View, s *api.Service, to *api.Node) error {
 			"if the updated service cannot run on its old node, its task waits until the volume has moved")
 }
 
-// yielding returns the node's volume that the moved volume may replace, or nil. That is one which
-// only followers have mounted. A guarded node replaces nothing in a move.
+// yielding returns the node's volume that the moved volume may replace, or nil.
 func yielding(v *store.View, node *api.Node, moved *api.Volume) *api.Volume {
-	if o := v.Volume(node.Id, moved.Name); o.GetUnwritten() && !moved.Unwritten && !o.Removing && o.Zone == node.Zone &&
-		guarded.FirstGuarded(v, node.Zone) == "" {
+	if o := v.Volume(node.Id, moved.Name); volumerule.Yields(node, o) && !moved.Unwritten {
 		return o
 	}
 	return nil
@@ -416,6 +420,10 @@ func (j *job) copy(from, to *api.Node, volume *api.Volume) (*api.TransferOutput,
 	}
 	if refused == nil {
 		j.warnOfReplaced(from, volume.Name, sent.Receipt.Replaced.GetCopies())
+		if stored.Receipt.Replaced.GetReplacedNs() != 0 {
+			j.warn(fmt.Sprintf("the move has replaced a volume %s on node %s that no task had written. If you had put files there, see "+
+				"`wardenctl volume revert --list --node %s %[1]s`", volume.Name, to.Hostname, shellword.Quote(volumes.NodeRef(j.Seen(), to))))
+		}
 	}
 	return stored, refused
 }
