@@ -5,7 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"warden"
 	"warden/api"
+	"warden/control/internal/volumes"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -104,5 +106,18 @@ func TestALossOffersTheRestoreFirst(t *testing.T) {
 	_, loss, _ := strings.Cut(do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}).String(), "has lost its data")
 	if _, first, _ := strings.Cut(loss, "`"); !strings.HasPrefix(first, "wardenctl volume restore --identity KEYFILE --node c --for db.1 data FILE`") {
 		t.Errorf("status says %q, want a restore on c first", loss)
+	}
+}
+
+func TestABackupMayReplaceTheVolumeOfAFollower(t *testing.T) {
+	a, b, reader := worker("a"), worker("b"), mounting("reader", "data:ro")
+	reader.FollowsData, b.Description.ApplyVersion = true, warden.ApplyVersion
+	w := copying(t, a, b, reader, mounting("db", "data"), volumeOn(a, "data", "db", 1))
+	storetest.Propose(t, w.store, store.Put(storetest.Placed(storetest.Task(reader, 1), b.Id), 0))
+	w.removeNode("a")
+	w.wantStatus("--node b --for db.1 data", "--node NODE")
+	v := w.store.View()
+	if owner, _, err := volumes.OwnerOfRestored(v, b, v.Volume(b.Id, "data"), "db.1"); owner.GetServiceName() != "db" {
+		t.Errorf("OwnerOfRestored = %v, %v, want db.1", owner, err)
 	}
 }

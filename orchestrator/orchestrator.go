@@ -250,14 +250,14 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 		todo.now, todo.all = true, true
 		return
 	}
-	// the names of those that have changed, or whose task has started
+	// the names of the volumes that have changed, or whose task has started
 	volumes := make(map[string]bool)
 	defer o.noteData(v, volumes, todo)
 	for _, k := range c.Keys {
 		switch k.Kind {
 		case api.Kind_KIND_TASK:
 			t := v.Task(k.ID)
-			if o.noteTask(k.ID, t, todo); t.GetStatus().GetState() >= api.TaskState_TASK_RUNNING {
+			if o.noteTask(k.ID, t, todo); t.GetStatus().GetState() >= api.TaskState_TASK_STARTING {
 				for name := range t.Volumes() {
 					volumes[name] = true
 				}

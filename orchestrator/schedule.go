@@ -179,7 +179,7 @@ func (c *cluster) list(ids []string, tasks []*api.Task, against map[string]stand
 	for _, id := range ids {
 		if h := c.host(id); h != nil {
 			n := h.Node
-			n.Volumes = volumes.on[id]
+			n.Volumes, n.Replaceable = volumes.on[id], volumes.replaceable[id]
 			n.RecentFailures, n.Unfit, n.ServiceTasks = against[id].failures, against[id].unfit, make(map[string]int)
 			if c.addresses != nil {
 				n.Addresses = c.addresses(id)

@@ -15,6 +15,8 @@ import (
 type volumes struct {
 	needs map[string][]scheduler.Volume             // by task ID
 	on    map[string]map[string]scheduler.VolumeUse // by node ID, then by the volume's name
+	// by node ID; see scheduler.Node.Replaceable
+	replaceable map[string][]string
 	// by task ID: why the task waits for an operator, a hold or a writer
 	waits map[string]warden.Reason
 	// by task ID: the command time until which a follower waits for a writer; see writerGrace
@@ -71,8 +73,12 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 		}
 	}
 	copies := c.judgeVolumes(&found, waits, last, inUse)
+	found.replaceable = make(map[string][]string)
 	for name, all := range copies {
 		for _, v := range all {
+			if n := c.record(v.NodeId); volumerule.Yields(n, v) || v.MovedTo != "" && v.Zone == n.GetZone() {
+				found.replaceable[v.NodeId] = append(found.replaceable[v.NodeId], name)
+			}
 			if found.on[v.GetNodeId()] == nil {
 				found.on[v.GetNodeId()] = make(map[string]scheduler.VolumeUse)
 			}

@@ -17,6 +17,12 @@ const writerGrace = 10 * time.Second
 // volumeState returns the records that package volumerule reads.
 func (c *cluster) volumeState() volumerule.State {
 	return volumerule.State{ApplyVersion: c.version, Node: c.record, Zone: c.zone, Services: c.services, Service: c.named, Volumes: c.volumes,
+		Slot: func(id string, slot uint64) []*api.Task {
+			if c.slot != nil {
+				return c.slot(id, slot)
+			}
+			return slices.DeleteFunc(slices.Clone(c.present()), func(t *api.Task) bool { return t.ServiceId != id || t.Slot != slot })
+		},
 		Nodes: sync.OnceValue(func() (nodes []*api.Node) {
 			for _, id := range c.ids() {
 				if n := c.record(id); n != nil {

@@ -139,6 +139,11 @@ func TestEveryWaitForDataHasAWayOut(t *testing.T) {
 			b.service("db", 1, writes("data"), onHost("none"))
 			return b.service("backup", 1, reads("data"), onHost("b"))
 		},
+		"`wardenctl volume move --node b --to a uploads`": func(b *bed, _ *api.Node) string {
+			b.runsOn(b.service("db", 1, writes("data"), onHost("a")), "a")
+			b.runsOn(b.service("web", 1, writes("uploads")), "b")
+			return b.service("backup", 1, reads("uploads"), reads("data"))
+		},
 		"its other volumes are on node b": func(b *bed, _ *api.Node) string {
 			b.runsOn(b.service("db", 1, writes("data")), "a")
 			b.runsOn(b.service("web", 1, writes("uploads")), "b")
@@ -147,9 +152,7 @@ func TestEveryWaitForDataHasAWayOut(t *testing.T) {
 	} {
 		b, nodes := volumeBed(t, "a", "b")
 		id := begin(b, nodes["a"])
-		if b.wantHosts(id, "-"); !strings.Contains(b.wanted(id)[0].Status.Message, reason) {
-			t.Errorf("the task waits because %q, want %q", b.wanted(id)[0].Status.Message, reason)
-		}
+		b.wantReason(id, reason)
 		b.acceptData(id)
 		b.wantHosts(id, "b")
 	}
@@ -180,4 +183,77 @@ func TestAnEnginesVolumePlacesNothing(t *testing.T) {
 	})
 	b.waitForLostVolumes("default")
 	b.wantHosts(b.service("db", 1, writes("data")), "a")
+}
+
+// wantReason checks why the service's only task waits.
+func (b *bed) wantReason(service, want string) {
+	b.t.Helper()
+	if b.wantHosts(service, "-"); !strings.Contains(b.wanted(service)[0].Status.Message, want) {
+		b.t.Fatalf("the task waits because %q, want %q", b.wanted(service)[0].Status.Message, want)
+	}
+}
+
+// A writer may be unable to run, or to become healthy, without its follower.
+func TestAFollowerDoesNotWaitForAHealthyWriter(t *testing.T) {
+	for _, state := range []api.TaskState{api.TaskState_TASK_STARTING, api.TaskState_TASK_FAILED} {
+		b, _ := volumeBed(t, "a", "b")
+		app, db := b.service("app", 1, writes("data")), b.service("db", 1, reads("data"))
+		b.wantHosts(db, "-")
+		b.report(b.wanted(app)[0], state)
+		b.wantHosts(db, "a")
+	}
+}
+
+// leaveUnwritten starts a follower on a, which then joins its writer on b.
+func (b *bed) leaveUnwritten() (reader, db string) {
+	reader = b.service("backup", 1, reads("data"))
+	b.runsOn(reader, "a")
+	db = b.service("db", 1, writes("data"), onHost("b"))
+	b.runsOn(db, "b")
+	b.changeService(db, func(s *api.Service) { s.Spec.Task.Constraints = nil })
+	b.later()
+	b.endAll()
+	b.runsOn(db, "b")
+	b.runsOn(reader, "b")
+	return reader, db
+}
+
+func TestAnUnwrittenVolumeIsNoSubstituteForLostData(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b")
+	b.waitForLostVolumes("default")
+	reader, _ := b.leaveUnwritten()
+	b.evict(nodes["b"].Id)
+	b.wantReason(reader, "until service db has started")
+
+	b, nodes = volumeBed(t, "a", "b")
+	_, db := b.leaveUnwritten()
+	b.evict(nodes["b"].Id)
+	if b.wantHosts(db, "a"); !b.s.View().Service(db).LostVolumes[0].Empty {
+		t.Error("the loss does not say that the new volume is empty")
+	}
+}
+
+func TestTheHintAfterADrainKnowsWhatAMoveReplaces(t *testing.T) {
+	const move = "move the data with `wardenctl volume move --node b --to a data`"
+	for copyOnA, want := range map[string]string{"unwritten": move, "moved": move, "restored": "Node a could take the task, but has another"} {
+		b, nodes := volumeBed(t, "a", "b")
+		var db string
+		switch copyOnA {
+		case "unwritten":
+			_, db = b.leaveUnwritten()
+		case "restored":
+			_, db = b.leaveUnwritten()
+			b.restoreOn(nodes["a"])
+		case "moved":
+			b.restoreOn(nodes["a"])
+			b.apply(b.holdStep(api.HoldVolume_TAKE, nodes["a"]), b.holdStep(api.HoldVolume_TAKE, nodes["b"]))
+			b.apply(b.finishMove(nodes["a"], nodes["b"]))
+			db = b.service("db", 1, writes("data"))
+			b.runsOn(db, "b")
+		}
+		b.changeNode(nodes["b"].Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN })
+		b.later()
+		b.endAll()
+		b.wantReason(db, want)
+	}
 }

@@ -159,6 +159,8 @@ type Node struct {
 	Addresses     int
 	UsedAddresses int                  // the number of addresses that tasks use
 	Volumes       map[string]VolumeUse // the node's volumes, by name
+	// Replaceable names the volumes that do not block a move to this node. It affects only hints.
+	Replaceable []string
 	// Generic and UsedGeneric are the node's total and reserved generic resources, by kind.
 	Generic, UsedGeneric map[string]int64
 	// Has contains the affinities that the node's tasks match. The value is false if all matching

@@ -48,7 +48,7 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 		}
 		text = ": " + p.keepData(g, last, common.nth(0), ties)
 	}
-	// That data is not the task's own.
+	// Never offer to delete data that the task only follows.
 	ties = slices.DeleteFunc(ties, func(t tie) bool { return t.follows })
 	return text + p.deletions(ties, last == elsewhere, room-len(text))
 }
@@ -59,47 +59,59 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 	for _, t := range ties {
 		names = append(names, t.name)
 	}
-	to, do := p.destination(g), "make the task fit on that node"
+	do := "make the task fit on that node"
 	switch {
-	case !p.ready.has(from) && to != "":
-		return "start that node. If it is lost for good, restore a backup with " + volumehint.Restore(to, "", names[0])
 	case !p.ready.has(from):
-		return "start that node"
+		do = "start that node"
 	case last == moving:
 		do = "keep that node in its zone"
 	case last == inactive:
 		do = "activate that node with `wardenctl node update --availability active " + shellword.Quote(p.ref(from)) + "`"
 	}
-	if to == "" {
+	to, obstacle := p.destination(g, from)
+	switch {
+	case to == "":
 		return do
+	case obstacle != "":
+		return fmt.Sprintf("%s. Node %s could take the task, but has another volume %s, which no service owns. "+
+			"To make room there, back that volume up and remove it", do, to, obstacle)
+	case !p.ready.has(from):
+		return do + ". If it is lost for good, restore a backup with " + volumehint.Restore(to, "", names[0])
 	}
 	return "move the data with " + volumehint.Move(p.ref(from), to, names...) + ", or " + do
 }
 
-// destination returns the least busy node that could take the task together with its volumes, or
-// "".
-func (p *placer) destination(g *Group) string {
-	bare, left := *g, slices.Clone(p.zones[g.Zone])
-	for _, need := range g.Volumes {
-		if strings.Contains(need.Name, "{{") { // Each node has its own name for the volume.
-			return ""
-		}
-		for _, nodes := range p.volume(need.Name) {
-			left.without(nodes)
-		}
+// destination returns the least busy node that could take the task and its volumes from node from,
+// or "". If an unused volume is in the way on all such nodes, obstacle names that volume.
+func (p *placer) destination(g *Group, from int) (node, obstacle string) {
+	if slices.ContainsFunc(g.Volumes, func(v Volume) bool { return strings.Contains(v.Name, "{{") }) {
+		return "", "" // Each node has its own name for the volume.
 	}
+	bare, left := *g, slices.Clone(p.zones[g.Zone])
 	bare.Volumes = nil
+	left.drop(from)
 	p.refusals(&bare, left, nil)
-	best := -1
+	best, least := -1, [3]int{}
+nodes:
 	for i := range left.all {
-		if p.nodes[i].room(g) == fits && (best < 0 || p.nodes[i].tasks < p.nodes[best].tasks) {
-			best = i
+		n, blocking, blocked, copies := &p.nodes[i], "", 0, 0
+		for _, need := range g.Volumes {
+			if v := p.volume(need.Name); slices.Contains(n.Replaceable, need.Name) {
+				copies++
+			} else if v[VolumeTaken].has(i) || v[VolumeClosed].has(i) {
+				continue nodes
+			} else if v[VolumeFree].has(i) {
+				blocking, blocked = need.Name, 1
+			}
+		}
+		if cost := [3]int{blocked, copies, n.tasks}; n.room(g) == fits && (best < 0 || slices.Compare(cost[:], least[:]) < 0) {
+			best, least, obstacle = i, cost, blocking
 		}
 	}
 	if best < 0 {
-		return ""
+		return "", ""
 	}
-	return p.ref(best)
+	return p.ref(best), obstacle
 }
 
 // gather returns the next move that brings the volumes to the node of the first one.

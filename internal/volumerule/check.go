@@ -57,8 +57,7 @@ func (x *slot) unshared(v *Verdict) {
 	for _, o := range v.stock.owned {
 		switch other := x.owner(o); {
 		case o.ServiceName == name, TaskOf(other, o.Slot).OnlyReads(v.Name) && (reads || v.own != nil):
-		case !reads && v.own != nil && older(v.own, o):
-		// The service that came second gets the warning.
+		case !reads && v.own != nil && older(v.own, o): // The later service gets the warning.
 		case v.Kind == Early && x.source(v) != nil:
 		default:
 			if !every(x.candidates(), func(n *api.Node) bool { return theirs(n) || x.certain(v, other, n) }) {

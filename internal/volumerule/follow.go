@@ -19,7 +19,7 @@ func (x *slot) follow(v *Verdict) {
 		return
 	}
 	o := x.source(v)
-	if v.own == nil && (len(v.stock.sources) == 0 || o != nil && blank(o)) {
+	if (v.own == nil || v.own.Unwritten) && (len(v.stock.sources) == 0 || o != nil && blank(o) && !x.opened(o)) {
 		// The first task fills a volume from its image, and decides who owns the files.
 		if w := x.awaited(v, o); w != nil && !v.accepted() {
 			v.Kind, v.Other, v.Waits = Early, w, true
@@ -27,7 +27,7 @@ func (x *slot) follow(v *Verdict) {
 		}
 		v.Alone = len(v.stock.byNode) == 0 && len(x.writersOf(v.key())) == 0
 	}
-	if o == nil || v.own != nil && blank(o) {
+	if o == nil || v.own != nil && blank(o) && !x.opened(o) {
 		return
 	}
 	for _, other := range x.verdicts {
@@ -43,10 +43,20 @@ func (x *slot) follow(v *Verdict) {
 	}
 }
 
+// opened reports whether the volume's owner has started with it, healthy or not. A writer may need
+// its follower to become healthy.
+func (r *Rule) opened(o *api.Volume) bool {
+	w := r.owner(o)
+	return w != nil && slices.ContainsFunc(r.state.Slot(w.Id, o.Slot), func(t *api.Task) bool {
+		state := t.GetStatus().GetState()
+		return t.NodeId == o.NodeId && t.HasVolume(o.Name) && (state == api.TaskState_TASK_STARTING || state == api.TaskState_TASK_FAILED)
+	})
+}
+
 // fallBack returns a follower that has found no data to the volume that it has used. Somebody may
 // have put files there on the host.
 func (x *slot) fallBack(v *Verdict) {
-	if v.Home == "" && v.own != nil && (x.reaches(v.own) || len(v.stock.sources) == 0) {
+	if v.Home == "" && !v.Waits && v.own != nil && (x.reaches(v.own) || len(v.stock.sources) == 0) {
 		v.Home, x.node = v.own.NodeId, cmp.Or(x.node, v.own.NodeId)
 	}
 }
@@ -63,19 +73,45 @@ func (x *slot) source(v *Verdict) *api.Volume {
 		return nil
 	}
 	var found []*api.Volume
-	owned := false
+	best := 0
 	for _, o := range v.stock.sources {
-		if x.allows(o.NodeId) && !x.intrudes(o.NodeId) && !x.guardRefuses(v, x.owner(o)) {
-			if found, owned = append(found, o), owned || x.owner(o) != nil; owned && len(found) > 1 {
-				return nil
-			}
+		rank := x.rank(o)
+		if rank < best || !x.allows(o.NodeId) || x.intrudes(o.NodeId) || x.guardRefuses(v, x.owner(o)) {
+			continue
 		}
+		if rank > best {
+			found, best = nil, rank
+		}
+		if found = append(found, o); best == hasWriter && len(found) > 1 {
+			return nil
+		}
+	}
+	if len(found) > 1 && slices.ContainsFunc(found, func(o *api.Volume) bool { return x.owner(o) != nil }) {
+		return nil
 	}
 	turn := max(1, x.task.GetSlot()) - 1
 	if len(found) == 0 || turn >= uint64(len(found)) && x.needsOwnNode(v) {
 		return nil
 	}
 	return found[turn%uint64(len(found))]
+}
+
+// A follower chooses among the volumes of the highest rank, so that neither an empty leftover nor a
+// trial restore keeps it from its writer.
+const (
+	isBlank = iota
+	hasData
+	hasWriter
+)
+
+func (r *Rule) rank(o *api.Volume) int {
+	switch t := TaskOf(r.owner(o), o.Slot); {
+	case t.HasVolume(o.Name) && !t.OnlyReads(o.Name):
+		return hasWriter
+	case blank(o):
+		return isBlank
+	}
+	return hasData
 }
 
 // intrudes reports whether the task would write to a volume of another slot on the node.
@@ -125,7 +161,7 @@ func (x *slot) awaited(v *Verdict, o *api.Volume) *api.Service {
 			return w
 		case x.owner(o) != nil, slices.ContainsFunc(v.stock.owned, func(o *api.Volume) bool { return o.ServiceName == w.Spec.Name }):
 		case len(w.Spec.GetPlacement().GetAffinities()) > 0 && !lost:
-		// The writer may wait for the follower.
+		// It may wait for the follower.
 		// Among services that read each other's volumes, the first by name starts.
 		case x.task.GetServiceName() > w.Spec.Name || !x.feeds(w, map[string]bool{}):
 			return w

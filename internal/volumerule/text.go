@@ -73,13 +73,21 @@ func (v *Verdict) bring() string {
 	if v.Kind == Excluded {
 		nodes = x.hosts()
 	}
-	from := x.ref(v.data)
-	switch i := slices.IndexFunc(nodes, func(n *api.Node) bool { return v.stock.byNode[n.Id] == nil }); {
+	from, owner := x.ref(v.data), x.owner(v.stock.byNode[v.data])
+	i := slices.IndexFunc(nodes, func(n *api.Node) bool {
+		return v.stock.vacant(n) && (owner == nil || x.scopeOf(owner.Spec.Task).allows(n.Id))
+	})
+	switch {
 	case len(nodes) == 0 || v.perNode():
 	case i >= 0:
 		return "To move the data, run " + volumehint.Move(from, x.ref(nodes[i].Id), v.Name) + v.later()
 	case v.Kind == Stranded && (v.own != nil || blank(v.stock.byNode[nodes[0].Id])):
-		return "To put that data in place of whatever the task has written, run " + volumehint.Copy(from, x.ref(nodes[0].Id), v.Name)
+		how := "run " + volumehint.Copy(from, x.ref(nodes[0].Id), v.Name)
+		// Signing the temporary key of that command would revoke the key of the regular backups.
+		if x.state.Zone(v.key().zone).GetGuard() != nil {
+			how = "back it up, and run " + volumehint.Restore(x.ref(nodes[0].Id), "", v.Name)
+		}
+		return "To put that data in place of whatever the task has written, " + how
 	case v.Kind == Split:
 		var others []string
 		for _, o := range x.verdicts {
@@ -114,7 +122,7 @@ func (v *Verdict) unsharedText() string {
 func (v *Verdict) share() string {
 	x := v.slot
 	service, its := x.task.GetServiceName(), x.scopeOf(v.Other.Spec.Task)
-	both := slices.IndexFunc(x.hosts(), func(n *api.Node) bool { return its.allows(n.Id) && v.stock.byNode[n.Id] == nil })
+	both := slices.IndexFunc(x.hosts(), func(n *api.Node) bool { return its.allows(n.Id) && v.stock.vacant(n) })
 	switch {
 	case x.guardRefuses(v, v.Other):
 		return "To share it in a guarded zone, name it without placeholders in both services"

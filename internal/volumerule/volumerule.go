@@ -30,6 +30,7 @@ type State struct {
 	Services     func() []*api.Service
 	Service      func(name string) *api.Service
 	Volumes      func(name string) []*api.Volume
+	Slot         func(serviceID string, slot uint64) []*api.Task
 }
 
 // Rule judges tasks against one state. It promises a spare volume to one task only, so judge each

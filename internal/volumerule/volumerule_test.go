@@ -44,6 +44,9 @@ func TestCheck(t *testing.T) {
 		"guarded placeholder": {service("s", "data-{{.Task.Slot}}", true), guarded, nil, "name it without placeholders"},
 		"two copies":          {service("s", "data-1", true), nil, volume("b", "db", 2), "will not share"},
 		"earlier data":        {db, nil, volume("b", "gone", 1), "no service owns. To put that data in place"},
+		"guarded copy":        {db, guarded, volume("b", "gone", 1), "back it up, and run `wardenctl volume restore"},
+		"empty leftover":      {service("s", "data-1", true), nil, volume("b", "", 1), ""},
+		"trial restore":       {service("s", "data-1", true), nil, volume("b", "gone", 3), ""},
 		"later data":          {db, nil, volume("b", "gone", 3), "no service owns. To go on without that data"},
 	} {
 		rule := volumerule.New(volumerule.State{ApplyVersion: warden.ApplyVersion, Node: node,
@@ -61,6 +64,15 @@ func TestCheck(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: Check says %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestOnlyANodeThatKeepsReplacedDataYields(t *testing.T) {
+	for version, want := range map[uint32]bool{warden.ReplacedDataVersion - 1: false, warden.ReplacedDataVersion: true} {
+		n := &api.Node{Description: &api.NodeDescription{ApplyVersion: version}}
+		if got := volumerule.Yields(n, &api.Volume{Unwritten: true}); got != want {
+			t.Errorf("Yields(a node of version %d) = %v, want %v", version, got, want)
 		}
 	}
 }

@@ -204,7 +204,7 @@ func replaceVolumes(x *tx, node *api.Node, t *api.Task) error {
 		}
 		if i := s.LossOf(t, name); i >= 0 && s.LostVolumes[i].GetReplacedOn() == "" && s.LostVolumes[i].GetNodeId() != v.GetNodeId() {
 			loss := api.Shallow(s.LostVolumes[i])
-			loss.ReplacedOn, loss.Empty = node.GetHostname(), v == nil && !node.ClaimsVolume(name)
+			loss.ReplacedOn, loss.Empty = node.GetHostname(), v == nil && !node.ClaimsVolume(name) || v.GetUnwritten()
 			setLoss(x, t, name, loss)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // TestTasksFindTheirData: a reader that was created first joins its writer, and follows a move onto
-// its own former volume. Then the data loses its owner, and the operator pastes the first hints.
+// its own former volume. Then the data loses its owner. The operator pastes the first hints.
 func TestTasksFindTheirData(t *testing.T) {
 	t.Parallel()
 	testcluster.Need(t, "age")
@@ -20,7 +20,7 @@ func TestTasksFindTheirData(t *testing.T) {
 	m, w := c.Host("m"), c.Host("w")
 	m.Ctl("swarm", "init")
 	m.Ctl(append(strings.Fields("service create --network host --stop-grace-period 1s --mount source=data,target=/mnt,readonly --name reader"),
-		"host", "sh", "-c", "while sleep 0.2; do echo saw $(wc -l </mnt/runs); done")...)
+		"--mount", "source=saved,target=/srv", "host", "sh", "-c", "while sleep 0.2; do echo saw $(wc -l </mnt/runs); done")...)
 	saw := func(runs int) {
 		t.Helper()
 		testcluster.Await(t, limit, func() error {
@@ -42,7 +42,16 @@ func TestTasksFindTheirData(t *testing.T) {
 	w.Join(m.Token("worker"), m)
 	m.Ctl("node", "update", "--availability", "active", "m")
 	m.Ctl(countsRuns("db", "--constraint", "node.hostname==w")...)
+	paste("service reader got an empty volume data", true)
 	saw(1)
+	follower := strings.Fields("service create --dry-run --network host --mount source=data,target=/mnt,readonly host true")
+	if out := m.Ctl(follower...); !strings.Contains(out, "is on node w") {
+		t.Errorf("the dry run of a follower says:\n%s", out)
+	}
+	if _, said, _ := m.Try(countsRuns("second", "--dry-run")...); !strings.Contains(said, "will not share") {
+		t.Errorf("the dry run of a second writer says:\n%s", said)
+	}
+	m.Ctl("service", "update", "--mount-rm", "/srv", "reader")
 	m.Ctl("service", "update", "--detach", "--constraint-rm", "node.hostname==w", "db")
 	m.Ctl("volume", "move", "--to", "m", "data")
 	saw(2)

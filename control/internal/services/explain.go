@@ -54,7 +54,7 @@ func ExplainPlacement(ctx context.Context, s *core.Call, r *api.ExplainPlacement
 		if err := s.Authorise(v, store.Put(service, 0)); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
-		service.Ports = service.Spec.Ports
+		service.Ports, service.FollowsData = service.Spec.Ports, v.ApplyVersion() >= warden.DataElsewhereVersion
 	}
 	states, err := s.NodeStates(ctx, v)
 	if err != nil {

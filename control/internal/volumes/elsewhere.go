@@ -24,7 +24,7 @@ type survey struct {
 // service.
 func newSurvey(v *store.View, changed *api.Service) survey {
 	state := volumerule.State{ApplyVersion: v.ApplyVersion(), Nodes: sync.OnceValue(v.Nodes), Node: v.Node, Zone: v.Zone,
-		Services: v.Services, Service: v.ServiceByName, Volumes: v.VolumesByName}
+		Services: v.Services, Service: v.ServiceByName, Volumes: v.VolumesByName, Slot: v.TasksBySlot}
 	if changed != nil {
 		state.Services = func() []*api.Service {
 			return append(slices.DeleteFunc(v.Services(), func(s *api.Service) bool { return s.Id == changed.Id }), changed)

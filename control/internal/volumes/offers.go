@@ -29,7 +29,7 @@ func restoreOffer(v *store.View, s *api.Service, l *api.LostVolume, gone ...*api
 	var first, beside string
 	t := volumerule.TaskOf(s, l.Slot)
 	for _, n := range volumerule.Hosts(v.Nodes(), t.Spec) {
-		if !stays(n) || v.Volume(n.Id, l.Name) != nil {
+		if o := v.Volume(n.Id, l.Name); !stays(n) || o != nil && !volumerule.Yields(n, o) {
 			continue
 		}
 		first = cmp.Or(first, n.Id)

@@ -85,13 +85,16 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 			if err != nil {
 				return err
 			}
+			request := &api.CreateServiceRequest{Spec: spec}
+			step := &api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: request}}
 			if dry {
+				if spec.Task.KeepsVolumes() {
+					warnOfStep(c, ctx, d, step)
+				}
 				return explainPlacement(c, ctx, d, &cli.ListFlags{}, explainShown, &api.ExplainPlacementRequest{Spec: spec})
 			}
-			request := &api.CreateServiceRequest{Spec: spec}
 			if e != nil {
-				if signed, err := signing.Commit(ctx, c, d, e,
-					&api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: request}}); !signed {
+				if signed, err := signing.Commit(ctx, c, d, e, step); !signed {
 					return err
 				}
 			}
@@ -109,6 +112,19 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 		})(cmd, args)
 	}
 	return cmd
+}
+
+// warnOfStep prints the warnings that the managers would give for a call. It ignores refusals,
+// which explainPlacement reports.
+func warnOfStep(c *cli.Run, ctx context.Context, d *cli.Daemon, step *api.PlanStep) {
+	reply, _ := d.Control.CheckPlan(ctx, &api.CheckPlanRequest{Steps: []*api.PlanStep{step}})
+	for _, v := range reply.GetVerdicts() {
+		for _, f := range v.GetFindings() {
+			if f.Code == "" {
+				c.Warn("%s", f.Text)
+			}
+		}
+	}
 }
 
 // completeNew returns the spec of a new service with its defaults. For a guarded zone, it also
