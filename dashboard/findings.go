@@ -236,8 +236,9 @@ func (s *scene) findServices(f findings, ids []string, services map[string]servi
 		}) {
 			row.Steps = []step{s.onService(id, policy.View, "See why each node refuses the tasks", "service explain")}
 			if zones := workerzones.Of(slices.Values(nodes)); zones != nil && sv.Zone == warden.DefaultZone {
-				row.Steps = append(row.Steps, s.step("The service is in zone "+sv.Zone+", but "+zones.String()+". See what to do", "status"))
-			} else if !slices.ContainsFunc(nodes, func(n *api.Node) bool {
+				row.Steps = append(row.Steps, s.step("The service is in zone "+sv.Zone+", but "+zones.String()+". See whether it can move", "status"))
+			}
+			if !slices.ContainsFunc(nodes, func(n *api.Node) bool {
 				return n.GetZone() == sv.Zone && n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE
 			}) {
 				row.Steps = append(row.Steps, step{Text: "No node of the zone is active, so " + convergence.Remedy(s.services[id].GetSpec(), nodes)})

@@ -442,3 +442,19 @@ func TestALostManagersStepsBeginWithADryRunIfFoldersWouldStop(t *testing.T) {
 		}
 	})
 }
+
+func TestAForgottenZoneIsNamedToThoseWhoSeeTheWorkers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		web := storetest.Service("web", "default")
+		waiting := storetest.Task(web, 1)
+		waiting.Status.ReasonClass = "inactive"
+		viewer, asViewer := operator("vera", policy.Viewer, "default")
+		w := newWorld(t, worker("w1", "pci"), web, waiting, viewer)
+		for actor, want := range map[*api.Actor]bool{root: true, asViewer: false} {
+			got := text(w.open(actor).rows[tableFindings]["service "+web.Id])
+			if strings.Contains(got, "all workers are in zone pci") != want || !strings.Contains(got, "join-token") {
+				t.Errorf("the finding for %v = %s, want the way to add a worker, and zone pci: %t", actor, got, want)
+			}
+		}
+	})
+}

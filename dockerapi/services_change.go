@@ -105,7 +105,7 @@ func (r *request) replaceSpec(current *api.Service, version uint64, posted *wire
 	if err != nil {
 		return nil, err
 	}
-	spec, warnings, err := r.serviceSpec("updating service "+name, posted, current.GetSpec())
+	spec, warnings, err := r.serviceSpec("updating service "+name, posted, current)
 	if err != nil {
 		return nil, err
 	}
@@ -152,9 +152,10 @@ func specError(err error) error {
 	return err
 }
 
-// serviceSpec returns the complete spec that a client asks for, and warnings. current is the spec
-// that an update replaces, or nil.
-func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceSpec) (*api.ServiceSpec, []string, error) {
+// serviceSpec returns the complete spec that a client asks for, and warnings. stored is the service
+// that an update changes, or nil.
+func (r *request) serviceSpec(op string, posted *wireSpec, stored *api.Service) (*api.ServiceSpec, []string, error) {
+	current := stored.GetSpec()
 	opt, err := r.options()
 	if err != nil {
 		return nil, nil, err
@@ -180,9 +181,9 @@ func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceS
 	for _, reason := range reasons {
 		warnings = append(warnings, reason.Text)
 	}
-	if current == nil {
-		warnings = append(warnings, r.zoneWarnings(opt, "service "+spec.Name, posted.Labels, dockerspec.ZoneLabel)...)
-	}
+	next := api.Shallow(cmp.Or(stored, &api.Service{}))
+	next.Spec = spec
+	warnings = append(warnings, r.serviceZoneWarnings(opt, next, posted.Labels)...)
 	return spec, append(warnings, r.loginWarnings(spec.Task)...), nil
 }
 

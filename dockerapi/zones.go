@@ -70,8 +70,8 @@ func (h zoneHider) inContainer(labels map[string]string, c dockerspec.Container)
 	}
 }
 
-// zoneWarnings returns a warning if a new object names no zone in the label and would be where no
-// worker is.
+// zoneWarnings returns a warning if a new network or container names no zone in the label and would
+// be where no worker is.
 func (r *request) zoneWarnings(opt dockerspec.Options, object string, labels map[string]string, label string) []string {
 	if opt.Zone != "" || labels[label] != "" {
 		return nil
@@ -80,6 +80,28 @@ func (r *request) zoneWarnings(opt dockerspec.Options, object string, labels map
 	if zones == nil {
 		return nil
 	}
-	return []string{zones.Warning(object) + ": set the label " + label + "=" + zones.Choice() +
-		", or DOCKER_CUSTOM_HEADERS=" + zoneHeader + "=" + zones.Choice()}
+	return []string{zones.Warning(object) + ": create another one with the label " + label + "=" + zones.Choice() +
+		", or with DOCKER_CUSTOM_HEADERS=" + zoneHeader + "=" + zones.Choice()}
+}
+
+// serviceZoneWarnings says how to move a service that is in the default zone, without asking for
+// it, while all workers are elsewhere. An update warns too: the header moves no service, and
+// `docker stack deploy` prints only the warnings of updates.
+func (r *request) serviceZoneWarnings(opt dockerspec.Options, s *api.Service, labels map[string]string) []string {
+	if s.Spec.Task.Zone != warden.DefaultZone || opt.Zone == warden.DefaultZone || labels[dockerspec.ZoneLabel] != "" {
+		return nil
+	}
+	zones := workerzones.OfLines(r.replica(r.ctx, api.Kind_KIND_NODE))
+	if zones == nil {
+		return nil
+	}
+	warning := "service " + s.Spec.Name + " is in zone " + warden.DefaultZone + ", but " + zones.String()
+	var volumes []*api.Volume
+	for line, err := range r.replica(r.ctx, api.Kind_KIND_VOLUME) {
+		if err != nil {
+			return []string{warning}
+		}
+		volumes = append(volumes, line.GetObject().GetVolume())
+	}
+	return []string{warning + ": " + cmp.Or(zones.Move(s, volumes), "a move would leave the data of its volumes behind")}
 }

@@ -3,6 +3,7 @@ package stack
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"warden"
@@ -17,15 +18,15 @@ func (p *planner) refuseOtherZone(ctx context.Context) {
 		return p.opt.Zone == "" || s.stored == nil || s.declared.Spec.Labels[dockerspec.ZoneLabel] != "" ||
 			s.stored.Spec.GetTask().GetZone() == p.opt.Zone
 	})
-	unused := len(strays) > 0 && p.opt.Guarded == nil && p.filesHaveAll() && p.neverRan(ctx)
+	unused := len(strays) > 0 && p.opt.Guarded == nil && !p.failed() && p.filesHaveAll() && p.neverRan(ctx)
 	for _, s := range strays {
 		has := s.stored.Spec.GetTask().GetZone()
-		hint := fmt.Sprintf("give it `x-warden: {zone: %s}` to keep it there, or `x-warden: {zone: %s}` to move it; "+
-			"a move leaves the data of its volumes behind", has, p.opt.Zone)
+		hint := fmt.Sprintf("give it `x-warden: {zone: %s}` to keep it there, or `x-warden: {zone: %s}` to move it. "+
+			"A move leaves the data of its volumes behind, and needs networks and secrets that are open to the new zone", has, p.opt.Zone)
 		// Networks and secrets never change their zones, so the stack must be made anew.
 		if unused {
-			hint = "no task of the stack has run, so `wardenctl stack rm " + p.stack.Name + "` deletes only what the files make again; " +
-				"then repeat this command"
+			hint = "no task of the stack has run, so delete its services and secrets with `wardenctl stack rm " + p.stack.Name +
+				"`, and repeat this command. Generated secrets get new values"
 		}
 		p.report(&s.declared.Origin, "", warden.CodeWrongZone,
 			fmt.Sprintf("the service exists in zone %s, and --zone %s does not move it", has, p.opt.Zone), hint)
@@ -53,19 +54,21 @@ func (p *planner) filesHaveAll() bool {
 // neverRan reports whether the stack is the caller's, has tasks that wait, and shows no trace of a
 // task on a node. It returns false if the managers do not tell.
 func (p *planner) neverRan(ctx context.Context) bool {
-	var ids []string
-	keeps := map[string]bool{} // the zones in which a service has volumes
+	worked := map[string]bool{} // by service ID. Tasks leave no record once their node is removed.
+	keeps := map[string]bool{}  // the zones in which a service has volumes
 	for _, name := range p.now.owned(p.stack.Name, api.Kind_KIND_SERVICE) {
 		s := p.now.records[key{api.Kind_KIND_SERVICE, name}].object.GetService()
 		if other, err := p.byAnother(ctx, s.GetAuthor()); other || err != nil || len(s.GetLostVolumes()) > 0 || s.GetVolumesHeld() {
 			return false
 		}
-		if ids = append(ids, s.GetId()); s.GetSpec().GetTask().KeepsVolumes() {
+		worked[s.GetId()] = s.GetPrevious() != nil || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_COMPLETED
+		if s.GetSpec().GetTask().KeepsVolumes() {
 			keeps[s.Spec.Task.Zone] = true
 		}
 	}
-	tasks, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: ids})
-	if err != nil || len(tasks) == 0 || slices.ContainsFunc(tasks, func(o *api.Object) bool { return o.GetTask().GetNodeId() != "" }) {
+	tasks, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: slices.Sorted(maps.Keys(worked))})
+	ran := func(o *api.Object) bool { return o.GetTask().GetNodeId() != "" || worked[o.GetTask().GetServiceId()] }
+	if err != nil || len(tasks) == 0 || slices.ContainsFunc(tasks, ran) {
 		return false
 	}
 	volumes, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME})

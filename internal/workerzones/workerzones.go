@@ -71,18 +71,23 @@ func (z Zones) Warning(object string) string {
 }
 
 // Move says how a service of the default zone gets to the workers. Data stays in its zone, so Move
-// returns "" if one of the volumes, which may be of any zone, can hold data of the service.
-func (z Zones) Move(spec *api.ServiceSpec, volumes []*api.Volume) string {
+// returns "" if the service waits for lost data, or if one of the volumes can hold its data.
+func (z Zones) Move(s *api.Service, volumes []*api.Volume) string {
+	spec, task := s.GetSpec(), s.GetSpec().GetTask()
 	stays := func(v *api.Volume) bool { return v.GetZone() == warden.DefaultZone }
-	if spec.GetTask().KeepsVolumes() && slices.ContainsFunc(volumes, stays) {
+	if len(s.GetLostVolumes()) > 0 || s.GetVolumesHeld() || task.KeepsVolumes() && slices.ContainsFunc(volumes, stays) {
 		return ""
 	}
-	if spec.GetLabels()[api.StackLabel] != "" {
-		return "repeat `wardenctl stack deploy` with `--zone " + z.Choice() + "`, which says how the stack gets there"
+	if stack := spec.GetLabels()[api.StackLabel]; warden.CheckNameAnyCase("stack", stack) == nil {
+		return "run `wardenctl stack deploy --zone " + z.Choice() + " -c FILE " + stack + "`, which says how to move the stack"
 	}
 	move := "move the service with `wardenctl service update --zone " + z.Choice() + " " + spec.GetName() + "`"
-	if len(spec.GetTask().GetNetwork().GetNetworks()) > 0 {
-		move += "; --network-rm and --network-add replace the networks that are closed to that zone"
+	if s.GetDeployerWrote() {
+		move = "read `wardenctl service inspect " + spec.GetName() + "`, because a deployer wrote the service. " +
+			"If it may use the other zone's volumes and identities, " + move
+	}
+	if len(task.GetNetwork().GetNetworks())+len(task.GetSecrets())+len(task.GetConfigs()) > 0 {
+		move += ". In the same command, replace any network, secret or config that is closed to that zone"
 	}
 	return move
 }

@@ -33,11 +33,27 @@ func TestOf(t *testing.T) {
 	}
 }
 
-func TestMoveLeavesNoDataBehind(t *testing.T) {
+func TestMove(t *testing.T) {
 	db := &api.ServiceSpec{Name: "db", Task: &api.TaskSpec{Mounts: []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data"}}}}
-	for zone, want := range map[string]bool{"default": false, "prod": true} {
-		if got := (Zones{"prod"}).Move(db, []*api.Volume{{Name: "data", Zone: zone}}); strings.Contains(got, "--zone prod db") != want {
-			t.Errorf("Move(with a volume in zone %s) = %q, want a move: %t", zone, got, want)
+	inStack := func(name string) *api.Service {
+		return &api.Service{Spec: &api.ServiceSpec{Name: "db", Labels: map[string]string{api.StackLabel: name}}}
+	}
+	for name, c := range map[string]struct {
+		service          *api.Service
+		volumeZone, want string // want is the first command
+	}{
+		"no data":           {&api.Service{Spec: db}, "prod", "service update --zone prod db"},
+		"data in the zone":  {&api.Service{Spec: db}, "default", ""},
+		"lost data":         {&api.Service{Spec: db, LostVolumes: []*api.LostVolume{{}}}, "prod", ""},
+		"unknown data":      {&api.Service{Spec: db, VolumesHeld: true}, "prod", ""},
+		"a deployer's spec": {&api.Service{Spec: db, DeployerWrote: true}, "prod", "service inspect db"},
+		"a stack":           {inStack("shop"), "prod", "stack deploy --zone prod -c FILE shop"},
+		"no stack's name":   {inStack("a;b"), "prod", "service update --zone prod db"},
+	} {
+		move := Zones{"prod"}.Move(c.service, []*api.Volume{{Name: "data", Zone: c.volumeZone}})
+		_, rest, _ := strings.Cut(move, "`wardenctl ")
+		if got, _, _ := strings.Cut(rest, "`"); got != c.want {
+			t.Errorf("Move(%s) = %q, want the first command %q", name, move, c.want)
 		}
 	}
 }

@@ -1,118 +1,87 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"warden/test/testcluster"
 )
 
-// firstCommand returns the arguments of the first command that the text quotes after the marker.
-func firstCommand(t *testing.T, text, marker string) []string {
-	t.Helper()
-	m := regexp.MustCompile(regexp.QuoteMeta(marker) + "[^`]*`wardenctl ([^`]*)`").FindStringSubmatch(text)
-	if m == nil {
-		t.Fatalf("the output is %q, want a command after %q", text, marker)
-	}
-	return strings.Fields(m[1])
-}
-
-// TestForgottenZone omits --zone while the only worker is in prod, and pastes the first hints.
-func TestForgottenZone(t *testing.T) {
+// Each report of a paused update names the logs and the way back, and `service explain` says why
+// tasks fail.
+func TestHintsAboutFailingTasks(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
 	c := testcluster.New(t)
 	m, w := c.Host("m1"), c.Host("w1")
 	m.Ctl("swarm", "init")
-	m.Ctl("zone", "create", "prod")
-	w.Join(m.Token("--zone", "prod", "worker"), m)
+	w.Join(m.Token("worker"), m)
 	file := filepath.Join(t.TempDir(), "stack.yml")
-	if err := os.WriteFile(file, []byte(`
+	write := func(command string) {
+		if err := os.WriteFile(file, []byte(`
 services:
-  db: {image: host, command: [sleep, "1000"], secrets: [pw], volumes: ["data:/data"], networks: [host], x-warden: {host_program: true}}
+  web: {image: host, x-warden: {host_program: true}, networks: [host], command: [sh, -c, "`+command+`"]}
 networks: {host: {external: true}}
-volumes: {data: {}}
-secrets: {pw: {x-warden: {generate: true}}}
 `), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	deploy := "stack deploy -c " + file + " shop"
-	for _, command := range []string{deploy, "network create lost", "service create --name web host sleep 1000"} {
-		if out, err := typed(t, m, "n", strings.Fields(command)...); err == nil || !strings.Contains(out, "with `--zone prod`") {
-			t.Fatalf("%s with the answer no = %v, %q, want a refusal that names zone prod", command, err, out)
+			t.Fatal(err)
 		}
 	}
-	if made := m.Ctl("service", "ls", "-q") + m.Ctl("secret", "ls", "-q"); made != "" {
-		t.Fatalf("the answer no has created %q", made)
-	}
-	for _, tc := range []struct {
-		command string
-		warns   bool
-	}{
-		{deploy + " --dry-run", true}, {deploy + " --dry-run --zone default", false}, {deploy, true},
-		{"network create lost", true}, {"network create --zone default meant", false},
-		{"service create --name web host sleep 1000", true},
-	} {
-		_, stderr, code := m.Try(strings.Fields(tc.command)...)
-		if code != 0 || strings.Contains(stderr, "all workers are in zone prod: add `--zone prod`") != tc.warns {
-			t.Fatalf("%s = exit %d, %q, want 0 and a warning: %t", tc.command, code, stderr, tc.warns)
+	deploy := []string{"stack", "deploy", "--detach=false", "-c", file, "app"}
+	write("exec sleep 1000")
+	m.Ctl(deploy...)
+	testcluster.AwaitOutput(t, m, `^completed`, "service", "inspect", "--format", "{{.UpdateStatus.State}}", "app_web")
+	write("exit 1")
+	for _, args := range [][]string{deploy, {"stack", "ps", "app"}, {"service", "ps", "app_web"}, {"service", "inspect", "--pretty", "app_web"},
+		{"service", "explain", "app_web"}, {"service", "rebalance", "app_web"}, {"status"}, {"service", "update", "--detach=false", "app_web"}} {
+		out, stderr, _ := m.Try(args...)
+		if out += stderr; !strings.Contains(out, "`wardenctl service logs app_web`") || !strings.Contains(out, "`wardenctl service rollback app_web`") {
+			t.Errorf("%s says %q, want the commands for the logs and the rollback", args, out)
 		}
 	}
-	testcluster.AwaitOutput(t, m, "zone default has no worker", "service", "ps", "--no-trunc", "shop_db")
-	if out, stderr, _ := m.Invite("dana", "--role", "deployer", "--zone", "default").Try("status"); strings.Contains(out+stderr, "prod") {
-		t.Errorf("status of a deployer of zone default = %s%s, want no word of zone prod", out, stderr)
-	}
+	m.Ctl("service", "rollback", "--detach=false", "app_web")
 
-	_, stderr, _ := m.Try(strings.Fields(deploy + " --zone prod")...)
-	m.Ctl(firstCommand(t, stderr, "hint:")...)
-	m.Ctl(strings.Fields(deploy + " --zone prod")...)
-	testcluster.AwaitRunning(t, m, "shop_db", 1)
-	if _, stderr, code := m.Try(strings.Fields(deploy + " --zone default")...); code == 0 || strings.Contains(stderr, "stack rm") {
-		t.Errorf("a deploy of a stack with data to another zone = exit %d, %q, want a refusal that removes nothing", code, stderr)
-	}
-
-	status, _, _ := m.Try("status")
-	m.Ctl(firstCommand(t, status, "all workers are in zone prod")...)
-	testcluster.AwaitRunning(t, m, "web", 1)
+	m.Ctl("service", "create", "--name", "crash", "host", "sh", "-c", "exit 3")
+	testcluster.Await(t, 40*time.Second, func() error {
+		out, stderr, _ := m.Try("service", "explain", "crash")
+		if !strings.Contains(stderr, "times in a row: exit code 3") || strings.Contains(stderr, "would take") ||
+			!strings.Contains(out, "the node is paused or drained") {
+			return fmt.Errorf("service explain says %s%s", out, stderr)
+		}
+		return nil
+	})
 }
 
-// TestLockedManagerAdvice restarts one of three managers, and then a second one.
-func TestLockedManagerAdvice(t *testing.T) {
+// A command that changes several nodes warns only of the number of managers that it leaves.
+func TestHintsAboutTheNumberOfManagers(t *testing.T) {
 	t.Parallel()
-	c := testcluster.New(t)
-	m1, m2, m3 := c.Host("m1"), c.Host("m2"), c.Host("m3")
-	key := regexp.MustCompile(`WDNKEY-\S+`).FindString(m1.Ctl("swarm", "init", "--autolock"))
-	m2.Join(m1.Token("manager"), m1)
-	m3.Join(m1.Token("manager"), m1)
-	m1.Ctl("secret", "create", "--generate", "pw")
-	testcluster.AwaitCount(t, m1, "Reachable", 2, "node", "ls")
-	m3.Kill()
-	m3.Start()
-	var status string
-	says := func(text string) func() bool {
-		return func() bool {
-			status, _, _ = m1.Try("status")
-			return strings.Contains(status, text)
+	testcluster.Root(t)
+	c := &six{Cluster: testcluster.New(t)}
+	m := c.Host("m1")
+	m.Ctl("swarm", "init")
+	for _, name := range []string{"a", "b"} {
+		c.Host(name).Join(m.Token("worker"), m)
+	}
+	// A node can be promoted once it has reported its version.
+	testcluster.AwaitOutput(t, m, `^(Ready \S+\n){3}$`, "node", "ls", "--format", "{{.Status}} {{.EngineVersion}}")
+	for _, step := range []struct {
+		command  string
+		managers int
+	}{{"promote a b", 3}, {"demote b nobody", 2}, {"promote b", 3}, {"rm --force b nobody", 2}, {"demote a", 1}} {
+		var stderr string
+		testcluster.Await(t, 40*time.Second, func() error {
+			if _, stderr, _ = m.Try(strings.Fields("node " + step.command)...); strings.Contains(stderr, "[conflict]") ||
+				strings.Contains(stderr, "[no-quorum]") {
+				return fmt.Errorf("node %s: %s", step.command, stderr)
+			}
+			return nil
+		})
+		if got, want := strings.Count(stderr, "use an odd number"), 1-step.managers%2; got != want {
+			t.Errorf("node %s leaves %d managers, and says %q", step.command, step.managers, stderr)
 		}
+		c.awaitVoters(t, m, step.managers)
 	}
-	testcluster.Until(t, "the advice for a stolen host", says("node rm --compromised"))
-	testcluster.Until(t, "the unreachable manager", says("unreachable: m3"))
-	if regexp.MustCompile(`Unreachable +unlocked`).MatchString(status) {
-		t.Errorf("status = %s, want m3 not to be called unlocked", status)
-	}
-	_, notes, _ := m1.Try("node", "ls")
-	advice := []string{status, notes}
-	m2.Kill()
-	m2.Start()
-	testcluster.Until(t, "the advice for a lost majority", says("warden recover"))
-	for _, text := range append(advice, status) {
-		if got := strings.Join(firstCommand(t, text, ""), " "); got != "swarm unlock" {
-			t.Errorf("the first command of %s = %q, want swarm unlock", text, got)
-		}
-	}
-	m3.CtlIn(key, "swarm", "unlock")
-	testcluster.AwaitSuccess(t, m1, "secret", "ls")
 }

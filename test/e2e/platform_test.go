@@ -53,7 +53,8 @@ func TestServicesOfThePlatform(t *testing.T) {
 		for _, command := range []string{"service rm AGENT", "service scale AGENT=0", "service update --force AGENT", "config rotate AGENT -"} {
 			bob.refuses(denied+"|role admin", strings.ReplaceAll(command, "AGENT", agent))
 		}
-		alice.refuses("scale the service to 0|remove the service", "zone update --unprotect "+agent+" "+zone)
+		hint := map[string]string{"shop": "scale the service to 0", "pci": "remove the service, change its protection"}[zone]
+		alice.refuses(hint, "zone update --unprotect "+agent+" "+zone)
 	}
 	bob.refuses("may not act on service shop-agent", "service exec shop-agent true")
 	bob.refuses("may not act on volume pos", "volume backup --unguarded --live --node w2 --recipient",

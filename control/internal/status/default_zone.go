@@ -31,7 +31,7 @@ func farFromWorkers(v *store.View) []string {
 		if s.Spec.GetTask().GetZone() != warden.DefaultZone || slices.ContainsFunc(v.TasksByService(s.Id), (*api.Task).Holds) {
 			continue
 		}
-		if move := zones.Move(s.Spec, volumes); move != "" {
+		if move := zones.Move(s, volumes); move != "" {
 			names, first = append(names, s.Spec.Name), cmp.Or(first, ". For "+s.Spec.Name+", "+move)
 		}
 	}

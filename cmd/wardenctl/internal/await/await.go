@@ -153,7 +153,7 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 			case verdict == convergence.Failing:
 				return giveUp(now.String(), fmt.Sprintf("%s and `wardenctl service logs %s`", goesOn, name))
 			case verdict == convergence.Unplaced:
-				return giveUp(now.String(), fmt.Sprintf("the service was %s and remains in the cluster: %s", was, Remedy(ctx, d, s.GetSpec())))
+				return giveUp(now.String(), fmt.Sprintf("the service was %s and remains in the cluster: %s", was, Remedy(ctx, d, s)))
 			}
 		}
 		// Listing 100,000 tasks costs the manager a second, so the pause grows with the duration of
@@ -214,20 +214,20 @@ func pauseHint(ctx context.Context, d *cli.Daemon, s *api.Service) string {
 }
 
 // Remedy says what the operator can do for a service that no node can take.
-func Remedy(ctx context.Context, d *cli.Daemon, spec *api.ServiceSpec) string {
+func Remedy(ctx context.Context, d *cli.Daemon, s *api.Service) string {
+	spec := s.GetSpec()
 	if zones := d.WorkersElsewhere(ctx); zones != nil && spec.GetTask().GetZone() == warden.DefaultZone {
 		volumes, err := cli.Listed(ctx, d, api.Kind_KIND_VOLUME, false, (*api.Object).GetVolume)
-		if move := zones.Move(spec, volumes); move != "" && err == nil {
+		if move := zones.Move(s, volumes); move != "" && err == nil {
 			return zones.String() + "; " + move
 		}
 	}
 	var nodes []*api.Node // those of the zone, up to its first active node
 	for n, err := range d.NodesOf(ctx, cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone)) {
-		active := n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE
 		if err == nil {
 			nodes = append(nodes, n)
 		}
-		if active {
+		if n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE {
 			break
 		}
 	}

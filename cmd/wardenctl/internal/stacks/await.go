@@ -123,7 +123,7 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 	case verdict == convergence.NotListening:
 		return s.Progress.String(), "see " + logs + "; if the program listens on another port, make that one the target in the file"
 	case verdict == convergence.Unplaced && ctx.Err() == nil:
-		return s.Progress.String(), await.Remedy(ctx, d, s.Service.GetSpec())
+		return s.Progress.String(), await.Remedy(ctx, d, s.Service)
 	}
 	return s.Progress.String(), "see " + ps + " and " + logs
 }
