@@ -219,12 +219,13 @@ var may = map[string]string{
 		"internal/cpulevel internal/durable internal/hosttasks internal/netdump internal/sensitive internal/tally " +
 		"internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls " +
 		"internal/unixsocket shares backup guard guard/ledger internal/quota",
-	"remote":             ". api ca discovery door join tokens internal/filelock internal/durable internal/sensitive internal/textfile",
-	"internal/filelock":  ".",
-	"guard/signer":       ". api guard internal/records internal/durable internal/filelock internal/textfile",
-	"discovery":          ". advertise internal/textfile internal/pasted",
-	"internal/textfile":  ".",
-	"dashboard":          ". internal/makerlogin api clusterhealth convergence dockerspec dockerview policy internal/workerzones internal/plainhttp internal/quota",
+	"remote":            ". api ca discovery door join tokens internal/filelock internal/durable internal/sensitive internal/textfile",
+	"internal/filelock": ".",
+	"guard/signer":      ". api guard internal/records internal/durable internal/filelock internal/textfile",
+	"discovery":         ". advertise internal/textfile internal/pasted",
+	"internal/textfile": ".",
+	"dashboard": ". internal/makerlogin api clusterhealth convergence dockerspec dockerview policy " +
+		"internal/workerzones internal/plainhttp internal/quota",
 	"internal/collector": "",
 	"internal/cpulevel":  "",
 	"cmd/warden": ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane " +
@@ -234,7 +235,8 @@ var may = map[string]string{
 		"internal/pasted internal/releases internal/namelist guard internal/typedflag cmd/warden/internal/devnet cmd/warden/internal/enginevolumes",
 	"cmd/warden/internal/enginevolumes": ". api",
 	"cmd/warden/internal/devnet":        "internal/netns internal/thread",
-	"cmd/wardenctl": ". internal/emptyflag internal/makerlogin internal/egress api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
+	"cmd/wardenctl": ". internal/emptyflag internal/makerlogin internal/egress api audit policy remote guard/signer guard " +
+		"tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"internal/workerzones convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/typedflag internal/idtoken internal/oidcrule internal/specrule internal/agefile internal/volumetar" +
 		" internal/quota internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +

@@ -71,10 +71,10 @@ func (d *Daemon) checkUnguardedMember() error {
 	switch {
 	case d.cfg.GuardKeyFile != "":
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "starting with --guard", why), "start the daemon without --guard and --guard-key, "+
-			"or back up its volumes and install the host anew")
+			"or back up the host's volumes and install the host anew")
 	case d.dir.has(guardDir):
 		return warden.Hint(warden.Errorf(warden.CodeForeign, "reading "+d.dir.file(guardDir), why), "delete that folder to run the node unguarded, "+
-			"or back up its volumes and install the host anew")
+			"or back up the host's volumes and install the host anew")
 	}
 	return nil
 }

@@ -127,7 +127,7 @@ func (f Folder) Read(reference string) (*Context, error) {
 	c, err := Parse(data)
 	if warden.CodeOf(err) == warden.CodeCorrupt {
 		err = warden.Hint(err, "put back a sound copy of the file; "+
-			"or delete its key with `wardenctl context rm "+reference+"`, then log in with a new invitation")
+			"or delete the context and its key with `wardenctl context rm "+reference+"`, then log in with a new invitation")
 	}
 	return c, warden.Wrap(op, err)
 }

@@ -201,7 +201,7 @@ func (p *planner) checkZones() {
 		for _, k := range uses {
 			if c := own[k]; c != nil && !slices.Contains(c.Zones, t.Zone) {
 				p.report(at, "", warden.CodeWrongZone, fmt.Sprintf("%s %s is not open to zone %s", c.Noun(), c.Name, t.Zone),
-					"give the service another zone, or open it to every service of this zone in its x-warden.zones")
+					"give the service another zone, or open the "+c.Noun()+" to every service of zone "+t.Zone+" with x-warden.zones")
 			}
 		}
 		for _, f := range p.files {

@@ -220,7 +220,7 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 func (p *planner) compareRecipe(f *fileChange) {
 	asked, has := f.request.Generate, f.stored.Recipe
 	rotate := "`wardenctl secret rotate " + f.Name + " --generate`, with --length and --alphabet as in the file, " +
-		"makes a new value, which a database that knows the old one refuses"
+		"makes a new value; a database that has the old password will refuse the new one"
 	switch {
 	case f.byJob, f.stored.CurrentVersion == 0:
 	case asked == nil && has != nil && f.rotates:

@@ -336,7 +336,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: 'The leader reaches only {{ $value }} managers. Unlock a restarted one with `wardenctl swarm unlock`.'
+          summary: 'The leader reaches only {{ $value }} managers. The others may be locked. Run `wardenctl node ls`.'
       - alert: WardenFewVoters
         expr: |
           max without (instance) (warden_raft_voters) % 2 == 0

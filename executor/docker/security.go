@@ -20,7 +20,7 @@ var (
 	// The policy for containers forbids connecting to a socket of a host daemon. Warden does not
 	// turn the labels off for its containers, because the operator has asked for them.
 	errSELinux = errors.New("the Docker Engine confines containers with SELinux, which keeps them from reaching Warden's socket; " +
-		"run warden with --executor process, or run dockerd without --selinux-enabled, which takes SELinux from all its containers")
+		"run warden with --executor process, or run dockerd without --selinux-enabled, which turns SELinux off for all its containers")
 )
 
 // readSecurity sets the facts that follow from the engine's security options. host is the root

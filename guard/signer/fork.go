@@ -39,7 +39,7 @@ func (z *Zone) Fork(ctx context.Context, control api.ControlClient) (*Fork, erro
 	refuse := func(why string) error {
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "discarding entries of zone "+z.Name(), "%s", why),
 			"ask the other signers; if the managers' chain is right, take their folder, "+
-				"and otherwise start a new chain, whose pin every node needs: `wardenctl zone guard --replace "+z.Name()+"`")
+				"and otherwise start a new chain with `wardenctl zone guard --replace "+z.Name()+"`. Every node then needs the new pin")
 	}
 	if shared == 0 {
 		return nil, refuse("the managers' chain has another first entry")

@@ -58,7 +58,7 @@ func DroppedShares(c *api.Cluster) []string {
 	}
 	return []string{"the unlock key has had no shares since " + warden.FormatTime(time.Unix(0, c.SharesDroppedNs)) + ": " + effect +
 		". Make new shares with " + remedy + ", " +
-		"or let one person hold the whole key with `wardenctl swarm update --unlock-shares optional`"}
+		"or accept that one person can open a manager's disk: `wardenctl swarm update --unlock-shares optional`"}
 }
 
 // UnlockThreshold returns how many shares make the unlock key: 1 for a whole key, 0 for no key.

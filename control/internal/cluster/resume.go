@@ -38,7 +38,7 @@ func Resume(ctx context.Context, s *core.Call, r *api.ResumeRequest) (*api.Resum
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "resuming the cluster",
 			"some nodes are not ready, so their tasks would start again elsewhere: %s", report.Hosts(busy)),
 			"approve these nodes with `wardenctl node approve`, remove them for good with `wardenctl node rm --force`, "+
-				"or resume without them with --force")
+				"or resume without them with --force, after which their tasks may run twice")
 	}
 	unpushed, err := checkPushed(ctx, s, v, absent, r)
 	if err != nil {

@@ -98,7 +98,7 @@ func (d *diagnosis) call(s *api.Service, zone *api.Zone, call egress.Rule) {
 	case node != nil && node.Zone == zone.GetName() && port.In(zone.GetHostPorts()):
 		d.note("host-port", "%s is a host port of zone %s, which only the tasks on node %s reach", call, zone.GetName(), node.Hostname)
 	case node != nil:
-		refuse("node", "publish the port, or open it on their own nodes to every service of the zone "+
+		refuse("node", "publish the port, or let every service of the zone reach that port on its own node "+
 			"with `wardenctl zone update --host-port-add`",
 			"tasks reach only the published ports of node "+node.Hostname+", whatever an egress list says")
 	case to.IsLinkLocalUnicast():

@@ -79,7 +79,7 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 				"choose another name")
 		} else if now != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a %s with this name exists", noun),
-				"choose another name; a removal destroys the values of that "+noun)
+				"choose another name; removing that "+noun+" would destroy its values")
 		}
 		for _, z := range zones {
 			if v.Zone(z) == nil {

@@ -69,10 +69,10 @@ If the cluster has a backup key already, choose --add or --rotate. Earlier backu
 			if earlier != "" && !add && !request.Replace {
 				return warden.Hint(warden.Errorf(warden.CodeExists, "making a backup key",
 					"the cluster already has backup key %s, which cannot be shown again", earlier),
-					"--add makes an additional key. --rotate replaces all keys, so the present ones open no later backup")
+					"--add makes an additional key. --rotate replaces all keys, so the old keys cannot open later backups")
 			}
 			if err := now.CheckBackupMix(&api.BackupRecipient{Key: request.Key}); add && err != nil {
-				return warden.Hint(err, "--rotate replaces all keys with the new one, so the present ones open no later backup")
+				return warden.Hint(err, "--rotate replaces all keys with the new one, so the old keys cannot open later backups")
 			}
 			// The key is printed first, so that no backup is ever encrypted to a key that nobody
 			// has.
