@@ -18,6 +18,7 @@ import (
 	"warden/image"
 	"warden/internal/collector"
 	"warden/internal/durable"
+	"warden/internal/typed"
 	"warden/internal/typedflag"
 	"warden/network/plane"
 	"warden/taskspec"
@@ -147,7 +148,7 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 		cfg.EngineLabels[k] = v
 	}
 	for _, g := range o.generic {
-		if err := taskspec.AddGeneric(cfg.GenericResources, g); err != nil {
+		if err := taskspec.AddGeneric(cfg.GenericResources, typed.PlainCounts(g)); err != nil {
 			return cfg, usage("reading --generic-resource", "%v", err)
 		}
 	}

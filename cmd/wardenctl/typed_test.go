@@ -28,18 +28,21 @@ func TestTypedValues(t *testing.T) {
 	for line, want := range map[string]string{
 		"service create --limit-memory 64Gi --limit-cpu 500m --every 1w --timeout 1d\r --replicas 2\r --tty=yes --mode global\u200b": "",
 
-		"zone update --quota tasks=1.000":                            "warning: --quota tasks=1.000 is read as 1, because",
-		"zone update --quota cpus=500m,memory=4096":                  "warning: --quota memory=4096 is read as 4096 bytes",
-		"service create --limit-memory 512":                          "is read as 512 bytes",
-		"service create --limit-memory 0.5":                          "at least one byte",
-		"service create --replicas 010":                              "is read as 8",
-		"service create --log-opt max-size=10":                       "is read as 10 bytes",
-		"service update --mount-add type=tmpfs,dst=/a,tmpfs-size=64": "tmpfs-size=64 is read as 64 bytes",
-		"service logs --since 30":                                    "seconds since 1970",
-		"service create --mode glo\u00adbal":                         `\u00ad is a soft hyphen`,
-		"status --timeout 5":                                         "flag: want a duration",
-		"status --help=x":                                            "flag: want true or false",
-		`service create --makes a"b`:                                 "flag: want a list",
+		"zone update --quota tasks=1.000":                               "warning: --quota tasks=1.000 is read as 1, because",
+		"zone update --quota cpus=500m,memory=4096":                     "warning: --quota memory=4096 is read as 4096 bytes",
+		"service create --limit-memory 512":                             "is read as 512 bytes",
+		"service create --limit-memory 0.5":                             "at least one byte",
+		"service create --replicas 010":                                 "is read as 8",
+		"service create --log-opt max-size=10":                          "is read as 10 bytes",
+		"service update --mount-add type=tmpfs,dst=/a,tmpfs-size=64":    "tmpfs-size=64 is read as 64 bytes",
+		"service create --ulimit nofile=1k:-1 --generic-resource a=2.0": "",
+		"service create --ulimit nofile=1.000":                          "want NAME=SOFT",
+		"network create --opt com.docker.network.driver.mtu=9k":         "",
+		"service logs --since 30":                                       "seconds since 1970",
+		"service create --mode glo\u00adbal":                            `\u00ad is a soft hyphen`,
+		"status --timeout 5":                                            "flag: want a duration",
+		"status --help=x":                                               "flag: want true or false",
+		`service create --makes a"b`:                                    "flag: want a list",
 	} {
 		var out, errs strings.Builder
 		run(t.Context(), strings.Split(line+" --help", " "), nil, &out, &errs)

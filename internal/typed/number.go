@@ -76,6 +76,22 @@ func DottedCount[T integer](text string) (T, error) {
 	return n, nil
 }
 
+// PlainCounts writes the counts of KEY=COUNT[:COUNT] as plain digits, which is the only spelling
+// that the checks of ulimits, generic resources and MTUs know. Those checks report the mistakes.
+func PlainCounts(text string) string {
+	key, value, ok := strings.Cut(Tidy(text), "=")
+	if !ok {
+		return key
+	}
+	counts := strings.Split(value, ":")
+	for i, count := range counts {
+		if n, err := Count[int64](count); err == nil {
+			counts[i] = strconv.FormatInt(n, 10)
+		}
+	}
+	return key + "=" + strings.Join(counts, ":")
+}
+
 // CountDoubt doubts a number whose dot looks like a separator of thousands.
 func CountDoubt(text string) *Doubt {
 	if !strings.Contains(text, ".") {

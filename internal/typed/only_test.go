@@ -23,7 +23,7 @@ var ownParsers = map[string]int{
 	// Text that Warden has written.
 	"dockerspec/container.go": 1, "dockerspec/service_policies.go": 1, "stack/compose/node.go": 1,
 	// What release 0.4 has made of an ambiguous input.
-	"cmd/wardenctl/internal/access/operator.go": 1, "cmd/wardenctl/internal/backup/recipient.go": 1,
+	"cmd/wardenctl/internal/backup/recipient.go": 1,
 }
 
 // The last line has the types of flags that package typedflag does not take over.

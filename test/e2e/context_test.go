@@ -53,6 +53,8 @@ func TestContexts(t *testing.T) {
 
 	// CI gets a file that nothing ever updates.
 	exported := filepath.Join(c.Dir, "ci.json")
+	m.Ctl("operator", "invite", "2w", "--role", "admin", "--static", "1w")
+	m.Ctl("operator", "rm", "2w") // The name also reads as a duration.
 	m.Invite("ci", "--role", "admin", "--static", "30d").Ctl("context", "export", "ci", exported)
 	m.Ctl("operator", "invite", "ci")
 	if got, want := m.Ctl("operator", "ls", "--filter", "name=ci", "--format", "{{.Name}}/{{.Grants}}/{{.Keys}}"), "ci/admin/1 static, 1 invited"; strings.TrimSpace(got) != want {

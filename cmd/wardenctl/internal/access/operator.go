@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -38,6 +37,7 @@ func operatorInviteCommand(c *cli.Run) *cobra.Command {
 		ttl, static time.Duration
 		quiet       bool
 	)
+	var afterStatic int // the index of the argument that follows --static
 	cmd := &cobra.Command{
 		Use:   "invite [flags] NAME",
 		Short: "Invite an operator, and print the command that logs the operator in",
@@ -54,15 +54,14 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_OPERATOR, opt.NoFiles),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			// In "--static 30d", the lifetime arrives as an argument, because the flag needs no
-			// value.
-			if i := slices.IndexFunc(args, func(s string) bool { _, err := opt.ParseDuration(s); return err == nil }); i >= 0 &&
-				len(args) == 2 && static != 0 {
-				// A name such as "2y" also reads as a duration. The spelling of release 0.4 wins.
-				if old := slices.IndexFunc(args, func(s string) bool { d, ok := warden.ParsePeriod(s); return ok && d > 0 }); old >= 0 {
-					i = old
+			// value. A name such as "2y" is a duration too, so the argument after the flag wins.
+			if len(args) == 2 && static != 0 {
+				for _, i := range []int{min(afterStatic, 1), 0, 1} {
+					if d, err := opt.ParseDuration(args[i]); err == nil {
+						static, args = d, []string{args[1-i]}
+						break
+					}
 				}
-				static, _ = opt.ParseDuration(args[i])
-				args = []string{args[1-i]}
 			}
 			if err := opt.Takes(1, 1)(cmd, args); err != nil {
 				return err
@@ -94,7 +93,11 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 	flags := cmd.Flags()
 	role.add(flags, "role of a new operator")
 	opt.Var(flags, &ttl, "ttl", "duration", "lifetime of the invitation (default "+warden.TokenTTLDefault.String()+")", opt.ParseDuration)
-	opt.Var(flags, &static, "static", "duration", "make a key for CI that is never replaced and lives this long", opt.ParseDuration)
+	opt.Var(flags, &static, "static", "duration", "make a key for CI that is never replaced and lives this long",
+		func(text string) (time.Duration, error) {
+			afterStatic = flags.NArg()
+			return opt.ParseDuration(text)
+		})
 	flags.Lookup("static").NoOptDefVal = fmt.Sprintf("%dd", warden.StaticKeyDefault/(24*time.Hour))
 	flags.BoolVarP(&quiet, "quiet", "q", false, "print only the invitation")
 	return cmd

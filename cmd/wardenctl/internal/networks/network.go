@@ -19,7 +19,6 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
 	"warden/internal/browse"
-	"warden/internal/invisible"
 	"warden/internal/typed"
 )
 
@@ -105,7 +104,7 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 
 // takeOption adds one value of --opt to the request.
 func takeOption(request *api.CreateNetworkRequest, text string) error {
-	key, value, _ := strings.Cut(invisible.Trim(text), "=")
+	key, value, _ := strings.Cut(typed.PlainCounts(text), "=")
 	switch on, _ := typed.Bool(value); {
 	case key == "encrypted" && (value == "" || on):
 	case key == api.MTUOption:

@@ -127,7 +127,7 @@ func parseCount(s string) (int64, error) {
 }
 
 func (k *containerChange) addUlimit(text string) error {
-	u, err := units.ParseUlimit(strings.TrimSpace(text))
+	u, err := units.ParseUlimit(typed.PlainCounts(text))
 	if err != nil {
 		return errors.New("want NAME=SOFT[:HARD], such as nofile=1024:65536")
 	}

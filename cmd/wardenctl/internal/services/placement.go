@@ -15,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/internal/specrule"
+	"warden/internal/typed"
 	"warden/taskspec"
 )
 
@@ -50,8 +51,8 @@ func (u *serviceChange) addPlacement(flags *pflag.FlagSet) {
 		}
 	}
 	p.genericAdd = map[string]int64{}
-	flags.Var(&opt.EachOf{Kind: "KIND=N", Take: func(text string) error { return taskspec.AddGeneric(p.genericAdd, text) }},
-		u.adds("generic-resource"),
+	addGeneric := func(text string) error { return taskspec.AddGeneric(p.genericAdd, typed.PlainCounts(text)) }
+	flags.Var(&opt.EachOf{Kind: "KIND=N", Take: addGeneric}, u.adds("generic-resource"),
 		"reserve things for each task that nodes have by \"warden run --generic-resource\", such as gpu=2 (repeatable)")
 	if !u.create {
 		flags.StringArrayVar(&p.genericRemove, "generic-resource-rm", nil, "reserve none of `KIND` (repeatable)")
