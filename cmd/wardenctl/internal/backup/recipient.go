@@ -129,14 +129,13 @@ func ReadRecipients(ctx context.Context, c *cli.Run, values ...string) (keys []s
 			text = string(raw)
 		}
 		found, err := keyio.ParseRecipients(text)
-		if err != nil {
-			// Release 0.4 takes an SSH key that other text follows.
-			first, notOne := backupkey.ParseRecipient(text)
-			if notOne != nil {
-				return nil, warden.Wrap(op, err)
-			}
-			c.Warn("only the first key of the file is used: %v", err)
+		// Release 0.4 ignores all lines after an SSH key, unless the next one starts with a key.
+		// The keys that it has ignored, as in authorized_keys, must not begin to open backups.
+		if first, notOne := backupkey.ParseRecipient(text); notOne == nil && (err != nil || len(found) > 1) {
+			c.Warn("only the first key of the file is used, because other text follows it; to use all keys, write only a key on each line")
 			found = []backupkey.Recipient{first}
+		} else if err != nil {
+			return nil, warden.Wrap(op, err)
 		}
 		for _, r := range found {
 			if !slices.Contains(keys, r.Key) {
