@@ -405,7 +405,9 @@ func TestHintsNameKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := w.plan("services: {a: {image: registry.test/a}}", Options{})
-	if want := "use x-warden.confinement: strict; or an operator can allow it for every service of the zone: `wardenctl zone update --confinement ordinary default`"; len(p.Problems) != 1 || p.Problems[0].Hint != want {
+	const want = "use x-warden.confinement: strict; or an operator can allow it for every service of the zone: " +
+		"`wardenctl zone update --confinement ordinary default`"
+	if len(p.Problems) != 1 || p.Problems[0].Hint != want {
 		t.Errorf("the problems are %+v, want one with the hint %q", p.Problems, want)
 	}
 }

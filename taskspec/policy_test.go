@@ -90,7 +90,8 @@ func TestPolicy(t *testing.T) {
 		{"an allowed one", taskspec.Policy{CapabilityAdd: []string{"NET_ADMIN"}}, ordinary("NET_ADMIN", ""), nil, ""},
 		{"a standard one that the zone drops", narrow, ordinary("", ""), nil, "use --cap-drop CHOWN; or"},
 		{"… and the service, too", narrow, ordinary("", "CHOWN"), nil, ""},
-		{"ordinary in a strict zone", closed, ordinary("", ""), nil, "use --confinement strict; or an operator can allow it for every service of the zone: `wardenctl zone update --confinement ordinary pci`"},
+		{"ordinary in a strict zone", closed, ordinary("", ""), nil, "use --confinement strict; " +
+			"or an operator can allow it for every service of the zone: `wardenctl zone update --confinement ordinary pci`"},
 		{"strict there", closed, strict(""), nil, ""},
 		{"a standard capability there", closed, strict("CHOWN"), nil, "--cap-add CHOWN"},
 		{"a service that was ordinary before", closed, ordinary("", ""), new(ordinary("", "")), ""},

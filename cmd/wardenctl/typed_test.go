@@ -51,3 +51,27 @@ func TestTypedValues(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEmptyVariableSelectsNoClusterSilently(t *testing.T) {
+	config := t.TempDir()
+	if err := os.WriteFile(config+"/current", []byte("prod\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("WARDEN_CONFIG", config)
+	for empty, warns := range map[string]bool{"WARDEN_HOST": true, "WARDEN_CONTEXT": true, "WARDEN_HOST WARDEN_CONTEXT": false, "": false} {
+		for _, name := range []string{"WARDEN_HOST", "WARDEN_CONTEXT"} {
+			if t.Setenv(name, ""); !strings.Contains(empty, name) {
+				os.Unsetenv(name)
+			}
+		}
+		var out, errs strings.Builder
+		run(t.Context(), []string{"context", "show"}, nil, &out, &errs)
+		want := ""
+		if warns {
+			want = "wardenctl: warning: " + empty + " is empty, so the command uses the current context, prod\n"
+		}
+		if errs.String() != want {
+			t.Errorf("with %q empty, context show says %q, want %q", empty, &errs, want)
+		}
+	}
+}

@@ -16,7 +16,7 @@ import (
 // processes.
 
 const (
-	// leftoversMax is the number of living leftovers from which further checks may leave none.
+	// While leftoversMax processes of earlier checks are alive, a new check's leftovers are killed.
 	leftoversMax = 8
 	// sweepTime is how long sweep waits for killed processes to exit.
 	sweepTime = 2 * time.Second
@@ -31,8 +31,8 @@ type leftovers struct {
 	zombies  int          // that the program has inherited, and has not reaped
 }
 
-// settle takes stock after a check. It kills the processes of that check if the check was aborted,
-// or if earlier checks have left too many. It ignores the process spared.
+// settle records what a check has left. It kills the check's processes if the check was aborted, or
+// if earlier checks have left too many. spared is the ID of the foster parent, or 0.
 func (l *leftovers) settle(aborted bool, spared int) {
 	var all []process
 	latest := func() []process {

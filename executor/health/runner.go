@@ -23,8 +23,8 @@ type Runner struct {
 	Start  func(output *os.File) (pid int, err error)
 	Reaper *confine.Reaper // reaps all children of this process
 	Mark   *Mark
-	// StartParent starts a process that calls foster.Serve. It is nil if this process inherits the
-	// orphans of its checks.
+	// StartParent starts a foster parent, which passes the socket to foster.Serve. Leave it nil if
+	// the runner shares the PID namespace of its checks, and so reaps their orphans itself.
 	StartParent func(socket *os.File) (pid int, err error)
 
 	left      leftovers
@@ -112,7 +112,7 @@ func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 	case <-gone:
 	}
 	if pid != 0 && (aborted || r.Mark.own == nil) {
-		// kill the process group, which works even without a mark
+		// Killing the process group works even without a mark.
 		_ = unix.Kill(-pid, syscall.SIGKILL)
 	}
 	if r.parent != nil {
@@ -126,7 +126,7 @@ func (r *Runner) check(timeout time.Duration, gone <-chan struct{}) (a answer) {
 }
 
 // zombiesMax is the number of new zombies at which the runner starts a foster parent. Most tasks
-// never need that process, which costs memory and about as many threads.
+// never need that process, which costs memory and has about six threads itself.
 const zombiesMax = 6
 
 // start starts the command, and returns a function that waits for its end. pid is 0 unless the

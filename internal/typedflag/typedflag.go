@@ -99,7 +99,7 @@ func trimArguments(use string, args []string) {
 	}
 }
 
-// value stands before the value that a command has declared.
+// value wraps the value that a command has declared.
 type value struct {
 	pflag.Value
 	flag   *pflag.Flag

@@ -7,7 +7,7 @@ import (
 	"warden/dockerspec"
 )
 
-// This file warns of empty values. Numbers, sizes, durations and booleans refuse such a value. Most
+// This file warns of empty values. Counts, sizes, durations and booleans refuse such a value. Most
 // other keys take it for "not set", as the docker command does, so files may rely on that.
 
 // gap says whether a variable in a value was empty.
@@ -37,7 +37,7 @@ var harmOfEmpty = map[string]string{
 	"services.deploy.mode":                  "the service is replicated, and is no job",
 	"services.deploy.resources.limits":      "it limits nothing",
 	"services.deploy.resources.limits.cpus": "tasks have no limit on CPU",
-	"services.deploy.placement.constraints": "it keeps tasks off no node",
+	"services.deploy.placement.constraints": "it excludes no node",
 	dockerspec.ZoneLabel:                    "it names no zone",
 	dockerspec.ZonesLabel:                   "it names no zone",
 	"volumes.name":                          "the volume is named after its key, and may be a new one",
@@ -45,8 +45,8 @@ var harmOfEmpty = map[string]string{
 
 func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
 
-// warnOfEmpty reports the empty values in the merged tree n, whose fixed keys from the top are
-// path.
+// warnOfEmpty reports the empty values in the merged tree n. path has the keys that lead to n, as
+// harmOfEmpty writes them.
 func (l *loader) warnOfEmpty(s *shape, n *node, path []string) {
 	if s == nil || n == nil || l.stopped || s.verdict != nil && !(s.verdict.dockerOnly && l.compose) {
 		return
@@ -82,7 +82,8 @@ func (l *loader) warnOfEmpty(s *shape, n *node, path []string) {
 	}
 }
 
-// judgeEmpty warns of n if n is empty or lacks a part that matters. It reports whether that is so.
+// judgeEmpty reports whether n is empty or lacks a part that matters. It warns of such a value,
+// unless the value is harmless or plainly intended.
 func (l *loader) judgeEmpty(n *node, key string) bool {
 	text, harm := "is empty", harmOfEmpty[key]
 	switch {

@@ -1,10 +1,12 @@
 // Package foster starts health checks through a process that reaps their orphans.
 //
-// The kernel gives an orphan to an ancestor in the orphan's own PID namespace, or else to process 1
-// there. A runner outside that namespace thus cannot reap the orphans of its checks. If the program
-// does not either, their zombies use up the task's limit on processes. The foster parent is a
-// subreaper inside the namespace, with the rights of a check. The task can kill or impersonate it,
-// and gains only what it could gain from the check itself.
+// If a task's program is process 1, the runner is outside the program's PID namespace. The kernel
+// keeps orphans within their namespace, so the orphans of checks go to the program. If the program
+// does not reap them, their zombies use up the task's limit on processes. The foster parent is a
+// subreaper inside the namespace: it starts the checks, and so inherits their orphans.
+//
+// The parent has only the rights of a check. A task that kills or impersonates the parent can
+// falsify its own health, which it can also do through the check.
 //
 // The parent first sends its process ID. For each check, the runner then sends a packet with two
 // descriptors: the check's output, and a pipe for the End.
@@ -37,14 +39,14 @@ type End struct {
 	Problem string // why the check could not start
 }
 
-// Parent is the runner's end of a foster parent.
+// Parent is the runner's connection to a foster parent.
 type Parent struct {
-	PID  int // as the task sees it
+	PID  int // in the task's PID namespace
 	conn *net.UnixConn
 }
 
-// New calls start, which must start a process that calls Serve with the socket. It returns when
-// that process is ready.
+// New starts a foster parent, and waits until the parent is ready. The function start must create
+// a process that passes the socket to Serve.
 func New(start func(socket *os.File) error) (*Parent, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -72,7 +74,8 @@ func New(start func(socket *os.File) error) (*Parent, error) {
 // Close makes the parent exit.
 func (p *Parent) Close() { p.conn.Close() }
 
-// Start starts a check. wait returns its end; if the parent dies, the check counts as killed.
+// Start asks the parent to run one check, which writes to output. The function wait blocks until
+// the check has ended. If the parent dies first, wait reports that SIGKILL has ended the check.
 func (p *Parent) Start(output *os.File) (wait func() End, err error) {
 	ours, theirs, err := os.Pipe()
 	if err != nil {
@@ -94,7 +97,8 @@ func (p *Parent) Start(output *os.File) (wait func() End, err error) {
 // Serve makes this process a foster parent, which calls start for each check. It returns when the
 // runner hangs up.
 func Serve(socket *os.File, start func(output *os.File) (pid int, err error)) error {
-	// Programs may signal all processes. Checks would inherit signals that are ignored.
+	// The parent must survive a program that signals all processes. It catches the signals,
+	// because checks would inherit the effect of signal.Ignore.
 	signal.Notify(make(chan os.Signal, 1))
 	conn, err := net.FileConn(socket)
 	if err := errors.Join(err, unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)); err != nil {

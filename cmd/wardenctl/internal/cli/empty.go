@@ -18,7 +18,8 @@ import (
 // plainlyEmpty has the flags whose empty value is documented or changes only the output.
 var plainlyEmpty = []string{"--format", "--args", "--entrypoint"}
 
-// clearedByEmpty says what the documented ways to remove a setting do. They are not questioned.
+// clearedByEmpty has the flags whose empty value is the documented way to remove a setting. The
+// command prints the effect, and does not ask.
 var clearedByEmpty = map[string]string{
 	"service update --schedule": "the job has no schedule from now on",
 	"service update --seed":     "the job has no seed from now on",
