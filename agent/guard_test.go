@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -376,5 +378,29 @@ func TestAGuardedNodeRunsNoMaker(t *testing.T) {
 	g.want(task, "makes secrets")
 	if _, err := g.client.Collect(t.Context(), &api.CollectRequest{TaskId: task.Id}); err == nil || !strings.Contains(err.Error(), "does not let a manager") {
 		t.Errorf("Collect() = %v, want a refusal", err)
+	}
+}
+
+// After a restart of the daemon, the manager either says nothing or claims a later start.
+func TestAManagerCannotProlongAJob(t *testing.T) {
+	for _, claims := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGuarded(t)
+			spec := g.Spec("job", "true")
+			spec.Mode, spec.Task.TimeoutNs = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, int64(8*time.Second)
+			g.Order(spec)
+			g.sendCharter()
+			task := taskOf(spec)
+			task.RunningNs = time.Now().Add(time.Hour).UnixNano()
+			g.want(task, "")
+			start := time.Now()
+			time.Sleep(2 * time.Second)
+			if g.restart(); claims {
+				g.want(task, "")
+			}
+			if s := g.await(task, ended); time.Since(start).Round(time.Second) != 8*time.Second || !strings.Contains(s.Error, "--job-timeout") {
+				t.Errorf("claims = %t: the task ends after %s with %v, want its limit of 8s", claims, time.Since(start), s)
+			}
+		})
 	}
 }

@@ -244,6 +244,19 @@ func TestAJobTimesOut(t *testing.T) {
 	}
 }
 
+func TestAJobThatEndsWhileNoDaemonRunsKeepsItsResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMaker(t, "stubborn", func(s *api.TaskSpec) { s.Makes, s.TimeoutNs = nil, int64(time.Minute) })
+		m.awaitState(m.id, api.TaskState_TASK_RUNNING)
+		m.stop()
+		m.end(0, func(string) error { return nil })
+		time.Sleep(2 * time.Minute)
+		m.agent = m.newAgent()
+		m.runAgent()
+		m.awaitState(m.id, api.TaskState_TASK_COMPLETE)
+	})
+}
+
 func hasEnded(t *fakeTask) bool {
 	select {
 	case <-t.ended:

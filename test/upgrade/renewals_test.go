@@ -42,6 +42,14 @@ func TestUpgradeWithRenewals(t *testing.T) {
 	c.electNewManager()
 	m[0].Tool = ""
 	c.work("mixed")
+	m[2].Tool = ""
+	for _, h := range []*testcluster.Host{m[0], m[2]} {
+		const limited = "service create --detach --name limited --mode replicated-job --job-timeout 1s host true"
+		if _, stderr, code := h.Try(strings.Fields(limited)...); code == 0 || !strings.Contains(stderr, "--job-timeout becomes available") {
+			t.Errorf("%s at %s = exit %d, %s, want a refusal that asks for the upgrade", limited, h.Name, code, stderr)
+		}
+	}
+	m[2].Tool = c.old
 	c.evict("w3")
 	m[0].Ctl("service", "rollback", "--detach", "follower")
 	m[0].Ctl("zone", "update", "--egress-rm", "192.0.2.1:443", "--egress-add", "192.0.2.2:443", "team")
@@ -56,7 +64,12 @@ func TestUpgradeWithRenewals(t *testing.T) {
 	for _, node := range []string{"w2", "w3"} { // Both were evicted under the old rules.
 		testcluster.AwaitOutput(t, m[0], "a thief can still use an old value of secret key-of-"+node, "status")
 	}
+	c.create("limited", "w1", "exec sleep 100000", "--mode", "replicated-job", "--restart-condition", "none", "--job-timeout", "1s")
 	m[0].Tool = c.old
+	// The old wardenctl keeps the limit.
+	m[0].Ctl("service", "update", "--detach", "--env-add", "A=1", "limited")
+	testcluster.AwaitOutput(t, m[0], `Pending.*--job-timeout: its warden is older`, "service", "ps", "--no-trunc", "limited")
+	m[0].Ctl("service", "rm", "limited")
 	c.work("new") // The old worker and the old wardenctl follow the new rules.
 	upgrade(c.w, c.g)
 	c.dana.bin = ""
