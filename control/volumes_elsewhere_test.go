@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"warden"
 	"warden/api"
@@ -120,4 +121,24 @@ func TestABackupMayReplaceTheVolumeOfAFollower(t *testing.T) {
 	if owner, _, err := volumes.OwnerOfRestored(v, b, v.Volume(b.Id, "data"), "db.1"); owner.GetServiceName() != "db" {
 		t.Errorf("OwnerOfRestored = %v, %v, want db.1", owner, err)
 	}
+}
+
+func TestFailedMoveKeepsTheVolumeOfAFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, reader := copier("a"), copier("b"), mounting("reader", "data:ro")
+		reader.FollowsData, b.Description.ApplyVersion = true, warden.ApplyVersion
+		w := copying(t, a, b, reader, mounting("db", "data logs"), volumeOn(a, "data", "db", 1), volumeOn(a, "logs", "db", 1))
+		task := storetest.Placed(storetest.Task(reader, 1), b.Id)
+		storetest.Propose(t, w.store, store.Put(task, 0))
+		storetest.Propose(t, w.store, storetest.Report(task, api.TaskState_TASK_COMPLETE))
+		w.ask = func(start *api.TransferStart) error {
+			if start.Volume == "data" {
+				return nil
+			}
+			return warden.Errorf(warden.CodeTooLarge, "", "the disk is full")
+		}
+		if wantError(t, "the move", w.move("b", "data", "logs"), warden.CodeTooLarge, "nothing has moved"); len(w.deleted) > 0 {
+			t.Errorf("the move has deleted %v", w.deleted)
+		}
+	})
 }

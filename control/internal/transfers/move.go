@@ -362,7 +362,9 @@ func (j *job) discard(h *hold, to *api.Node, receipts []*api.TransferOutput) {
 		// A successful renewal proves that the old node is still in the cluster. It also keeps
 		// tasks and other moves away from the copy until the deadline.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(j.ctx), warden.VolumeHoldLease/2)
-		gone := guarded.FirstGuarded(j.Seen(), to.Zone) == "" && h.renew(ctx) == nil && j.Cluster.DeleteVolume(ctx, to.Id, last.Moved) == nil
+		// A follower's volume keeps its record, so its folder must not go missing.
+		stays := guarded.FirstGuarded(j.Seen(), to.Zone) != "" || j.Seen().Volume(to.Id, last.Moved).GetUnwritten()
+		gone := !stays && h.renew(ctx) == nil && j.Cluster.DeleteVolume(ctx, to.Id, last.Moved) == nil
 		if cancel(); !gone {
 			j.warn(fmt.Sprintf("node %s keeps a copy of volume %s from this attempt; a new volume with that name there would get this data",
 				to.Hostname, last.Moved))
