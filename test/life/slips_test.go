@@ -258,7 +258,7 @@ func loseDatabase(s *story, r *rand.Rand) (end func()) {
 	}
 	s.excuses.updated[web] = true
 	files := strings.NewReplacer("KEYFILE", s.file(s.archive.key.String()), "FILE", archiveFile)
-	s.paste(r, files.Replace(s.finding("service db", "Afterwards")))
+	s.paste(r, files.Replace(s.finding("task db.1 got an empty volume")))
 	s.awaitWeb()
 	s.awaited = append(s.awaited, func() error {
 		missing, err := s.missingRows()
