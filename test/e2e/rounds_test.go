@@ -111,7 +111,8 @@ func TestAJobThatHangs(t *testing.T) {
 	says("runs once as soon as you scale it up", "service", "scale", "hangs=0")
 
 	m.CtlIn(`services: {once: {image: host, command: [sleep, "1000"], x-warden: {host_program: true, job_timeout: 1s},
-  deploy: {mode: replicated-job, restart_policy: {condition: none}}}}`, "stack", "deploy", "-c", "-", "app")
+  networks: [host], deploy: {mode: replicated-job, restart_policy: {condition: none}}}}
+networks: {host: {external: true}}`, "stack", "deploy", "-c", "-", "app")
 	testcluster.AwaitOutput(t, m, stopped, "service", "ps", "--no-trunc", "app_once")
 	says("so it runs once now", "service", "update", "--replicas", "1", "hangs")
 }
