@@ -77,7 +77,7 @@ func (p *TaskPolicy) checkLogForward(spec, had *TaskSpec) error {
 	}
 	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %q does not allow tasks to send their logs to %s", zone, l.Destination),
 		"an admin can allow it for every service of the zone: "+
-			"wardenctl zone update --log-destination-add "+shellword.Quote(l.Destination)+" "+shellword.Quote(zone))
+			"`wardenctl zone update --log-destination-add "+shellword.Quote(l.Destination)+" "+shellword.Quote(zone)+"`")
 }
 
 // changeLogs applies the request's changes of log destinations to p, in place.

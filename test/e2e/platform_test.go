@@ -43,8 +43,9 @@ func TestServicesOfThePlatform(t *testing.T) {
 		alice.does("zone update --protect " + agent + " --host-network allow " + zone)
 		alice.does("config create --zone "+zone+" "+agent, bobKey+".pub")
 		bob.refuses(denied, create)
-		alice.refuses("add --protect "+agent, create)
-		alice.does("zone update --protect "+agent+" --bind-mount-add", logs, zone)
+		allow := "zone update --protect " + agent + " --bind-mount-add " + logs + " " + zone
+		alice.refuses("for this service alone: `wardenctl "+allow+"`", create)
+		alice.does(allow)
 		alice.does(create)
 		testcluster.AwaitRunning(t, bob, agent, 1)
 		bob.says(0, `"Allowance": \[\s+"host-network",\s+"bind-mount `, "zone inspect "+zone)

@@ -191,7 +191,7 @@ func mayRemoveVolume(s *core.Call, v *store.View, op string, volume *api.Volume,
 		}
 		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "service %s uses it on node %s",
 			strings.Join(VolumeServices(v, volume, false), ", "), node.Hostname),
-			"remove the service first, or scale it down with `wardenctl service scale "+tasks[0].ServiceName+"=0`")
+			"first stop the service with `wardenctl service scale "+tasks[0].ServiceName+"=0`, or remove it")
 	}
 	if users := VolumeServices(v, volume, false); len(users) > 0 && !force {
 		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "a task of service %s waits for it", strings.Join(users, ", ")),
