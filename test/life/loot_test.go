@@ -72,6 +72,11 @@ func (s *story) stealSecrets(m *machine) {
 	for _, name := range slices.Sorted(maps.Keys(had)) {
 		stolen := slices.Compact(slices.Sorted(slices.Values(had[name])))
 		s.steal("the secret "+name+" of "+m.Name, stillUsable+"(an old value of )?secret "+name+",", func() error {
+			if name == generated { // Only tasks share this secret.
+				return acceptedIf(slices.ContainsFunc(s.seen.running(), func(t task) bool {
+					return !t.host.isRemoved && slices.Contains(stolen, t.value(name))
+				}))
+			}
 			for _, value := range stolen {
 				if err := s.trySecret(name, value); !errors.Is(err, errRefused) {
 					return err
@@ -92,8 +97,6 @@ func (s *story) trySecret(name, value string) (err error) {
 	case made:
 		s.outside.change(func() { err = acceptedIf(slices.Contains(s.outside.accepted, value)) })
 		return err
-	case generated: // Only tasks share this secret.
-		return acceptedIf(slices.ContainsFunc(s.seen.running(), func(t task) bool { return !t.host.isRemoved && t.value(name) == value }))
 	}
 	n, _ := strconv.Atoi(value)
 	return acceptedIf(n >= s.thief.revoked[name])

@@ -124,13 +124,18 @@ func (s *story) robMembers() {
 	}
 	wantAll(func() { s.stealKeys(s.managers[0]) })
 	wantAll(func() { s.stealIdentities(s.workers[0]) })
-	// The secrets that renew themselves may be dead again before they are tried.
+	// The secrets that renew themselves may be dead again before they are tried, so each must work
+	// only once.
+	worked := map[string]bool{}
 	s.must("", within(time.Minute, func() error {
 		s.thief.loot = nil
 		s.stealSecrets(s.managers[0])
 		var refusals []error
 		for _, l := range s.thief.loot {
-			refusals = append(refusals, warden.Wrap(l.what, l.try()))
+			if !worked[l.what] {
+				err := l.try()
+				worked[l.what], refusals = err == nil, append(refusals, warden.Wrap(l.what, err))
+			}
 		}
 		return errors.Join(refusals...)
 	}))
