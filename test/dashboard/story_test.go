@@ -37,7 +37,7 @@ func TestDashboard(t *testing.T) {
 	testcluster.Root(t)
 	needChromium(t)
 	c := testcluster.New(t)
-	m, w := c.Host("boss", "--hostname", "boss<img>\u202e"), c.Host("mule")
+	m, w := c.Host("boss", "--hostname", "boss\u202e<img>"), c.Host("mule")
 	s := &story{manager: m, worker: w}
 	s.unlockKey = regexp.MustCompile(`WDNKEY-\S+`).FindString(m.Ctl("swarm", "init", "--autolock"))
 	w.Join(m.Token("worker"), m)
@@ -79,7 +79,7 @@ func TestDashboard(t *testing.T) {
 func (s *story) views(t *testing.T) {
 	p := open(t, s.dashboard)
 	p.see(".figures", "Nodes ready 2 of 2")
-	p.see(".entries", `boss<img>\\u202e Leader Unlocked`)
+	p.see(".entries", `boss\\u202e<img> Leader Unlocked`)
 	p.see(".findings", "wardenctl .*service explain shop")
 
 	p.visit("nodes")
