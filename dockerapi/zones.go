@@ -84,9 +84,9 @@ func (r *request) zoneWarnings(opt dockerspec.Options, object string, labels map
 		", or with DOCKER_CUSTOM_HEADERS=" + zoneHeader + "=" + zones.Choice()}
 }
 
-// serviceZoneWarnings says how to move a service that is in the default zone, without asking for
-// it, while all workers are elsewhere. An update warns too: the header moves no service, and
-// `docker stack deploy` prints only the warnings of updates.
+// serviceZoneWarnings says how to move a service that names no zone and has landed in the default
+// zone, which has no workers. An update warns too: the header moves no service, and `docker stack
+// deploy` prints only the warnings of updates.
 func (r *request) serviceZoneWarnings(opt dockerspec.Options, s *api.Service, labels map[string]string) []string {
 	if s.Spec.Task.Zone != warden.DefaultZone || opt.Zone == warden.DefaultZone || labels[dockerspec.ZoneLabel] != "" {
 		return nil

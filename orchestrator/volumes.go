@@ -76,7 +76,9 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 	found.replaceable = make(map[string][]string)
 	for name, all := range copies {
 		for _, v := range all {
-			if n := c.record(v.NodeId); volumerule.Yields(n, v) || v.MovedTo != "" && v.Zone == n.GetZone() {
+			// Managers cannot delete the old copy of a moved volume from a guarded node.
+			n := c.record(v.NodeId)
+			if volumerule.Yields(n, v) || v.MovedTo != "" && v.Zone == n.GetZone() && c.zone(v.Zone).GetGuard() == nil {
 				found.replaceable[v.NodeId] = append(found.replaceable[v.NodeId], name)
 			}
 			if found.on[v.GetNodeId()] == nil {

@@ -257,3 +257,15 @@ func TestTheHintAfterADrainKnowsWhatAMoveReplaces(t *testing.T) {
 		b.wantReason(db, want)
 	}
 }
+
+func TestTheHintForALostNodeUsesTheRestoredBackup(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b")
+	db := b.service("db", 1, writes("data"))
+	b.runsOn(db, "a")
+	b.restoreOn(nodes["b"])
+	b.live[nodes["a"].Id] = api.Liveness_LIVENESS_DOWN
+	b.changeNode(nodes["a"].Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN })
+	b.later()
+	b.endAll()
+	b.wantReason(db, "`wardenctl volume confirm --node b --for")
+}

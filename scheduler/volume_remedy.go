@@ -72,6 +72,9 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 	switch {
 	case to == "":
 		return do
+	case obstacle != "" && !p.ready.has(from):
+		return fmt.Sprintf("%s. If it is lost for good, and node %s has your restored backup, "+
+			"run `wardenctl volume confirm --node %s --for SERVICE.SLOT %s`, and then remove the lost node", do, to, shellword.Quote(to), obstacle)
 	case obstacle != "":
 		return fmt.Sprintf("%s. Node %s could take the task, but has another volume %s, which no service owns. "+
 			"To make room there, back that volume up and remove it", do, to, obstacle)

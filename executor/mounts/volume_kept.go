@@ -60,6 +60,7 @@ type arrival struct {
 	ByRevert bool
 	Foreign  bool
 	Series   string
+	byMove   bool // The replaced data must not become the default copy.
 }
 
 func readJSON(path string, into any) error {
@@ -129,7 +130,7 @@ func (n Node) keptFor(m taskspec.Mount) ([]Kept, error) {
 
 // exchange swaps the volume's folder with next, which is below keptDir, and returns the time of the
 // copy that results. If the volume then has more than most copies, one of the others becomes waste.
-// how needs no Time and no Series. The caller holds keptMu and the volume's lock.
+// exchange sets how.Time and how.Series. The caller holds keptMu and the volume's lock.
 func (n Node) exchange(m taskspec.Mount, next string, how arrival, most int) (time.Time, error) {
 	copies, err := n.keptFor(m)
 	if err != nil {
@@ -145,7 +146,7 @@ func (n Node) exchange(m taskspec.Mount, next string, how arrival, most int) (ti
 	if !was.ByRevert {
 		old.Restored = was.Time
 	}
-	if !how.ByRevert {
+	if !how.ByRevert && !how.byMove {
 		old.Series = cmp.Or(was.Series, rand.Text())
 	}
 	how.Time, how.Series = old.Time, old.Series

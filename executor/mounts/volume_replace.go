@@ -95,6 +95,8 @@ type Replacement struct {
 	KeepMost int
 	// Foreign says that the new data is from another volume.
 	Foreign bool
+	// Moved says that the new data comes from a move, and not from a restore.
+	Moved bool
 	// KeptAt is the time of the copy that Commit has kept, or zero.
 	KeptAt time.Time
 
@@ -173,12 +175,12 @@ func (r *Replacement) keepOld() (err error) {
 	if err := cmp.Or(durable.MkdirPrivate(all), durable.MkdirPrivate(filepath.Dir(next)), os.Rename(r.temp, next)); err != nil {
 		return err
 	}
-	r.KeptAt, err = r.node.exchange(r.mount, next, arrival{Foreign: r.Foreign}, r.KeepMost)
+	r.KeptAt, err = r.node.exchange(r.mount, next, arrival{Foreign: r.Foreign, byMove: r.Moved}, r.KeepMost)
 	return err
 }
 
-// Close deletes the temporary folder. It has the new data before Commit, and afterwards the old
-// data, unless Commit has kept that.
+// Close deletes the temporary folder. Before Commit, that folder holds the new data. Afterwards, it
+// holds any old data that Commit has not kept.
 func (r *Replacement) Close() error {
 	err := os.RemoveAll(r.temp)
 	if r.node.Room() < 0 { // Tend must not count the deleted data.

@@ -85,7 +85,7 @@ func (v *Verdict) bring() string {
 		how := "run " + volumehint.Copy(from, x.ref(nodes[0].Id), v.Name)
 		// Signing the temporary key of that command would revoke the key of the regular backups.
 		if x.state.Zone(v.key().zone).GetGuard() != nil {
-			how = "back it up, and run " + volumehint.Restore(x.ref(nodes[0].Id), "", v.Name)
+			how = "back up the volume on node " + from + ", and run " + volumehint.Restore(x.ref(nodes[0].Id), "", v.Name)
 		}
 		return "To put that data in place of whatever the task has written, " + how
 	case v.Kind == Split:

@@ -44,7 +44,7 @@ func TestCheck(t *testing.T) {
 		"guarded placeholder": {service("s", "data-{{.Task.Slot}}", true), guarded, nil, "name it without placeholders"},
 		"two copies":          {service("s", "data-1", true), nil, volume("b", "db", 2), "will not share"},
 		"earlier data":        {db, nil, volume("b", "gone", 1), "no service owns. To put that data in place"},
-		"guarded copy":        {db, guarded, volume("b", "gone", 1), "back it up, and run `wardenctl volume restore"},
+		"guarded copy":        {db, guarded, volume("b", "gone", 1), "on node b, and run `wardenctl volume restore"},
 		"empty leftover":      {service("s", "data-1", true), nil, volume("b", "", 1), ""},
 		"trial restore":       {service("s", "data-1", true), nil, volume("b", "gone", 3), ""},
 		"later data":          {db, nil, volume("b", "gone", 3), "no service owns. To go on without that data"},

@@ -84,7 +84,7 @@ func (z Zones) Move(s *api.Service, volumes []*api.Volume) string {
 	move := "move the service with `wardenctl service update --zone " + z.Choice() + " " + spec.GetName() + "`"
 	if s.GetDeployerWrote() {
 		move = "read `wardenctl service inspect " + spec.GetName() + "`, because a deployer wrote the service. " +
-			"If it may use the other zone's volumes and identities, " + move
+			"If you trust the service with the other zone's volumes and identities, " + move
 	}
 	if len(task.GetNetwork().GetNetworks())+len(task.GetSecrets())+len(task.GetConfigs()) > 0 {
 		move += ". In the same command, replace any network, secret or config that is closed to that zone"

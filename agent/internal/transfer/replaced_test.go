@@ -187,6 +187,20 @@ func TestAnArchiveThatCannotFitDeletesNoCopy(t *testing.T) {
 	a.copies(1)
 }
 
+func TestARevertDoesNotUndoAMove(t *testing.T) {
+	a, b := newHost(t, "a", nil), newHost(t, "b", nil)
+	a.write("rows")
+	b.write("the files of a follower's image")
+	_, err := b.run(&api.TransferStart{Replace: true}, func(ready *api.TransferOutput) []*api.TransferInput {
+		sent, err := a.run(offerOf(ready), nil)
+		must(t, err)
+		return []*api.TransferInput{{Data: sent.data, End: true}}
+	})
+	must(t, err, b.restore(archiveOf(t, "wrong"), true))
+	_, preferred := b.copies(2)
+	b.revertsTo(preferred, "rows")
+}
+
 func TestGuardedCopiesNeedASignature(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z, file := guardtest.New(t, "pci"), archiveOf(t, "new")

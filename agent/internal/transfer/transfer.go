@@ -210,6 +210,7 @@ func (t *Transfer) receive(ctx context.Context, old mounts.Stored) error {
 		maker, err = t.Permit.verify(in.sum.Sum(nil), in.last.GetStatement(), recipient, old.Maker)
 	}
 	if err == nil {
+		next.Moved = in.label.Source != fromBackup
 		err = next.Commit(ctx, in.label.Source, origin, maker)
 	}
 	if err != nil {

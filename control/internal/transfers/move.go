@@ -366,7 +366,7 @@ func (j *job) discard(h *hold, to *api.Node, receipts []*api.TransferOutput) {
 		stays := guarded.FirstGuarded(j.Seen(), to.Zone) != "" || j.Seen().Volume(to.Id, last.Moved).GetUnwritten()
 		gone := !stays && h.renew(ctx) == nil && j.Cluster.DeleteVolume(ctx, to.Id, last.Moved) == nil
 		if cancel(); !gone {
-			j.warn(fmt.Sprintf("node %s keeps a copy of volume %s from this attempt; a new volume with that name there would get this data",
+			j.warn(fmt.Sprintf("node %s keeps a copy of volume %s from this attempt; any task that mounts that volume there gets this data",
 				to.Hostname, last.Moved))
 		}
 	}

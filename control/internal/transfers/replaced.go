@@ -124,7 +124,7 @@ func (j *job) warnOfReplaced(from *api.Node, volume string, copies []*api.Replac
 	until := time.Unix(0, copies[len(copies)-1].GetReplacedNs()).Add(api.ReplacedKept)
 	use := "To use that data, first move the volume back. Removing the volume on its new node does not delete that data"
 	if guarded.FirstGuarded(j.Seen(), from.Zone) != "" {
-		use = "Removing the old copy on that host deletes the replaced data too, so first save what you need from tasks/.volumes/.replaced"
+		use = "Removing the volume on the old host also deletes that data, so first save what you need from tasks/.volumes/.replaced"
 	}
 	j.warn(fmt.Sprintf("the replaced data of volume %s does not move, and stays on node %s until %s; "+
 		"see `wardenctl volume revert --list --node %s %[1]s`. ",

@@ -38,7 +38,8 @@ func Paused(v *store.View, now time.Time) map[string]*api.Task {
 				case t.OnlyNode != "" && t.OnlyNode != volume.NodeId:
 				case over && t.Meta.GetCreatedNs() > stop.EndedNs:
 				case t.NodeId == "" && class == scheduler.ClassHeld && copying[volume.NodeId]:
-					// The copy of the task's second volume has found no running task to record.
+					// Another volume of the task is being copied. That hold has recorded no stop,
+					// because the task had already stopped.
 					paused[t.Id] = t
 				case over && now.Sub(time.Unix(0, stop.EndedNs)) > restartMax:
 				case over && t.NodeId == "" && class != "" && class != scheduler.ClassHeld:

@@ -101,8 +101,8 @@ func (t *transfer) formatHint(volume string, a *archive, format *volumetar.Forma
 		"and run `tar -C FOLDER -c . | " + restore + "`"
 }
 
-// checkOldNode refuses an archive that a node of release 0.4 would restore wrongly. It only warns,
-// once, if the wardenctl of that release accepts such archives.
+// checkOldNode refuses an archive that a node of release 0.4 would restore wrongly. If wardenctl
+// 0.4 accepts such an archive, checkOldNode warns once instead.
 func (t *transfer) checkOldNode(a *archive) (err error) {
 	defer func() { a.checkedForOld = err == nil }()
 	var flaw string

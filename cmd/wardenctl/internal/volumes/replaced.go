@@ -105,8 +105,9 @@ func (t *transfer) askBeforeRestore(ctx context.Context, file *archive) error {
 		doubts = append(doubts, "node "+t.node+" has an older version of Warden, and will not keep the replaced data"+first)
 	case listed.Replaced.RoomBytes >= 0 && t.request.SpareDisk:
 	// The node refuses what does not fit.
+	case listed.Replaced.RoomBytes < file.size() && !t.request.SpareReplaced:
+		doubts = append(doubts, "the disk of node "+t.node+" has too little room, so the node may delete the replaced data of any volume")
 	case listed.Replaced.RoomBytes < file.size():
-		t.request.SpareReplaced = t.request.SpareDisk
 		doubts = append(doubts, "the disk of node "+t.node+" has too little room to keep all replaced data"+first)
 	}
 	if len(doubts) == 0 {
@@ -162,7 +163,7 @@ func (t *transfer) sayKept(kept *api.ReplacedData, took time.Duration) {
 		case 0:
 			t.say("To undo all restores since %s, run %s.", since, t.revertHint())
 		case last:
-			t.say("To undo only this restore, and keep what tasks wrote before it, run %s.", t.revertHint("--to", since))
+			t.say("To get back the data from just before this restore, run %s.", t.revertHint("--to", since))
 		default:
 			t.say("To undo the restores since %s, run %s.", since, t.revertHint("--to", since))
 		}

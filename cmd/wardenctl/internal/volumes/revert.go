@@ -102,7 +102,7 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 	}
 	if r.decisive.Store(!r.discard); r.discard {
 		r.outcome = func(context.Context) (text, hint string) {
-			return "the volume's current data is unchanged, but the copies may be deleted", "see " + r.revertHint("--list")
+			return "the volume's current data is unchanged, but the node may have deleted the copies", "see " + r.revertHint("--list")
 		}
 	}
 	stored, err := r.askNode(ctx, r.request, func(out *api.TransferOutput) (*api.VolumeReceipt, error) {
@@ -128,7 +128,7 @@ func (r *reverting) choose(copies []*api.ReplacedCopy) (*api.ReplacedRequest, er
 			request.Copies = append(request.Copies, c.ReplacedNs)
 		}
 	}
-	op, why := "looking for the replaced data of volume "+r.place.Volume, "there is no default copy"
+	op, why := "looking for the replaced data of volume "+r.place.Volume, "the node cannot tell which copy you want"
 	switch {
 	case len(request.Copies) > 0:
 		return request, nil
