@@ -99,14 +99,18 @@ func TestAnOlderReaderIsNamed(t *testing.T) {
 }
 
 func TestALossOffersTheRestoreFirst(t *testing.T) {
-	a, b := worker("a"), worker("b")
-	w := newWorld(t, a, b, worker("c"), mounting("db", "data"), volumeOn(a, "data", "db", 1), volumeOn(b, "data", "db", 2))
+	a, b, c := worker("a"), worker("b"), worker("c")
+	w := newWorld(t, a, b, c, mounting("db", "data"), volumeOn(a, "data", "db", 1), volumeOn(b, "data", "db", 2))
 	if _, err := w.As(root).RemoveNode(t.Context(), &api.RemoveNodeRequest{Reference: "a", Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	_, loss, _ := strings.Cut(do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}).String(), "has lost its data")
 	if _, first, _ := strings.Cut(loss, "`"); !strings.HasPrefix(first, "wardenctl volume restore --identity KEYFILE --node c --for db.1 data FILE`") {
 		t.Errorf("status says %q, want a restore on c first", loss)
+	}
+	w.cluster.liveness[c.Id] = api.Liveness_LIVENESS_DOWN
+	if got := do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}).String(); !strings.Contains(got, "KEYFILE --node NODE") {
+		t.Errorf("status says %q, want no restore on a node that is down", got)
 	}
 }
 

@@ -70,6 +70,12 @@ func lossText(s *api.Service, l *api.LostVolume) string {
 // Report reports lost volumes, held services, data that is elsewhere, and claims. A claim is only a
 // note, because any node can make one.
 func Report(r report.Status, v *store.View) {
+	down := map[string]bool{}
+	for _, state := range r.Nodes {
+		if state.GetLiveness() == api.Liveness_LIVENESS_DOWN {
+			down[state.NodeId] = true
+		}
+	}
 	var unwell, notes []string
 	for _, s := range v.Services() {
 		if len(s.LostVolumes) == 0 && !s.VolumesHeld {
@@ -80,7 +86,7 @@ func Report(r report.Status, v *store.View) {
 		pending := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn != "" })
 		if len(replaced) > 0 {
 			unwell = append(unwell, lossesText(s, replaced)+". To give the task a backup in place of its present data, run "+
-				restoreOffer(v, s, replaced[0])+". Afterwards, or to go on without the data, run "+accept)
+				restoreOffer(v, s, replaced[0], down)+". Afterwards, or to go on without the data, run "+accept)
 		}
 		// A slot whose data is back keeps its loss until a task runs. It must not get a second
 		// restore.
@@ -90,10 +96,10 @@ func Report(r report.Status, v *store.View) {
 		case len(open) == 0:
 			notes = append(notes, fmt.Sprintf("service %s has volume %s back, and no task has run with it yet", s.Spec.Name, pending[0].Name))
 		case v.Zone(s.Spec.Task.Zone).GetWaitForLostVolumes():
-			unwell = append(unwell, lossesText(s, open)+". The task waits"+waysBack(v, s, open))
+			unwell = append(unwell, lossesText(s, open)+". The task waits"+waysBack(v, s, open, down))
 		default:
 			notes = append(notes, lossesText(s, open)+". Unless the data comes back, the slot's next task starts empty or "+
-				"with another copy"+waysBack(v, s, open))
+				"with another copy"+waysBack(v, s, open, down))
 		}
 		if s.VolumesHeld {
 			unwell = append(unwell, "service "+s.Spec.Name+" creates no volumes, because nodes may have its data. "+
@@ -333,7 +339,7 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 	case v.ApplyVersion() < warden.LostVolumesVersion && !wait:
 		return ", and starts with an empty one: restore the data"
 	case wait || v.Zone(s.GetSpec().GetTask().GetZone()).GetWaitForLostVolumes():
-		return ", and waits" + waysBack(v, s, losses, gone...)
+		return ", and waits" + waysBack(v, s, losses, nil, gone...)
 	}
 	var copies []string
 	for _, l := range losses {

@@ -12,8 +12,8 @@ import (
 )
 
 // restoreOffer returns the command that restores a backup of the lost volume where the slot's task
-// gets it. gone lists the nodes that are about to leave.
-func restoreOffer(v *store.View, s *api.Service, l *api.LostVolume, gone ...*api.Node) string {
+// gets it. down has the IDs of nodes that are down, and gone lists those that are about to leave.
+func restoreOffer(v *store.View, s *api.Service, l *api.LostVolume, down map[string]bool, gone ...*api.Node) string {
 	stays := func(n *api.Node) bool {
 		return n.GetZone() == s.Spec.Task.Zone && !slices.ContainsFunc(gone, func(o *api.Node) bool { return o.Id == n.Id })
 	}
@@ -32,7 +32,9 @@ func restoreOffer(v *store.View, s *api.Service, l *api.LostVolume, gone ...*api
 		if o := v.Volume(n.Id, l.Name); !stays(n) || o != nil && !volumerule.Yields(n, o) {
 			continue
 		}
-		first = cmp.Or(first, n.Id)
+		if !down[n.Id] {
+			first = cmp.Or(first, n.Id)
+		}
 		for name := range t.On(n).Volumes() {
 			if v.Volume(n.Id, name).Shares(t.ServiceName, t.Slot) {
 				beside = n.Id
@@ -40,15 +42,15 @@ func restoreOffer(v *store.View, s *api.Service, l *api.LostVolume, gone ...*api
 		}
 	}
 	node := volumehint.AnyNode
-	if first != "" {
-		node = NodeRef(v, v.Node(cmp.Or(beside, first)))
+	if id := cmp.Or(beside, first); id != "" {
+		node = NodeRef(v, v.Node(id))
 	}
 	return volumehint.Restore(node, slotName(s.Spec.Name, l.Slot), l.Name)
 }
 
 // waysBack returns the sentences that say how waiting slots get their data back, and last how they
 // start without it. The result begins with ". ".
-func waysBack(v *store.View, s *api.Service, losses []*api.LostVolume, gone ...*api.Node) string {
+func waysBack(v *store.View, s *api.Service, losses []*api.LostVolume, down map[string]bool, gone ...*api.Node) string {
 	text := confirmOffers(v, s, losses, gone...)
 	switch l := losses[0]; l.Cause {
 	case api.LossCause_LOSS_CAUSE_MISSING:
@@ -63,6 +65,6 @@ func waysBack(v *store.View, s *api.Service, losses []*api.LostVolume, gone ...*
 			}
 		}
 	}
-	return text + ". To restore a backup, run " + restoreOffer(v, s, losses[0], gone...) +
+	return text + ". To restore a backup, run " + restoreOffer(v, s, losses[0], down, gone...) +
 		". To go on without the data, run " + api.AcceptEmptyCommand(s.Spec.Name)
 }
