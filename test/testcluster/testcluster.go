@@ -81,6 +81,9 @@ type Cluster struct {
 func New(t testing.TB) *Cluster {
 	t.Helper()
 	TakeSlot(t)
+	// The first call schedules the removal of all the test's folders. That removal must follow the
+	// end of the daemons, which may still write there.
+	t.TempDir()
 	dir, err := os.MkdirTemp("", "warden-test-") // short, because socket paths have a length limit
 	if err != nil {
 		t.Fatal(err)
