@@ -39,8 +39,9 @@ func TestTasksFindTheirData(t *testing.T) {
 			t.Fatalf("%s = %v, %s", cmd, err, out)
 		}
 	}
-	w.Join(m.Token("worker"), m)
 	m.Ctl("node", "update", "--availability", "active", "m")
+	testcluster.AwaitRunning(t, m, "reader", 1) // Otherwise it may start on w.
+	w.Join(m.Token("worker"), m)
 	m.Ctl(countsRuns("db", "--constraint", "node.hostname==w")...)
 	paste("service reader got an empty volume data", true)
 	saw(1)
