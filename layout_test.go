@@ -16,8 +16,9 @@ import (
 // and no row names them. Test files may import more, too. Every package may import those of anyMay.
 var may = map[string]string{
 	".":                  "",
-	"taskspec":           ". internal/shellword",
-	"api":                ". internal/egress internal/namelist internal/fieldrule taskspec internal/callrule internal/shellword",
+	"taskspec":           ". internal/zonehint internal/shellword",
+	"api":                ". internal/zonehint internal/egress internal/namelist internal/fieldrule taskspec internal/callrule internal/shellword",
+	"internal/zonehint":  ". internal/shellword",
 	"internal/callrule":  "",
 	"internal/chans":     "",
 	"internal/egress":    ". internal/shellword",

@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/internal/shellword"
+	"warden/internal/zonehint"
 	"warden/taskspec"
 )
 
@@ -75,9 +76,8 @@ func (p *TaskPolicy) checkLogForward(spec, had *TaskSpec) error {
 	if p.AllowsLogDestination(l.Destination) || had.GetZone() == zone && had.GetLogForward().GetDestination() == l.Destination {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %q does not allow tasks to send their logs to %s", zone, l.Destination),
-		"an admin can allow it for every service of the zone: "+
-			"`wardenctl zone update --log-destination-add "+shellword.Quote(l.Destination)+" "+shellword.Quote(zone)+"`")
+	return zonehint.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %q does not allow tasks to send their logs to %s", zone, l.Destination),
+		zonehint.Offer{Lead: "an admin can allow it", Flags: "--log-destination-add " + shellword.Quote(l.Destination), Zone: zone})
 }
 
 // changeLogs applies the request's changes of log destinations to p, in place.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/zonehint"
 	"warden/taskspec"
 )
 
@@ -63,23 +64,10 @@ func (p *TaskPolicy) CheckFor(service string, applyVersion uint32, spec, had *Ta
 // HintFor narrows the hint of a refusal by the policy if the service is protected, so that an admin
 // does not loosen the rules of the whole zone.
 func (p *TaskPolicy) HintFor(service string, err error) error {
-	if warden.CodeOf(err) != warden.CodeWrongZone || p.Protected(service) == nil {
+	if p.Protected(service) == nil {
 		return err
 	}
-	const forAll, forOne, command = "for every service of the zone", "for this service alone", "wardenctl zone update "
-	offers := strings.Split(warden.HintOf(err), forAll)
-	hint := offers[0]
-	for _, offer := range offers[1:] {
-		before, flags, _ := strings.Cut(offer, command)
-		switch flag, _, _ := strings.Cut(flags, " "); flag {
-		case "", "--audience-add", "--identity-dns-add", "--docker-api":
-			// An allowance has no such setting.
-			hint += forAll + offer
-		default:
-			hint += forOne + before + command + "--protect " + service + " " + flags
-		}
-	}
-	return warden.Hint(err, hint)
+	return zonehint.Narrow(err, service)
 }
 
 // Allowance describes what the service may do beyond the rules of its zone, with one text for each

@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"warden"
@@ -34,6 +35,14 @@ func TestAnAllowanceWidensOnePolicy(t *testing.T) {
 			t.Fatal(err)
 		}
 		without, _ := with.Changed(&api.UpdateZoneRequest{Protect: &api.ProtectedService{Name: "agent"}, Withdraw: c.allowance})
+		for service, want := range map[string]string{
+			"agent": "for this service alone: `wardenctl zone update --protect agent --",
+			"other": "for every service of the zone: `wardenctl zone update --",
+		} {
+			if hint := warden.HintOf(without.CheckFor(service, warden.ApplyVersion, c.spec, nil)); !strings.Contains(hint, want) {
+				t.Errorf("the hint for service %s = %q, want one with %q", service, hint, want)
+			}
+		}
 		allows := func(p *api.TaskPolicy, service string) bool {
 			return p.CheckFor(service, warden.ApplyVersion, c.spec, nil) == nil
 		}

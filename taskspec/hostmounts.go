@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/zonehint"
 )
 
 // This file has the two kinds of bind mounts that need an allowance of their own.
@@ -44,8 +45,8 @@ func checkAskedPropagation(s Spec) error {
 // them. had lists the service's current mounts, which are accepted. Errors: CodeWrongZone.
 func (p Policy) CheckHostMounts(zone string, mounts, had []Mount) error {
 	refuse := func(flag, instead, format string, args ...any) error {
-		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow "+format, append([]any{zone}, args...)...),
-			instead+"; or an operator can allow it for every service of the zone: `wardenctl zone update "+flag+" allow "+zone+"`")
+		return zonehint.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow "+format, append([]any{zone}, args...)...),
+			zonehint.Offer{Lead: instead + "; or an operator can allow it", Flags: flag + " allow", Zone: zone})
 	}
 	for _, m := range mounts {
 		if m.IsHostSys() && !p.HostSys && !slices.ContainsFunc(had, Mount.IsHostSys) {

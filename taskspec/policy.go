@@ -1,12 +1,12 @@
 package taskspec
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"warden"
 	"warden/internal/shellword"
+	"warden/internal/zonehint"
 )
 
 // Policy is what a zone allows its tasks. The zero value allows ordinary confinement, its standard
@@ -30,8 +30,7 @@ type Policy struct {
 	// ReadAPI gives a task the read-only API for a mount of the engine's socket that BindMounts
 	// does not allow.
 	ReadAPI bool
-	// OffersReadAPI lets the hint of a refusal name that setting. Refusals are part of the
-	// replicated state, so older rules keep their words.
+	// OffersReadAPI lets the hint of a refusal name that setting, which older managers lack.
 	OffersReadAPI bool
 	// IdentityDNS lists the DNS names that services may add to their identities. "*.example.org"
 	// stands for all names below example.org. CheckIdentityPatterns validates the list.
@@ -103,8 +102,8 @@ func (p Policy) Valid() error {
 // still be changed. Errors: CodeWrongZone.
 func (p Policy) Check(zone string, s Program, had *Program) error {
 	refuse := func(change, also, format string, args ...any) error {
-		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s "+format, append([]any{zone}, args...)...),
-			fmt.Sprintf("%san operator can allow it for every service of the zone: `wardenctl zone update %s %s`", also, change, zone))
+		return zonehint.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s "+format, append([]any{zone}, args...)...),
+			zonehint.Offer{Lead: also + "an operator can allow it", Flags: change, Zone: zone})
 	}
 	if p.Strict && !s.Container.IsStrict() && (had == nil || had.Container.IsStrict()) {
 		return refuse("--confinement ordinary", "use --confinement strict; or ", "allows only strict confinement")
@@ -134,12 +133,13 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 			continue
 		}
 		if paths := LacksPaths(m.Source, p.BindMounts, guarded); len(paths) > 0 {
-			err := refuse(shellword.Flags("--bind-mount-add", paths), "use a volume, which keeps tasks away from the node's files; or ",
-				"does not allow tasks to mount %s of their nodes", strings.Join(paths, ", "))
+			offer := zonehint.Offer{Lead: "use a volume, which keeps tasks away from the node's files; or an operator can allow it",
+				Flags: shellword.Flags("--bind-mount-add", paths), Zone: zone}
 			if p.OffersReadAPI {
-				return offerReadAPI(err, zone, asked, paths)
+				offer = offerReadAPI(offer, asked, paths)
 			}
-			return err
+			return zonehint.Hint(warden.Errorf(warden.CodeWrongZone, "",
+				"zone %s does not allow tasks to mount %s of their nodes", zone, strings.Join(paths, ", ")), offer)
 		}
 	}
 	if p.allowsImage(s.Image) || had != nil && had.Image == s.Image {

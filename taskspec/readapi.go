@@ -1,11 +1,10 @@
 package taskspec
 
 import (
-	"fmt"
 	"slices"
 
-	"warden"
 	"warden/internal/shellword"
+	"warden/internal/zonehint"
 )
 
 // engineSockets lists the paths under which stack files mount the Docker Engine's socket.
@@ -28,21 +27,21 @@ func (p Policy) GivesReadAPI(m Mount) bool {
 	return p.ReadAPI && m.IsEngineSocket() && !p.GivesEngine(m)
 }
 
-// offerReadAPI returns err, the refusal of the mount m, with a hint at the read-only API if the
-// task may be after Docker's API. lacks lists the paths that the zone would have to allow.
-func offerReadAPI(err error, zone string, m Mount, lacks []string) error {
+// offerReadAPI puts the read-only API before o, the offer to allow the mount m, if the task may be
+// after Docker's API. lacks lists the paths that the zone would have to allow.
+func offerReadAPI(o zonehint.Offer, m Mount, lacks []string) zonehint.Offer {
 	switch {
 	case m.IsEngineSocket():
-		return warden.Hint(err, fmt.Sprintf("for a proxy or monitoring, an admin can put a read-only API of the zone in the socket's place, "+
-			"for every service of the zone: `wardenctl zone update --docker-api read-only %s`. "+
-			"The engine's own socket gives root on the node and knows nothing of this cluster. "+
-			"To allow it for every service of the zone anyway: "+
-			"`wardenctl zone update --bind-mount-add %s %s`", zone, shellword.Quote(m.Source), zone))
+		o.Lead = "for a proxy or monitoring, an admin can put a read-only API of the zone in the socket's place, " +
+			"for every service of the zone: `wardenctl zone update --docker-api read-only " + o.Zone + "`. " +
+			"The engine's own socket gives root on the node and knows nothing of this cluster. If the task needs it anyway, allow it"
+		o.Flags = "--bind-mount-add " + shellword.Quote(m.Source)
 	case m.Source == "/run" || m.Source == "/var/run":
 		if slices.ContainsFunc(lacks, func(path string) bool { return slices.Contains(engineSockets, path) }) {
-			return warden.Hint(err, "the folder holds the Docker Engine's socket, which gives root on the node. "+
-				"To get the zone's read-only API (--docker-api read-only), mount only /var/run/docker.sock. If the task needs the whole folder, "+warden.HintOf(err))
+			o.Lead = "the folder holds the Docker Engine's socket, which gives root on the node. " +
+				"To get the zone's read-only API (--docker-api read-only), mount only /var/run/docker.sock. " +
+				"If the task needs the whole folder, " + o.Lead
 		}
 	}
-	return err
+	return o
 }

@@ -1,11 +1,11 @@
 package taskspec
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"warden"
+	"warden/internal/zonehint"
 )
 
 // secretEnvName matches the name of a variable that gets a secret. Such a name needs no quotes in a
@@ -54,10 +54,9 @@ func (p Policy) CheckSecretEnv(zone string, secrets, had []File) error {
 	}
 	for _, f := range secrets {
 		if f.Env != "" && !slices.ContainsFunc(had, func(h File) bool { return h.Env == f.Env && h.Secret == f.Secret }) {
-			return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow secrets as environment variables, and secret %q has env=",
-				zone, warden.Clip(f.Secret)),
-				fmt.Sprintf("let the program read the file; or an operator can allow it for every service of the zone: "+
-					"`wardenctl zone update --secret-env allow %s`", zone))
+			return zonehint.Hint(warden.Errorf(warden.CodeWrongZone, "",
+				"zone %s does not allow secrets as environment variables, and secret %q has env=", zone, warden.Clip(f.Secret)),
+				zonehint.Offer{Lead: "let the program read the file; or an operator can allow it", Flags: "--secret-env allow", Zone: zone})
 		}
 	}
 	return nil

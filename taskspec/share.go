@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/internal/shellword"
+	"warden/internal/zonehint"
 )
 
 // Share is a network share, as the options of Docker's volume driver "local" describe it.
@@ -268,6 +269,5 @@ func (p Policy) checkShare(zone string, m Mount, had *Program) error {
 		return nil
 	}
 	err = warden.Errorf(warden.CodeWrongZone, "", "zone %s does not allow shares of the server %s", zone, strings.Join(lacks, " or "))
-	return warden.Hint(err, "an admin can allow it for every service of the zone: "+
-		"`wardenctl zone update "+shellword.Flags("--share-server-add", lacks)+" "+zone+"`")
+	return zonehint.Hint(err, zonehint.Offer{Lead: "an admin can allow it", Flags: shellword.Flags("--share-server-add", lacks), Zone: zone})
 }
