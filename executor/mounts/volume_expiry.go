@@ -54,19 +54,14 @@ func (n Node) allCopies() (all []Kept, err error) {
 	return all, err
 }
 
-// Room returns how many bytes the volumes' disk can take before it is short of space. The result is
-// negative if the disk is already short of space or inodes.
+// Room returns diskspace.Space.Room of the volumes' disk. A disk that cannot be measured has no
+// limit.
 func (n Node) Room() int64 {
-	// A restore measures the disk after this many files, and must not run short in between.
-	const inodesAhead = 64
-	switch s, err := diskspace.Of(n.Volumes); {
-	case err != nil || s.Size == 0:
+	s, err := diskspace.Of(n.Volumes)
+	if err != nil {
 		return math.MaxInt64
-	case s.Inodes > 0 && s.FreeInodes < diskspace.ShortInodes(s.Inodes)+inodesAhead:
-		return -1
-	default:
-		return s.Free - diskspace.ShortBytes(s.Size)
 	}
+	return s.Room()
 }
 
 // CopiesCannotHelp reports whether the node has copies, and the disk would lack the bytes even
@@ -109,9 +104,16 @@ func (k Kept) volume() string { return filepath.Base(filepath.Dir(k.path)) }
 // It returns when ctx ends.
 func (n Node) Tend(ctx context.Context, keep time.Duration, log *slog.Logger) {
 	for failing := false; warden.Sleep(ctx, tendPeriod); {
-		expired := func(k Kept) bool { return time.Since(k.Time) > keep }
-		err := errors.Join(n.deleteCopies(expired, log, slog.LevelInfo, "deleting replaced data that has expired"),
-			n.MakeRoom(n.shortWhileIdle, log))
+		all, err := n.allCopies()
+		var unexpired []Kept
+		for _, k := range all {
+			if time.Since(k.Time) > keep {
+				err = errors.Join(err, n.deleteCopy(k, log.Info, "deleting replaced data that has expired"))
+			} else {
+				unexpired = append(unexpired, k)
+			}
+		}
+		err = errors.Join(err, n.deleteWhile(n.shortWhileIdle, unexpired, log))
 		if err != nil && !failing {
 			log.Warn("could not delete replaced data", "error", err)
 		}
@@ -121,25 +123,29 @@ func (n Node) Tend(ctx context.Context, keep time.Duration, log *slog.Logger) {
 
 // MakeRoom deletes copies of replaced data for as long as short returns true.
 func (n Node) MakeRoom(short func() bool, log *slog.Logger) error {
-	return n.deleteCopies(func(Kept) bool { return short() }, log, slog.LevelWarn, "deleting replaced data, because the disk is short of space")
+	all, err := n.allCopies()
+	return errors.Join(err, n.deleteWhile(short, all, log))
 }
 
-func (n Node) deleteCopies(due func(Kept) bool, log *slog.Logger, level slog.Level, message string) error {
-	all, err := n.allCopies()
-	for _, k := range all {
-		if !due(k) {
-			continue
+func (n Node) deleteWhile(short func() bool, copies []Kept, log *slog.Logger) (err error) {
+	for _, k := range copies {
+		if !short() {
+			break
 		}
-		if !k.Time.IsZero() {
-			log.Log(context.Background(), level, message, "volume", k.volume(), "replaced_at", warden.FormatTime(k.Time))
-		}
-		// A revert may have put other data at the path, or another call may be deleting the copy.
-		same := func(now Kept) bool { return now.path == k.path && (now.Time.Equal(k.Time) || now.Time.IsZero()) }
-		if failed := n.removeCopies(k.volume(), same); failed != nil {
-			err = errors.Join(err, failed)
-		} else {
-			n.settle()
-		}
+		err = errors.Join(err, n.deleteCopy(k, log.Warn, "deleting replaced data, because the disk is short of space"))
+	}
+	return err
+}
+
+func (n Node) deleteCopy(k Kept, log func(string, ...any), message string) error {
+	if !k.Time.IsZero() {
+		log(message, "volume", k.volume(), "replaced_at", warden.FormatTime(k.Time))
+	}
+	// A revert may have put other data at the path, or another call may be deleting the copy.
+	same := func(now Kept) bool { return now.path == k.path && (now.Time.Equal(k.Time) || now.Time.IsZero()) }
+	err := n.removeCopies(k.volume(), same)
+	if err == nil {
+		n.settle()
 	}
 	return err
 }

@@ -4,6 +4,7 @@
 package diskspace
 
 import (
+	"math"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -27,3 +28,18 @@ func ShortBytes(size int64) int64 { return min(max(size/10, min(64<<20, size/4))
 
 // ShortInodes is like ShortBytes for the number of inodes.
 func ShortInodes(inodes int64) int64 { return min(inodes/20, 100_000) }
+
+// InodesAhead is how many files a writer may create between two calls of Room.
+const InodesAhead = 64
+
+// Room returns how many bytes the disk can take before it is short of space. The result is negative
+// if the disk is already short of space, or if InodesAhead more files would make it short of inodes.
+func (s Space) Room() int64 {
+	switch {
+	case s.Size == 0:
+		return math.MaxInt64
+	case s.Inodes > 0 && s.FreeInodes < ShortInodes(s.Inodes)+InodesAhead:
+		return -1
+	}
+	return s.Free - ShortBytes(s.Size)
+}

@@ -10,7 +10,7 @@ import (
 // Other programs write to the disk too, so room measures it again after this much work.
 const (
 	stepBytes  = 4 << 20
-	stepInodes = 64
+	stepInodes = diskspace.InodesAhead
 )
 
 // Disk says how much of its disk an archive may use.
@@ -18,8 +18,8 @@ type Disk struct {
 	// Spare refuses the archive before the disk runs short. Without it, an uncompressed archive may
 	// use the whole disk.
 	Spare bool
-	// Reclaim is called before each measurement of the disk, with the bytes that are needed next.
-	// It can free space, or refuse the archive. It may be nil.
+	// Reclaim is called if the bytes that are needed next would make the disk short. It can free
+	// space, or refuse the archive. It may be nil.
 	Reclaim func(bytes int64) error
 }
 
@@ -57,33 +57,36 @@ func (r *room) check(bytes, inodes int64) error {
 	if bytes <= r.bytes && inodes <= r.inodes {
 		return nil
 	}
-	if r.Reclaim != nil {
-		if err := r.Reclaim(bytes); err != nil {
-			return err
+	s, err := diskspace.Of(r.dir)
+	if err == nil && r.Reclaim != nil && s.Room() < bytes {
+		if err = r.Reclaim(bytes); err == nil {
+			s, err = diskspace.Of(r.dir)
 		}
 	}
-	s, err := diskspace.Of(r.dir)
 	if err != nil {
 		return err
 	}
+	const wouldLeave = "the archive is too large: it would leave the node's disk with "
 	spareBytes, spareInodes := s.Free-r.keptBytes, s.FreeInodes-r.keptInodes
 	switch {
 	case !r.Spare: // A write reports the full disk.
 	case s.Size > 0 && bytes > spareBytes:
-		return tooLarge("less than %d MiB free", (r.keptBytes+1<<20-1)>>20)
+		return NoRoom(wouldLeave+"less than %d MiB free", (r.keptBytes+1<<20-1)>>20)
 	case s.Inodes > 0 && inodes > spareInodes:
-		return tooLarge("fewer than %d free inodes", r.keptInodes)
+		return NoRoom(wouldLeave+"fewer than %d free inodes", r.keptInodes)
 	}
-	if r.bytes, r.inodes = stepBytes, stepInodes; s.Size > 0 {
+	// The next measurement is due at the reserve, unless the archive is already using the reserve.
+	if r.bytes, r.inodes = stepBytes, stepInodes; s.Size > 0 && bytes <= spareBytes {
 		r.bytes = min(r.bytes, spareBytes)
 	}
-	if s.Inodes > 0 {
+	if s.Inodes > 0 && inodes <= spareInodes {
 		r.inodes = min(r.inodes, spareInodes)
 	}
 	return nil
 }
 
-func tooLarge(format string, kept int64) error {
-	return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the archive is too large: it would leave the node's disk with "+format, kept),
+// NoRoom returns the error for an archive that does not fit on the disk. Its code is CodeTooLarge.
+func NoRoom(format string, args ...any) error {
+	return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", format, args...),
 		"the old data is unchanged; the disk needs room for both the old and the new data")
 }

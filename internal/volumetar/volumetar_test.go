@@ -345,6 +345,25 @@ func TestDefaultACLsAreBounded(t *testing.T) {
 	}
 }
 
+func TestTheReserveIsNotMeasuredForEachFile(t *testing.T) {
+	needsRoot(t)
+	const files = 1000 // They take 4,000 KiB, and the disk is short after 3,072 KiB.
+	from, dir := t.TempDir(), t.TempDir()
+	must(t, unix.Mount("test", dir, "tmpfs", 0, "size=4m"))
+	defer unix.Unmount(dir, unix.MNT_DETACH)
+	for i := range files {
+		must(t, os.WriteFile(filepath.Join(from, fmt.Sprint(i)), []byte("x"), 0o600))
+	}
+	var archive bytes.Buffer
+	_, err := volumetar.Write(&archive, from)
+	must(t, err)
+	calls := 0
+	_, err = volumetar.Unpack(t.Context(), dir, "", &archive, volumetar.Disk{Reclaim: func(int64) error { calls++; return nil }})
+	if err != nil || calls == 0 || calls > 10 {
+		t.Errorf("Unpack(into the reserve) = %v after %d calls of Reclaim, want success after 1 to 10", err, calls)
+	}
+}
+
 func unpack(t *testing.T, dir string, from io.Reader) error {
 	_, err := volumetar.Unpack(t.Context(), dir, "", from, volumetar.Disk{})
 	return err

@@ -9,6 +9,7 @@ import (
 	"warden/executor/mounts"
 	"warden/internal/namelist"
 	"warden/internal/shellword"
+	"warden/internal/volumetar"
 )
 
 // replaced lists or deletes the volume's copies of replaced data, or brings one back.
@@ -72,20 +73,16 @@ func (t *Transfer) listKept(kept time.Time) (*api.ReplacedData, error) {
 	return list, err
 }
 
-// reclaim deletes replaced data if the next bytes of an archive would make the disk short, unless
+// reclaim deletes replaced data until the disk has room for the next bytes of an archive, unless
 // the archive cannot fit anyway. received is how much of the archive has arrived. A guarded node
 // always refuses the archive instead, because it cannot know yet whether these bytes are signed.
 func (t *Transfer) reclaim(bytes, received int64) error {
 	const shown = 5
-	short := func() bool { return t.Node.Room() < bytes }
-	if !short() {
-		return nil
-	}
 	if t.Node.CopiesCannotHelp(max(bytes, t.Start.ArchiveBytes-received)) {
-		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the archive is too large for the node's disk"), needsRoom)
+		return volumetar.NoRoom("the archive is too large for the node's disk")
 	}
 	if t.Permit == nil && !t.Start.SpareReplaced {
-		return t.Node.MakeRoom(short, t.Log)
+		return t.Node.MakeRoom(func() bool { return t.Node.Room() < bytes }, t.Log)
 	}
 	names := t.Node.KeptVolumes(t.Volume)
 	if len(names) == 0 {

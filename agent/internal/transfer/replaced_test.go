@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,6 +101,29 @@ func TestSlipsLoseNoData(t *testing.T) {
 			t.Errorf("Remove() has left %v", left)
 		}
 	})
+}
+
+func TestRestoresGoOnWhileCopiesAreDeleted(t *testing.T) {
+	a, texts := newHost(t, "a", nil), []string{"even", "odd"}
+	archives := [][]byte{archiveOf(t, texts[0]), archiveOf(t, texts[1])}
+	a.smallDisk() // Each deletion syncs the whole file system.
+	a.write("first")
+	ctx, stop := context.WithCancel(t.Context())
+	var deleting sync.WaitGroup
+	defer deleting.Wait()
+	defer stop()
+	deleting.Go(func() {
+		for ctx.Err() == nil {
+			if err := a.node.MakeRoom(func() bool { return true }, quiet); err != nil {
+				t.Errorf("MakeRoom() = %v", err)
+				return
+			}
+		}
+	})
+	for i := range 10 {
+		must(t, a.restore(archives[i%2], true))
+		a.want(texts[i%2])
+	}
 }
 
 func TestCopiesLastADayInTheirZone(t *testing.T) {

@@ -54,8 +54,6 @@ type Transfer struct {
 	Log     *slog.Logger
 }
 
-const needsRoom = "the old data is unchanged; the disk needs room for both the old and the new data"
-
 // Run carries the request out.
 func (t *Transfer) Run(ctx context.Context) error {
 	stored, err := t.Node.Look(t.Volume)
@@ -68,7 +66,7 @@ func (t *Transfer) Run(ctx context.Context) error {
 		return t.send(stored)
 	}
 	if err = t.receive(ctx, stored); durable.IsFull(err) {
-		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the node's disk is full: %w", err), needsRoom)
+		return volumetar.NoRoom("the node's disk is full: %w", err)
 	}
 	return err
 }
