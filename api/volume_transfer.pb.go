@@ -188,7 +188,8 @@ func (x *VolumeTransferRequest) GetSaved() bool {
 }
 
 // RestoreVolumeInput is a message of the operator. The first has start. After the node's READY, the
-// others follow the steps of TransferInput.
+// others follow the steps of TransferInput. In a revert, the manager sends READY when the tasks
+// have stopped, and goes on only if the operator answers with end.
 type RestoreVolumeInput struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Start         *VolumeTransferRequest `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`

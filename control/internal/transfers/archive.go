@@ -152,7 +152,7 @@ func RestoreVolume(s *core.Call, from RestoreStream, r *api.VolumeTransferReques
 		return errOneVolume
 	}
 	if r.Replaced != nil { // The client says what it has attempted.
-		return run(from.Context(), s, "revert", r, from.Send, (*job).replaced)
+		return run(from.Context(), s, "revert", r, from.Send, func(j *job) error { return j.replaced(from) })
 	}
 	return warden.Wrap("restoring volume "+warden.Clip(r.References[0]),
 		run(from.Context(), s, "restore", r, from.Send, func(j *job) error { return j.restore(from) }))
@@ -160,12 +160,8 @@ func RestoreVolume(s *core.Call, from RestoreStream, r *api.VolumeTransferReques
 
 func (j *job) restore(from RestoreStream) error {
 	v := j.Seen()
-	volume, err := j.destination(v)
+	node, volume, err := j.destination(v)
 	if err != nil {
-		return err
-	}
-	node := v.Node(volume.NodeId)
-	if err := j.allowVolume(v, node, volume); err != nil {
 		return err
 	}
 	start := &api.TransferStart{Volume: volume.Name, Labels: volume.Labels, Replace: volume.Meta != nil,
@@ -220,16 +216,25 @@ func (j *job) replace(v *store.View, node *api.Node, volume *api.Volume, swap fu
 	return err
 }
 
-// destination returns the volume that a restore replaces, or a new one without Meta.
-func (j *job) destination(v *store.View) (*api.Volume, error) {
+// destination returns the volume that a restore replaces, or a new one without Meta. It fails unless
+// the caller may copy data to that volume.
+func (j *job) destination(v *store.View) (*api.Node, *api.Volume, error) {
 	name := j.request.References[0]
 	volume, err := j.find(v, name)
-	if warden.CodeOf(err) != warden.CodeNotFound {
-		return volume, err
+	if warden.CodeOf(err) == warden.CodeNotFound {
+		if j.request.Node == "" {
+			return nil, nil, warden.Hint(err, "to create the volume, name its node: --node NODE")
+		}
+		volume, err = j.newVolume(v, name)
 	}
-	if j.request.Node == "" {
-		return nil, warden.Hint(err, "to create the volume, name its node: --node NODE")
+	if err != nil {
+		return nil, nil, err
 	}
+	node := v.Node(volume.NodeId)
+	return node, volume, j.allowVolume(v, node, volume)
+}
+
+func (j *job) newVolume(v *store.View, name string) (*api.Volume, error) {
 	node, err := lookup.NodeOf(v, j.request.Node)
 	if err != nil {
 		return nil, err
@@ -249,25 +254,29 @@ func (j *job) upload(node *api.Node, start *api.TransferStart, from RestoreStrea
 	if err := j.send(receipt(call.Ready)); err != nil {
 		return nil, err
 	}
-	go func() { // ends with from, which ends when its handler returns
-		for {
-			stalled := time.AfterFunc(api.TransferSilence, func() { j.cancel(errStalled) })
-			in, err := from.Recv()
-			if stalled.Stop(); err == nil && len(in.Input.GetData())+len(in.Input.GetKey()) > api.TransferChunkMax {
-				err = warden.Errorf(warden.CodeTooLarge, "", "a message has more than %d bytes of data", api.TransferChunkMax)
-			}
-			if err != nil {
-				j.cancel(api.Unfinished(err))
-				return
-			}
-			next := &api.TransferInput{Key: in.Input.GetKey(), Data: in.Input.GetData(), End: in.Input.GetEnd()}
-			if next.End {
-				j.decisive.Store(true)
-			}
-			if !call.Send(next) || next.End {
-				return
-			}
-		}
-	}()
+	go j.receive(from, call.Send)
 	return await(node, call, api.VolumeReceipt_STORED, nil)
+}
+
+// receive passes the operator's messages to take, up to the one with End, or until take returns
+// false. A failure ends the job. receive also ends with from, which ends when its handler returns.
+func (j *job) receive(from RestoreStream, take func(*api.TransferInput) bool) {
+	for {
+		stalled := time.AfterFunc(api.TransferSilence, func() { j.cancel(errStalled) })
+		in, err := from.Recv()
+		if stalled.Stop(); err == nil && len(in.Input.GetData())+len(in.Input.GetKey()) > api.TransferChunkMax {
+			err = warden.Errorf(warden.CodeTooLarge, "", "a message has more than %d bytes of data", api.TransferChunkMax)
+		}
+		if err != nil {
+			j.cancel(api.Unfinished(err))
+			return
+		}
+		next := &api.TransferInput{Key: in.Input.GetKey(), Data: in.Input.GetData(), End: in.Input.GetEnd()}
+		if next.End {
+			j.decisive.Store(true)
+		}
+		if !take(next) || next.End {
+			return
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package transfers
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -17,7 +18,7 @@ import (
 // copies it still keeps, so the state has no record of them.
 
 // replaced lists or deletes a volume's copies, or brings one back.
-func (j *job) replaced() error {
+func (j *job) replaced(from RestoreStream) error {
 	v, r := j.Seen(), j.request.Replaced
 	if v.ApplyVersion() < warden.ReplacedDataVersion {
 		return needs.Upgrade("", "older managers do not know replaced data")
@@ -25,12 +26,8 @@ func (j *job) replaced() error {
 	if err := r.Check(); err != nil {
 		return err
 	}
-	volume, err := j.destination(v)
+	node, volume, err := j.destination(v)
 	if err != nil {
-		return err
-	}
-	node := v.Node(volume.NodeId)
-	if err := j.allowVolume(v, node, volume); err != nil {
 		return err
 	}
 	if r.Lists() {
@@ -54,7 +51,12 @@ func (j *job) replaced() error {
 			return err
 		}
 		j.action, j.request.ArchivedNs = "revert volume", r.Copies[0]
-		return j.replace(v, node, volume, ask, copies)
+		return j.replace(v, node, volume, func() (*api.TransferOutput, error) {
+			if err := j.awaitConsent(from); err != nil {
+				return nil, err
+			}
+			return ask()
+		}, copies)
 	}
 	j.action = "discard replaced data"
 	if err := j.signed(v, node.Zone, volume.Name, node.GetDescription().GetHostname()); err != nil {
@@ -68,6 +70,24 @@ func (j *job) replaced() error {
 		return err
 	}
 	return j.send(done)
+}
+
+// awaitConsent tells the operator that the tasks have stopped, and waits for the answer End. Tasks
+// can take minutes to stop, and an operator who leaves meanwhile must know that nothing was swapped.
+func (j *job) awaitConsent(from RestoreStream) error {
+	if err := j.send(&api.TransferOutput{Receipt: &api.VolumeReceipt{Step: api.VolumeReceipt_READY}}); err != nil {
+		return err
+	}
+	answer := make(chan bool, 1)
+	go j.receive(from, func(in *api.TransferInput) bool { answer <- in.End; return false })
+	select {
+	case <-j.ctx.Done():
+	case end := <-answer:
+		if !end {
+			return warden.Errorf(warden.CodeInvalid, "", "a revert takes no archive")
+		}
+	}
+	return context.Cause(j.ctx)
 }
 
 // checkNotMoved refuses a revert that would create a volume which no task gets, because the tasks

@@ -52,6 +52,10 @@ func (t *transfer) interruptibly(command context.Context, work func(context.Cont
 // interrupt ends the work that runs under ctx. If the node may already be swapping the data, it
 // first waits for the node's receipt.
 func (t *transfer) interrupt(ctx context.Context) {
+	if t.decisive.Load() {
+		t.progress.End()
+		t.say("It is too late to cancel. Waiting up to %s for the node's result.", outcomeFor)
+	}
 	for stop := time.Now().Add(outcomeFor); t.decisive.Load() && time.Now().Before(stop); {
 		if !warden.Sleep(ctx, outcomePeriod) {
 			return
@@ -60,7 +64,7 @@ func (t *transfer) interrupt(ctx context.Context) {
 	t.cancel(errInterrupted)
 }
 
-// endWatcher is the stream of a restore. A node swaps no data before it has the archive's end.
+// endWatcher is the stream of a restore or a revert. No data is swapped before the message End.
 type endWatcher struct {
 	api.Control_RestoreVolumeClient
 	t *transfer
@@ -81,7 +85,10 @@ func (w endWatcher) Send(in *api.RestoreVolumeInput) error {
 func (t *transfer) swapOutcome(context.Context) (text, hint string) {
 	volume := "volume " + warden.Clip(t.request.References[0])
 	if !t.decisive.Load() {
-		return volume + " still has its old data", tasksRestart
+		if hint = tasksRestart; t.zone != nil && t.request.Replaced != nil {
+			hint += "; if the revert was signed, a manager can still carry it out until the signed line expires"
+		}
+		return volume + " still has its old data", hint
 	}
 	hint = "look at the data before you repeat the command"
 	if t.node != "" {

@@ -28,7 +28,9 @@ func (t *transfer) askNode(ctx context.Context, request *api.VolumeTransferReque
 	// Recv returns the reason for a failure.
 	_ = stream.Send(&api.RestoreVolumeInput{Start: request})
 	err = t.follow(stream, func(out *api.TransferOutput) (err error) {
-		if out.Receipt != nil {
+		if out.Receipt.GetStep() == api.VolumeReceipt_READY { // The tasks have stopped for a revert.
+			_ = endWatcher{stream, t}.Send(&api.RestoreVolumeInput{Input: &api.TransferInput{End: true}})
+		} else if out.Receipt != nil {
 			receipt, err = check(out)
 		}
 		return err

@@ -100,7 +100,7 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 	if goOn, err := r.sign(ctx, &api.VolumeLine{Volume: volume, To: r.request.Node, Replaced: r.request.Replaced}); !goOn {
 		return err
 	}
-	if r.decisive.Store(!r.discard); r.discard {
+	if r.discard {
 		r.outcome = func(context.Context) (text, hint string) {
 			return "the volume's current data is unchanged, but the node may have deleted the copies", "see " + r.revertHint("--list")
 		}
