@@ -54,7 +54,15 @@ func TestTasksFindTheirData(t *testing.T) {
 	}
 	m.Ctl("service", "update", "--mount-rm", "/srv", "reader")
 	m.Ctl("service", "update", "--detach", "--constraint-rm", "node.hostname==w", "db")
-	m.Ctl("volume", "move", "--to", "m", "data")
+	if err := os.WriteFile(volumePath(m, "data/put by hand"), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if _, said, code := m.Try("volume", "move", "--to", "m", "data"); code != 0 || !strings.Contains(said, "revert --list --node m data`") {
+		t.Fatalf("a move onto files ends with %d, want 0 and the way to those files:\n%s", code, said)
+	}
+	if kept, _ := filepath.Glob(volumePath(m, "../.replaced/data/*/data/put by hand")); len(kept) != 1 {
+		t.Errorf("the node keeps %q, want the file that the move has replaced", kept)
+	}
 	saw(2)
 	m.Ctl("node", "update", "--availability", "drain", "m")
 	paste("paused or drained", false)

@@ -80,7 +80,8 @@ tar -chP /bin/sh /bin/sleep $(ldd /bin/sh /bin/sleep | grep -o '/lib[^ ]*' | sor
 	return images
 }
 
-// TestBeforeReboot starts services whose programs exit with 0 at their stop signal.
+// TestBeforeReboot starts services whose programs exit with 0 at their stop signal. It also
+// replaces the data of a volume.
 func TestBeforeReboot(t *testing.T) {
 	images := bootHost(t)
 	command(t, "wardenctl", "swarm", "init", "--availability", "active", "--advertise-addr", "127.0.0.1:2377")
@@ -95,6 +96,9 @@ func TestBeforeReboot(t *testing.T) {
 		create("job", ":", "--mode", "replicated-job")
 		create("db", "sleep 14; echo flushed", "--stop-grace-period", "3m")
 	}
+	command(t, "sh", "-ec", `cd "$(mktemp -d)"; for text in right wrong; do
+	echo $text >file; tar -c file | wardenctl volume restore --node "$(wardenctl node ls -q)" data -
+done`)
 	for scope := range supervisors(t) {
 		if limit := command(t, "systemctl", "show", "--property=TimeoutStopUSec", "--value", scope); limit != "25s\n" && limit != "3min 15s\n" {
 			t.Errorf("systemd waits %q for %s, want the task's grace period and 15s", limit, scope)
@@ -109,7 +113,7 @@ func TestBeforeReboot(t *testing.T) {
 	}
 }
 
-// TestAfterReboot checks the services of TestBeforeReboot.
+// TestAfterReboot checks the services and the volume of TestBeforeReboot.
 func TestAfterReboot(t *testing.T) {
 	images := bootHost(t)
 	for kind := range images {
@@ -120,6 +124,11 @@ func TestAfterReboot(t *testing.T) {
 		awaitOutput(t, "| flushed", "service", "logs", "db-"+kind)
 	}
 	awaitOutput(t, "", "status")
+	command(t, "wardenctl", "volume", "revert", "data")
+	if text := command(t, "cat", "/var/lib/warden/tasks/.volumes/data/data/file"); text != "right\n" {
+		t.Errorf("after a revert, the volume has %q, want the data that was replaced before the reboot", text)
+	}
+	command(t, "wardenctl", "volume", "rm", "data")
 	t.Log(command(t, "wardenctl", "service", "ps", "--no-trunc", "web-host"))
 	if images["engine"] == "" {
 		command(t, "wardenctl", "swarm", "leave", "--force")
