@@ -128,7 +128,7 @@ func CheckText(what, s string, max int) error {
 		return Errorf(CodeTooLarge, "", "%s has %d bytes; the limit is %d", what, len(s), max)
 	}
 	if i := strings.IndexFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f }); i >= 0 {
-		// wardenctl adds the name of a quoted character.
+		// wardenctl explains each escape code in a message, so the error quotes the character.
 		return Errorf(CodeInvalid, "", "%s has control characters, such as %q", what, s[i:i+1])
 	}
 	return nil

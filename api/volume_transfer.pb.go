@@ -356,8 +356,8 @@ type TransferStart struct {
 	SpareReplaced bool `protobuf:"varint,21,opt,name=spare_replaced,json=spareReplaced,proto3" json:"spare_replaced,omitempty"`
 	// For the label of a backup. The node uses its own values where it has any.
 	Place *VolumePlace `protobuf:"bytes,22,opt,name=place,proto3" json:"place,omitempty"`
-	// The node refuses the archive before the disk runs short. It always does that for a compressed
-	// archive. Other archives may use the whole disk, as in release 0.4.
+	// If true, or if the archive is compressed, the node refuses the archive before the disk runs
+	// short. Otherwise the archive may use the whole disk, as in release 0.4.
 	SpareDisk bool `protobuf:"varint,23,opt,name=spare_disk,json=spareDisk,proto3" json:"spare_disk,omitempty"`
 	// The archive is from another volume; see ReplacedCopy.foreign.
 	Foreign bool `protobuf:"varint,24,opt,name=foreign,proto3" json:"foreign,omitempty"`

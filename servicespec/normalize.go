@@ -30,7 +30,7 @@ func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
 		restart = api.RestartCondition_RESTART_ON_FAILURE
 	}
 	if m := t.Makes; m != nil {
-		// The job has become a maker.
+		// A job that becomes a maker keeps its time limit, which moves to Makes.
 		m.TimeoutNs, t.TimeoutNs = cmp.Or(m.TimeoutNs, t.TimeoutNs), 0
 		m.Secrets = slices.Compact(slices.Sorted(slices.Values(m.Secrets)))
 		maps.DeleteFunc(m.Files, func(name, file string) bool { return name == file || !slices.Contains(m.Names(), name) })

@@ -97,7 +97,7 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	if !m.ReadOnly && os.Remove(filepath.Join(path, readFile)) == nil {
 		isNew = nil
 	} else if m.ReadOnly && isNew == nil {
-		// The reader does not need the file.
+		// A failed write must not stop this task, which does not use the file.
 		_ = os.WriteFile(filepath.Join(path, readFile), nil, 0o600)
 	}
 	// Fill the volume if an earlier fill was interrupted, or if the volume is new and empty. Data

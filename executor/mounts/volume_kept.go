@@ -42,7 +42,7 @@ type Kept struct {
 	ByRevert bool
 	// Restored is when the data came from an archive. It is zero for all other data.
 	Restored time.Time
-	// Foreign says that this archive was from another volume.
+	// Foreign says that the data was restored from the archive of another volume.
 	Foreign bool
 	// Series is the same for the copies that restores have left between two reverts.
 	Series string
@@ -80,7 +80,7 @@ func writeJSON(path string, value any) error {
 }
 
 func (n Node) arrivalOf(volume string) (a arrival) {
-	// Without it, no copy is the default.
+	// If the file cannot be read, no copy is the default.
 	_ = readJSON(filepath.Join(n.Volumes, volume, arrivalFile), &a)
 	return a
 }
@@ -213,7 +213,7 @@ func (n Node) Discard(m taskspec.Mount, times []time.Time) error {
 }
 
 // removeCopies deletes the chosen copies of the volume, and the two folders above them if these are
-// empty. Deleting many files takes long, so other transfers go on meanwhile.
+// empty. Deleting many files takes long, so removeCopies releases keptMu meanwhile.
 func (n Node) removeCopies(volume string, chosen func(Kept) bool) error {
 	keptMu.Lock()
 	copies, err := n.copiesOf(volume)

@@ -33,7 +33,8 @@ func ShortInodes(inodes int64) int64 { return min(inodes/20, 100_000) }
 const InodesAhead = 64
 
 // Room returns how many bytes the disk can take before it is short of space. The result is negative
-// if the disk is already short of space, or if InodesAhead more files would make it short of inodes.
+// if the disk is already short of space, or if InodesAhead more files would make it short of
+// inodes.
 func (s Space) Room() int64 {
 	switch {
 	case s.Size == 0:

@@ -161,7 +161,8 @@ func (x *slot) awaited(v *Verdict, o *api.Volume) *api.Service {
 			return w
 		case x.owner(o) != nil, slices.ContainsFunc(v.stock.owned, func(o *api.Volume) bool { return o.ServiceName == w.Spec.Name }):
 		case len(w.Spec.GetPlacement().GetAffinities()) > 0 && !lost:
-		// The writer may wait for the follower.
+			// A writer with affinities may wait for the follower.
+
 		// Among services that read each other's volumes, the first by name starts.
 		case x.task.GetServiceName() > w.Spec.Name || !x.feeds(w, map[string]bool{}):
 			return w

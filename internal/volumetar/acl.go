@@ -77,7 +77,7 @@ func parseACL(text string, h *tar.Header) (value []byte, complete bool) {
 	}
 	slices.SortFunc(entries, func(a, b aclEntry) int { return cmp.Or(cmp.Compare(a.Tag, b.Tag), cmp.Compare(a.ID, b.ID)) })
 	const version = 2
-	// The entries have a fixed size.
+	// Append cannot fail, because the entries have a fixed size.
 	value, _ = binary.Append([]byte{version, 0, 0, 0}, binary.LittleEndian, entries)
 	return value, complete
 }

@@ -61,7 +61,7 @@ func TestArchivesOfOtherTools(t *testing.T) {
 				archive = volumetar.Strip(archive, strip)
 			}
 			if found, err := volumetar.Unpack(t.Context(), copy, dir, archive, volumetar.Disk{}); err != nil || proto.Size(found) > 0 {
-				t.Fatalf("Restore() = %v, %v, want no findings", found, err)
+				t.Fatalf("Unpack() = %v, %v, want no findings", found, err)
 			}
 			output(t, copy, "touch -d @9 .")
 			wantSame(t, copy, dir)
@@ -86,7 +86,7 @@ func TestFindings(t *testing.T) {
 		dir := database(t)
 		got, err := volumetar.Unpack(t.Context(), t.TempDir(), dir, bytes.NewReader(output(t, dir, script)), volumetar.Disk{})
 		if !proto.Equal(got, want) || err != nil {
-			t.Errorf("Restore(%s) = %v, %v, want %v", script, got, err, want)
+			t.Errorf("Unpack(%s) = %v, %v, want %v", script, got, err, want)
 		}
 	}
 }

@@ -23,7 +23,7 @@ type Disk struct {
 	Reclaim func(bytes int64) error
 }
 
-// room keeps an archive from making its disk short of space.
+// room applies the limits of a Disk while an archive is unpacked.
 type room struct {
 	Disk
 	dir                   string

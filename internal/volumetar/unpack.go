@@ -34,7 +34,8 @@ const pageBytes = 4096
 //
 // Errors: CodeCorrupt if the archive is cut, empty or malformed; CodeInvalid for a device node, and
 // for a path or a hard link that leaves dir or leads through a symbolic link; CodeTooLarge past
-// pathMax or aclsMax, and as disk says; those of the disk, of ctx and of from.
+// pathMax or aclsMax, and before the disk runs short if disk.Spare is set or the archive is
+// compressed; those of the disk, of ctx and of from.
 func Unpack(ctx context.Context, dir, old string, from io.Reader, disk Disk) (*api.ArchiveFindings, error) {
 	owner, err := newRootOwner(old)
 	if err != nil {
@@ -184,7 +185,7 @@ func (u *unpacker) leave(depth int) (err error) {
 
 // create creates the file of one entry.
 func (u *unpacker) create(ctx context.Context, h *tar.Header, data content) error {
-	// for the folder's entry, the attributes and the last block
+	// The overhead is one page each for the folder's entry, the attributes and the last block.
 	name, overhead := h.Name, 3*pageBytes
 	for key, value := range h.PAXRecords {
 		overhead += len(key) + len(value)

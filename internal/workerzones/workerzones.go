@@ -71,7 +71,8 @@ func (z Zones) Warning(object string) string {
 }
 
 // Move says how a service of the default zone gets to the workers. Data stays in its zone, so Move
-// returns "" if the service waits for lost data, or if one of the volumes can hold its data.
+// returns "" if the service has lost a volume or waits for one, or if one of the volumes can hold
+// its data.
 func (z Zones) Move(s *api.Service, volumes []*api.Volume) string {
 	spec, task := s.GetSpec(), s.GetSpec().GetTask()
 	stays := func(v *api.Volume) bool { return v.GetZone() == warden.DefaultZone }

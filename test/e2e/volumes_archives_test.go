@@ -77,7 +77,7 @@ func TestArchivesAsPeopleMakeThem(t *testing.T) {
 	hint := sh.says(1, "run `(.* --node=m .*)`", "xz -0 <plain | age -r $R >'a b'; "+restore+"--node m -i $KEY 'a b'")
 	awaitRuns(t, m, 1)
 
-	// between two entries
+	// The pipe ends between two entries.
 	sh.says(1, "ends early", "head -c $((1024 + 2*1024*1024)) plain | "+restore+"-")
 	awaitRuns(t, m, 2)
 	sh.says(1, "too large", "truncate -s 45M big; tar -cz big | "+restore+"-")

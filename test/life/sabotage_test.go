@@ -124,8 +124,8 @@ func (s *story) robMembers() {
 	}
 	wantAll(func() { s.stealKeys(s.managers[0]) })
 	wantAll(func() { s.stealIdentities(s.workers[0]) })
-	// The secrets that renew themselves may be dead again before they are tried, so each must work
-	// only once.
+	// The secrets that renew themselves may be dead again before they are tried, so one success for
+	// each secret is enough.
 	worked := map[string]bool{}
 	s.must("", within(time.Minute, func() error {
 		s.thief.loot = nil

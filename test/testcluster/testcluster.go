@@ -81,8 +81,8 @@ type Cluster struct {
 func New(t testing.TB) *Cluster {
 	t.Helper()
 	TakeSlot(t)
-	// The first call schedules the removal of all the test's folders. That removal must follow the
-	// end of the daemons, which may still write there.
+	// Daemons may write to the test's temporary folders, so they must end before those are removed.
+	// Cleanups run in reverse order, and a test's first call of TempDir registers that removal.
 	t.TempDir()
 	dir, err := os.MkdirTemp("", "warden-test-") // short, because socket paths have a length limit
 	if err != nil {

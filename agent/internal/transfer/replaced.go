@@ -74,8 +74,9 @@ func (t *Transfer) listKept(kept time.Time) (*api.ReplacedData, error) {
 }
 
 // reclaim deletes replaced data until the disk has room for the next bytes of an archive, unless
-// the archive cannot fit anyway. received is how much of the archive has arrived. A guarded node
-// always refuses the archive instead, because it cannot know yet whether these bytes are signed.
+// the archive cannot fit anyway. received is how much of the archive has arrived. With
+// SpareReplaced, it refuses the archive rather than delete a copy. So does a guarded node, which
+// cannot know yet whether these bytes are signed.
 func (t *Transfer) reclaim(bytes, received int64) error {
 	const shown = 5
 	if t.Node.CopiesCannotHelp(max(bytes, t.Start.ArchiveBytes-received)) {

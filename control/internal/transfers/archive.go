@@ -216,8 +216,8 @@ func (j *job) replace(v *store.View, node *api.Node, volume *api.Volume, swap fu
 	return err
 }
 
-// destination returns the volume that a restore replaces, or a new one without Meta. It fails unless
-// the caller may copy data to that volume.
+// destination returns the volume that a restore replaces, or a new one without Meta. It fails
+// unless the caller may copy data to that volume.
 func (j *job) destination(v *store.View) (*api.Node, *api.Volume, error) {
 	name := j.request.References[0]
 	volume, err := j.find(v, name)

@@ -71,8 +71,8 @@ func (j *job) move() error {
 	// Check all groups first, so that a refusal stops no task.
 	slots := v.VolumeSlots(from)
 	for name := range slots {
-		// A follower leaves its unwritten volume for the one on the new node. The task of a global
-		// follower stays behind.
+		// An unwritten volume need not move if the new node has a volume of that name. The task of
+		// a global follower stays behind.
 		o := v.Volume(from.Id, name)
 		slots[name] = slices.DeleteFunc(slots[name], func(t *api.Task) bool {
 			return o.Unwritten && v.Volume(to.Id, name) != nil || t.OnlyNode != "" && v.Borrows(t, o)

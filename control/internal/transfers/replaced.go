@@ -73,7 +73,8 @@ func (j *job) replaced(from RestoreStream) error {
 }
 
 // awaitConsent tells the operator that the tasks have stopped, and waits for the answer End. Tasks
-// can take minutes to stop, and an operator who leaves meanwhile must know that nothing was swapped.
+// can take minutes to stop, and an operator who leaves meanwhile must know that nothing was
+// swapped.
 func (j *job) awaitConsent(from RestoreStream) error {
 	if err := j.send(&api.TransferOutput{Receipt: &api.VolumeReceipt{Step: api.VolumeReceipt_READY}}); err != nil {
 		return err

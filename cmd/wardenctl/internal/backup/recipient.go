@@ -130,7 +130,7 @@ func ReadRecipients(ctx context.Context, c *cli.Run, values ...string) (keys []s
 		}
 		found, err := keyio.ParseRecipients(text)
 		// Release 0.4 ignores all lines after an SSH key, unless the next one starts with a key.
-		// The keys that it has ignored, as in authorized_keys, must not begin to open backups.
+		// An upgrade must not turn those ignored keys, as in authorized_keys, into recipients.
 		if first, notOne := backupkey.ParseRecipient(text); notOne == nil && (err != nil || len(found) > 1) {
 			c.Warn("only the first key of the file is used, because other text follows it; to use all keys, write only a key on each line")
 			found = []backupkey.Recipient{first}

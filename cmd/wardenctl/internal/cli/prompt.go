@@ -46,8 +46,9 @@ func (c *Run) ConfirmOn(ctx context.Context, in io.Reader, question string) erro
 	return warden.Errorf(warden.CodeDenied, "", "you did not answer yes, so nothing has changed")
 }
 
-// Keyboard is for commands whose standard input may carry data. It returns the terminal of the
-// process if standard error goes there, and otherwise standard input. The caller must call done.
+// Keyboard is for commands whose standard input may carry data. It opens the process's terminal if
+// standard error is a terminal and standard input is not. Otherwise it returns standard input. The
+// caller must call done.
 func (c *Run) Keyboard() (in io.Reader, done func()) {
 	if ui.TerminalOf(c.Stdin) == nil && ui.TerminalOf(c.Stderr) != nil {
 		device := "/dev/tty"

@@ -28,7 +28,8 @@ func (t *transfer) askNode(ctx context.Context, request *api.VolumeTransferReque
 	// Recv returns the reason for a failure.
 	_ = stream.Send(&api.RestoreVolumeInput{Start: request})
 	err = t.follow(stream, func(out *api.TransferOutput) (err error) {
-		if out.Receipt.GetStep() == api.VolumeReceipt_READY { // The tasks have stopped for a revert.
+		// The tasks have stopped for a revert.
+		if out.Receipt.GetStep() == api.VolumeReceipt_READY {
 			_ = endWatcher{stream, t}.Send(&api.RestoreVolumeInput{Input: &api.TransferInput{End: true}})
 		} else if out.Receipt != nil {
 			receipt, err = check(out)
@@ -106,7 +107,7 @@ func (t *transfer) askBeforeRestore(ctx context.Context, file *archive) error {
 	case listed.Replaced == nil:
 		doubts = append(doubts, "node "+t.node+" has an older version of Warden, and will not keep the replaced data"+first)
 	case listed.Replaced.RoomBytes >= 0 && t.request.SpareDisk:
-	// The node refuses what does not fit.
+		// No warning is needed: the node refuses an archive that does not fit.
 	case listed.Replaced.RoomBytes < file.size() && !t.request.SpareReplaced:
 		doubts = append(doubts, "the disk of node "+t.node+" has too little room, so the node may delete the replaced data of any volume")
 	case listed.Replaced.RoomBytes < file.size():
