@@ -124,6 +124,18 @@ func (a *archive) usesStdin() bool {
 // content returns a reader of the input from its start, without the armor of `age -a`.
 func (a *archive) content() io.Reader { return agefile.Binary(a.all()) }
 
+// size returns the size of a file's content, and 0 for a pipe. It estimates the share of any armor
+// from the head.
+func (a *archive) size() int64 {
+	info, err := a.file.Stat()
+	if err != nil || len(a.head) == 0 {
+		return 0
+	}
+	// The head may end inside the armor.
+	decoded, _ := io.Copy(io.Discard, agefile.Binary(a.preview()))
+	return int64(float64(decoded) / float64(len(a.head)) * float64(info.Size()))
+}
+
 // decrypt returns the plaintext of from, which reads the input from its start.
 func (a *archive) decrypt(from io.Reader) (io.Reader, error) {
 	if a.key == nil {

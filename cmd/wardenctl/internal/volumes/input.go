@@ -101,11 +101,3 @@ func (p *preview) Read(b []byte) (int, error) {
 	p.cut = err == io.EOF && p.head.Size() == headBytes
 	return n, err
 }
-
-// size returns the size of a file, and 0 for a pipe.
-func (in *input) size() int64 {
-	if info, err := in.file.Stat(); err == nil {
-		return info.Size()
-	}
-	return 0
-}
