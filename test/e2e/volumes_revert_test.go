@@ -144,33 +144,35 @@ func TestSlipsWithVolumes(t *testing.T) {
 
 func TestCtrlCCancelsARevertWhileTasksStop(t *testing.T) {
 	t.Parallel()
-	m := testcluster.New(t).Host("m")
-	m.Ctl("swarm", "init", "--availability", "active")
+	c := testcluster.New(t)
+	m, w := c.Host("m"), c.Host("w")
+	m.Ctl("swarm", "init")
+	w.Join(m.Token("worker"), m)
 	// At its stop signal, the task waits for as long as the volume has the file "slow".
 	const script = `trap 'while [ -e /mnt/slow ]; do touch /mnt/stopping; sleep 0.1; done; exit' TERM; echo >>/mnt/runs; sleep 9999 & wait`
 	m.Ctl(append(strings.Fields("service create --name db --network host --stop-grace-period 5m --mount source=data,target=/mnt"),
 		"host", "sh", "-c", script)...)
-	awaitRuns(t, m, 1)
+	awaitRuns(t, w, 1)
 	recipient, key := ageKey(t)
 	file := filepath.Join(t.TempDir(), "data.age")
 	m.Ctl("volume", "backup", "--recipient", recipient, "data", file)
-	awaitRuns(t, m, 2)
+	awaitRuns(t, w, 2)
 	m.Ctl("volume", "restore", "--identity", key, "data", file)
-	awaitRuns(t, m, 2)
-	copies, slow := m.Ctl("volume", "revert", "--list", "data"), volumePath(m, "data/slow")
+	awaitRuns(t, w, 2)
+	copies, slow := m.Ctl("volume", "revert", "--list", "data"), volumePath(w, "data/slow")
 	if err := os.WriteFile(slow, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	defer os.Remove(slow)
 
 	running := m.Invite("dora", "--role", "deployer", "--zone", "default").Start("volume", "revert", "data")
-	testcluster.Until(t, "the task stops", func() bool { _, err := os.Stat(volumePath(m, "data/stopping")); return err == nil })
+	testcluster.Until(t, "the task stops", func() bool { _, err := os.Stat(volumePath(w, "data/stopping")); return err == nil })
 	running.Interrupt()
 	if code := running.Wait(); code != 1 || !strings.Contains(running.Output(), "still has its old data") {
 		t.Fatalf("exit code %d, want 1 and the old data:\n%s", code, running.Output())
 	}
 	os.Remove(slow)
-	awaitRuns(t, m, 3)
+	awaitRuns(t, w, 3)
 	if after := m.Ctl("volume", "revert", "--list", "data"); after != copies {
 		t.Errorf("the copies after Ctrl-C:\n%s\nwant:\n%s", after, copies)
 	}
