@@ -3,6 +3,8 @@ package daemon
 import (
 	"encoding/hex"
 	"errors"
+	"fmt"
+	"log/slog"
 	"os"
 	"reflect"
 	"slices"
@@ -12,6 +14,7 @@ import (
 
 	"warden/api"
 	"warden/autolock"
+	"warden/test/testcluster"
 	"warden/test/unlocker"
 )
 
@@ -22,6 +25,7 @@ func TestABrokenUnlockProgramShowsBeforeARestart(t *testing.T) {
 	t.Cleanup(func() { trialEvery = was })
 	p := newPlace(t)
 	p.cfg.UnlockProgram = unlocker.OpenSSL(t)
+	p.cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil)) // It says why the program fails.
 	runsFirst := func(commands string) {
 		if err := os.WriteFile(p.cfg.UnlockProgram+".first", []byte(commands), 0o600); err != nil {
 			t.Fatal(err)
@@ -41,8 +45,13 @@ func TestABrokenUnlockProgramShowsBeforeARestart(t *testing.T) {
 	}
 	awaitSuccess := func() {
 		t.Helper()
-		since := time.Now().UnixNano()
-		await(t, "the program has worked again", func() bool { f := facts(); return f.UnlockProgramWorkedNs > since && !f.UnlockProgramFailing })
+		before := facts().UnlockProgramWorkedNs
+		testcluster.Await(t, 2*time.Minute, func() error {
+			if f := facts(); f.UnlockProgramWorkedNs == before || !f.AutoUnlock || f.UnlockProgramFailing {
+				return fmt.Errorf("the program has not worked again; the node's facts are %v", f)
+			}
+			return nil
+		})
 	}
 	p.start()
 	key, to := p.newKey()
