@@ -25,7 +25,8 @@ func TestABrokenUnlockProgramShowsBeforeARestart(t *testing.T) {
 	t.Cleanup(func() { trialEvery = was })
 	p := newPlace(t)
 	p.cfg.UnlockProgram = unlocker.OpenSSL(t)
-	p.cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil)) // It says why the program fails.
+	// The log says why the program fails.
+	p.cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	runsFirst := func(commands string) {
 		if err := os.WriteFile(p.cfg.UnlockProgram+".first", []byte(commands), 0o600); err != nil {
 			t.Fatal(err)
