@@ -105,15 +105,14 @@ func (k Kept) volume() string { return filepath.Base(filepath.Dir(k.path)) }
 func (n Node) Tend(ctx context.Context, keep time.Duration, log *slog.Logger) {
 	for failing := false; warden.Sleep(ctx, tendPeriod); {
 		all, err := n.allCopies()
-		var unexpired []Kept
-		for _, k := range all {
-			if time.Since(k.Time) > keep {
-				err = errors.Join(err, n.deleteCopy(k, log.Info, "deleting replaced data that has expired"))
-			} else {
-				unexpired = append(unexpired, k)
-			}
+		expired := slices.DeleteFunc(slices.Clone(all), func(k Kept) bool { return time.Since(k.Time) <= keep })
+		for _, k := range expired {
+			err = errors.Join(err, n.deleteCopy(k, log.Info, "deleting replaced data that has expired"))
 		}
-		err = errors.Join(err, n.deleteWhile(n.shortWhileIdle, unexpired, log))
+		if len(expired) > 0 {
+			all, _ = n.allCopies() // Other copies may have become the default ones.
+		}
+		err = errors.Join(err, n.deleteWhile(n.shortWhileIdle, all, log))
 		if err != nil && !failing {
 			log.Warn("could not delete replaced data", "error", err)
 		}

@@ -75,8 +75,8 @@ func (t *Transfer) listKept(kept time.Time) (*api.ReplacedData, error) {
 
 // reclaim deletes replaced data until the disk has room for the next bytes of an archive, unless
 // the archive cannot fit anyway. received is how much of the archive has arrived. With
-// SpareReplaced, it refuses the archive rather than delete a copy. So does a guarded node, which
-// cannot know yet whether these bytes are signed.
+// SpareReplaced, it refuses the archive rather than delete a copy. A guarded node never deletes a
+// copy here, because it cannot know yet whether these bytes are signed.
 func (t *Transfer) reclaim(bytes, received int64) error {
 	const shown = 5
 	if t.Node.CopiesCannotHelp(max(bytes, t.Start.ArchiveBytes-received)) {

@@ -106,7 +106,7 @@ func TestSlipsLoseNoData(t *testing.T) {
 func TestRestoresGoOnWhileCopiesAreDeleted(t *testing.T) {
 	a, texts := newHost(t, "a", nil), []string{"even", "odd"}
 	archives := [][]byte{archiveOf(t, texts[0]), archiveOf(t, texts[1])}
-	a.smallDisk() // Each deletion syncs the whole file system.
+	a.smallDisk() // Each deletion syncs the whole file system, which is quick on a tmpfs.
 	a.write("first")
 	ctx, stop := context.WithCancel(t.Context())
 	var deleting sync.WaitGroup
@@ -124,6 +124,26 @@ func TestRestoresGoOnWhileCopiesAreDeleted(t *testing.T) {
 		must(t, a.restore(archives[i%2], true))
 		a.want(texts[i%2])
 	}
+}
+
+func TestTheNextDefaultCopyIsDeletedLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mebibyte := strings.Repeat("x", 1<<20)
+		a, archive := newHost(t, "a", nil), archiveOf(t, mebibyte)
+		a.smallDisk()
+		a.write("first")
+		for _, inUse := range []time.Duration{time.Hour, 2 * time.Hour, api.ReplacedKept - 3*time.Hour} {
+			must(t, a.restore(archive, true))
+			time.Sleep(inUse)
+		}
+		before, _ := a.copies(3)
+		// The oldest copy expires, and the disk has room for only one of the others.
+		a.write(strings.Repeat(mebibyte, 4))
+		a.tend()
+		if _, preferred := a.copies(1); preferred != before[1] {
+			t.Errorf("the node keeps the copy %d of %d, want the second", preferred, before)
+		}
+	})
 }
 
 func TestCopiesLastADayInTheirZone(t *testing.T) {
