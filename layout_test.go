@@ -141,7 +141,8 @@ var may = map[string]string{
 	"executor":         ". internal/egress taskspec internal/sensitive",
 	"executor/confine": "",
 	"executor/health":  ". executor executor/confine executor/internal/foster taskspec internal/drain internal/unixsocket",
-	"executor/mounts":  ". internal/diskspace internal/unowned executor/confine taskspec internal/durable internal/thread internal/shellword",
+	"executor/mounts": ". internal/diskspace internal/unowned executor/confine taskspec internal/durable internal/thread " +
+		"internal/shellword internal/zonehint",
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". internal/egress executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +

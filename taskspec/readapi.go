@@ -27,8 +27,8 @@ func (p Policy) GivesReadAPI(m Mount) bool {
 	return p.ReadAPI && m.IsEngineSocket() && !p.GivesEngine(m)
 }
 
-// offerReadAPI puts the read-only API before o, the offer to allow the mount m, if the task may be
-// after Docker's API. lacks lists the paths that the zone would have to allow.
+// offerReadAPI adds the read-only API to the offer o if the mount m suggests that the task needs
+// Docker's API. lacks lists the paths that the zone would have to allow.
 func offerReadAPI(o zonehint.Offer, m Mount, lacks []string) zonehint.Offer {
 	switch {
 	case m.IsEngineSocket():

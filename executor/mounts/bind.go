@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/internal/shellword"
+	"warden/internal/zonehint"
 	"warden/taskspec"
 )
 
@@ -48,9 +49,10 @@ func (n Node) openPath(s *Source) error {
 		s.Pinned = n.waysToHidden(real, places)
 	}
 	if lacks := taskspec.LacksPaths(real, places, append(resolve(n.Guarded), around...)); len(lacks) > 0 {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s, and the task's zone does not allow tasks to mount %s", leads, warden.Clip(strings.Join(lacks, ", "))),
-			"choose another source; or an operator can allow it for every service of the zone: "+
-				"`wardenctl zone update "+shellword.Flags("--bind-mount-add", lacks)+" ZONE`")
+		return zonehint.Hint(warden.Errorf(warden.CodeInvalid, "",
+			"%s, and the task's zone does not allow tasks to mount %s", leads, warden.Clip(strings.Join(lacks, ", "))),
+			zonehint.Offer{Lead: "choose another source; or an operator can allow it",
+				Flags: shellword.Flags("--bind-mount-add", lacks), Zone: "ZONE"})
 	}
 	// The source must resolve to a place inside the allowed path that it names. Otherwise, anyone
 	// who can write below one allowed path could plant a symlink into another one.

@@ -7,11 +7,9 @@ import (
 	"warden/internal/diskspace"
 )
 
-// Other programs write to the disk too, so room measures it again after this much work.
-const (
-	stepBytes  = 4 << 20
-	stepInodes = diskspace.InodesAhead
-)
+// Other programs write to the disk too, so room measures it again after this many bytes, or after
+// diskspace.InodesAhead files.
+const stepBytes = 4 << 20
 
 // Disk says how much of its disk an archive may use.
 type Disk struct {
@@ -75,8 +73,8 @@ func (r *room) check(bytes, inodes int64) error {
 	case s.Inodes > 0 && inodes > spareInodes:
 		return NoRoom(wouldLeave+"fewer than %d free inodes", r.keptInodes)
 	}
-	// The next measurement is due at the reserve, unless the archive is already using the reserve.
-	if r.bytes, r.inodes = stepBytes, stepInodes; s.Size > 0 && bytes <= spareBytes {
+	// Measure again when the archive reaches the reserve, and then once per step.
+	if r.bytes, r.inodes = stepBytes, diskspace.InodesAhead; s.Size > 0 && bytes <= spareBytes {
 		r.bytes = min(r.bytes, spareBytes)
 	}
 	if s.Inodes > 0 && inodes <= spareInodes {

@@ -258,8 +258,8 @@ func (j *job) upload(node *api.Node, start *api.TransferStart, from RestoreStrea
 	return await(node, call, api.VolumeReceipt_STORED, nil)
 }
 
-// receive passes the operator's messages to take, up to the one with End, or until take returns
-// false. A failure ends the job. receive also ends with from, which ends when its handler returns.
+// receive calls take with each of the operator's messages. It returns after End, when take returns
+// false, or when the stream ends. A failure cancels the job.
 func (j *job) receive(from RestoreStream, take func(*api.TransferInput) bool) {
 	for {
 		stalled := time.AfterFunc(api.TransferSilence, func() { j.cancel(errStalled) })

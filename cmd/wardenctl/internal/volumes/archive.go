@@ -124,14 +124,14 @@ func (a *archive) usesStdin() bool {
 // content returns a reader of the input from its start, without the armor of `age -a`.
 func (a *archive) content() io.Reader { return agefile.Binary(a.all()) }
 
-// size returns the size of a file's content, and 0 for a pipe. It estimates the share of any armor
-// from the head.
+// size returns the file's size without armor, or 0 for a pipe. For an armored file, the size is an
+// estimate from the file's head.
 func (a *archive) size() int64 {
 	info, err := a.file.Stat()
 	if err != nil || len(a.head) == 0 {
 		return 0
 	}
-	// The head may end inside the armor.
+	// An error is expected, because the head may end in the middle of the armor.
 	decoded, _ := io.Copy(io.Discard, agefile.Binary(a.preview()))
 	return int64(float64(decoded) / float64(len(a.head)) * float64(info.Size()))
 }

@@ -86,7 +86,7 @@ func (t *transfer) swapOutcome(context.Context) (text, hint string) {
 	volume := "volume " + warden.Clip(t.request.References[0])
 	if !t.decisive.Load() {
 		if hint = tasksRestart; t.zone != nil && t.request.Replaced != nil {
-			hint += "; if the revert was signed, a manager can still carry it out until the signed line expires"
+			hint += "; if you have signed the revert, a manager can still carry it out until the signature expires"
 		}
 		return volume + " still has its old data", hint
 	}

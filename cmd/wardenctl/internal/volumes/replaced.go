@@ -27,9 +27,10 @@ func (t *transfer) askNode(ctx context.Context, request *api.VolumeTransferReque
 	}
 	// Recv returns the reason for a failure.
 	_ = stream.Send(&api.RestoreVolumeInput{Start: request})
+	reverts := !request.Replaced.Lists() && !request.Replaced.Discard
 	err = t.follow(stream, func(out *api.TransferOutput) (err error) {
-		// The tasks have stopped for a revert.
-		if out.Receipt.GetStep() == api.VolumeReceipt_READY {
+		// READY says that the tasks have stopped.
+		if reverts && out.Receipt.GetStep() == api.VolumeReceipt_READY {
 			_ = endWatcher{stream, t}.Send(&api.RestoreVolumeInput{Input: &api.TransferInput{End: true}})
 		} else if out.Receipt != nil {
 			receipt, err = check(out)
