@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/store"
 	"warden/store/storetest"
 )

@@ -2,7 +2,7 @@ package agent
 
 import (
 	"warden/api"
-	"warden/internal/tally"
+	"warden/internal/state/tally"
 )
 
 // Facts fills f with the number of tasks in each state, the state of the network, the earliest

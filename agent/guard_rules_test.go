@@ -10,7 +10,7 @@ import (
 
 	"warden/agent"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 )
 
 // closedCalls lists the calls that a guarded node refuses. agent.GuardedCalls lists the others.

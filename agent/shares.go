@@ -10,7 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 )
 
 // sharesPause is the time between two looks at the shares of a running task.

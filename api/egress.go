@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"warden"
-	"warden/internal/egress"
 	"warden/internal/namelist"
+	"warden/internal/network/egress"
 	"warden/internal/shellword"
 )
 

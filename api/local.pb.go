@@ -12,7 +12,7 @@ import (
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-	_ "warden/internal/callrule"
+	_ "warden/internal/access/callrule"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"warden"
+	"warden/internal/placing/zonehint"
 	"warden/internal/shellword"
-	"warden/internal/zonehint"
 	"warden/taskspec"
 )
 

@@ -4492,7 +4492,7 @@ type TaskPolicy struct {
 	// may use neither the host network nor an engine's bridge.
 	// Requires apply version 13.
 	EgressListed bool `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3" json:"egress_listed,omitempty"`
-	// The entries of the egress list, sorted, as package internal/egress spells them. They have no
+	// The entries of the egress list, sorted, as package internal/network/egress spells them. They have no
 	// effect without egress_listed.
 	// Requires apply version 13.
 	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
@@ -7060,7 +7060,7 @@ type Service struct {
 	// it.
 	// Requires apply version 13.
 	VolumesHeld bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
-	// True if the service was created at apply version 14 or later. Package internal/volumerule says
+	// True if the service was created at apply version 14 or later. Package internal/placing/volumerule says
 	// how that changes its placement. This is no edition, because nodes need not know it, and an
 	// older guarded node refuses a new edition. The field never changes.
 	// Requires apply version 14.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"warden"
-	"warden/internal/zonehint"
+	"warden/internal/placing/zonehint"
 	"warden/taskspec"
 )
 

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: quota.proto
 
-// This file defines how quotas are changed and reported. Package internal/quota has the names of
+// This file defines how quotas are changed and reported. Package internal/state/quota has the names of
 // the quotas and their units. Everything here requires apply version 13.
 
 package api

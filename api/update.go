@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"warden"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 	"warden/taskspec"
 )
 

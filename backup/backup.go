@@ -18,7 +18,7 @@
 //
 // The plaintext is the line "warden-backup/1", then frames, then zeros up to a multiple of 64 KiB.
 // A frame is one letter, the length of its body in four big-endian bytes, and a body of at most 1
-// MiB. The constants in internal/backupfile/format.go list the kinds. The state is an
+// MiB. The constants in internal/state/backupfile/format.go list the kinds. The state is an
 // api.SnapshotHeader, each api.Object and each api.StoredResult, all length-delimited. It has no
 // node key, DEK or unlock key. Nothing is compressed, because the size would then tell the role
 // "backup" about the content.
@@ -29,7 +29,7 @@ import (
 
 	"filippo.io/age"
 
-	"warden/internal/backupfile"
+	"warden/internal/state/backupfile"
 )
 
 // File is a backup that Open has checked. It is not safe for concurrent use.

@@ -11,7 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/audit"
-	"warden/internal/backupfile"
+	"warden/internal/state/backupfile"
 	"warden/store/auditlog"
 	"warden/store/state"
 )

@@ -9,7 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/audit"
-	"warden/internal/sealedkeys"
+	"warden/internal/keys/sealedkeys"
 	"warden/secrets"
 	"warden/store"
 )

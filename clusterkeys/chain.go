@@ -8,7 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
-	"warden/internal/sealedkeys"
+	"warden/internal/keys/sealedkeys"
 	"warden/secrets"
 	"warden/store"
 )

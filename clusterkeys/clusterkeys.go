@@ -25,7 +25,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
-	"warden/internal/sealedkeys"
+	"warden/internal/keys/sealedkeys"
 	"warden/internal/sensitive"
 	"warden/secrets"
 	"warden/store"

@@ -10,7 +10,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/ca/hsm"
-	"warden/internal/sealedkeys"
+	"warden/internal/keys/sealedkeys"
 	"warden/secrets"
 )
 

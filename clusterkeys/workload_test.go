@@ -12,7 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/identity"
-	"warden/internal/sealedkeys"
+	"warden/internal/keys/sealedkeys"
 	"warden/store"
 	"warden/store/storetest"
 )

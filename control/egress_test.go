@@ -9,7 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/zones"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/policy"
 	"warden/store"
 	"warden/store/storetest"

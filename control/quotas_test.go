@@ -9,7 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 	"warden/store"
 	"warden/store/storetest"
 	"warden/test/guardtest"

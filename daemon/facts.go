@@ -6,7 +6,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
-	"warden/internal/tally"
+	"warden/internal/state/tally"
 )
 
 // counts holds the daemon's own counters. The agent and the manager have theirs.

@@ -12,7 +12,7 @@ import (
 	"warden/ca"
 	"warden/clusterkeys"
 	"warden/internal/durable"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 	"warden/manager"
 	"warden/store"
 )

@@ -13,7 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
-	"warden/internal/hosttasks"
+	"warden/internal/running/hosttasks"
 	"warden/metrics"
 )
 

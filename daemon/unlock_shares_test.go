@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"warden"
-	"warden/internal/keyio"
+	"warden/internal/keys/keyio"
 	"warden/shares"
 )
 

@@ -11,7 +11,7 @@ import (
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/convergence"
-	"warden/internal/workerzones"
+	"warden/internal/clients/workerzones"
 	"warden/policy"
 )
 

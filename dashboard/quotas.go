@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 )
 
 // readZones reads the zones with their quotas. The use follows records of many kinds, so any change

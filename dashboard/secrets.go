@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"warden/api"
-	"warden/internal/makerlogin"
+	"warden/internal/keys/makerlogin"
 	"warden/policy"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 	"warden/policy"
 	"warden/taskspec"
 )

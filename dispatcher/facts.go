@@ -7,7 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/tally"
+	"warden/internal/state/tally"
 	"warden/network/feed"
 )
 

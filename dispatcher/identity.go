@@ -12,7 +12,7 @@ import (
 	"warden/identity"
 	"warden/internal/allowance"
 	"warden/internal/chans"
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 	"warden/store"
 )
 

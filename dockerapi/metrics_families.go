@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 )
 
 // family is one metric of the objects of type T. A name that ends in _total is a counter, and any

@@ -10,7 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
-	"warden/internal/workerzones"
+	"warden/internal/clients/workerzones"
 )
 
 // This file shows the zones of objects without adding a label that the client has not posted.

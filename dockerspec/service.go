@@ -12,7 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 	"warden/taskspec"
 )
 

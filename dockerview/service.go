@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"warden/api"
-	"warden/internal/servicehost"
+	"warden/internal/network/servicehost"
 )
 
 // Service shows a service and the progress of its last update.

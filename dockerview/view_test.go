@@ -11,7 +11,7 @@ import (
 
 	"warden/api"
 	"warden/dockerview"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 	"warden/test/leaktest"
 )
 

@@ -20,7 +20,7 @@ import (
 	"context"
 	"time"
 
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/internal/sensitive"
 	"warden/taskspec"
 )

@@ -14,7 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
-	"warden/internal/servicehost"
+	"warden/internal/network/servicehost"
 	"warden/taskspec"
 )
 

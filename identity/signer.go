@@ -13,8 +13,8 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
-	"warden/internal/jwtsvid"
-	"warden/internal/servicehost"
+	"warden/internal/keys/jwtsvid"
+	"warden/internal/network/servicehost"
 	"warden/secrets"
 	"warden/taskspec"
 )

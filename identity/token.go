@@ -11,7 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 	"warden/secrets"
 )
 

@@ -14,7 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/identity"
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 )
 
 // newTokenWorld returns a world whose task has the audiences "vault" and "withdrawn". The zone

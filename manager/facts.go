@@ -6,7 +6,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control"
-	"warden/internal/tally"
+	"warden/internal/state/tally"
 	"warden/orchestrator"
 )
 

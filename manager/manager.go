@@ -36,7 +36,7 @@ import (
 	"warden/dispatcher"
 	"warden/door"
 	"warden/image"
-	"warden/internal/idtoken"
+	"warden/internal/access/idtoken"
 	"warden/join"
 	"warden/liveness"
 	"warden/membership"

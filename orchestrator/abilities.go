@@ -5,7 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 	"warden/scheduler"
 	"warden/taskspec"
 )

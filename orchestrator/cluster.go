@@ -10,7 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/volumerule"
+	"warden/internal/placing/volumerule"
 	"warden/scheduler"
 	"warden/store"
 )

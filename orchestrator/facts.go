@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/tally"
+	"warden/internal/state/tally"
 )
 
 // Counts holds the orchestrator's metrics. A manager creates a new Orchestrator each time it

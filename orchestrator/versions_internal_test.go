@@ -7,7 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 )
 
 // Without a need, a task would be placed on an older node, which ignores the new field.

@@ -6,7 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/volumerule"
+	"warden/internal/placing/volumerule"
 	"warden/scheduler"
 	"warden/store"
 )

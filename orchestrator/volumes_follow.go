@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/volumerule"
+	"warden/internal/placing/volumerule"
 	"warden/store"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/callrule"
+	"warden/internal/access/callrule"
 )
 
 // table has the rule of each action. An action is the full gRPC method name of a call of Control or

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"warden/internal/placing/volumehint"
 	"warden/internal/shellword"
-	"warden/internal/volumehint"
 )
 
 // A tie is a volume that keeps a task on certain nodes.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"warden/api"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 )
 
 // warnOfStrangers warns of affinities that name a service which neither the stack nor the cluster

@@ -9,8 +9,8 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/netrule"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
+	"warden/internal/state/netrule"
 	"warden/stack/compose"
 	"warden/taskspec"
 )

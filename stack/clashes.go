@@ -10,8 +10,8 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
-	"warden/internal/netrule"
-	"warden/internal/portchoice"
+	"warden/internal/state/netrule"
+	"warden/internal/state/portchoice"
 	"warden/stack/compose"
 )
 

@@ -13,7 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 	"warden/stack/compose"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 )
 
 // refuseNewer reports the settings of a service that the cluster's apply version lacks, and returns

@@ -9,7 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 )
 
 // Filter returns the filter that selects the services, tasks, secrets or configs of a stack.

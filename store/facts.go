@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/tally"
+	"warden/internal/state/tally"
 )
 
 // counts holds the statistics that Facts reports.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"warden/internal/tally"
+	"warden/internal/state/tally"
 )
 
 // watchedLogs times each write of log entries, and records the error of the last write. The raft

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"warden"
-	"warden/internal/zonehint"
+	"warden/internal/placing/zonehint"
 )
 
 // This file has the two kinds of bind mounts that need an allowance of their own.

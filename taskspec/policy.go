@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/placing/zonehint"
 	"warden/internal/shellword"
-	"warden/internal/zonehint"
 )
 
 // Policy is what a zone allows its tasks. The zero value allows ordinary confinement, its standard

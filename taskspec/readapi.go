@@ -3,8 +3,8 @@ package taskspec
 import (
 	"slices"
 
+	"warden/internal/placing/zonehint"
 	"warden/internal/shellword"
-	"warden/internal/zonehint"
 )
 
 // engineSockets lists the paths under which stack files mount the Docker Engine's socket.

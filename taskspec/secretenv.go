@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"warden"
-	"warden/internal/zonehint"
+	"warden/internal/placing/zonehint"
 )
 
 // secretEnvName matches the name of a variable that gets a secret. Such a name needs no quotes in a

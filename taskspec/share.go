@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/placing/zonehint"
 	"warden/internal/shellword"
-	"warden/internal/zonehint"
 )
 
 // Share is a network share, as the options of Docker's volume driver "local" describe it.

@@ -5,7 +5,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 )
 
 // shown returns a copy of m with only the public fields, except for the field named skip. The copy

@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"warden/internal/backupcmd"
+	"warden/internal/clients/backupcmd"
 )
 
 func backupCommand() *cobra.Command {

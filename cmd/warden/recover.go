@@ -13,7 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/daemon"
-	"warden/internal/keyio"
+	"warden/internal/keys/keyio"
 	"warden/internal/sensitive"
 )
 

@@ -15,8 +15,8 @@ import (
 	"warden/audit"
 	"warden/backup"
 	"warden/daemon"
-	"warden/internal/backupcmd"
-	"warden/internal/keyio"
+	"warden/internal/clients/backupcmd"
+	"warden/internal/keys/keyio"
 	"warden/internal/textfile"
 	"warden/restore"
 )

@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/backup"
-	"warden/internal/backupcmd"
+	"warden/internal/clients/backupcmd"
 	"warden/restore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/clitest"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 )
 
 func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*api.ChangeReply, error) {

@@ -17,7 +17,7 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/cmd/wardenctl/internal/clitest"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 	"warden/internal/courier"
 )
 

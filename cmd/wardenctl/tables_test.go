@@ -17,7 +17,7 @@ import (
 	"warden/cmd/wardenctl/internal/tasks"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/cmd/wardenctl/internal/zones"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 )
 
 // TestTables shows each list as users see it.

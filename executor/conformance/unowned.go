@@ -8,7 +8,7 @@ import (
 
 	"warden/executor"
 	"warden/executor/mounts"
-	"warden/internal/unowned"
+	"warden/internal/running/unowned"
 )
 
 // testUnownedVolume checks that the first task that may write to a restored volume without an owner

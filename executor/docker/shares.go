@@ -11,7 +11,7 @@ import (
 	"warden/executor"
 	"warden/executor/internal/netshare"
 	"warden/executor/mounts"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/taskspec"
 )
 

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/executor/confine"
+	"warden/executor/internal/drain"
 	"warden/executor/internal/foster"
-	"warden/internal/drain"
 	"warden/internal/unixsocket"
 )
 

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/placing/zonehint"
 	"warden/internal/shellword"
-	"warden/internal/zonehint"
 	"warden/taskspec"
 )
 

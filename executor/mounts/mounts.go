@@ -37,7 +37,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
-	"warden/internal/unowned"
+	"warden/internal/running/unowned"
 	"warden/taskspec"
 )
 

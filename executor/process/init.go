@@ -18,8 +18,8 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/drain"
 	"warden/executor/internal/runner"
-	"warden/internal/drain"
 )
 
 // File descriptors that init inherits, in addition to 0, 1 and 2.

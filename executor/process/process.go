@@ -75,8 +75,8 @@ import (
 	"warden/executor/refresh"
 	"warden/internal/cgroups"
 	"warden/internal/durable"
-	"warden/internal/hosttasks"
 	"warden/internal/netns"
+	"warden/internal/running/hosttasks"
 	"warden/taskspec"
 	"warden/tmpfsmount"
 )

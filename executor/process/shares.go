@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"warden/executor/internal/netshare"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 )
 
 // takeIDs returns the first id of the job's task on the host. A task that mounts a network share

@@ -7,7 +7,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
-	"warden/internal/records"
+	"warden/guard/internal/records"
 )
 
 // use is what the managers say about one service.

@@ -7,7 +7,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
-	"warden/internal/records"
+	"warden/guard/internal/records"
 	"warden/secrets/recipe"
 	"warden/taskspec"
 )

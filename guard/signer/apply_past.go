@@ -9,7 +9,7 @@ import (
 
 	"warden/api"
 	"warden/guard"
-	"warden/internal/records"
+	"warden/guard/internal/records"
 )
 
 // periodicDelay is the restart delay from which a service may well have no task between two runs.

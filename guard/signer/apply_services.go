@@ -9,7 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
-	"warden/internal/records"
+	"warden/guard/internal/records"
 )
 
 // serviceStep is what a plan does to one service.

@@ -12,7 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
-	"warden/internal/records"
+	"warden/guard/internal/records"
 )
 
 type removeCall func(context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error)

@@ -7,7 +7,7 @@ import (
 
 	"warden/api"
 	"warden/guard"
-	"warden/internal/records"
+	"warden/guard/internal/records"
 )
 
 // Usage is what the managers say about the services of a zone, and about their tasks that have not

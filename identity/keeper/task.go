@@ -10,8 +10,8 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/identity/keeper/internal/keystore"
 	"warden/internal/chans"
-	"warden/internal/keystore"
 	"warden/internal/sensitive"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 )
 
 // documents holds the public files with which tokens are verified. The zero value stands for no

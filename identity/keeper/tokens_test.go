@@ -13,7 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 )
 
 // tokenPair is a pair whose task has the audiences "a" and "b".

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 )
 
 // token is a JWT-SVID of the task. The child cannot sign, so it hands out only the tokens that a

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"warden/executor"
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 )
 
 // withTokens returns files for the task "web" with a new key, a valid token for "vault", an expired

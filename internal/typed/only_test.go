@@ -33,7 +33,7 @@ var parserCall = regexp.MustCompile(`\b(strconv\.(Parse|Atoi)|time\.Parse|fmt\.S
 
 func TestNoClientHasAParserOfItsOwn(t *testing.T) {
 	tree := os.DirFS("../..")
-	for _, folder := range []string{"cmd", "stack", "dockerspec", "servicespec", "internal/specrule", "internal/backupcmd"} {
+	for _, folder := range []string{"cmd", "stack", "dockerspec", "servicespec", "internal/clients/specrule", "internal/clients/backupcmd"} {
 		err := fs.WalkDir(tree, folder, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

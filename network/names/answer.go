@@ -7,7 +7,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"warden/internal/servicehost"
+	"warden/internal/network/servicehost"
 )
 
 // verdict says how to answer a query. If both fields are nil, the query is dropped.

@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/servicehost"
+	"warden/internal/network/servicehost"
 	"warden/network"
 )
 

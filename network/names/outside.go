@@ -18,8 +18,8 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
-	"warden/internal/egress"
 	"warden/internal/netns"
+	"warden/internal/network/egress"
 )
 
 // resolvers is a list of upstream DNS servers: either the node's own, or the servers in a task's

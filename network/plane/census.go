@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/internal/chans"
-	"warden/internal/hosttasks"
+	"warden/internal/running/hosttasks"
 	"warden/network/ready"
 )
 

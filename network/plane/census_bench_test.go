@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"warden/internal/hosttasks"
+	"warden/internal/running/hosttasks"
 	"warden/test/wire"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/hosttasks"
 	"warden/internal/netns"
+	"warden/internal/running/hosttasks"
 	"warden/network/ready"
 	"warden/test/wire"
 )

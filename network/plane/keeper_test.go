@@ -14,7 +14,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/network"
 	"warden/network/names"
 	"warden/test/testcluster"

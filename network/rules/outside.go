@@ -4,7 +4,7 @@ import (
 	"maps"
 	"net/netip"
 
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 )
 
 // A zone's egress list becomes the elements of two sets. setOutsideHosts has the addresses with all

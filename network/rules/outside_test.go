@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/api"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/network"
 	"warden/test/testcluster"
 	"warden/test/wire"

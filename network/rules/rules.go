@@ -36,7 +36,7 @@ import (
 	"golang.org/x/sys/unix"
 	"warden"
 	"warden/api"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/network"
 )
 

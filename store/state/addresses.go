@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/netrule"
+	"warden/internal/state/netrule"
 )
 
 // All addresses are assigned while a command is applied, so that two managers cannot assign the

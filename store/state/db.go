@@ -9,7 +9,7 @@ import (
 	"github.com/google/btree"
 
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 )
 
 // db is one version of all tables, with a copy-on-write B-tree for each index. A version that edit

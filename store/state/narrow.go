@@ -145,7 +145,7 @@ func (s *sight) pass(db source, record any) any {
 	case s == nil:
 		return record
 	case s.sees(db, record):
-		return s.veiled(db, record)
+		return s.redacted(db, record)
 	}
 	return nil
 }

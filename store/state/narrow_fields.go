@@ -2,24 +2,24 @@ package state
 
 import (
 	"warden/api"
-	"warden/store/state/internal/veil"
+	"warden/store/state/internal/redact"
 )
 
 // This file decides which fields of a visible record an operator sees. Each sensitive field has a
 // replacement of its own. No function here modifies its argument.
 
-// veiled returns a visible record without the texts and the data that the operator may not read.
+// redacted returns a visible record without the texts and the data that the operator may not read.
 // Every record of a narrowed view passes here, so no message that is built from the view can quote
 // them.
-func (s *sight) veiled(db source, record any) any {
+func (s *sight) redacted(db source, record any) any {
 	switch r := record.(type) {
 	case *api.Task:
 		if !s.read.has(r.GetSpec().GetZone()) {
-			return veil.Status(r)
+			return redact.Status(r)
 		}
 		return r
 	case *api.Service:
-		return s.veiledLosses(s.veiledService(r))
+		return s.redactedLosses(s.redactedService(r))
 	case *api.SecretVersion:
 		if r.GetConfig() && !s.read.hasAny(first[*api.Secret](db, api.Kind_KIND_CONFIG, byID, r.GetSecretId()).GetZones()) {
 			r = api.Shallow(r)
@@ -30,10 +30,10 @@ func (s *sight) veiled(db source, record any) any {
 	return record
 }
 
-// veiledService hides the message of an update or round, which quotes the error of a task. Of a
+// redactedService hides the message of an update or round, which quotes the error of a task. Of a
 // previous spec in a hidden zone it keeps only the zone, which decides who may roll the service
 // back.
-func (s *sight) veiledService(r *api.Service) *api.Service {
+func (s *sight) redactedService(r *api.Service) *api.Service {
 	zone := r.GetSpec().GetTask().GetZone()
 	was := zone
 	if p := r.GetPrevious(); p != nil {
@@ -42,12 +42,12 @@ func (s *sight) veiledService(r *api.Service) *api.Service {
 	if r.GetUpdateStatus().GetMessage() != "" && !(s.read.has(zone) && s.read.has(was)) {
 		r = api.Shallow(r)
 		r.UpdateStatus = api.Shallow(r.UpdateStatus)
-		r.UpdateStatus.Message = veil.Details
+		r.UpdateStatus.Message = redact.Details
 	}
 	if r.GetRounds().GetMessage() != "" && !s.read.has(zone) {
 		r = api.Shallow(r)
 		r.Rounds = api.Shallow(r.Rounds)
-		r.Rounds.Message = veil.Details
+		r.Rounds.Message = redact.Details
 	}
 	if !s.view.has(was) {
 		r = api.Shallow(r)
@@ -72,7 +72,7 @@ func (v *View) Shown(o *api.Object) *api.Object {
 	switch _, record := Unwrap(o); r := record.(type) {
 	case *api.Cluster:
 		if !s.view.all {
-			return Wrap(veil.Cluster(r))
+			return Wrap(redact.Cluster(r))
 		}
 	case *api.Task:
 		r = api.Shallow(r)
@@ -103,9 +103,9 @@ func (s *sight) shownTask(spec *api.TaskSpec) *api.TaskSpec {
 	if spec == nil || s.read.has(spec.GetZone()) {
 		return spec
 	}
-	return veil.Task(spec)
+	return redact.Task(spec)
 }
 
 // HiddenPart names a part of the spec that holds the placeholder which Shown puts in place of a
 // value, such as "variable PASSWORD". It returns "" if no part does. Pure.
-func HiddenPart(spec *api.TaskSpec) string { return veil.HiddenPart(spec) }
+func HiddenPart(spec *api.TaskSpec) string { return redact.HiddenPart(spec) }

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 )
 
 // fillSensitive gives each sensitive field below m a text with the field's name, as in
@@ -58,7 +58,7 @@ func TestSensitiveFieldsAreHidden(t *testing.T) {
 		for role, want := range map[string]bool{"viewer": false, "deployer": true} {
 			v := *New().View()
 			v.sight = &sight{view: extent{all: true}, read: extent{all: want}}
-			data, err := proto.Marshal(v.Shown(Wrap(v.sight.veiled(v.db, record).(Record))))
+			data, err := proto.Marshal(v.Shown(Wrap(v.sight.redacted(v.db, record).(Record))))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -41,7 +41,7 @@ func (x *tx) reader() *sight {
 
 // confinedMessage returns the update status to store when the service s stops recording that it had
 // the spec other. If that spec is in another zone, the message may quote tasks or secrets of that
-// zone, and veiledService could no longer tell. The message is then replaced.
+// zone, and redactedService could no longer tell. The message is then replaced.
 func (x *tx) confinedMessage(s *api.Service, other *api.ServiceSpec) *api.UpdateStatus {
 	status := s.GetUpdateStatus()
 	if x.version() < warden.OperatorsVersion || status.GetMessage() == "" || other.GetTask().GetZone() == s.GetSpec().GetTask().GetZone() {

@@ -11,7 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 	"warden/store"
 	"warden/store/state"
 	"warden/store/storetest"

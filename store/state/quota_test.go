@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 	"warden/store"
 	"warden/store/storetest"
 )

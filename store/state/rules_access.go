@@ -6,7 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/outlast"
+	"warden/internal/access/tempaccess"
 	"warden/policy"
 )
 
@@ -76,9 +76,9 @@ func (v *View) AuthorisePull(a *api.Actor, image, zone string) error {
 // guard checks what one operator does. An actor who is not an operator has a nil guard, which
 // allows everything.
 type guard struct {
-	operator *api.Operator // as it was before the command, without the grants that have ended
-	gone     error         // why the operator cannot act at all
-	end      *outlast.End  // nil if the access lasts
+	operator *api.Operator   // as it was before the command, without the grants that have ended
+	gone     error           // why the operator cannot act at all
+	end      *tempaccess.End // nil if the access lasts
 	txn      *db
 	checking []string // the made secrets that have passed, or are being checked; see made
 	find     func(kind api.Kind, id string) Record
@@ -86,7 +86,7 @@ type guard struct {
 
 func newGuard(a *api.Actor, now int64, txn *db, find func(api.Kind, string) Record) *guard {
 	o := as[*api.Operator](find(api.Kind_KIND_OPERATOR, a.GetId())).KnownTo(txn.cluster().GetApplyVersion()).At(now)
-	return &guard{operator: o, gone: checkActing(a, o, now), end: outlast.Of(o, a.GetKeyId()), txn: txn, find: find}
+	return &guard{operator: o, gone: checkActing(a, o, now), end: tempaccess.Of(o, a.GetKeyId()), txn: txn, find: find}
 }
 
 func (x *tx) guard() *guard {

@@ -6,7 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/portchoice"
+	"warden/internal/state/portchoice"
 	"warden/store/state/internal/indexkey"
 	"warden/taskspec"
 )

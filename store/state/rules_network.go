@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/netrule"
+	"warden/internal/state/netrule"
 	"warden/store/state/internal/check"
 	"warden/store/state/internal/indexkey"
 )

@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/oidcrule"
+	"warden/internal/access/oidcrule"
 	"warden/policy"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/netrule"
+	"warden/internal/state/netrule"
 )
 
 // rulePools checks the address pools of the cluster, and sets defaults.

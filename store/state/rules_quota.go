@@ -5,7 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 	"warden/policy"
 )
 

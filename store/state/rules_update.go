@@ -5,7 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 )
 
 // ruleUpdate maintains the update status and the previous spec of a service. An update begins when

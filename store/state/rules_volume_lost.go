@@ -5,7 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/veil"
+	"warden/store/state/internal/redact"
 )
 
 // This file keeps Service.LostVolumes. Each change that cuts a slot off from its data adds a loss,
@@ -310,15 +310,15 @@ func decideVolumes(x *tx, d *api.DecideVolumes) (uint64, error) {
 	return x.store(api.Kind_KIND_SERVICE, old, next), nil
 }
 
-// veiledLosses hides the nodes of the losses in zones that the operator does not see.
-func (s *sight) veiledLosses(r *api.Service) *api.Service {
+// redactedLosses hides the nodes of the losses in zones that the operator does not see.
+func (s *sight) redactedLosses(r *api.Service) *api.Service {
 	if !slices.ContainsFunc(r.GetLostVolumes(), func(l *api.LostVolume) bool { return !s.view.has(l.GetZone()) }) {
 		return r
 	}
 	r = api.Clone(r)
 	for _, l := range r.LostVolumes {
 		if !s.view.has(l.Zone) {
-			l.NodeId, l.Hostname, l.Zone = "", veil.Value, ""
+			l.NodeId, l.Hostname, l.Zone = "", redact.Value, ""
 		}
 	}
 	return r

@@ -10,7 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/netrule"
+	"warden/internal/state/netrule"
 	"warden/policy"
 	"warden/taskspec"
 )

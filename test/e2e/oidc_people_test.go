@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"warden/api"
-	"warden/internal/idtoken"
+	"warden/internal/access/idtoken"
 	"warden/remote"
 	"warden/test/oidctest"
 	"warden/test/testcluster"

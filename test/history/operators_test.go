@@ -23,7 +23,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/door"
-	"warden/internal/idtoken"
+	"warden/internal/access/idtoken"
 	"warden/join"
 	"warden/store"
 	"warden/test/oidctest"

@@ -61,7 +61,7 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := write(dir, "internal/fieldrule/table.go", table); err != nil {
+	if err := write(dir, "internal/state/fieldrule/table.go", table); err != nil {
 		return err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == fieldRulesFile })

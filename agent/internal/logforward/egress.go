@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"warden/internal/chans"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 )
 
 // limit is the egress list of a zone. It is stored, because the next daemon resumes the feeds

@@ -8,8 +8,8 @@ import (
 	"warden/api"
 	"warden/executor/mounts"
 	"warden/internal/namelist"
+	"warden/internal/running/volumetar"
 	"warden/internal/shellword"
-	"warden/internal/volumetar"
 )
 
 // replaced lists or deletes the volume's copies of replaced data, or brings one back.

@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/executor/mounts"
-	"warden/internal/volumelabel"
+	"warden/internal/running/volumelabel"
 )
 
 // An archive's header begins with a stanza that names the folder from which the archive was made.

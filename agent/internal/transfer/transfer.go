@@ -29,8 +29,8 @@ import (
 	"warden/backup/backupkey"
 	"warden/executor/mounts"
 	"warden/internal/durable"
-	"warden/internal/volumelabel"
-	"warden/internal/volumetar"
+	"warden/internal/running/volumelabel"
+	"warden/internal/running/volumetar"
 	"warden/taskspec"
 )
 

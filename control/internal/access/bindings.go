@@ -9,7 +9,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
-	"warden/internal/oidcrule"
+	"warden/internal/access/oidcrule"
 	"warden/policy"
 	"warden/store"
 )

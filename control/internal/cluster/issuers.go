@@ -13,8 +13,8 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/needs"
 	"warden/identity"
-	"warden/internal/idtoken"
-	"warden/internal/oidcrule"
+	"warden/internal/access/idtoken"
+	"warden/internal/access/oidcrule"
 )
 
 // AddIssuer adds an identity provider. For an issuer that has the name and the URL, it replaces the

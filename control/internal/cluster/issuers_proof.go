@@ -9,7 +9,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
-	"warden/internal/oidcrule"
+	"warden/internal/access/oidcrule"
 	"warden/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
-	"warden/internal/outlast"
+	"warden/internal/access/tempaccess"
 	"warden/policy"
 )
 
@@ -40,7 +40,7 @@ func (s *Call) permit(method string, req any) error {
 	}
 	o := s.Caller(v)
 	s.Grants = o.Grants
-	return cmp.Or(policy.Permit(o.Name, o.Grants, method, lookup.ZoneOf(req)), outlast.Of(o, s.Actor.KeyId).Call(req))
+	return cmp.Or(policy.Permit(o.Name, o.Grants, method, lookup.ZoneOf(req)), tempaccess.Of(o, s.Actor.KeyId).Call(req))
 }
 
 // Limited reports whether the caller is an operator who is not an admin.

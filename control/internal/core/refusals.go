@@ -7,7 +7,7 @@ import (
 
 	"warden/api"
 	"warden/control/internal/lookup"
-	"warden/internal/callrule"
+	"warden/internal/access/callrule"
 )
 
 // Rules has the rule of each call, by its full method name.

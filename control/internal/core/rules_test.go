@@ -8,7 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/callrule"
+	"warden/internal/access/callrule"
 	"warden/store"
 	"warden/store/storetest"
 )

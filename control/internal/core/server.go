@@ -11,7 +11,7 @@ import (
 
 	"warden/api"
 	"warden/control/internal/guarded"
-	"warden/internal/callrule"
+	"warden/internal/access/callrule"
 	"warden/store"
 )
 

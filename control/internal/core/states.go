@@ -8,7 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 	"warden/store"
 )
 

@@ -3,7 +3,7 @@ package core
 import (
 	"warden"
 	"warden/api"
-	"warden/internal/callrule"
+	"warden/internal/access/callrule"
 	"warden/store"
 )
 

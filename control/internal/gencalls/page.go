@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"warden/internal/callrule"
+	"warden/internal/access/callrule"
 )
 
 const pageHead = "# Calls\n\n" +

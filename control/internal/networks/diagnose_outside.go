@@ -7,7 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/store"
 )
 

@@ -13,7 +13,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
-	"warden/internal/outlast"
+	"warden/internal/access/tempaccess"
 	"warden/policy"
 	"warden/store"
 	"warden/tokens"
@@ -59,7 +59,7 @@ func CreateToken(ctx context.Context, s *core.Call, r *api.CreateTokenRequest) (
 			Id: id, Role: r.Role, Zone: zone, Hostname: r.Hostname, Cidr: r.Cidr, ExpiresNs: now.Add(ttl).UnixNano(), UsesMax: r.UsesMax,
 			Key: key[:], RootHash: token.RootHash[:],
 		}
-		if end := outlast.Of(s.Caller(v), s.Actor.KeyId); end != nil && r.TtlNs == 0 {
+		if end := tempaccess.Of(s.Caller(v), s.Actor.KeyId); end != nil && r.TtlNs == 0 {
 			t.ExpiresNs = min(t.ExpiresNs, end.Ns) // The apply refuses a token that expires later.
 		}
 		reply.ExpiresNs, reply.Revoked = t.ExpiresNs, 0

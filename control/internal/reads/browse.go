@@ -18,7 +18,7 @@ import (
 	"warden/control/internal/renewal"
 	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 	"warden/store"
 )
 

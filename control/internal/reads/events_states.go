@@ -8,7 +8,7 @@ import (
 
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 	"warden/store"
 )
 

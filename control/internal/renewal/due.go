@@ -24,7 +24,7 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 	"warden/store"
 )
 

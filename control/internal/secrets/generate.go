@@ -7,7 +7,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/needs"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 	"warden/secrets/recipe"
 	"warden/store"
 )

@@ -13,7 +13,7 @@ import (
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 	"warden/store"
 )
 

@@ -4,7 +4,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/guarded"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 	"warden/store"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"warden/api"
 	"warden/control/internal/report"
-	"warden/internal/makerlogin"
+	"warden/internal/keys/makerlogin"
 	"warden/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/needs"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 	"warden/store"
 	"warden/taskspec"
 )

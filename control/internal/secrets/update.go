@@ -10,7 +10,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 	"warden/store"
 )
 

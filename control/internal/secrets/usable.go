@@ -11,7 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/report"
-	"warden/internal/makerlogin"
+	"warden/internal/keys/makerlogin"
 	"warden/internal/namelist"
 	"warden/store"
 )

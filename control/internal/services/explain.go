@@ -9,7 +9,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/secrets"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 	"warden/store"
 )
 

@@ -9,7 +9,7 @@ import (
 	"warden/api"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 	"warden/store"
 )
 

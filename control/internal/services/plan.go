@@ -16,7 +16,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/networks"
 	"warden/control/internal/secrets"
-	"warden/internal/callrule"
+	"warden/internal/access/callrule"
 	"warden/store"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 )
 
 // A call stops at its first refusal, and names no field. The search finds the field by leaving out

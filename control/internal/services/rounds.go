@@ -10,7 +10,7 @@ import (
 	"warden/control/internal/guarded"
 	"warden/control/internal/needs"
 	"warden/control/internal/secrets"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 	"warden/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/report"
-	"warden/internal/workerzones"
+	"warden/internal/clients/workerzones"
 	"warden/store"
 )
 

@@ -11,7 +11,7 @@ import (
 	"warden/control/internal/nodes"
 	"warden/control/internal/renewal"
 	"warden/control/internal/volumes"
-	"warden/internal/tally"
+	"warden/internal/state/tally"
 	"warden/scheduler"
 	"warden/store"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/logplace"
+	"warden/internal/clients/logcursor"
 )
 
 // taskLog selects lines of one task's log, across reconnects of its node. The manager itself drops
@@ -18,7 +18,7 @@ type taskLog struct {
 	since  int64 // earlier lines are not wanted
 	until  int64 // if not 0, later lines are not wanted
 	drop   int64 // the number of lines after since that come before the tail
-	place  logplace.Place
+	place  logcursor.Place
 }
 
 // newTaskLog returns the part of a task's log that the request asks for at the time now.

@@ -16,10 +16,10 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/control/internal/volumes"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
+	"warden/internal/placing/volumehint"
+	"warden/internal/placing/volumerule"
 	"warden/internal/shellword"
-	"warden/internal/volumehint"
-	"warden/internal/volumerule"
 	"warden/scheduler"
 	"warden/store"
 )

@@ -10,7 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
-	"warden/internal/makerlogin"
+	"warden/internal/keys/makerlogin"
 	"warden/store"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"warden/api"
 	"warden/control/internal/report"
-	"warden/internal/volumerule"
+	"warden/internal/placing/volumerule"
 	"warden/store"
 )
 

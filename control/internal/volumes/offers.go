@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"warden/api"
-	"warden/internal/volumehint"
-	"warden/internal/volumerule"
+	"warden/internal/placing/volumehint"
+	"warden/internal/placing/volumerule"
 	"warden/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/guard"
-	"warden/internal/charterwarn"
+	"warden/internal/keys/charterwarn"
 	"warden/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"warden/api"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 	"warden/store"
 )
 

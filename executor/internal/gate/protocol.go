@@ -14,7 +14,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/internal/runner"
-	"warden/internal/hosttasks"
+	"warden/internal/running/hosttasks"
 )
 
 // Paths of the gate binary and of its socket inside a container.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/taskspec"
 )
 

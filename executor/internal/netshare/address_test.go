@@ -8,7 +8,7 @@ import (
 
 	"warden/executor"
 	"warden/executor/mounts"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 	"warden/taskspec"
 )
 

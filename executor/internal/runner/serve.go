@@ -15,7 +15,7 @@ import (
 	"warden/executor/confine"
 	"warden/executor/health"
 	"warden/executor/internal/copier"
-	"warden/internal/drain"
+	"warden/executor/internal/drain"
 )
 
 // Server runs commands as children of this process, which must have the rights of the task's

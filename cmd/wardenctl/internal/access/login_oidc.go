@@ -14,7 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/idtoken"
+	"warden/internal/access/idtoken"
 	"warden/remote"
 )
 

@@ -15,8 +15,8 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/idtoken"
-	"warden/internal/oidcrule"
+	"warden/internal/access/idtoken"
+	"warden/internal/access/oidcrule"
 )
 
 const bindingsHelp = `A binding has the form ISSUER:CLAIM=VALUE[,CLAIM=VALUE...]. Whoever has an ID token of that issuer with all

@@ -11,7 +11,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/internal/oidcrule"
+	"warden/internal/access/oidcrule"
 )
 
 const emailProofHelp = `Bind a person by sub or oid if you can. A mail address that the provider calls unverified matches no binding.

@@ -12,8 +12,8 @@ import (
 	"warden/backup/backupkey"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/internal/backupcmd"
-	"warden/internal/keyio"
+	"warden/internal/clients/backupcmd"
+	"warden/internal/keys/keyio"
 )
 
 func Command(c *cli.Run) *cobra.Command {

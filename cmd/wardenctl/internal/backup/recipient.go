@@ -13,7 +13,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/invisible"
-	"warden/internal/keyio"
+	"warden/internal/keys/keyio"
 )
 
 func recipientCommand(c *cli.Run) *cobra.Command {

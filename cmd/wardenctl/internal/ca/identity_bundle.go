@@ -19,7 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 )
 
 // bundleRefresh is how often the reader of a SPIFFE bundle is told to fetch the bundle again.

@@ -12,7 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/internal/durable"
-	"warden/internal/jwtsvid"
+	"warden/internal/keys/jwtsvid"
 )
 
 func identityPublishCommand(c *cli.Run) *cobra.Command {

@@ -7,7 +7,7 @@ import (
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 )
 
 // Lines is a list that a command prints.

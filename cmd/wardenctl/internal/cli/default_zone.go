@@ -5,7 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/workerzones"
+	"warden/internal/clients/workerzones"
 	"warden/policy"
 )
 

@@ -11,7 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 	"warden/policy"
 )
 

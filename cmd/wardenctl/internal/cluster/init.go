@@ -15,7 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/keyio"
+	"warden/internal/keys/keyio"
 )
 
 func initCommand(c *cli.Run) *cobra.Command {

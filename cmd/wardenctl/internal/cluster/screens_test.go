@@ -11,8 +11,8 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/clitest"
 	"warden/cmd/wardenctl/internal/nodes"
-	"warden/internal/browse"
-	"warden/internal/keyio"
+	"warden/internal/clients/browse"
+	"warden/internal/keys/keyio"
 	"warden/internal/sensitive"
 )
 

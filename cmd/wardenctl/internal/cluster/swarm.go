@@ -17,7 +17,7 @@ import (
 	"warden/cmd/wardenctl/internal/ca"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/internal/keyio"
+	"warden/internal/keys/keyio"
 )
 
 func Command(c *cli.Run) *cobra.Command {

@@ -16,7 +16,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/courier"
-	"warden/internal/keyio"
+	"warden/internal/keys/keyio"
 	"warden/internal/pasted"
 	"warden/shares"
 )

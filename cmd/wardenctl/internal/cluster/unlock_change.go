@@ -12,7 +12,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/internal/keyio"
+	"warden/internal/keys/keyio"
 )
 
 // checkSplit checks the flags for shares. makesKey reports whether the command has the flag that

@@ -12,7 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/keyio"
+	"warden/internal/keys/keyio"
 )
 
 var errNoUnlockKey = warden.Hint(warden.Errorf(warden.CodeInvalid, "", "autolock is off: there is no unlock key"),

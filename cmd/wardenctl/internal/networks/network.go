@@ -18,7 +18,7 @@ import (
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 	"warden/internal/typed"
 )
 

@@ -13,7 +13,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/secrets"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/makerlogin"
+	"warden/internal/keys/makerlogin"
 )
 
 // This file handles the secrets of an evicted node that belong to a job, or that such a job uses.

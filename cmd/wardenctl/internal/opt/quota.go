@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 	"warden/internal/typed"
 )
 

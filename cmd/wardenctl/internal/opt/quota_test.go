@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 )
 
 func TestAddQuotas(t *testing.T) {

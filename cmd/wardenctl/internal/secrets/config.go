@@ -14,7 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 )
 
 func ConfigCommand(c *cli.Run) *cobra.Command {

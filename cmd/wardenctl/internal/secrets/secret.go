@@ -17,7 +17,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 	"warden/internal/namelist"
 	"warden/secrets/recipe"
 )

@@ -10,7 +10,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/dockerspec"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 	"warden/policy"
 	"warden/servicespec"
 )

@@ -14,7 +14,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/internal/specrule"
+	"warden/internal/clients/specrule"
 	"warden/internal/typed"
 	"warden/taskspec"
 )

@@ -16,7 +16,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard"
 	"warden/guard/signer"
-	"warden/internal/charterwarn"
+	"warden/internal/keys/charterwarn"
 	"warden/internal/namelist"
 )
 

@@ -12,7 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
-	"warden/internal/logplace"
+	"warden/internal/clients/logcursor"
 )
 
 // Bounds for following logs through another manager.
@@ -34,15 +34,15 @@ type logReader struct {
 	each    func(*api.LogChunk) error
 	warn    func(text string) error
 
-	places map[string]*logplace.Place // by task ID
-	lines  int                        // the number of lines passed to the function each
-	failed error                      // the last result of the function each
+	places map[string]*logcursor.Place // by task ID
+	lines  int                         // the number of lines passed to the function each
+	failed error                       // the last result of the function each
 }
 
 // read passes each line and notice to r.each. In a context, a followed log goes on through another
 // manager if its manager goes away. Over the local socket, there is no other manager to try.
 func (r *logReader) read(ctx context.Context) error {
-	r.places = map[string]*logplace.Place{}
+	r.places = map[string]*logcursor.Place{}
 	if !r.request.GetFollow() || r.d.Remote == nil {
 		return r.call(ctx, r.request)
 	}
@@ -88,7 +88,7 @@ func (r *logReader) call(ctx context.Context, request *api.ControlLogsRequest) e
 		if !chunk.GetNotice() {
 			id := chunk.GetTaskId()
 			if r.places[id] == nil {
-				r.places[id] = new(logplace.Place)
+				r.places[id] = new(logcursor.Place)
 			}
 			// Older managers ignore SinceNs.
 			if chunk.GetTimeNs() < request.GetSinceNs() || r.places[id].Passed(chunk) {

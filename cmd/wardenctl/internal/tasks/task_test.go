@@ -9,7 +9,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 )
 
 // Tables, filters and inspect agree that a task which has ended for good is not desired to run.

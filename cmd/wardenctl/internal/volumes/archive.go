@@ -13,11 +13,11 @@ import (
 	"warden/backup/backupkey"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/internal/agefile"
-	"warden/internal/backupcmd"
+	"warden/internal/clients/backupcmd"
 	"warden/internal/prompt"
+	"warden/internal/running/volumelabel"
+	"warden/internal/running/volumetar"
 	"warden/internal/shellword"
-	"warden/internal/volumelabel"
-	"warden/internal/volumetar"
 )
 
 const passphraseMax = 1024 // bytes

@@ -8,8 +8,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/running/volumetar"
 	"warden/internal/shellword"
-	"warden/internal/volumetar"
 )
 
 var errUntouched = warden.Errorf(warden.CodeUnavailable, "", "interrupted before the restore began; the volume's data is unchanged")

@@ -11,7 +11,7 @@ import (
 
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/backupcmd"
+	"warden/internal/clients/backupcmd"
 	"warden/internal/durable"
 )
 

@@ -12,8 +12,8 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/running/volumelabel"
 	"warden/internal/shellword"
-	"warden/internal/volumelabel"
 )
 
 // This file tells the operator what a restore is about to replace, and how to get that data back.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/volumelabel"
+	"warden/internal/running/volumelabel"
 )
 
 func TestDifferences(t *testing.T) {

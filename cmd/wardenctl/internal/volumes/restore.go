@@ -11,7 +11,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/internal/backupcmd"
+	"warden/internal/clients/backupcmd"
 	"warden/internal/durable"
 )
 

@@ -9,7 +9,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/internal/egress"
+	"warden/internal/network/egress"
 )
 
 const egressHelp = `

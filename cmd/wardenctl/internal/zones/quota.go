@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 )
 
 const quotaHelp = `

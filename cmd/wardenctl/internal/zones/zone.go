@@ -19,7 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
-	"warden/internal/browse"
+	"warden/internal/clients/browse"
 )
 
 func Command(c *cli.Run) *cobra.Command {

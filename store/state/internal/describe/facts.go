@@ -9,7 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/quota"
+	"warden/internal/state/quota"
 )
 
 // This package and audit_fields.go in package state are the closed list of what an audit record

@@ -5,7 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/oidcrule"
+	"warden/internal/access/oidcrule"
 )
 
 // Logins adds the keys from ID tokens that a change of an operator has added or removed. The field

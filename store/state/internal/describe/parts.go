@@ -15,7 +15,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 )
 
 // The parts of each kind of object whose names an audit record lists if they changed. The facts of

@@ -13,7 +13,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/fieldrule"
+	"warden/internal/state/fieldrule"
 	"warden/test/leaktest"
 )
 

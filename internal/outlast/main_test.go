@@ -1,9 +1,0 @@
-package outlast
-
-import (
-	"testing"
-
-	"warden/test/leaktest"
-)
-
-func TestMain(m *testing.M) { leaktest.Main(m) }
