@@ -1437,7 +1437,11 @@ type NodeState struct {
 	Absence Absence `protobuf:"varint,30,opt,name=absence,proto3,enum=warden.v1.Absence" json:"absence,omitempty"`
 	// For a node that is down and that a List call names, the secrets of which the node has a value
 	// that is still in use. Sorted by name; a registry login has the name of its registry.
-	KeptSecrets   []string `protobuf:"bytes,31,rep,name=kept_secrets,json=keptSecrets,proto3" json:"kept_secrets,omitempty"`
+	KeptSecrets []string `protobuf:"bytes,31,rep,name=kept_secrets,json=keptSecrets,proto3" json:"kept_secrets,omitempty"`
+	// The parts of message, each with only a code and a text. An older leader sends none.
+	Causes []*Finding `protobuf:"bytes,250,rep,name=causes,proto3" json:"causes,omitempty"`
+	// Set for managers that have reported to the leader, unless one of the two is older.
+	Duties        *ManagerDuties `protobuf:"bytes,251,opt,name=duties,proto3" json:"duties,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1608,6 +1612,20 @@ func (x *NodeState) GetAbsence() Absence {
 func (x *NodeState) GetKeptSecrets() []string {
 	if x != nil {
 		return x.KeptSecrets
+	}
+	return nil
+}
+
+func (x *NodeState) GetCauses() []*Finding {
+	if x != nil {
+		return x.Causes
+	}
+	return nil
+}
+
+func (x *NodeState) GetDuties() *ManagerDuties {
+	if x != nil {
+		return x.Duties
 	}
 	return nil
 }
@@ -5565,6 +5583,8 @@ type StatusReply struct {
 	AuditRetentionNs int64 `protobuf:"varint,85,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
 	// What a thief can still use, each with the step that ends it. notes has these lines too.
 	Stolen []string `protobuf:"bytes,150,rep,name=stolen,proto3" json:"stolen,omitempty"`
+	// The lines of unwell and notes as values. An older manager sends none.
+	Findings []*Finding `protobuf:"bytes,250,rep,name=findings,proto3" json:"findings,omitempty"`
 	// The earliest expiry of a task's SVID that a node has reported, or 0.
 	IdentityExpiresNs int64 `protobuf:"varint,140,opt,name=identity_expires_ns,json=identityExpiresNs,proto3" json:"identity_expires_ns,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -5800,6 +5820,13 @@ func (x *StatusReply) GetAuditRetentionNs() int64 {
 func (x *StatusReply) GetStolen() []string {
 	if x != nil {
 		return x.Stolen
+	}
+	return nil
+}
+
+func (x *StatusReply) GetFindings() []*Finding {
+	if x != nil {
+		return x.Findings
 	}
 	return nil
 }
@@ -7902,7 +7929,7 @@ var File_control_proto protoreflect.FileDescriptor
 const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\vquota.proto\x1a\x10zone_owned.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
-	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
+	"exec.proto\x1a\rfinding.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"oidc.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
 	"\vListRequest\x12#\n" +
@@ -8006,7 +8033,7 @@ const file_control_proto_rawDesc = "" +
 	"\bversions\x18\x01 \x01(\rR\bversions\x12\x1a\n" +
 	"\bservices\x18\x02 \x01(\rR\bservices\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xce\x05\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xae\x06\n" +
 	"\tNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12/\n" +
 	"\bliveness\x18\x02 \x01(\x0e2\x13.warden.v1.LivenessR\bliveness\x12'\n" +
@@ -8033,7 +8060,9 @@ const file_control_proto_rawDesc = "" +
 	"\anew_key\x18\x82\x01 \x01(\fR\x06newKey\x125\n" +
 	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\x12,\n" +
 	"\aabsence\x18\x1e \x01(\x0e2\x12.warden.v1.AbsenceR\aabsence\x12!\n" +
-	"\fkept_secrets\x18\x1f \x03(\tR\vkeptSecrets\"\x92\x01\n" +
+	"\fkept_secrets\x18\x1f \x03(\tR\vkeptSecrets\x12+\n" +
+	"\x06causes\x18\xfa\x01 \x03(\v2\x12.warden.v1.FindingR\x06causes\x121\n" +
+	"\x06duties\x18\xfb\x01 \x01(\v2\x18.warden.v1.ManagerDutiesR\x06duties\"\x92\x01\n" +
 	"\vChangeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -8382,7 +8411,7 @@ const file_control_proto_rawDesc = "" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\x04R\x04slot\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xbb\b\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xec\b\n" +
 	"\vStatusReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -8416,6 +8445,7 @@ const file_control_proto_rawDesc = "" +
 	"\x0edata_path_port\x18( \x01(\rR\fdataPathPort\x12,\n" +
 	"\x12audit_retention_ns\x18U \x01(\x03R\x10auditRetentionNs\x12\x17\n" +
 	"\x06stolen\x18\x96\x01 \x03(\tR\x06stolen\x12/\n" +
+	"\bfindings\x18\xfa\x01 \x03(\v2\x12.warden.v1.FindingR\bfindings\x12/\n" +
 	"\x13identity_expires_ns\x18\x8c\x01 \x01(\x03R\x11identityExpiresNs\"\xfa\x01\n" +
 	"\x05Facts\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x18\n" +
@@ -8859,71 +8889,73 @@ var file_control_proto_goTypes = []any{
 	(*Readiness)(nil),                 // 98: warden.v1.Readiness
 	(*KeyProtection)(nil),             // 99: warden.v1.KeyProtection
 	(*IdentityState)(nil),             // 100: warden.v1.IdentityState
-	(*KeyShares)(nil),                 // 101: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 102: warden.v1.PlacementStrategy
-	(*QuotaChange)(nil),               // 103: warden.v1.QuotaChange
-	(RootPlace)(0),                    // 104: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 105: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 106: warden.v1.RootChain
-	(Role)(0),                         // 107: warden.v1.Role
-	(Availability)(0),                 // 108: warden.v1.Availability
-	(*Exposure)(nil),                  // 109: warden.v1.Exposure
-	(*HostPort)(nil),                  // 110: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 111: warden.v1.TaskPolicy
-	(*Owned)(nil),                     // 112: warden.v1.Owned
-	(Confinement)(0),                  // 113: warden.v1.Confinement
-	(*ProtectedService)(nil),          // 114: warden.v1.ProtectedService
-	(*NetworkFinding)(nil),            // 115: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 116: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 117: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 118: warden.v1.RoundOptions
-	(*Service)(nil),                   // 119: warden.v1.Service
-	(*Task)(nil),                      // 120: warden.v1.Task
-	(*ResumeRequest)(nil),             // 121: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 122: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 123: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 124: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 125: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 126: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 127: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 128: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 129: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 130: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 131: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 132: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 133: warden.v1.ExportKeyRequest
-	(*AddIssuerRequest)(nil),          // 134: warden.v1.AddIssuerRequest
-	(*SearchAuditRequest)(nil),        // 135: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 136: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 137: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 138: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 139: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 140: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 141: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 142: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 143: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 144: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 145: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 146: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 147: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 148: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 149: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 150: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 151: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 152: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 153: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 154: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 155: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 156: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 157: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 158: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 159: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 160: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 161: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 162: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 163: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 164: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 165: warden.v1.VerifyZoneReply
+	(*Finding)(nil),                   // 101: warden.v1.Finding
+	(*ManagerDuties)(nil),             // 102: warden.v1.ManagerDuties
+	(*KeyShares)(nil),                 // 103: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 104: warden.v1.PlacementStrategy
+	(*QuotaChange)(nil),               // 105: warden.v1.QuotaChange
+	(RootPlace)(0),                    // 106: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 107: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 108: warden.v1.RootChain
+	(Role)(0),                         // 109: warden.v1.Role
+	(Availability)(0),                 // 110: warden.v1.Availability
+	(*Exposure)(nil),                  // 111: warden.v1.Exposure
+	(*HostPort)(nil),                  // 112: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 113: warden.v1.TaskPolicy
+	(*Owned)(nil),                     // 114: warden.v1.Owned
+	(Confinement)(0),                  // 115: warden.v1.Confinement
+	(*ProtectedService)(nil),          // 116: warden.v1.ProtectedService
+	(*NetworkFinding)(nil),            // 117: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 118: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 119: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 120: warden.v1.RoundOptions
+	(*Service)(nil),                   // 121: warden.v1.Service
+	(*Task)(nil),                      // 122: warden.v1.Task
+	(*ResumeRequest)(nil),             // 123: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 124: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 125: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 126: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 127: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 128: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 129: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 130: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 131: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 132: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 133: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 134: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 135: warden.v1.ExportKeyRequest
+	(*AddIssuerRequest)(nil),          // 136: warden.v1.AddIssuerRequest
+	(*SearchAuditRequest)(nil),        // 137: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 138: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 139: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 140: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 141: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 142: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 143: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 144: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 145: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 146: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 147: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 148: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 149: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 150: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 151: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 152: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 153: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 154: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 155: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 156: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 157: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 158: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 159: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 160: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 161: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 162: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 163: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 164: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 165: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 166: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 167: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	94,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8949,257 +8981,260 @@ var file_control_proto_depIdxs = []int32{
 	2,   // 20: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
 	100, // 21: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
 	1,   // 22: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
-	101, // 23: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	102, // 24: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	103, // 25: warden.v1.UpdateClusterRequest.default_quotas:type_name -> warden.v1.QuotaChange
-	101, // 26: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	104, // 27: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	105, // 28: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	106, // 29: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	107, // 30: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	108, // 31: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	87,  // 32: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	107, // 33: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	107, // 34: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	109, // 35: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	35,  // 36: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
-	103, // 37: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	110, // 38: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	111, // 39: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	112, // 40: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
-	103, // 41: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	110, // 42: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	110, // 43: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	113, // 44: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	114, // 45: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
-	114, // 46: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
-	112, // 47: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
-	112, // 48: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
-	88,  // 49: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	89,  // 50: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	41,  // 51: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	41,  // 52: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	115, // 53: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	116, // 54: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	116, // 55: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	116, // 56: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	50,  // 57: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	52,  // 58: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	38,  // 59: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	56,  // 60: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	56,  // 61: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	58,  // 62: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	58,  // 63: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	42,  // 64: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	43,  // 65: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	20,  // 66: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	54,  // 67: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 68: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	55,  // 69: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	90,  // 70: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	117, // 71: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	117, // 72: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	118, // 73: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	94,  // 74: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
-	91,  // 75: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 76: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	92,  // 77: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 78: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 79: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 80: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	73,  // 81: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 82: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 83: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 84: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 85: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 86: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 87: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 88: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 89: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 90: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 91: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 92: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 93: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 94: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 95: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 96: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 97: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	80,  // 98: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	93,  // 99: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	94,  // 100: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	94,  // 101: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	84,  // 102: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	83,  // 103: warden.v1.Event.records:type_name -> warden.v1.EventRecords
-	119, // 104: warden.v1.EventRecords.service:type_name -> warden.v1.Service
-	120, // 105: warden.v1.EventRecords.task:type_name -> warden.v1.Task
-	95,  // 106: warden.v1.EventRecords.before:type_name -> warden.v1.Object
-	4,   // 107: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 108: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 109: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 110: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 111: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 112: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 113: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 114: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 115: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 116: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	121, // 117: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 118: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 119: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 120: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 121: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	122, // 122: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 123: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 124: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 125: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 126: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 127: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 128: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 129: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 130: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 131: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 132: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 133: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 134: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 135: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 136: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 137: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 138: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 139: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 140: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 141: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 142: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 143: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 144: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 145: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 146: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 147: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 148: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 149: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 150: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 151: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	123, // 152: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	124, // 153: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	123, // 154: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	64,  // 155: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	85,  // 156: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 157: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	125, // 158: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	126, // 159: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	126, // 160: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	126, // 161: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
-	126, // 162: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
-	127, // 163: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 164: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 165: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	128, // 166: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	129, // 167: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 168: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	130, // 169: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	131, // 170: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	132, // 171: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	133, // 172: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	134, // 173: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 174: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	135, // 175: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	136, // 176: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	137, // 177: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 178: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	138, // 179: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 180: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	139, // 181: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	140, // 182: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	141, // 183: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	142, // 184: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	143, // 185: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	144, // 186: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	145, // 187: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 188: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 189: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 190: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 191: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 192: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 193: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 194: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 195: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 196: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 197: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	146, // 198: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 199: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 200: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 201: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 202: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 203: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 204: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 205: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 207: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 208: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 209: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 210: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 211: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 212: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 213: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 214: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 215: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 216: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 217: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 218: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 219: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	147, // 220: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 221: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 222: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 223: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 224: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 225: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 226: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 227: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 228: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 229: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 230: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 231: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 232: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	148, // 233: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	148, // 234: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	148, // 235: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 236: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	86,  // 237: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	149, // 238: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	150, // 239: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	151, // 240: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	151, // 241: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	151, // 242: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
-	151, // 243: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
-	152, // 244: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 245: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 246: warden.v1.Control.Events:output_type -> warden.v1.Event
-	153, // 247: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 248: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 249: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	154, // 250: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	155, // 251: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 252: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	156, // 253: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 254: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 255: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	157, // 256: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	158, // 257: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	159, // 258: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 259: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 260: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 261: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	160, // 262: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	161, // 263: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 264: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	162, // 265: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	163, // 266: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	164, // 267: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	165, // 268: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	188, // [188:269] is the sub-list for method output_type
-	107, // [107:188] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	101, // 23: warden.v1.NodeState.causes:type_name -> warden.v1.Finding
+	102, // 24: warden.v1.NodeState.duties:type_name -> warden.v1.ManagerDuties
+	103, // 25: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	104, // 26: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	105, // 27: warden.v1.UpdateClusterRequest.default_quotas:type_name -> warden.v1.QuotaChange
+	103, // 28: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	106, // 29: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	107, // 30: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	108, // 31: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	109, // 32: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	110, // 33: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	87,  // 34: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	109, // 35: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	109, // 36: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	111, // 37: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	35,  // 38: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
+	105, // 39: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	112, // 40: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	113, // 41: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	114, // 42: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
+	105, // 43: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	112, // 44: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	112, // 45: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	115, // 46: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	116, // 47: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
+	116, // 48: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
+	114, // 49: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
+	114, // 50: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
+	88,  // 51: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	89,  // 52: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	41,  // 53: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	41,  // 54: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	117, // 55: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	118, // 56: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	118, // 57: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	118, // 58: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 59: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 60: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 61: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 62: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 63: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 64: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 65: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 66: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 67: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 68: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	54,  // 69: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 70: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 71: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	90,  // 72: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	119, // 73: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	119, // 74: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	120, // 75: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	94,  // 76: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
+	91,  // 77: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 78: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	92,  // 79: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 80: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 81: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 82: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	101, // 83: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
+	73,  // 84: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 85: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 86: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 87: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 88: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 89: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 90: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 91: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 92: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 93: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 94: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 95: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 96: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 97: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 98: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 99: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 100: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	80,  // 101: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	93,  // 102: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	94,  // 103: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	94,  // 104: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	84,  // 105: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	83,  // 106: warden.v1.Event.records:type_name -> warden.v1.EventRecords
+	121, // 107: warden.v1.EventRecords.service:type_name -> warden.v1.Service
+	122, // 108: warden.v1.EventRecords.task:type_name -> warden.v1.Task
+	95,  // 109: warden.v1.EventRecords.before:type_name -> warden.v1.Object
+	4,   // 110: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 111: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 112: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 113: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 114: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 115: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 116: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 117: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 118: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 119: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	123, // 120: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 121: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 122: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 123: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 124: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	124, // 125: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 126: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 127: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 128: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 129: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 130: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 131: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 132: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 133: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 134: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 135: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 136: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 137: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 138: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 139: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 140: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 141: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 142: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 143: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 144: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 145: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 146: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 147: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 148: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 149: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 150: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 151: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 152: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 153: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 154: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	125, // 155: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	126, // 156: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	125, // 157: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	64,  // 158: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	85,  // 159: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 160: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	127, // 161: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	128, // 162: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	128, // 163: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	128, // 164: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
+	128, // 165: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
+	129, // 166: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 167: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 168: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	130, // 169: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	131, // 170: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 171: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	132, // 172: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	133, // 173: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	134, // 174: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	135, // 175: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	136, // 176: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 177: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	137, // 178: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	138, // 179: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	139, // 180: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 181: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	140, // 182: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 183: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	141, // 184: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	142, // 185: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	143, // 186: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	144, // 187: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	145, // 188: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	146, // 189: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	147, // 190: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 191: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 192: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 193: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 194: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 195: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 196: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 197: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 198: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 199: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 200: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	148, // 201: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 202: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 203: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 204: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 205: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 207: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 208: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 210: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 211: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 212: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 213: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 214: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 215: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 216: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 217: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 218: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 219: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 220: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 221: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 222: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	149, // 223: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 224: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 225: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 226: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 227: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 228: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 229: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 230: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 231: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 232: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 233: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 234: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 235: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	150, // 236: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	150, // 237: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	150, // 238: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 239: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	86,  // 240: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	151, // 241: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	152, // 242: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	153, // 243: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	153, // 244: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	153, // 245: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
+	153, // 246: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
+	154, // 247: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 248: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 249: warden.v1.Control.Events:output_type -> warden.v1.Event
+	155, // 250: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 251: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 252: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	156, // 253: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	157, // 254: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 255: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	158, // 256: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 257: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 258: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	159, // 259: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	160, // 260: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	161, // 261: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 262: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 263: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 264: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	162, // 265: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	163, // 266: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 267: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	164, // 268: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	165, // 269: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	166, // 270: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	167, // 271: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	191, // [191:272] is the sub-list for method output_type
+	110, // [110:191] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -9215,6 +9250,7 @@ func file_control_proto_init() {
 	file_audit_search_proto_init()
 	file_backup_proto_init()
 	file_exec_proto_init()
+	file_finding_proto_init()
 	file_volume_transfer_proto_init()
 	file_guard_proto_init()
 	file_usage_proto_init()

@@ -748,7 +748,8 @@ type ReportRequest struct {
 	// The audit records that this manager has, in ascending order.
 	AuditHeld []*AuditSpan `protobuf:"bytes,22,rep,name=audit_held,json=auditHeld,proto3" json:"audit_held,omitempty"`
 	// Why this manager fails to write its scheduled backups, or empty.
-	BackupTrouble string `protobuf:"bytes,120,opt,name=backup_trouble,json=backupTrouble,proto3" json:"backup_trouble,omitempty"`
+	BackupTrouble string         `protobuf:"bytes,120,opt,name=backup_trouble,json=backupTrouble,proto3" json:"backup_trouble,omitempty"`
+	Duties        *ManagerDuties `protobuf:"bytes,250,opt,name=duties,proto3" json:"duties,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -909,6 +910,13 @@ func (x *ReportRequest) GetBackupTrouble() string {
 	return ""
 }
 
+func (x *ReportRequest) GetDuties() *ManagerDuties {
+	if x != nil {
+		return x.Duties
+	}
+	return nil
+}
+
 // Alarm reports a problem with a node that needs an operator's attention.
 type Alarm struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1046,7 +1054,7 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x0eidentity.proto\x1a\x12audit_export.proto\x1a\vaudit.proto\x1a\n" +
-	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\rcommand.proto\x1a\n" +
+	"exec.proto\x1a\rfinding.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\rcommand.proto\x1a\n" +
 	"node.proto\x1a\frounds.proto\"\x12\n" +
 	"\x10RecipientRequest\"7\n" +
 	"\x11FetchAuditRequest\x12\x12\n" +
@@ -1094,7 +1102,7 @@ const file_peer_proto_rawDesc = "" +
 	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
-	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xdd\a\n" +
+	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\x90\b\n" +
 	"\rReportRequest\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12/\n" +
 	"\x06claims\x18\x02 \x03(\v2\x17.warden.v1.SessionClaimR\x06claims\x12/\n" +
@@ -1118,7 +1126,8 @@ const file_peer_proto_rawDesc = "" +
 	"\raudit_trouble\x18\x15 \x01(\tR\fauditTrouble\x123\n" +
 	"\n" +
 	"audit_held\x18\x16 \x03(\v2\x14.warden.v1.AuditSpanR\tauditHeld\x12%\n" +
-	"\x0ebackup_trouble\x18x \x01(\tR\rbackupTrouble\x1a:\n" +
+	"\x0ebackup_trouble\x18x \x01(\tR\rbackupTrouble\x121\n" +
+	"\x06duties\x18\xfa\x01 \x01(\v2\x18.warden.v1.ManagerDutiesR\x06duties\x1a:\n" +
 	"\fOriginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -1200,27 +1209,28 @@ var file_peer_proto_goTypes = []any{
 	(*IdentityState)(nil),       // 24: warden.v1.IdentityState
 	(*TaskReport)(nil),          // 25: warden.v1.TaskReport
 	(*KeyProtection)(nil),       // 26: warden.v1.KeyProtection
-	(*LogsRequest)(nil),         // 27: warden.v1.LogsRequest
-	(*TransferInput)(nil),       // 28: warden.v1.TransferInput
-	(*RelayUsageRequest)(nil),   // 29: warden.v1.RelayUsageRequest
-	(*ExecInput)(nil),           // 30: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 31: warden.v1.SignalRequest
-	(*CollectRequest)(nil),      // 32: warden.v1.CollectRequest
-	(*Command)(nil),             // 33: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 34: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 35: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 36: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 37: warden.v1.DeleteVolumeReply
-	(*TransferOutput)(nil),      // 38: warden.v1.TransferOutput
-	(*ImagesReply)(nil),         // 39: warden.v1.ImagesReply
-	(*NodeUsage)(nil),           // 40: warden.v1.NodeUsage
-	(*SignedStatement)(nil),     // 41: warden.v1.SignedStatement
-	(*ExecOutput)(nil),          // 42: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 43: warden.v1.SignalReply
-	(*CollectReply)(nil),        // 44: warden.v1.CollectReply
-	(*Result)(nil),              // 45: warden.v1.Result
-	(*LockState)(nil),           // 46: warden.v1.LockState
-	(*AuditCopy)(nil),           // 47: warden.v1.AuditCopy
+	(*ManagerDuties)(nil),       // 27: warden.v1.ManagerDuties
+	(*LogsRequest)(nil),         // 28: warden.v1.LogsRequest
+	(*TransferInput)(nil),       // 29: warden.v1.TransferInput
+	(*RelayUsageRequest)(nil),   // 30: warden.v1.RelayUsageRequest
+	(*ExecInput)(nil),           // 31: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 32: warden.v1.SignalRequest
+	(*CollectRequest)(nil),      // 33: warden.v1.CollectRequest
+	(*Command)(nil),             // 34: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 35: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 36: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 37: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 38: warden.v1.DeleteVolumeReply
+	(*TransferOutput)(nil),      // 39: warden.v1.TransferOutput
+	(*ImagesReply)(nil),         // 40: warden.v1.ImagesReply
+	(*NodeUsage)(nil),           // 41: warden.v1.NodeUsage
+	(*SignedStatement)(nil),     // 42: warden.v1.SignedStatement
+	(*ExecOutput)(nil),          // 43: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 44: warden.v1.SignalReply
+	(*CollectReply)(nil),        // 45: warden.v1.CollectReply
+	(*Result)(nil),              // 46: warden.v1.Result
+	(*LockState)(nil),           // 47: warden.v1.LockState
+	(*AuditCopy)(nil),           // 48: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
 	18, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
@@ -1239,43 +1249,44 @@ var file_peer_proto_depIdxs = []int32{
 	16, // 13: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
 	17, // 14: warden.v1.ReportRequest.new_keys:type_name -> warden.v1.ReportRequest.NewKeysEntry
 	3,  // 15: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
-	8,  // 16: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
-	12, // 17: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
-	27, // 18: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
-	4,  // 19: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
-	5,  // 20: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
-	28, // 21: warden.v1.Peer.RelayTransfer:input_type -> warden.v1.TransferInput
-	6,  // 22: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
-	29, // 23: warden.v1.Peer.RelayUsage:input_type -> warden.v1.RelayUsageRequest
-	7,  // 24: warden.v1.Peer.RelayAttest:input_type -> warden.v1.RelayAttestRequest
-	30, // 25: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	31, // 26: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
-	32, // 27: warden.v1.Peer.RelayCollect:input_type -> warden.v1.CollectRequest
-	33, // 28: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 29: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	34, // 30: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 31: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	9,  // 32: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	14, // 33: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	35, // 34: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	36, // 35: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	37, // 36: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	38, // 37: warden.v1.Peer.RelayTransfer:output_type -> warden.v1.TransferOutput
-	39, // 38: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	40, // 39: warden.v1.Peer.RelayUsage:output_type -> warden.v1.NodeUsage
-	41, // 40: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
-	42, // 41: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	43, // 42: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
-	44, // 43: warden.v1.Peer.RelayCollect:output_type -> warden.v1.CollectReply
-	45, // 44: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	46, // 45: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	47, // 46: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 47: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	32, // [32:48] is the sub-list for method output_type
-	16, // [16:32] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	27, // 16: warden.v1.ReportRequest.duties:type_name -> warden.v1.ManagerDuties
+	8,  // 17: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
+	12, // 18: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
+	28, // 19: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
+	4,  // 20: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
+	5,  // 21: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
+	29, // 22: warden.v1.Peer.RelayTransfer:input_type -> warden.v1.TransferInput
+	6,  // 23: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
+	30, // 24: warden.v1.Peer.RelayUsage:input_type -> warden.v1.RelayUsageRequest
+	7,  // 25: warden.v1.Peer.RelayAttest:input_type -> warden.v1.RelayAttestRequest
+	31, // 26: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
+	32, // 27: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
+	33, // 28: warden.v1.Peer.RelayCollect:input_type -> warden.v1.CollectRequest
+	34, // 29: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 30: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	35, // 31: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 32: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	9,  // 33: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	14, // 34: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	36, // 35: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	37, // 36: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	38, // 37: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	39, // 38: warden.v1.Peer.RelayTransfer:output_type -> warden.v1.TransferOutput
+	40, // 39: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	41, // 40: warden.v1.Peer.RelayUsage:output_type -> warden.v1.NodeUsage
+	42, // 41: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
+	43, // 42: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	44, // 43: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	45, // 44: warden.v1.Peer.RelayCollect:output_type -> warden.v1.CollectReply
+	46, // 45: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	47, // 46: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	48, // 47: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 48: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	33, // [33:49] is the sub-list for method output_type
+	17, // [17:33] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -1288,6 +1299,7 @@ func file_peer_proto_init() {
 	file_audit_export_proto_init()
 	file_audit_proto_init()
 	file_exec_proto_init()
+	file_finding_proto_init()
 	file_volume_transfer_proto_init()
 	file_guard_proto_init()
 	file_usage_proto_init()

@@ -44,6 +44,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private}
 	case "warden.v1.NodeState.kept_secrets":
 		return Rule{words: Private}
+	case "warden.v1.NodeState.causes":
+		return Rule{words: Private | Uninspected}
+	case "warden.v1.NodeState.duties":
+		return Rule{words: Private | Uninspected}
 	case "warden.v1.SignedEntry.body":
 		return Rule{words: Checked}
 	case "warden.v1.SignedEntry.signatures":
