@@ -2,9 +2,11 @@ package daemon
 
 import (
 	"context"
+	"crypto"
 	"math/rand/v2"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"warden"
@@ -36,31 +38,40 @@ func (s stateDir) markJoined() error {
 	return warden.Wrap("noting that this host has been in a cluster", durable.WriteFile(s.file(joinedFile), nil, 0o600))
 }
 
-// mayJoinByItself reports whether the node has a token file, and has never been in a cluster.
-func (d *Daemon) mayJoinByItself() bool {
-	return d.cfg.JoinTokenFile != "" && d.fresh("") == nil && !d.dir.has(joinedFile)
+// autoJoiner lets a new host join as a worker, with the token in Config.JoinTokenFile.
+type autoJoiner struct {
+	env
+	op    *sync.Mutex // Daemon.op
+	guard *hostGuard
+	enter func(*api.JoinGrant, crypto.Signer, *joinGuard) error // Daemon.enter
+	last  outcome                                               // of the last attempt
 }
 
-// autoJoinNote says what a daemon without a cluster does about its token file, or returns "".
-func (d *Daemon) autoJoinNote() string {
+// allowed reports whether the node has a token file, and has never been in a cluster.
+func (j *autoJoiner) allowed() bool {
+	return j.cfg.JoinTokenFile != "" && j.node.fresh("") == nil && !j.dir.has(joinedFile)
+}
+
+// note says what a daemon without a cluster does about its token file, or returns "".
+func (j *autoJoiner) note() string {
 	switch {
-	case d.mayJoinByItself():
-		return "it keeps trying to join with the token in " + d.cfg.JoinTokenFile
-	case d.cfg.JoinTokenFile != "" && d.fresh("") == nil:
+	case j.allowed():
+		return "it keeps trying to join with the token in " + j.cfg.JoinTokenFile
+	case j.cfg.JoinTokenFile != "" && j.node.fresh("") == nil:
 		return "it has been in a cluster before, so it does not join by itself"
 	}
 	return ""
 }
 
-// joinByItself tries to join as a worker, until the node is in a cluster or ctx ends.
-func (d *Daemon) joinByItself(ctx context.Context) {
-	defer d.autoJoined.set(nil)
+// run tries to join as a worker, until the node is in a cluster or ctx ends.
+func (j *autoJoiner) run(ctx context.Context) {
+	defer j.last.set(nil)
 	var request join.Request
 	var last tokens.Token
 	var due time.Time
 	pause := autoJoinMin
-	for again := true; again && d.mayJoinByItself(); again = warden.Sleep(ctx, autoJoinMin/2) {
-		token, err := readToken(ctx, d.cfg.JoinTokenFile)
+	for again := true; again && j.allowed(); again = warden.Sleep(ctx, autoJoinMin/2) {
+		token, err := readToken(ctx, j.cfg.JoinTokenFile)
 		if err == nil && (token.ID != last.ID || token.Key() != last.Key()) {
 			last, pause, due, request.Key = token, autoJoinMin, time.Time{}, nil
 		}
@@ -69,37 +80,37 @@ func (d *Daemon) joinByItself(ctx context.Context) {
 		} else if time.Now().Before(due) {
 			continue
 		} else {
-			err = d.joinAsWorker(ctx, token, &request)
+			err = j.joinAsWorker(ctx, token, &request)
 			due, pause = time.Now().Add(pause/2+rand.N(pause/2)), min(2*pause, autoJoinMax)
 		}
 		if ctx.Err() == nil {
-			d.autoJoined.note(err, d.logger, "cannot join yet")
+			j.last.note(err, j.logger, "cannot join yet")
 		}
 	}
 }
 
 // joinAsWorker makes one attempt. The request keeps its key for the next attempt, so that a lost
-// reply does not create a second node. d.op is not held while the managers are asked, so hosts that
+// reply does not create a second node. j.op is not held while the managers are asked, so hosts that
 // never answer hold up no command.
-func (d *Daemon) joinAsWorker(ctx context.Context, token tokens.Token, request *join.Request) (err error) {
+func (j *autoJoiner) joinAsWorker(ctx context.Context, token tokens.Token, request *join.Request) (err error) {
 	const op = "joining"
-	if err := d.dir.unwritable(); err != nil {
+	if err := j.dir.unwritable(); err != nil {
 		return warden.Wrap(op, err)
 	}
-	g, err := d.cfg.joinGuard(ctx)
+	g, err := j.cfg.joinGuard(ctx)
 	if err != nil {
 		return err
 	}
-	d.op.Lock()
-	if err = d.fresh(""); err == nil {
-		err = d.beginJoin(g, request)
+	j.op.Lock()
+	if err = j.node.fresh(""); err == nil {
+		err = j.guard.beginJoin(g, request)
 	}
-	d.op.Unlock()
+	j.op.Unlock()
 	if err != nil {
 		return warden.Wrap(op, err)
 	}
-	r := new(api.LocalJoinRequest)
-	if r.Addresses, err = d.cfg.Discovery.Find(ctx); err != nil {
+	addresses, err := j.cfg.Discovery.Find(ctx)
+	if err != nil {
 		return err
 	}
 	if request.Key == nil {
@@ -108,34 +119,34 @@ func (d *Daemon) joinAsWorker(ctx context.Context, token tokens.Token, request *
 		}
 	}
 	// Without an address to advertise, managers of every version refuse a manager's token.
-	request.Hostname, request.Version = d.cfg.hostname(), d.cfg.Version
-	grant, err := askManagers(ctx, r.Addresses, token, *request)
+	request.Hostname, request.Version = j.cfg.hostname(), j.cfg.Version
+	grant, err := askManagers(ctx, addresses, token, *request)
 	if err != nil {
 		return err
 	}
-	if err = d.enterAsWorker(grant, *request, g); err != nil {
-		err = d.withdraw(ctx, r, token, *request, grant.NodeId, warden.Wrap(op, err))
+	if err = j.enterAsWorker(grant, *request, g); err != nil {
+		err = withdraw(ctx, j.logger, addresses, token, *request, grant.NodeId, warden.Wrap(op, err))
 		request.Key = nil
 	}
 	return err
 }
 
-func (d *Daemon) enterAsWorker(grant *api.JoinGrant, request join.Request, g *joinGuard) error {
-	d.op.Lock()
-	defer d.op.Unlock()
+func (j *autoJoiner) enterAsWorker(grant *api.JoinGrant, request join.Request, g *joinGuard) error {
+	j.op.Lock()
+	defer j.op.Unlock()
 	switch {
-	case !d.mayJoinByItself():
+	case !j.allowed():
 		return warden.Errorf(warden.CodeInitialized, "", "a command has put this node into a cluster meanwhile")
 	case grant.Role != api.Role_ROLE_WORKER:
 		return warden.Errorf(warden.CodeWrongRole, "", "the token is not for a worker")
 	}
-	if err := d.dir.wipe(d.cfg.Executor); err != nil {
+	if err := j.dir.wipe(j.cfg.Executor); err != nil {
 		return err
 	}
-	if err := d.enter(grant, request.Key, g); err != nil {
+	if err := j.enter(grant, request.Key, g); err != nil {
 		return err
 	}
-	d.logger.Info("joined by itself", "cluster_id", grant.ClusterId, "node_id", grant.NodeId, "zone", grant.Zone)
+	j.logger.Info("joined by itself", "cluster_id", grant.ClusterId, "node_id", grant.NodeId, "zone", grant.Zone)
 	return nil
 }
 

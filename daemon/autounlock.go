@@ -55,92 +55,81 @@ func withRemedy(err error) error {
 }
 
 // startAutoUnlock lets a locked manager try its unlock program in the background, until the manager
-// is not locked or stop is called. It is called before the socket is served.
-func (d *Daemon) startAutoUnlock(ctx context.Context) (stop func()) {
-	if d.cfg.UnlockProgram == "" {
+// is not locked or stop is called.
+func (u *unlocker) startAutoUnlock() (stop func()) {
+	if u.cfg.UnlockProgram == "" {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	d.set(func() { d.endAutoUnlock = cancel })
-	var running sync.WaitGroup
-	running.Go(func() {
-		p := program.New(ctx, d.cfg.UnlockProgram)
-		for pause := keeperBackoffMin; d.tryAutoUnlock(ctx, p) && warden.Sleep(ctx, pause); {
+	return background(u.trying, func(ctx context.Context) {
+		p := program.New(ctx, u.cfg.UnlockProgram)
+		for pause := keeperBackoffMin; u.tryAutoUnlock(ctx, p) && warden.Sleep(ctx, pause); {
 			pause = min(2*pause, keeperBackoffMax)
 		}
 	})
-	return func() { cancel(); running.Wait() }
 }
 
 // tryAutoUnlock makes one attempt, and reports whether another one should follow. It holds no lock
 // while the program runs, so an operator can unlock the manager meanwhile.
-func (d *Daemon) tryAutoUnlock(ctx context.Context, w autolock.Wrapper) (again bool) {
-	kf := d.lockedFile()
+func (u *unlocker) tryAutoUnlock(ctx context.Context, w autolock.Wrapper) (again bool) {
+	kf := u.node.now().locked
 	if kf == nil {
 		return false
 	}
 	if !kf.HasHostKey() {
-		d.logger.Warn("cannot unlock automatically", "error", errNoHostKey)
+		u.logger.Warn("cannot unlock automatically", "error", errNoHostKey)
 		return false
 	}
 	id, err := kf.UnlockWith(w)
-	d.op.Lock()
-	defer d.op.Unlock()
-	if ctx.Err() != nil || d.lockedFile() != kf {
+	u.op.Lock()
+	defer u.op.Unlock()
+	if ctx.Err() != nil || u.node.now().locked != kf {
 		id.Key.Wipe()
 		return true
 	}
 	if err == nil {
-		d.program.set("", nil)
-		if err = d.startNode(id, kf.Recipient(), true); err != nil {
+		u.program.set("", nil)
+		if err = u.start(id, kf.Recipient(), true); err != nil {
 			id.Key.Wipe()
-			d.rereadLockedFile()
+			u.rereadLockedFile()
 		}
 	}
-	d.noteUnlock(&api.Actor{Kind: policy.KindSystem, Name: "auto-unlock", Via: kf.NodeID}, err)
+	u.noteUnlock(&api.Actor{Kind: policy.KindSystem, Name: "auto-unlock", Via: kf.NodeID}, err)
 	if err == nil {
-		d.logger.Info("unlocked automatically", "program", d.cfg.UnlockProgram)
+		u.logger.Info("unlocked automatically", "program", u.cfg.UnlockProgram)
 		return false
 	}
 	if !errors.Is(err, errForbidden) {
 		err, again = withRemedy(err), !program.Final(err)
 	}
-	d.program.set("", err)
-	d.logger.Warn("failed to unlock automatically", "error", err, "hint", warden.HintOf(err))
+	u.program.set("", err)
+	u.logger.Warn("failed to unlock automatically", "error", err, "hint", warden.HintOf(err))
 	return again
 }
 
-// lockedFile returns the key file, or nil if the node is not locked.
-func (d *Daemon) lockedFile() *autolock.KeyFile {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.locked
-}
-
 // rereadLockedFile is called after a failed start, which may have resealed the key file according
-// to the lock settings that another manager reported. The caller holds d.op.
-func (d *Daemon) rereadLockedFile() {
-	if now, err := autolock.ReadKeyFile(d.dir.file(keyFile)); err == nil && now.Locked {
-		d.set(func() { d.locked = now })
-		d.shares.expect(now.KeyID, d.shares.record())
+// to the lock settings that another manager reported. The caller holds u.op.
+func (u *unlocker) rereadLockedFile() {
+	if now, err := autolock.ReadKeyFile(u.dir.file(keyFile)); err == nil && now.Locked {
+		u.node.set(func(s *snapshot) { s.locked = now })
+		u.shares.expect(now.KeyID, u.shares.record())
 	}
 }
 
 // whyStillLocked returns why the unlock program has not opened kf, or nil if the manager has
 // neither a program nor a host key.
-func (d *Daemon) whyStillLocked(kf *autolock.KeyFile) error {
+func (u *unlocker) whyStillLocked(kf *autolock.KeyFile) error {
 	const op = "this manager cannot unlock itself"
-	switch _, err := d.program.get(); {
+	switch _, err := u.program.get(); {
 	case program.Final(err):
 		return warden.Wrap(op+", and does not try again until the daemon restarts", err)
 	case err != nil && kf.HasHostKey() && !errors.Is(err, errForbidden):
 		return warden.Wrap(op+", and keeps trying", err)
 	case err != nil:
 		return warden.Wrap(op, err)
-	case d.cfg.UnlockProgram != "" && !kf.HasHostKey():
+	case u.cfg.UnlockProgram != "" && !kf.HasHostKey():
 		return warden.Wrap(op, errNoHostKey)
-	case d.cfg.UnlockProgram != "":
-		return warden.Hint(warden.Errorf(warden.CodeLocked, "", "this manager is trying to unlock itself with %s", d.cfg.UnlockProgram), "wait, or "+hintUnlockByHand)
+	case u.cfg.UnlockProgram != "":
+		return warden.Hint(warden.Errorf(warden.CodeLocked, "", "this manager is trying to unlock itself with %s", u.cfg.UnlockProgram), "wait, or "+hintUnlockByHand)
 	case kf.HasHostKey():
 		return warden.Hint(warden.Errorf(warden.CodeLocked, op, "the daemon runs without --unlock-program"), hintUnlockByHand)
 	}

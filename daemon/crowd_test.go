@@ -59,7 +59,7 @@ func TestJoinOutlastsACrowd(t *testing.T) {
 		limiter.Failed(netip.MustParseAddr("127.0.0.1"), time.Now())
 	}
 	key := must[crypto.Signer](t)(ca.NewKey())
-	grant, err := (&Daemon{}).askToJoin(t.Context(), &api.LocalJoinRequest{Addresses: []string{l.Addr().String()}}, token, join.Request{Key: key, Hostname: "node"})
+	grant, err := askToJoin(t.Context(), &api.LocalJoinRequest{Addresses: []string{l.Addr().String()}}, token, join.Request{Key: key, Hostname: "node"})
 	if err != nil || grant.GetNodeId() == "" {
 		t.Fatalf("askToJoin = %v, %v, want a grant", grant, err)
 	}

@@ -8,15 +8,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 	"unicode"
 	"unicode/utf8"
-
-	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/agent"
@@ -31,17 +28,9 @@ import (
 	"warden/guard/ledger"
 	"warden/identity/workloadapi"
 	"warden/internal/courier"
-	"warden/internal/cpulevel"
 	"warden/internal/durable"
+	"warden/internal/state/tally"
 	"warden/manager"
-)
-
-// States of a daemon, as Info reports them.
-const (
-	StateUninitialized = "uninitialized"
-	StateLocked        = "locked"
-	StateRunning       = "running"
-	StateEvicted       = "evicted"
 )
 
 // journalSocket is where journald takes records in its native protocol.
@@ -126,55 +115,49 @@ func (c Config) hostname() string {
 	}, name)
 }
 
-// Daemon is one node. Safe for concurrent use.
-type Daemon struct {
-	cfg    Config
-	logger *slog.Logger
-	ctx    context.Context // the context of Run
-	failed chan error      // receives the error that ends the daemon
-	disks  disks
-	counts counts
-
-	attempts attempts // results of recent attempts to open a session
-	leads    leads
-	// how the last search for managers, registration and attempt to join by itself have ended
-	searched, registered, autoJoined outcome
-
-	portless outcome  // why a new manager could not open its port
-	killed   sync.Map // why the daemon has killed a task, by task ID
-
-	program  programHealth
-	evicting sync.WaitGroup // the calls of evict
-
+// env is what all parts of a daemon share. Its fields never change.
+type env struct {
+	cfg       Config
+	logger    *slog.Logger
 	dir       stateDir
 	addresses addresses
-	shares    sharePool
+	node      *nodeState
+}
 
-	// op serialises init, join, leave, unlock and changes of role. It is held across their I/O.
+// Daemon is one node. It takes the node from one state to the next, and leaves every other job to
+// one of its parts. Safe for concurrent use.
+type Daemon struct {
+	env
+	ctx      context.Context // the context of Run
+	failed   chan error      // receives the error that ends the daemon
+	evicting sync.WaitGroup  // the calls of evict
+
+	finder   finder
+	guard    hostGuard
+	ports    ports
+	unlocker unlocker
+	autoJoin autoJoiner
+	report   reporter
+
+	// op serialises init, join, leave, unlock and changes of role. It is held across their I/O, and
+	// guards the fields below.
 	op      sync.Mutex
-	sealer  *autolock.Sealer // encrypts the running manager's state; guarded by op
-	unlocks []*api.AuditNote // attempts to unlock that are not yet in the audit log; guarded by op
-
-	mu       sync.Mutex // guards all below; never held across I/O
-	state    string
-	message  string
-	locked   *autolock.KeyFile
-	inbox    *courier.Inbox // receives the unlock key; set only while locked
-	identity *identity
-	manager  *manager.Manager
-	keeper   *lockKeeper // set while manager is set
-	agent    *agent.Agent
-	stop     func() // stops the agent and waits for it
-
-	endAutoUnlock func() // stops the attempts to unlock automatically, and does not wait
-
-	network      Network // nil if the node has no network
-	leaveNetwork func()  // stops the client of the network process
+	network networkClient
+	sealer  *autolock.Sealer // encrypts the running manager's state
+	stop    func()           // stops the agent and waits for it
 }
 
 func newDaemon(ctx context.Context, cfg Config) *Daemon {
-	return &Daemon{cfg: cfg, logger: cfg.Logger, ctx: ctx, failed: make(chan error, 1), state: StateUninitialized, endAutoUnlock: func() {},
-		dir: stateDir{cfg.StateDir, cfg.Logger}, addresses: addresses{cfg.Listen, cfg.Advertise, new(atomic.Pointer[string]), cfg.Logger}}
+	e := env{cfg: cfg, logger: cfg.Logger, dir: stateDir{cfg.StateDir, cfg.Logger},
+		addresses: addresses{cfg.Listen, cfg.Advertise, new(atomic.Pointer[string]), cfg.Logger},
+		node:      &nodeState{current: snapshot{state: StateUninitialized}}}
+	d := &Daemon{env: e, ctx: ctx, failed: make(chan error, 1),
+		finder: finder{env: e}, guard: hostGuard{e}, ports: ports{env: e}, network: networkClient{env: e}}
+	d.unlocker = unlocker{env: e, op: &d.op, start: d.startNode}
+	d.unlocker.trying, d.unlocker.stopTrying = context.WithCancel(ctx)
+	d.autoJoin = autoJoiner{env: e, op: &d.op, guard: &d.guard, enter: d.enter}
+	d.report = reporter{env: e, finder: &d.finder, ports: &d.ports, unlocker: &d.unlocker, autoJoin: &d.autoJoin}
+	return d
 }
 
 // Run runs the daemon until ctx ends. Tasks keep running after it returns. It fails if the state
@@ -215,11 +198,12 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer stopShowing()
-	stopDocker := d.serveDocker(ctx, docker)
-	d.logger.Info("started", "state", d.state, "state_dir", cfg.StateDir, "socket", cfg.Socket, "version", cfg.Version)
+	calls := &localAPI{d.node, &local{d: d}, &d.report}
+	stopDocker := d.serveDocker(ctx, docker, calls)
+	d.logger.Info("started", "state", d.node.now().state, "state_dir", cfg.StateDir, "socket", cfg.Socket, "version", cfg.Version)
 	stopDiscovery := d.startDiscovery(ctx)
-	stopAutoUnlock := d.startAutoUnlock(ctx)
-	server := d.socketServer()
+	stopAutoUnlock := d.unlocker.startAutoUnlock()
+	server := calls.socketServer()
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(socket) }()
 	select {
@@ -247,7 +231,7 @@ func (d *Daemon) shutDown() {
 	d.op.Lock()
 	defer d.op.Unlock()
 	d.halt() // A call that waited for op may have started the node.
-	d.endNetwork(false)
+	d.network.end(false)
 }
 
 // load reads the state directory, and starts the node in the state that it finds there.
@@ -261,7 +245,7 @@ func (d *Daemon) load() error {
 		if err := d.dir.orphaned(); err != nil {
 			return err
 		}
-		d.removeOrphanedNetwork()
+		d.network.removeOrphaned(d.ctx)
 		// Clean up after an interrupted init, leave or eviction.
 		return d.dir.wipe(d.cfg.Executor)
 	}
@@ -269,7 +253,7 @@ func (d *Daemon) load() error {
 		return d.dir.advise(err)
 	}
 	if !kf.Guarded {
-		if err := d.checkUnguardedMember(); err != nil {
+		if err := d.guard.checkUnguardedMember(); err != nil {
 			return err
 		}
 	}
@@ -292,10 +276,10 @@ func (d *Daemon) load() error {
 		if err != nil {
 			return err
 		}
-		d.shares.expect(kf.KeyID, d.dir.readShares())
-		d.set(func() { d.state, d.locked, d.inbox = StateLocked, kf, inbox })
-		d.startNetwork() // Tasks keep running while the manager is locked.
-		d.reservePorts(kf.Role)
+		d.unlocker.shares.expect(kf.KeyID, d.dir.readShares())
+		d.node.set(func(s *snapshot) { s.state, s.locked, s.inbox = StateLocked, kf, inbox })
+		d.network.start(d.ctx) // Tasks keep running while the manager is locked.
+		d.ports.reserve(d.ctx, d.network.running, kf.Role)
 		d.guardTasks(kf)
 		if d.cfg.UnlockProgram == "" || !kf.HasHostKey() {
 			d.logger.Warn("locked: needs the unlock key", "unlock_key_id", kf.KeyID)
@@ -309,13 +293,6 @@ func (d *Daemon) load() error {
 	return d.start(id, nil)
 }
 
-// parts returns the node's identity, manager and agent as of one moment. Each may be nil.
-func (d *Daemon) parts() (*identity, *manager.Manager, *agent.Agent) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.identity, d.manager, d.agent
-}
-
 // background runs each job in a goroutine. stop ends their context and waits for them.
 func background(ctx context.Context, jobs ...func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -324,12 +301,6 @@ func background(ctx context.Context, jobs ...func(context.Context)) (stop func()
 		running.Go(func() { job(ctx) })
 	}
 	return func() { cancel(); running.Wait() }
-}
-
-func (d *Daemon) set(f func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	f()
 }
 
 // start runs the node with the identity id. The key file is sealed to the recipient to, which is
@@ -348,24 +319,24 @@ func (d *Daemon) startNode(id autolock.Identity, to *autolock.Recipient, automat
 	if id.Role != ca.RoleManager && len(i.managers.Managers) == 0 {
 		return d.dir.unusableList(id.Role, errors.New("the file is missing or names no manager"))
 	}
-	d.set(func() { d.identity = i })
+	d.node.set(func(s *snapshot) { s.identity = i })
 	if id.Role == ca.RoleManager {
 		if forbidden := d.askLock(i); forbidden && automatic {
-			d.set(func() { d.identity = nil })
+			d.node.set(func(s *snapshot) { s.identity = nil })
 			return errForbidden
 		}
 		// The network process may hold the manager's ports for a service.
-		hadNetwork := d.network != nil
-		d.startNetwork()
+		hadNetwork := d.network.running != nil
+		d.network.start(d.ctx)
 		if err := d.startManagerOrWait(); err != nil {
 			if !hadNetwork {
-				d.endNetwork(false)
+				d.network.end(false)
 			}
-			d.set(func() { d.identity = nil })
+			d.node.set(func(s *snapshot) { s.identity = nil })
 			return err
 		}
 	} else if err := d.dir.removeManagerFiles(); err != nil {
-		d.set(func() { d.identity = nil })
+		d.node.set(func(s *snapshot) { s.identity = nil })
 		return err
 	}
 	// The daemon may have crashed after writing the key file and before writing the certificate
@@ -376,14 +347,12 @@ func (d *Daemon) startNode(id autolock.Identity, to *autolock.Recipient, automat
 	if err := d.dir.markJoined(); err != nil {
 		d.logger.Warn("could not write to the state directory", "error", err)
 	}
-	d.startNetwork()
-	d.reservePorts(id.Role)
+	d.network.start(d.ctx)
+	d.ports.reserve(d.ctx, d.network.running, id.Role)
 	d.startAgent()
-	d.shares.forget()
-	d.set(func() {
-		d.state, d.message, d.locked, d.inbox = StateRunning, "", nil, nil
-		d.endAutoUnlock()
-	})
+	d.unlocker.shares.forget()
+	d.node.set(func(s *snapshot) { s.state, s.message, s.locked, s.inbox = StateRunning, "", nil, nil })
+	d.unlocker.stopTrying()
 	return nil
 }
 
@@ -392,12 +361,12 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 	return manager.Config{
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Listen: d.addresses.listen(),
 		Root: i.ownRoot, Handovers: i.keyHandovers, Sealer: sealer, Certificate: i.certificate,
-		Known:      func() *api.ManagerList { l, _ := i.known(); return d.leads.extend(l) },
-		Lock:       func() *api.ManagerLock { return d.lockStatus(i) },
-		Protection: func() *api.KeyProtection { return d.protection(i) },
+		Known:      func() *api.ManagerList { l, _ := i.known(); return d.finder.leads.extend(l) },
+		Lock:       func() *api.ManagerLock { return d.node.lockStatus(i) },
+		Protection: func() *api.KeyProtection { return d.report.protection(i) },
 		Address:    func(inForce string) string { return d.addresses.now(i, inForce) },
-		Facts:      d.facts,
-		Obstacle:   d.obstacle,
+		Facts:      d.report.facts,
+		Obstacle:   d.report.obstacle,
 		Logger:     d.logger,
 		Mirrors:    d.cfg.RegistryMirrors,
 		Backups:    d.cfg.Backups,
@@ -408,15 +377,15 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 // startManager opens the replicated state and the manager's port. If the manager fails later, the
 // daemon ends with that error.
 func (d *Daemon) startManager() error {
-	i := d.identity
+	i := d.node.now().identity
 	_, d.sealer = i.sealed()
-	d.reservePorts(ca.RoleManager)
+	d.ports.reserve(d.ctx, d.network.running, ca.RoleManager)
 	m, err := d.openManager(i)
 	if err != nil {
 		return err
 	}
-	k := newLockKeeper(d, m, i, d.sealer)
-	d.set(func() { d.manager, d.keeper = m, k })
+	k := newLockKeeper(d.env, &d.unlocker.program, m, i, d.sealer)
+	d.node.set(func(s *snapshot) { s.manager, s.keeper = m, k })
 	go k.run()
 	go func() {
 		<-m.Done()
@@ -440,10 +409,9 @@ func (d *Daemon) fail(err error) {
 
 // stopManager stops the manager, if one runs. A leader first hands its leadership over.
 func (d *Daemon) stopManager() {
-	d.mu.Lock()
-	m, k := d.manager, d.keeper
-	d.manager, d.keeper = nil, nil
-	d.mu.Unlock()
+	now := d.node.now()
+	m, k := now.manager, now.keeper
+	d.node.set(func(s *snapshot) { s.manager, s.keeper = nil, nil })
 	if m == nil {
 		return
 	}
@@ -457,29 +425,24 @@ func (d *Daemon) stopManager() {
 
 // halt stops the agent and the manager. Tasks keep running.
 func (d *Daemon) halt() {
-	d.mu.Lock()
-	stop := d.stop
-	d.stop, d.agent = nil, nil
-	d.mu.Unlock()
-	if stop != nil {
-		stop()
+	d.node.set(func(s *snapshot) { s.agent = nil })
+	if d.stop != nil {
+		d.stop()
+		d.stop = nil
 	}
 	d.stopManager()
 }
 
 func (d *Daemon) startAgent() {
-	d.mu.Lock()
-	guard := d.stop // set by guardTasks if the manager was locked
-	d.mu.Unlock()
-	if guard != nil {
-		guard()
+	if d.stop != nil { // set by guardTasks if the manager was locked
+		d.stop()
 	}
-	d.attempts.ended() // Forget the refusals of an earlier identity.
-	i, offline := d.identity, d.openOffline()
+	d.finder.attempts.ended() // Forget the refusals of an earlier identity.
+	i, offline := d.node.now().identity, d.openOffline()
 	id, _ := i.now()
 	a := agent.New(agent.Config{
 		NodeID: id.NodeID, ClusterID: id.ClusterID, Zone: func() string { _, leaf := i.now(); return leaf.Zone },
-		Executor: d.cfg.Executor, Network: d.network, Describe: d.describe, Dial: d.dial, Renew: i.renew, Install: d.install,
+		Executor: d.cfg.Executor, Network: d.network.running, Describe: d.report.describe, Dial: d.finder.dial, Renew: i.renew, Install: d.install,
 		SetManagers: func(l *api.ManagerList) {
 			if err := i.setManagers(l); err != nil {
 				d.logger.Error("failed to store the list of managers", "error", err)
@@ -488,7 +451,7 @@ func (d *Daemon) startAgent() {
 		Evicted: d.evicted, Offline: heartbeats{offline, i}, ReadAPI: d.newReadAPI(id.NodeID, id.ClusterID), Logger: d.logger.With("part", "agent"),
 		Guard:       i.ledger,
 		Logs:        agent.LogForwarding{StateFile: d.dir.file(forwardedFile), TLSDir: d.cfg.LogTLSDir, Journal: journalSocket},
-		Killed:      d.whyKilled,
+		Killed:      d.ports.whyKilled,
 		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 	})
 	stop := background(context.Background(), func(ctx context.Context) {
@@ -496,36 +459,32 @@ func (d *Daemon) startAgent() {
 			d.fail(warden.Wrap("running the agent", err))
 		}
 	}, func(ctx context.Context) {
-		d.keepReconnecting(ctx, i, func() string { id, _ := a.Session(); return id })
+		d.finder.keepReconnecting(ctx, i, func() string { id, _ := a.Session(); return id })
 	})
-	d.set(func() {
-		d.agent = a
-		d.stop = func() { stop(); offline.save() }
-	})
+	d.node.set(func(s *snapshot) { s.agent = a })
+	d.stop = func() { stop(); offline.save() }
 }
 
 // install stores a renewed leaf. If the leaf changes the node's role, the manager is started or
 // stopped in the background, so that the reply is not held up.
 func (d *Daemon) install(r *api.InstallRequest) error {
-	i, _, _ := d.parts()
+	i, _, _ := d.node.parts()
 	if i == nil {
 		return warden.Errorf(warden.CodeUninitialized, "installing a leaf", "the node has left its cluster")
 	}
 	roleChanged, err := i.install(r)
-	d.counts.installed(err)
+	d.report.installs.Add("", tally.Result(string(warden.CodeOf(err))))
 	if err != nil {
 		// If the leaf is not valid yet or has expired, a clock is wrong. That is no sign of a
 		// hostile manager.
 		if code := warden.CodeOf(err); i.ledger != nil && ledger.IsRefusal(err) && code != warden.CodeClock && code != warden.CodeExpired {
-			d.refuse(err)
+			d.guard.refuse(err)
 		}
 		return err
 	}
-	d.mu.Lock()
-	if d.keeper != nil {
-		d.keeper.kick() // the leaf may have come with a newer lock state
+	if k := d.node.now().keeper; k != nil {
+		k.kick() // the leaf may have come with a newer lock state
 	}
-	d.mu.Unlock()
 	if err := i.setManagers(r.Managers); err != nil {
 		return err
 	}
@@ -540,10 +499,8 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 func (d *Daemon) follow(i *identity) {
 	d.op.Lock()
 	defer d.op.Unlock()
-	d.mu.Lock()
-	same, m := d.identity == i, d.manager
-	d.mu.Unlock()
-	if !same || d.ctx.Err() != nil {
+	current, m, _ := d.node.parts()
+	if current != i || d.ctx.Err() != nil {
 		return
 	}
 	id, sealer := i.sealed()
@@ -560,7 +517,7 @@ func (d *Daemon) follow(i *identity) {
 	}
 	d.logger.Info("changed role", "role", id.Role)
 	if id.Role != ca.RoleManager {
-		d.reservePorts(id.Role)
+		d.ports.reserve(d.ctx, d.network.running, id.Role)
 		return
 	}
 	if err := d.startManagerOrWait(); err != nil {
@@ -575,7 +532,7 @@ func (d *Daemon) evicted(r *api.EvictRequest) { d.evicting.Go(func() { d.evict(r
 func (d *Daemon) evict(r *api.EvictRequest) {
 	d.op.Lock()
 	defer d.op.Unlock()
-	i, _, _ := d.parts()
+	i, _, _ := d.node.parts()
 	if i == nil {
 		return // The node has left the cluster meanwhile.
 	}
@@ -587,55 +544,14 @@ func (d *Daemon) evict(r *api.EvictRequest) {
 		return
 	}
 	d.halt()
-	d.endNetwork(true)
-	d.set(func() {
-		d.state, d.identity = StateEvicted, nil
-		d.message = "the keys, state, tasks and secrets of node " + r.NodeId + " were deleted"
+	d.network.end(true)
+	d.node.set(func(s *snapshot) {
+		s.state, s.identity = StateEvicted, nil
+		s.message = "the keys, state, tasks and secrets of node " + r.NodeId + " were deleted"
 	})
 	if err := d.dir.wipe(d.cfg.Executor); err != nil {
 		d.fail(err)
 		return
 	}
 	d.logger.Warn("this node was removed from its cluster: deleted its identity, state, tasks and secrets", "node_id", r.NodeId)
-}
-
-// describe returns the description that the node sends to its manager.
-func (d *Daemon) describe() *api.NodeDescription {
-	i, _, _ := d.parts()
-	var si unix.Sysinfo_t
-	memory := int64(0)
-	if err := unix.Sysinfo(&si); err == nil {
-		memory = int64(si.Totalram) * int64(si.Unit)
-	}
-	var abilities []*api.Ability
-	for _, kind := range []string{warden.KindHost, warden.KindImage} {
-		a, able := d.cfg.Executor.Ability(kind)
-		if !able {
-			continue
-		}
-		abilities = append(abilities, &api.Ability{Kind: a.Kind, Executor: a.Executor, Trouble: agent.OneLine(a.Trouble),
-			LimitsCpu: a.LimitsCPU, LimitsMemory: a.LimitsMemory, SharesRoot: a.SharesRoot, GrantsAny: a.GrantsAny,
-			IdMax: a.IDMax, LacksFiles: a.LacksFiles, LacksBridge: a.LacksBridge, UnusedLogDriver: agent.OneLine(a.UnusedLogDriver)})
-	}
-	short, _ := d.lookAtDisks()
-	var engineVolumes []string
-	if d.cfg.EngineVolumes != nil {
-		engineVolumes = d.cfg.EngineVolumes()
-	}
-	return &api.NodeDescription{
-		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, ArchVariant: cpulevel.Highest(), NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
-		EngineLabels: d.cfg.EngineLabels, GenericResources: d.cfg.GenericResources, Version: d.cfg.Version, Executor: d.cfg.Executor.Name(), SecretMounts: d.cfg.Executor.SecretMounts(),
-		Advertise: d.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities, ShortDisks: short,
-		ManagerPorts: portsOf(d.managerAddresses()), KernelVersion: kernelVersion(), EngineVolumes: engineVolumes,
-	}
-}
-
-// kernelVersion returns the release of the kernel in a form that managers accept, or "".
-func kernelVersion() string {
-	var name unix.Utsname
-	if unix.Uname(&name) != nil {
-		return ""
-	}
-	release := agent.OneLine(unix.ByteSliceToString(name.Release[:]))
-	return strings.ToValidUTF8(release[:min(len(release), warden.NameMax)], "")
 }

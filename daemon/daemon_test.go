@@ -269,11 +269,11 @@ func TestEvictionOfAnEarlierIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.evict(&api.EvictRequest{NodeId: warden.NewID()})
-	if !exists(at.path(keyFile)) || d.info().State != StateRunning {
+	if !exists(at.path(keyFile)) || d.report.info().State != StateRunning {
 		t.Fatal("wiped")
 	}
 	d.evict(&api.EvictRequest{NodeId: id.NodeID})
-	if exists(at.path(identityDir)) || d.info().State != StateEvicted {
+	if exists(at.path(identityDir)) || d.report.info().State != StateEvicted {
 		t.Error("not wiped")
 	}
 }

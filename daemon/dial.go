@@ -16,14 +16,24 @@ import (
 	"warden/peers"
 )
 
+// finder keeps the node in touch with its managers. It dials them, and looks for their addresses
+// when none answers. Safe for concurrent use.
+type finder struct {
+	env
+	attempts attempts // results of recent attempts to open a session
+	leads    leads
+	// how the last search for managers and the last registration in discovery have ended
+	searched, registered outcome
+}
+
 // ownTime is how long a manager node waits for its own manager to catch up with a leader before it
 // dials that manager. An election takes about a second.
 const ownTime = 3 * time.Second
 
 // dial tries the node door of each known manager in turn. It returns the first connection and that
 // manager's node ID. silent is the ID of a manager that has stopped answering.
-func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, error) {
-	i, m, _ := d.parts()
+func (f *finder) dial(ctx context.Context, silent string) (net.Conn, string, error) {
+	i, m, _ := f.node.parts()
 	if i == nil {
 		return nil, "", warden.Errorf(warden.CodeUninitialized, "dialling a manager", "the node has left its cluster")
 	}
@@ -33,7 +43,7 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 	alone := len(order) == 1
 	// Try one address from discovery, after the known managers and before the node's own.
 	var found *api.ManagerInfo
-	if all := d.leads.entries(l); len(all) > 0 {
+	if all := f.leads.entries(l); len(all) > 0 {
 		found = all[rand.N(len(all))]
 		at := len(order)
 		if at > 0 && order[at-1].NodeId == id.NodeID {
@@ -45,7 +55,7 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 	for _, info := range order {
 		if info.NodeId == id.NodeID {
 			info = api.Clone(info)
-			info.Address = d.addresses.self(info.Address)
+			info.Address = f.addresses.self(info.Address)
 		}
 		// Wait for the node's own manager only if there is no other. Otherwise it is the last
 		// resort.
@@ -67,7 +77,7 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 		if info == found {
 			// Any host can relay the handshake and then close the connection, so a failure at this
 			// address says nothing about the manager.
-			if session := d.followLead(ctx, lead{info.NodeId, info.Address}, conn, err); session != nil {
+			if session := f.followLead(ctx, lead{info.NodeId, info.Address}, conn, err); session != nil {
 				return session, info.NodeId, nil
 			}
 			continue
@@ -83,11 +93,11 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 			// Do not try the other managers. They have the same record of this node, and would
 			// refuse it too.
 			if err != nil {
-				d.attempts.ended(err)
+				f.attempts.ended(err)
 				return nil, "", err
 			}
-			d.attempts.ended()
-			d.leads.use(lead{})
+			f.attempts.ended()
+			f.leads.use(lead{})
 			return session, info.NodeId, nil
 		}
 		errs = append(errs, err)
@@ -95,7 +105,7 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 			break
 		}
 	}
-	d.attempts.ended(errs...)
+	f.attempts.ended(errs...)
 	if len(errs) == 0 {
 		return nil, "", warden.Errorf(warden.CodeUnavailable, "dialling a manager", "no manager is known")
 	}
@@ -104,20 +114,20 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 
 // followLead returns the session's connection, given the result of dialling a lead. It returns nil
 // if there is no session.
-func (d *Daemon) followLead(ctx context.Context, x lead, conn net.Conn, err error) net.Conn {
+func (f *finder) followLead(ctx context.Context, x lead, conn net.Conn, err error) net.Conn {
 	if err == nil {
 		conn, err = awaitGreeting(ctx, conn, x.address)
 	}
 	if err != nil {
 		// A manager without a leader sends an alert here, but raft needs the lead to elect one.
 		if !isAlert(err) {
-			d.leads.drop(func(other lead) bool { return other == x })
+			f.leads.drop(func(other lead) bool { return other == x })
 		}
-		d.logger.Debug("could not open a session at an address from discovery", "error", err)
+		f.logger.Debug("could not open a session at an address from discovery", "error", err)
 		return nil
 	}
-	d.attempts.ended()
-	d.leads.use(x)
+	f.attempts.ended()
+	f.leads.use(x)
 	return conn
 }
 

@@ -122,26 +122,26 @@ func (d *Daemon) startDiscovery(ctx context.Context) (stop func()) {
 	if d.cfg.Discovery == nil {
 		return func() {}
 	}
-	return background(ctx, d.scout, d.stayRegistered, d.joinByItself)
+	return background(ctx, d.finder.scout, d.finder.stayRegistered, d.autoJoin.run)
 }
 
 // scout searches for managers whenever the node is lost, until ctx ends. It also moves a session
 // from a lead to the manager's own address.
-func (d *Daemon) scout(ctx context.Context) {
+func (f *finder) scout(ctx context.Context) {
 	var due time.Time
 	for pause := searchMin; warden.Sleep(ctx, searchMin); {
-		i, m, a := d.parts()
+		i, m, a := f.node.parts()
 		var session string
 		if i == nil || a == nil {
-			d.leads.drop(func(lead) bool { return true })
+			f.leads.drop(func(lead) bool { return true })
 		} else {
 			session, _ = a.Session()
 		}
-		lost := i != nil && a != nil && d.lost(session, m)
+		lost := i != nil && a != nil && f.lost(session, m)
 		if !lost {
-			d.searched.set(nil)
+			f.searched.set(nil)
 		}
-		detour := d.leads.used()
+		detour := f.leads.used()
 		direct := ""
 		if session != "" && session == detour.managerID {
 			direct = i.manager(session).GetAddress()
@@ -153,14 +153,14 @@ func (d *Daemon) scout(ctx context.Context) {
 		case time.Now().Before(due):
 			continue
 		case lost:
-			if err := d.search(ctx, i, m); ctx.Err() == nil {
-				d.searched.note(err, d.logger, "discovery has found no manager")
+			if err := f.search(ctx, i, m); ctx.Err() == nil {
+				f.searched.note(err, f.logger, "discovery has found no manager")
 			}
 		default:
 			// A hostile back end can name a host that relays the connection, and could later stall
 			// it. So the session moves to the manager's own address as soon as that one answers.
 			if _, err := identify(ctx, i, m, direct); err == nil {
-				d.leads.use(lead{})
+				f.leads.use(lead{})
 				a.Redial()
 			}
 		}
@@ -170,8 +170,8 @@ func (d *Daemon) scout(ctx context.Context) {
 
 // lost reports whether the node needs discovery: it has no session and no known manager has
 // answered, or its manager m lacks a leader.
-func (d *Daemon) lost(session string, m *manager.Manager) bool {
-	return session == "" && d.attempts.unreached() != nil || lacksLeader(m)
+func (f *finder) lost(session string, m *manager.Manager) bool {
+	return session == "" && f.attempts.unreached() != nil || lacksLeader(m)
 }
 
 // lacksLeader reports whether m is a manager that needs other managers to get a leader.
@@ -185,12 +185,12 @@ func lacksLeader(m *manager.Manager) bool {
 
 // search asks the back end, and dials all its addresses at once. Each address at which a manager
 // proves its identity becomes a lead immediately, so other addresses cannot hold a lead up.
-func (d *Daemon) search(ctx context.Context, i *identity, m *manager.Manager) error {
-	addresses, err := d.cfg.Discovery.Find(ctx)
+func (f *finder) search(ctx context.Context, i *identity, m *manager.Manager) error {
+	addresses, err := f.cfg.Discovery.Find(ctx)
 	if err != nil {
 		return err
 	}
-	d.leads.drop(func(x lead) bool { return !slices.Contains(addresses, x.address) })
+	f.leads.drop(func(x lead) bool { return !slices.Contains(addresses, x.address) })
 	own, _ := i.now()
 	failures := make([]error, len(addresses))
 	var dials sync.WaitGroup
@@ -200,9 +200,9 @@ func (d *Daemon) search(ctx context.Context, i *identity, m *manager.Manager) er
 			if id == own.NodeID {
 				err = warden.Errorf(warden.CodeNotFound, "", "%s is this manager itself", address)
 			}
-			d.leads.drop(func(x lead) bool { return x.address == address && x.managerID != id })
-			if failures[k] = err; err == nil && d.leads.add(lead{id, address}) {
-				d.logger.Info("found a manager through discovery", "manager_id", id, "address", address)
+			f.leads.drop(func(x lead) bool { return x.address == address && x.managerID != id })
+			if failures[k] = err; err == nil && f.leads.add(lead{id, address}) {
+				f.logger.Info("found a manager through discovery", "manager_id", id, "address", address)
 			}
 		})
 	}
@@ -210,7 +210,7 @@ func (d *Daemon) search(ctx context.Context, i *identity, m *manager.Manager) er
 	if slices.Contains(failures, nil) {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "looking for managers in "+d.cfg.Discovery.String(), "no address leads to a manager of this cluster (%d tried): %w", len(addresses), mostTelling(failures)),
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "looking for managers in "+f.cfg.Discovery.String(), "no address leads to a manager of this cluster (%d tried): %w", len(addresses), mostTelling(failures)),
 		cmp.Or(warden.HintOf(mostTelling(failures)), "check that the managers run, and that discovery has their current addresses"))
 }
 
@@ -223,44 +223,42 @@ func identify(ctx context.Context, i *identity, m *manager.Manager, address stri
 
 // stayRegistered keeps this node's address in the back end whenever the node serves as a manager,
 // until ctx ends. A node that leaves and joins again has another ID, and so another entry.
-func (d *Daemon) stayRegistered(ctx context.Context) {
-	for again := d.cfg.Discovery.Registers(); again; again = warden.Sleep(ctx, searchMin) {
-		id, _ := d.serving()
+func (f *finder) stayRegistered(ctx context.Context) {
+	for again := f.cfg.Discovery.Registers(); again; again = warden.Sleep(ctx, searchMin) {
+		id, _ := f.serving()
 		if id == "" {
 			continue
 		}
 		term, end := context.WithCancel(ctx)
-		d.cfg.Discovery.Register(term, id, func() string {
-			now, address := d.serving()
+		f.cfg.Discovery.Register(term, id, func() string {
+			now, address := f.serving()
 			if now != id {
 				end()
 				return ""
 			}
 			return address
 		}, func(err error) {
-			d.registered.note(err, d.logger, "failed to update this manager's entry in discovery")
+			f.registered.note(err, f.logger, "failed to update this manager's entry in discovery")
 		})
 		end()
-		d.registered.set(nil)
+		f.registered.set(nil)
 	}
 }
 
 // serving returns the node's ID and its current address if the node runs a manager and has not been
 // demoted or removed. The address does not wait for a leader to record it: after all managers have
 // moved, they need each other's addresses to elect one.
-func (d *Daemon) serving() (nodeID, address string) {
-	d.mu.Lock()
-	i, m := d.identity, d.manager
+func (f *finder) serving() (nodeID, address string) {
+	now := f.node.now()
+	i, m := now.identity, now.manager
 	if i == nil || m == nil {
-		d.mu.Unlock()
 		return "", ""
 	}
 	id, _ := i.now()
-	inForce := d.inForce(id.NodeID)
-	d.mu.Unlock()
+	inForce := now.inForce(id.NodeID)
 	v := m.Store().View()
 	if n := v.Node(id.NodeID); inForce == "" || v.Tombstone(id.NodeID) != nil || n != nil && n.EffectiveRole() != api.Role_ROLE_MANAGER {
 		return "", ""
 	}
-	return id.NodeID, d.addresses.now(i, inForce)
+	return id.NodeID, f.addresses.now(i, inForce)
 }

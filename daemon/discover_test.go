@@ -336,14 +336,14 @@ func TestAQuietSessionKeepsThePinTight(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.halt()
-	i := d.identity
+	i := d.node.now().identity
 	swap := func(contact time.Time) (was time.Time) {
 		i.mu.Lock()
 		defer i.mu.Unlock()
 		was, i.contact = i.contact, contact
 		return was
 	}
-	await(t, "the node has a session", func() bool { return d.info().SessionManager != "" })
+	await(t, "the node has a session", func() bool { return d.report.info().SessionManager != "" })
 	old := time.Now().Add(-warden.PinStale / 2)
 	swap(old)
 	for range 2 { // The session's first list of managers may count as one contact.
@@ -416,13 +416,13 @@ func TestEachNewReasonIsLoggedOnce(t *testing.T) {
 
 func TestALeadOutlastsAManagerWithoutALeader(t *testing.T) {
 	d, x := newDaemon(t.Context(), newPlace(t).cfg), lead{"m", "192.0.2.1:2377"}
-	d.leads.add(x)
+	d.finder.leads.add(x)
 	for _, c := range []struct {
 		err  error
 		left int
 	}{{&net.OpError{Op: "remote error", Err: tls.AlertError(80)}, 1}, {os.ErrDeadlineExceeded, 0}} {
-		if d.followLead(t.Context(), x, nil, c.err); len(d.leads.entries(nil)) != c.left {
-			t.Errorf("after %#v, the leads are %v, want %d", c.err, d.leads.entries(nil), c.left)
+		if d.finder.followLead(t.Context(), x, nil, c.err); len(d.finder.leads.entries(nil)) != c.left {
+			t.Errorf("after %#v, the leads are %v, want %d", c.err, d.finder.leads.entries(nil), c.left)
 		}
 	}
 }

@@ -123,20 +123,20 @@ func (d *disks) measure(folders []string, before []*api.ShortDisk) {
 }
 
 // lookAtDisks returns the node's short disks, and the space of its state directory.
-func (d *Daemon) lookAtDisks() ([]*api.ShortDisk, space) {
-	folders := []string{d.dir.path}
-	if e, able := d.cfg.Executor.(executor.Folders); able {
+func (rep *reporter) lookAtDisks() ([]*api.ShortDisk, space) {
+	folders := []string{rep.dir.path}
+	if e, able := rep.cfg.Executor.(executor.Folders); able {
 		folders = append(folders, e.Folders()...)
 	}
-	return d.disks.look(folders)
+	return rep.disks.look(folders)
 }
 
 // shortDisk returns an error if a disk of this node is short of space.
-func (d *Daemon) shortDisk() error {
-	short, _ := d.lookAtDisks()
+func (rep *reporter) shortDisk() error {
+	short, _ := rep.lookAtDisks()
 	worst := (&api.NodeDescription{ShortDisks: short}).WorstDisk()
 	if worst == nil {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeInternal, "", "%s", worst.Text()), d.dir.makeRoom())
+	return warden.Hint(warden.Errorf(warden.CodeInternal, "", "%s", worst.Text()), rep.dir.makeRoom())
 }

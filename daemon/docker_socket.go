@@ -13,12 +13,12 @@ import (
 
 // serveDocker serves Docker's API on the socket l until stop is called. Each request makes the
 // calls that wardenctl would make on the local socket, in the name of the same user. l may be nil.
-func (d *Daemon) serveDocker(ctx context.Context, l net.Listener) (stop func()) {
+func (d *Daemon) serveDocker(ctx context.Context, l net.Listener, calls *localAPI) (stop func()) {
 	if l == nil {
 		return func() {}
 	}
-	conn := &inproc.Conn{Interceptor: d.decide}
-	d.register(conn)
+	conn := &inproc.Conn{Interceptor: calls.decide}
+	calls.register(conn)
 	server := dockerapi.NewServer(dockerapi.Config{Logger: d.logger.With("part", "docker"), Version: d.cfg.Version,
 		Accept: func(ctx context.Context, c net.Conn) (context.Context, *dockerapi.Caller, error) {
 			_, who, err := peerCredentials{}.ServerHandshake(c)

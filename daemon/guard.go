@@ -8,34 +8,29 @@ import (
 	"warden/api"
 	"warden/executor"
 	"warden/guard"
-	"warden/guard/ledger"
 	"warden/internal/durable"
 )
 
-// ledger returns the node's ledger, or nil unless the node is guarded and in a cluster.
-func (d *Daemon) ledger() *ledger.Ledger {
-	if i, _, _ := d.parts(); i != nil {
-		return i.ledger
-	}
-	return nil
-}
+// hostGuard keeps the pins and the zone keys of a guarded host in the state directory. The caller
+// of a method that changes them holds Daemon.op.
+type hostGuard struct{ env }
 
 // refuse puts a refusal of a guarded host into the log and into the node's report.
-func (d *Daemon) refuse(err error) {
-	d.logger.Error("refused a manager's request", "error", err)
-	if l := d.ledger(); l != nil {
+func (h *hostGuard) refuse(err error) {
+	h.logger.Error("refused a manager's request", "error", err)
+	if l := h.node.ledger(); l != nil {
 		l.Refused(err)
 	}
 }
 
-// hostGuard describes the host's guard, or returns nil if the host is not guarded.
-func (d *Daemon) hostGuard() *api.HostGuard {
-	l := d.ledger()
-	if l == nil && !d.dir.has(guardDir) {
+// describe describes the host's guard, or returns nil if the host is not guarded.
+func (h *hostGuard) describe() *api.HostGuard {
+	l := h.node.ledger()
+	if l == nil && !h.dir.has(guardDir) {
 		return nil
 	}
 	g := &api.HostGuard{}
-	if p, err := d.dir.readPins(); err == nil { // The next start or join reports the error.
+	if p, err := h.dir.readPins(); err == nil { // The next start or join reports the error.
 		g.Zone, g.Pin = p.zone, p.newest().Bytes()
 	}
 	if l != nil {
@@ -53,19 +48,19 @@ var errNotGuarded = warden.Hint(warden.Errorf(warden.CodeInvalid, "", "this host
 // SetGuard stores another pin, other zone keys, or both, and puts them in force.
 func (l *local) SetGuard(_ context.Context, r *api.GuardSettings) (*api.HostGuard, error) {
 	defer clear(r.Keys)
-	if err := l.d.setGuard(r); err != nil {
+	l.d.op.Lock()
+	defer l.d.op.Unlock()
+	if err := l.d.guard.set(r); err != nil {
 		return nil, api.Error(warden.Wrap("changing the guard", err))
 	}
-	return l.d.hostGuard(), nil
+	return l.d.guard.describe(), nil
 }
 
-func (d *Daemon) setGuard(r *api.GuardSettings) error {
-	d.op.Lock()
-	defer d.op.Unlock()
-	if d.hostGuard() == nil {
+func (h *hostGuard) set(r *api.GuardSettings) error {
+	if h.describe() == nil {
 		return errNotGuarded
 	}
-	p, err := d.dir.readPins()
+	p, err := h.dir.readPins()
 	if err != nil {
 		return err
 	}
@@ -75,30 +70,30 @@ func (d *Daemon) setGuard(r *api.GuardSettings) error {
 		return err
 	}
 	if len(r.Keys) > 0 {
-		if err := d.setZoneKeys(p, r.Keys, repin); err != nil {
+		if err := h.setZoneKeys(p, r.Keys, repin); err != nil {
 			return err
 		}
 	}
 	if !repin {
 		return nil
 	}
-	if err := d.dir.writePins(p.with(pin)); err != nil {
+	if err := h.dir.writePins(p.with(pin)); err != nil {
 		return err
 	}
-	if l := d.ledger(); l != nil {
+	if l := h.node.ledger(); l != nil {
 		l.Repin(pin)
-		if _, _, a := d.parts(); a != nil {
+		if _, _, a := h.node.parts(); a != nil {
 			a.Redial() // A manager asks only a new session how much of the chain the node has.
 		}
 	}
-	d.logger.Info("changed the pin", "pin", pin.String())
+	h.logger.Info("changed the pin", "pin", pin.String())
 	return nil
 }
 
 // setZoneKeys replaces the node's zone keys by those in the file. The key in use may go only if the
-// node also gets a pin, because an outdated file would cut the node off. d.op is held.
-func (d *Daemon) setZoneKeys(p pins, file []byte, repin bool) error {
-	l := d.ledger()
+// node also gets a pin, because an outdated file would cut the node off.
+func (h *hostGuard) setZoneKeys(p pins, file []byte, repin bool) error {
+	l := h.node.ledger()
 	if l == nil {
 		return warden.Hint(warden.Errorf(warden.CodeUninitialized, "", "a host outside a cluster keeps no zone key"), "give the file to `wardenctl swarm join --guard PIN --guard-key FILE`")
 	}
@@ -113,30 +108,30 @@ func (d *Daemon) setZoneKeys(p pins, file []byte, repin bool) error {
 		return warden.Hint(warden.Errorf(warden.CodeWrongKey, "", "the file lacks zone key %s, which the node's charter names", guard.KeyID(used)),
 			"use the newest key file. To drop that key all the same, also give the newest pin: `wardenctl swarm guard PIN --key FILE`")
 	}
-	if err := d.dir.writeZoneKeys(keys); err != nil {
+	if err := h.dir.writeZoneKeys(keys); err != nil {
 		return err
 	}
 	l.SetKeys(keys)
-	d.logger.Info("changed the zone keys", "key_ids", keys.IDs())
+	h.logger.Info("changed the zone keys", "key_ids", keys.IDs())
 	return nil
 }
 
-// settleGuard ends the guard of a host that has left its cluster, if unguard is set. It adds a
-// warning to the reply that says whether the host stays guarded. d.op is held.
-func (d *Daemon) settleGuard(unguard bool, reply *api.LeaveReply) (*api.LeaveReply, error) {
-	if !d.dir.has(guardDir) {
+// settle ends the guard of a host that has left its cluster, if unguard is set. It adds a
+// warning to the reply that says whether the host stays guarded.
+func (h *hostGuard) settle(unguard bool, reply *api.LeaveReply) (*api.LeaveReply, error) {
+	if !h.dir.has(guardDir) {
 		return reply, nil
 	}
 	warning := "this host stays guarded, and joins only with --guard: `wardenctl swarm leave --unguard` ends that, " +
 		"and gives managers control of its volumes"
 	if unguard {
-		if err := durable.RemoveAll(d.dir.file(guardDir)); err != nil {
+		if err := durable.RemoveAll(h.dir.file(guardDir)); err != nil {
 			return nil, warden.Wrap("ending the guard", err)
 		}
-		d.logger.Warn("this host is no longer guarded")
-		warning = "the managers of this host's next cluster can read and delete the volumes in " + d.dir.file(volumesDir)
-		if d.cfg.GuardKeyFile != "" {
-			warning += ": also delete " + d.cfg.GuardKeyFile + ", and start the daemon without --guard"
+		h.logger.Warn("this host is no longer guarded")
+		warning = "the managers of this host's next cluster can read and delete the volumes in " + h.dir.file(volumesDir)
+		if h.cfg.GuardKeyFile != "" {
+			warning += ": also delete " + h.cfg.GuardKeyFile + ", and start the daemon without --guard"
 		}
 	}
 	reply.Warnings = append(reply.Warnings, warning)
@@ -149,16 +144,16 @@ func (l *local) RemoveLocalVolume(ctx context.Context, r *api.RemoveLocalVolumeR
 }
 
 func (d *Daemon) removeVolume(ctx context.Context, name string) error {
-	actor, err := d.actorOf(ctx)
+	actor, err := d.node.actorOf(ctx)
 	if err != nil {
 		return err
 	}
 	d.op.Lock()
 	defer d.op.Unlock()
-	if d.hostGuard() == nil {
+	if d.guard.describe() == nil {
 		return warden.Hint(errNotGuarded, "to delete the volume's data, run `wardenctl volume rm` on a manager")
 	}
-	_, _, a := d.parts()
+	_, _, a := d.node.parts()
 	// A missing volume is removed too, which completes an interrupted removal.
 	existed := d.dir.has(path.Join(volumesDir, name))
 	if a != nil {

@@ -56,59 +56,59 @@ func (c Config) joinGuard(ctx context.Context) (*joinGuard, error) {
 }
 
 // checkUnguarded returns CodeDenied if the host is guarded, or is meant to become guarded.
-func (d *Daemon) checkUnguarded() error {
-	if d.cfg.GuardKeyFile != "" {
+func (h *hostGuard) checkUnguarded() error {
+	if h.cfg.GuardKeyFile != "" {
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "the daemon runs with --guard, so this host can only be a worker of a guarded zone"),
 			"join with `wardenctl swarm join --guard PIN --guard-key FILE`, or start the daemon without --guard")
 	}
-	return d.dir.checkUnguarded()
+	return h.dir.checkUnguarded()
 }
 
 // checkUnguardedMember keeps a node that obeys its managers from running where an operator would
 // take the node for guarded.
-func (d *Daemon) checkUnguardedMember() error {
+func (h *hostGuard) checkUnguardedMember() error {
 	const why = "this node has joined its cluster without --guard, and a member cannot become guarded"
 	switch {
-	case d.cfg.GuardKeyFile != "":
+	case h.cfg.GuardKeyFile != "":
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "starting with --guard", why), "start the daemon without --guard and --guard-key, "+
 			"or back up the host's volumes and install the host anew")
-	case d.dir.has(guardDir):
-		return warden.Hint(warden.Errorf(warden.CodeForeign, "reading "+d.dir.file(guardDir), why), "delete that folder to run the node unguarded, "+
+	case h.dir.has(guardDir):
+		return warden.Hint(warden.Errorf(warden.CodeForeign, "reading "+h.dir.file(guardDir), why), "delete that folder to run the node unguarded, "+
 			"or back up the host's volumes and install the host anew")
 	}
 	return nil
 }
 
 // beginJoin refuses a join that does not fit the host's past, and puts the host's pins into the
-// request. A fresh host is guarded from here on, even if the join fails. d.op is held.
-func (d *Daemon) beginJoin(g *joinGuard, request *join.Request) error {
-	p, err := d.pinsFor(g)
+// request. A fresh host is guarded from here on, even if the join fails.
+func (h *hostGuard) beginJoin(g *joinGuard, request *join.Request) error {
+	p, err := h.pinsFor(g)
 	if err != nil || g == nil {
 		return err
 	}
 	request.GuardPin, request.KeptGuardPin = p.newest(), p.current()
-	if d.dir.wasMember() {
+	if h.dir.wasMember() {
 		return nil
 	}
-	return d.dir.writePins(p)
+	return h.dir.writePins(p)
 }
 
 func (s stateDir) wasMember() bool { return s.has(joinedFile) || s.has(ledgerDir) }
 
 // pinsFor returns the pins that the host has after a join with g. Errors: CodeDenied, and those of
-// readPins. d.op is held.
-func (d *Daemon) pinsFor(g *joinGuard) (pins, error) {
+// readPins.
+func (h *hostGuard) pinsFor(g *joinGuard) (pins, error) {
 	switch {
 	case g == nil:
-		return pins{}, d.checkUnguarded()
-	case !d.dir.wasMember(): // A failed join may have left a mistyped pin or the wrong zone.
+		return pins{}, h.checkUnguarded()
+	case !h.dir.wasMember(): // A failed join may have left a mistyped pin or the wrong zone.
 		return pins{zone: g.keys.Zone()}.with(g.pin), nil
-	case !d.dir.has(guardDir):
+	case !h.dir.has(guardDir):
 		return pins{}, warden.Hint(warden.Errorf(warden.CodeDenied, "", "this host has been in a cluster and is not guarded, so managers may have had root here"),
 			"back up the host's volumes, and install the host anew. "+
-				"If you trust the host as it is, delete "+d.dir.file(joinedFile)+" and join again")
+				"If you trust the host as it is, delete "+h.dir.file(joinedFile)+" and join again")
 	}
-	p, err := d.dir.readPins()
+	p, err := h.dir.readPins()
 	if err != nil {
 		return p, err
 	}
@@ -118,7 +118,7 @@ func (d *Daemon) pinsFor(g *joinGuard) (pins, error) {
 	// Managers can evict a node at any time, and a script may then repeat the join with an outdated
 	// pin. The host cannot tell to which chain an unknown pin belongs, so that pin replaces none.
 	known := slices.Contains(p.all, g.pin) || slices.Contains(p.joined, g.pin)
-	if !known && ledger.Open(d.dir.file(ledgerDir), g.pin, g.keys).Charter().Length() == 0 {
+	if !known && ledger.Open(h.dir.file(ledgerDir), g.pin, g.keys).Charter().Length() == 0 {
 		p.joined = append(p.joined, g.pin)
 	}
 	return p, nil
@@ -134,20 +134,20 @@ func (p pins) checkKeys(keys *guard.Keys) error {
 			"with `wardenctl swarm leave --unguard`")
 }
 
-// storeGuard checks the grant against g, and stores the pin and the keys. d.op is held.
-func (d *Daemon) storeGuard(g *joinGuard, grant *api.JoinGrant) error {
-	p, err := d.pinsFor(g)
+// store checks the grant against g, and stores the pin and the keys.
+func (h *hostGuard) store(g *joinGuard, grant *api.JoinGrant) error {
+	p, err := h.pinsFor(g)
 	if err != nil || g == nil {
 		return err
 	}
 	if err := checkPlace(p.zone, grant.Role.Word(), grant.Zone); err != nil {
-		d.refuse(err)
+		h.refuse(err)
 		return warden.Hint(err, "use a token from `wardenctl swarm join-token --zone "+p.zone+" worker`")
 	}
-	if err := d.dir.writePins(p); err != nil {
+	if err := h.dir.writePins(p); err != nil {
 		return err
 	}
-	return d.dir.writeZoneKeys(g.keys)
+	return h.dir.writeZoneKeys(g.keys)
 }
 
 // checkPlace returns CodeDenied unless a manager offers the role of a worker in the guarded zone.

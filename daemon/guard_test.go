@@ -74,11 +74,11 @@ func TestAGuardedNodeStaysAWorkerOfItsZone(t *testing.T) {
 	}
 	h.check(h.enter(h.zone.Charter.Pin(), api.Role_ROLE_WORKER, "pci"))
 	install := func(role, zone string) error {
-		return h.d.install(&api.InstallRequest{Chain: h.leaf(must[[]byte](t)(h.d.identity.renew()), role, zone), Lock: h.lock()})
+		return h.d.install(&api.InstallRequest{Chain: h.leaf(must[[]byte](t)(h.d.node.now().identity.renew()), role, zone), Lock: h.lock()})
 	}
 	h.check(install(ca.RoleWorker, "pci"))
 	for role, zone := range wrong {
-		if err := install(role.Word(), zone); warden.CodeOf(err) != warden.CodeDenied || h.d.hostGuard().Report.Refusal != err.Error() {
+		if err := install(role.Word(), zone); warden.CodeOf(err) != warden.CodeDenied || h.d.guard.describe().Report.Refusal != err.Error() {
 			t.Errorf("install(%s, %s) = %v, want [denied], also in the report", role, zone, err)
 		}
 	}
@@ -141,24 +141,24 @@ func TestAJoinAfterAnEvictionNeverGoesBack(t *testing.T) {
 	}
 	at, other := h.zone.Charter.PinAt, guardtest.New(t, "pci").Charter.Pin()
 	h.check(h.enter(at(2), api.Role_ROLE_WORKER, "pci"))
-	must[*api.CharterProgress](t)(h.d.ledger().Receiver().Take(h.zone.Part(0)))
+	must[*api.CharterProgress](t)(h.d.node.ledger().Receiver().Take(h.zone.Part(0)))
 	again := func(given, want guard.Hash, entries uint64) {
 		t.Helper()
 		h.d.evict(&api.EvictRequest{NodeId: h.id})
 		if err := h.d.dir.checkVacant(); warden.CodeOf(err) != warden.CodeDenied {
 			t.Errorf("restoring on the evicted host = %v, want [denied]", err)
 		}
-		if err := h.d.beginJoin(&joinGuard{given, guardtest.New(t, "dmz").Keys}, &join.Request{}); warden.CodeOf(err) != warden.CodeDenied {
+		if err := h.d.guard.beginJoin(&joinGuard{given, guardtest.New(t, "dmz").Keys}, &join.Request{}); warden.CodeOf(err) != warden.CodeDenied {
 			t.Errorf("joining another guarded zone = %v, want [denied]", err)
 		}
 		h.check(h.enter(given, api.Role_ROLE_WORKER, "pci"))
-		if g := h.d.hostGuard(); guard.HashOf(g.Pin) != want || g.Report.Length != entries {
+		if g := h.d.guard.describe(); guard.HashOf(g.Pin) != want || g.Report.Length != entries {
 			t.Errorf("enter(%s) = pin %x and %d entries, want %s and %d", given, g.Pin, g.Report.Length, want, entries)
 		}
 	}
 	again(at(2), at(2), 4)
 	again(at(1), at(2), 4)
-	h.check(h.d.setGuard(&api.GuardSettings{Pin: other.Bytes()}))
+	h.check(h.d.guard.set(&api.GuardSettings{Pin: other.Bytes()}))
 	h.check(os.RemoveAll(h.path(ledgerDir))) // The other chain would replace these files.
 	again(at(2), other, 0)
 	newer := guard.Sum([]byte("an entry that the node has not seen"))
@@ -169,10 +169,10 @@ func TestAJoinAfterAnEvictionNeverGoesBack(t *testing.T) {
 func TestAFullDiskIsNoRefusal(t *testing.T) {
 	h := newGuardedHost(t)
 	h.check(h.enter(h.zone.Charter.Pin(), api.Role_ROLE_WORKER, "pci"))
-	chain := h.leaf(must[[]byte](t)(h.d.identity.renew()), ca.RoleWorker, "pci")
+	chain := h.leaf(must[[]byte](t)(h.d.node.now().identity.renew()), ca.RoleWorker, "pci")
 	defer durable.SetFault(func(string) error { return syscall.ENOSPC })()
-	if err := h.d.install(&api.InstallRequest{Chain: chain, Lock: h.lock()}); err == nil || h.d.hostGuard().Report.Refusal != "" {
-		t.Errorf("install() = %v with the report %v, want an error and no refusal", err, h.d.hostGuard().Report)
+	if err := h.d.install(&api.InstallRequest{Chain: chain, Lock: h.lock()}); err == nil || h.d.guard.describe().Report.Refusal != "" {
+		t.Errorf("install() = %v with the report %v, want an error and no refusal", err, h.d.guard.describe().Report)
 	}
 }
 
@@ -180,11 +180,11 @@ func TestAFullDiskIsNoRefusal(t *testing.T) {
 func TestAWrongClockIsNoRefusal(t *testing.T) {
 	h := newGuardedHost(t)
 	h.check(h.enter(h.zone.Charter.Pin(), api.Role_ROLE_WORKER, "pci"))
-	a, csr := h.pki.authority, must[[]byte](t)(h.d.identity.renew())
+	a, csr := h.pki.authority, must[[]byte](t)(h.d.node.now().identity.renew())
 	early := must[*ca.Vetted](t)(a.Vet(ca.Request{CSR: csr, NodeID: h.id, Role: ca.RoleWorker, Zone: "pci", TTL: time.Hour},
 		time.Now().Add(time.Hour)))
 	err := h.d.install(&api.InstallRequest{Chain: a.Chain(must[[]byte](t)(a.Issue(early))), Lock: h.lock()})
-	if report := h.d.hostGuard().Report; warden.CodeOf(err) != warden.CodeClock || report.Refusal != "" {
+	if report := h.d.guard.describe().Report; warden.CodeOf(err) != warden.CodeClock || report.Refusal != "" {
 		t.Errorf("install() = %v with the report %v, want [clock] and no refusal", err, report)
 	}
 }

@@ -35,7 +35,7 @@ type hostKeeper struct {
 // keepHostKey runs a hostKeeper until the lockKeeper ends. Each value from wake starts a check,
 // which runs the program only if the host key is new or a trial is due.
 func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
-	h := &hostKeeper{lockKeeper: k, program: program.New(k.ctx, k.d.cfg.UnlockProgram)}
+	h := &hostKeeper{lockKeeper: k, program: program.New(k.ctx, k.cfg.UnlockProgram)}
 	pause := keeperBackoffMin
 	var retry <-chan time.Time
 	ticker := time.NewTicker(trialEvery)
@@ -51,11 +51,11 @@ func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
 		case <-wake:
 		}
 		want, known := h.settled()
-		if _, err := k.d.program.get(); program.Final(err) && want.auto || !known || retry != nil && want.auto {
+		if _, err := k.health.get(); program.Final(err) && want.auto || !known || retry != nil && want.auto {
 			continue
 		}
 		if !want.auto {
-			k.d.program.set("", nil)
+			k.health.set("", nil)
 			retry, pause = nil, keeperBackoffMin
 			continue
 		}
@@ -69,10 +69,10 @@ func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
 		}
 		if err != nil {
 			err = withRemedy(err)
-			k.d.logger.Warn("failed to prepare automatic unlock", "error", err, "hint", warden.HintOf(err))
+			k.logger.Warn("failed to prepare automatic unlock", "error", err, "hint", warden.HintOf(err))
 			retry, pause = time.After(pause), min(2*pause, keeperBackoffMax)
 		}
-		k.d.program.set(h.program.Warning(), cmp.Or(err, failedTrial))
+		k.health.set(h.program.Warning(), cmp.Or(err, failedTrial))
 		k.m.LockChanged()
 	}
 }
@@ -101,13 +101,13 @@ func (h *hostKeeper) mend(want lock) error {
 	present, spare := h.i.id.HostKey, h.i.spare
 	inUse := present != nil && present != h.i.bridge
 	h.i.mu.Unlock()
-	if h.d.cfg.UnlockProgram == "" {
+	if h.cfg.UnlockProgram == "" {
 		return h.store(want, present, nil, nil)
 	}
 	if inUse && present != h.proven {
 		if err := present.Check(h.program); err == nil {
 			h.proven = present
-			h.d.program.noteSuccess()
+			h.health.noteSuccess()
 		} else if program.Final(err) {
 			return err
 		}
@@ -149,9 +149,9 @@ func (h *hostKeeper) store(want lock, old, next, spare *autolock.HostKey) error 
 			return err
 		}
 		if next != nil {
-			h.d.program.noteSuccess()
+			h.health.noteSuccess()
 		}
-		h.d.logger.Info("changed the host key", "auto_unlock", next != nil)
+		h.logger.Info("changed the host key", "auto_unlock", next != nil)
 		h.kick() // The lockKeeper reseals the state if the DEK is new.
 	}
 	h.proven, i.spare = next, spare

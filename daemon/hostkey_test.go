@@ -15,7 +15,7 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/test/testcluster"
-	"warden/test/unlocker"
+	testprogram "warden/test/unlocker"
 )
 
 // The test is not parallel, because it changes trialEvery.
@@ -24,7 +24,7 @@ func TestABrokenUnlockProgramShowsBeforeARestart(t *testing.T) {
 	trialEvery = 100 * time.Millisecond
 	t.Cleanup(func() { trialEvery = was })
 	p := newPlace(t)
-	p.cfg.UnlockProgram = unlocker.OpenSSL(t)
+	p.cfg.UnlockProgram = testprogram.OpenSSL(t)
 	// The log says why the program fails.
 	p.cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	runsFirst := func(commands string) {

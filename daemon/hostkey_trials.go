@@ -61,9 +61,9 @@ func (h *hostKeeper) try() error {
 	switch {
 	case !h.trials.run(h.proven, h.program) || h.ctx.Err() != nil:
 	case h.trials.failure == nil:
-		h.d.program.noteSuccess()
+		h.health.noteSuccess()
 	default:
-		h.d.logger.Warn("the unlock program failed a trial", "error", h.trials.failure, "hint", warden.HintOf(h.trials.failure))
+		h.logger.Warn("the unlock program failed a trial", "error", h.trials.failure, "hint", warden.HintOf(h.trials.failure))
 	}
 	return h.trials.failure
 }

@@ -30,13 +30,13 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	defer clear(r.IssuingKey)
 	d.op.Lock()
 	defer d.op.Unlock()
-	if err := d.fresh(op); err != nil {
+	if err := d.node.fresh(op); err != nil {
 		return nil, err
 	}
-	if err := d.checkUnguarded(); err != nil {
+	if err := d.guard.checkUnguarded(); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	actor, err := d.actorOf(ctx)
+	actor, err := d.node.actorOf(ctx)
 	if err != nil {
 		return nil, err
 	}

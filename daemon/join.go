@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -32,8 +33,8 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	d.op.Lock()
 	defer d.op.Unlock()
 	// An approval must not look as if it had made a member guarded.
-	waits := d.info().NeedsApproval && (r.Guard == nil || d.ledger() != nil)
-	if err := d.fresh(op); err != nil && !waits {
+	waits := d.report.info().NeedsApproval && (r.Guard == nil || d.node.ledger() != nil)
+	if err := d.node.fresh(op); err != nil && !waits {
 		return nil, err
 	}
 	token, err := tokens.Parse(r.Token)
@@ -69,7 +70,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	request := join.Request{
 		Key: key, Hostname: d.cfg.hostname(), Advertise: address, Availability: r.Availability, Version: d.cfg.Version, Answers: true,
 	}
-	if err := d.beginJoin(g, &request); err != nil {
+	if err := d.guard.beginJoin(g, &request); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	grant, err := d.askReady(ctx, r, token, request)
@@ -80,7 +81,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 		return nil, err
 	}
 	if err := d.enter(grant, key, g); err != nil {
-		return nil, d.withdraw(ctx, r, token, request, grant.NodeId, warden.Wrap(op, err))
+		return nil, withdraw(ctx, d.logger, r.Addresses, token, request, grant.NodeId, warden.Wrap(op, err))
 	}
 	if grant.Role == api.Role_ROLE_MANAGER {
 		d.awaitReady(ctx)
@@ -92,14 +93,14 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 // comeBack uses a token to approve this node, which is waiting for an approval. The node's session
 // then renews the certificate. d.op is held.
 func (d *Daemon) comeBack(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token) (*api.LocalJoinReply, error) {
-	key := d.identity.certificate().PrivateKey.(crypto.Signer)
-	grant, err := d.askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version, Approve: true, GuardPin: guard.HashOf(d.hostGuard().GetPin())})
+	key := d.node.now().identity.certificate().PrivateKey.(crypto.Signer)
+	grant, err := askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version, Approve: true, GuardPin: guard.HashOf(d.guard.describe().GetPin())})
 	if err != nil {
 		return nil, err
 	}
-	if l := d.ledger(); l != nil {
+	if l := d.node.ledger(); l != nil {
 		if err := checkPlace(l.Keys().Zone(), grant.Role.Word(), grant.Zone); err != nil {
-			d.refuse(err)
+			d.guard.refuse(err)
 			return nil, err
 		}
 	}
@@ -126,14 +127,14 @@ func (d *Daemon) askReady(ctx context.Context, r *api.LocalJoinRequest, token to
 			return nil, warden.Wrap(op, err)
 		}
 	}
-	grant, err := d.askToJoin(ctx, r, token, request)
+	grant, err := askToJoin(ctx, r, token, request)
 	switch {
 	// The manager tried to reach this node at the port and failed.
 	case taken != nil && warden.CodeOf(err) == warden.CodeUnsupported:
 		return nil, warden.Wrap(op, taken)
 	// A manager of an earlier version does not check the port.
 	case taken != nil && grant.GetRole() == api.Role_ROLE_MANAGER:
-		return nil, d.withdraw(ctx, r, token, request, grant.NodeId, warden.Wrap(op, taken))
+		return nil, withdraw(ctx, d.logger, r.Addresses, token, request, grant.NodeId, warden.Wrap(op, taken))
 	}
 	return grant, err
 }
@@ -150,13 +151,13 @@ func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer, g *joinGuard) (e
 			return
 		}
 		d.halt()
-		d.endNetwork(true)
-		d.set(func() { d.identity = nil })
+		d.network.end(true)
+		d.node.set(func(s *snapshot) { s.identity = nil })
 		if werr := d.dir.wipe(d.cfg.Executor); werr != nil {
 			d.logger.Error("failed to clean up after a failed join", "error", werr)
 		}
 	}()
-	if err := d.storeGuard(g, grant); err != nil {
+	if err := d.guard.store(g, grant); err != nil {
 		return err
 	}
 	var recipient *autolock.Recipient
@@ -192,10 +193,11 @@ const withdrawMax = 15 * time.Second
 
 // withdraw asks the managers to cancel a join that failed with the error why, and returns that
 // error. If no manager cancels the join, it adds a hint on how to remove the node's record.
-func (d *Daemon) withdraw(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token, request join.Request, nodeID string, why error) error {
+func withdraw(ctx context.Context, logger *slog.Logger, addresses []string, token tokens.Token, request join.Request,
+	nodeID string, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawMax)
 	defer cancel()
-	_, failures := discovery.First(ctx, r.Addresses, func(ctx context.Context, address string) (struct{}, error) {
+	_, failures := discovery.First(ctx, addresses, func(ctx context.Context, address string) (struct{}, error) {
 		address, err := managerAt(address)
 		if err == nil {
 			err = join.Withdraw(ctx, address, token, request, nil)
@@ -203,10 +205,10 @@ func (d *Daemon) withdraw(ctx context.Context, r *api.LocalJoinRequest, token to
 		return struct{}{}, err
 	}, func(error) bool { return false })
 	if failures == nil {
-		d.logger.Info("cancelled the join", "node_id", nodeID)
+		logger.Info("cancelled the join", "node_id", nodeID)
 		return why
 	}
-	d.logger.Warn("failed to cancel the join", "node_id", nodeID, "error", mostTelling(failures))
+	logger.Warn("failed to cancel the join", "node_id", nodeID, "error", mostTelling(failures))
 	left := "the cluster still has a record of this node: remove it for good with `wardenctl node rm --force " + nodeID + "` on a manager"
 	if h := warden.HintOf(why); h != "" {
 		left = h + "; " + left
@@ -256,7 +258,7 @@ func mostTelling(failures []error) error {
 
 // askToJoin calls askManagers. It retries for joinPatience if no manager answers, and for
 // crowdPatience after CodeLimited.
-func (d *Daemon) askToJoin(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token, req join.Request) (*api.JoinGrant, error) {
+func askToJoin(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token, req join.Request) (*api.JoinGrant, error) {
 	var last error
 	wait := joinRetryMin
 	for began := time.Now(); ; wait = min(2*wait, joinRetryMax) {

@@ -96,7 +96,7 @@ func (a addresses) kept(own string) advertise.Kept {
 // forgetListen goes back to the daemon's flag if the node belongs to no cluster, as after a failed
 // init. d.op is held.
 func (d *Daemon) forgetListen() {
-	if d.fresh("") == nil {
+	if d.node.fresh("") == nil {
 		d.addresses.chosen.Store(nil)
 	}
 }

@@ -205,8 +205,8 @@ func (d *Daemon) askLock(i *identity) (forbidden bool) {
 
 // lockStatus reports how this manager's keys are sealed, compared with the cluster's lock settings
 // in its replica.
-func (d *Daemon) lockStatus(i *identity) *api.ManagerLock {
-	_, m, _ := d.parts()
+func (n *nodeState) lockStatus(i *identity) *api.ManagerLock {
+	_, m, _ := n.parts()
 	i.mu.Lock()
 	id, to := i.id, i.recipient
 	i.mu.Unlock()
@@ -244,7 +244,8 @@ const (
 
 // lockKeeper applies the lock settings in the cluster's record to the keys of one running manager.
 type lockKeeper struct {
-	d      *Daemon
+	env
+	health *programHealth
 	m      *manager.Manager
 	i      *identity
 	sealer *autolock.Sealer
@@ -258,8 +259,9 @@ type lockKeeper struct {
 	last outcome       // of the last attempt
 }
 
-func newLockKeeper(d *Daemon, m *manager.Manager, i *identity, s *autolock.Sealer) *lockKeeper {
-	k := &lockKeeper{d: d, m: m, i: i, sealer: s, wake: make(chan struct{}, 1), done: make(chan struct{}), caughtUp: m.CaughtUpSince}
+func newLockKeeper(e env, health *programHealth, m *manager.Manager, i *identity, s *autolock.Sealer) *lockKeeper {
+	k := &lockKeeper{env: e, health: health, m: m, i: i, sealer: s,
+		wake: make(chan struct{}, 1), done: make(chan struct{}), caughtUp: m.CaughtUpSince}
 	k.ctx, k.cancel = context.WithCancel(context.Background())
 	return k
 }
@@ -303,21 +305,21 @@ func (k *lockKeeper) run() {
 	watching.Go(func() { k.keepHostKey(followed) })
 	backoff := keeperBackoffMin
 	for {
-		before := k.d.lockStatus(k.i)
+		before := k.node.lockStatus(k.i)
 		ready := k.m.Ready()
 		err := k.follow(ready)
 		if errors.Is(err, errReplaced) || k.ctx.Err() != nil {
 			return
 		}
 		k.last.set(err)
-		if !proto.Equal(k.d.lockStatus(k.i), before) {
+		if !proto.Equal(k.node.lockStatus(k.i), before) {
 			k.m.LockChanged()
 		}
 		chans.Notify(followed)
 		var again <-chan time.Time
 		switch {
 		case err != nil:
-			k.d.logger.Warn("failed to apply the cluster's lock settings", "error", err, "retry_within", backoff)
+			k.logger.Warn("failed to apply the cluster's lock settings", "error", err, "retry_within", backoff)
 			again, backoff = time.After(backoff), min(2*backoff, keeperBackoffMax)
 		case !ready || !k.caughtUp(k.i.changed()):
 			again = time.After(keeperLook)
@@ -359,9 +361,9 @@ func (k *lockKeeper) follow(ready bool) error {
 			if err != nil {
 				return err
 			}
-			k.d.dir.keepShares(c.UnlockShares)
+			k.dir.keepShares(c.UnlockShares)
 			if changed {
-				k.d.logger.Info("applied the cluster's lock settings", "autolock", c.Autolock, "unlock_key_id", c.UnlockKeyId,
+				k.logger.Info("applied the cluster's lock settings", "autolock", c.Autolock, "unlock_key_id", c.UnlockKeyId,
 					"lock_generation", c.LockGeneration, "dek_generation", c.DekGeneration)
 				k.m.LockChanged()
 			}
@@ -392,7 +394,7 @@ func (k *lockKeeper) follow(ready bool) error {
 			return err
 		}
 		if !again {
-			k.d.logger.Info("encrypted the state with the new data key", "dek_generation", id.DEKGeneration, "took", time.Since(start))
+			k.logger.Info("encrypted the state with the new data key", "dek_generation", id.DEKGeneration, "took", time.Since(start))
 			again = ready // The record may have changed meanwhile.
 		}
 	}

@@ -403,16 +403,16 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.halt()
-	await(t, "the manager is ready", d.manager.Ready)
-	d.keeper.end()
-	i, sealer := d.identity, d.sealer
+	await(t, "the manager is ready", d.node.now().manager.Ready)
+	d.node.now().keeper.end()
+	i, sealer := d.node.now().identity, d.sealer
 	key, _ := p.newKey()
 	to := key.Recipient()
 	// as install does
 	if _, err := i.relock(sealer, lock{&to, 2, 2, false}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	k := newLockKeeper(d, d.manager, i, sealer)
+	k := newLockKeeper(d.env, &d.unlocker.program, d.node.now().manager, i, sealer)
 	k.caughtUp = func(time.Time) bool { return false }
 	if err := k.follow(true); err != nil {
 		t.Fatal(err)
@@ -424,10 +424,10 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 	if id := must[autolock.Identity](t)(p.read(key)); id.Keyring.Keys() != 1 || id.LockGeneration != 2 {
 		t.Errorf("%d DEKs, generation %d: want the resealing done", id.Keyring.Keys(), id.LockGeneration)
 	}
-	if d.manager.CaughtUpSince(time.Now().Add(time.Hour)) {
+	if d.node.now().manager.CaughtUpSince(time.Now().Add(time.Hour)) {
 		t.Error("the replica has caught up with what is to come")
 	}
-	k.caughtUp = d.manager.CaughtUpSince
+	k.caughtUp = d.node.now().manager.CaughtUpSince
 	await(t, "the record counts", func() bool {
 		if err := k.follow(true); err != nil {
 			t.Fatal(err)

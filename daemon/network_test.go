@@ -161,12 +161,12 @@ func TestNetworkGoesWhileTheDaemonStops(t *testing.T) {
 func TestShutDownWaitsForAnEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w wires
-		d, late := &Daemon{network: &w, leaveNetwork: func() { w.did("end") }}, make(chan struct{})
+		d, late := &Daemon{env: env{node: new(nodeState)}, network: networkClient{running: &w, stop: func() { w.did("end") }}}, make(chan struct{})
 		d.evicting.Go(func() {
 			<-late
 			d.op.Lock()
 			defer d.op.Unlock()
-			d.endNetwork(true)
+			d.network.end(true)
 		})
 		go d.shutDown()
 		synctest.Wait()

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"net"
 	"path/filepath"
@@ -38,14 +39,14 @@ const portPause = 2 * time.Second
 // on with its tasks and tries again later. A daemon that exited could not receive its demotion. The
 // caller holds d.op, unless the socket is not served yet.
 func (d *Daemon) startManagerOrWait() error {
-	i, err := d.identity, d.startManager()
+	i, err := d.node.now().identity, d.startManager()
 	var failed *net.OpError
 	// An unlock reports the error to its caller.
-	if !errors.As(err, &failed) || failed.Op != "listen" || !d.dir.has(newManagerFile) || d.lockedFile() != nil {
-		d.portless.set(nil)
+	if !errors.As(err, &failed) || failed.Op != "listen" || !d.dir.has(newManagerFile) || d.node.now().locked != nil {
+		d.ports.blocked.set(nil)
 		return err
 	}
-	d.portless.note(warden.Hint(warden.Wrap("this node cannot start as a manager", err),
+	d.ports.blocked.note(warden.Hint(warden.Wrap("this node cannot start as a manager", err),
 		"free the port, and the manager starts by itself; or choose another with --listen; or run `wardenctl node demote` on a manager"),
 		d.logger, "failed to start the manager, and will try again")
 	time.AfterFunc(portPause, func() { d.retryManager(i) })
@@ -56,10 +57,8 @@ func (d *Daemon) startManagerOrWait() error {
 func (d *Daemon) retryManager(i *identity) {
 	d.op.Lock()
 	defer d.op.Unlock()
-	d.mu.Lock()
-	lacks := d.identity == i && d.manager == nil
-	d.mu.Unlock()
-	if id, _ := i.now(); !lacks || id.Role != ca.RoleManager || d.ctx.Err() != nil {
+	current, m, _ := d.node.parts()
+	if id, _ := i.now(); current != i || m != nil || id.Role != ca.RoleManager || d.ctx.Err() != nil {
 		return
 	}
 	if err := d.startManagerOrWait(); err != nil {
@@ -72,8 +71,8 @@ func (d *Daemon) openManager(i *identity) (*manager.Manager, error) {
 	if err := d.dir.checkLog(); err != nil {
 		return nil, err
 	}
-	for _, address := range d.managerAddresses() {
-		d.takeFromTasks(address)
+	for _, address := range d.ports.managerAddresses() {
+		d.ports.takeFromTasks(address)
 	}
 	start := func() (*manager.Manager, error) {
 		if err := durable.MkdirPrivate(d.dir.file(raftDir)); err != nil {
@@ -92,4 +91,17 @@ func (d *Daemon) openManager(i *identity) (*manager.Manager, error) {
 		m, err = start()
 	}
 	return m, d.dir.advise(err)
+}
+
+// awaitReady waits up to 30 seconds until the manager is ready, and logs a warning if it is not.
+func (d *Daemon) awaitReady(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	for again := true; again; again = warden.Sleep(ctx, 10*time.Millisecond) {
+		if _, m, _ := d.node.parts(); m != nil && m.Ready() {
+			return
+		}
+	}
+	err := warden.Recode(warden.CodeTimeout, "waiting for the manager to be ready", ctx.Err())
+	d.logger.Warn("the manager is not ready yet", "error", err)
 }

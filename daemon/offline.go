@@ -206,7 +206,7 @@ func (o *offline) save() {
 func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	offline := d.openOffline()
 	a := agent.New(agent.Config{
-		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: d.network,
+		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: d.network.running,
 		Offline: offline, Logger: d.logger.With("part", "agent"),
 		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 		// The agent only wipes the view of the zone, so the zone does not matter.
@@ -231,5 +231,5 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 			d.logger.Error("failed to end the tasks of this locked manager", "error", err)
 		}
 	})
-	d.set(func() { d.stop = func() { stop(); offline.save() } })
+	d.stop = func() { stop(); offline.save() }
 }

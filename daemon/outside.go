@@ -26,7 +26,7 @@ func (d *Daemon) showOutside(ctx context.Context) (stop func(), err error) {
 		purpose plainhttp.Purpose
 		handler http.Handler
 	}{
-		{d.cfg.Metrics, metrics.Purpose, metrics.Handler(d.facts, d.logger.With("part", "metrics"))},
+		{d.cfg.Metrics, metrics.Purpose, metrics.Handler(d.report.facts, d.logger.With("part", "metrics"))},
 		{d.cfg.CRL, lists, d.revocationLists()},
 	} {
 		if s.at == "" {
@@ -34,7 +34,7 @@ func (d *Daemon) showOutside(ctx context.Context) (stop func(), err error) {
 		}
 		logger := d.logger.With("part", s.purpose.Name)
 		if address, _, err := s.purpose.Address(s.at); err == nil {
-			d.takeFromTasks(address)
+			d.ports.takeFromTasks(address)
 		}
 		l, err := s.purpose.Listen(s.at, logger)
 		if err != nil {
@@ -58,9 +58,9 @@ const listAge = 10 * time.Second
 func (d *Daemon) revocationLists() http.Handler {
 	mux := http.NewServeMux()
 	for path, root := range map[string]bool{"GET /issuing.crl": false, "GET /root.crl": true} {
-		last := &revocationList{d: d, root: root}
+		last := &revocationList{env: d.env, root: root}
 		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
-			der, err := last.get()
+			der, err := last.get(d.ctx)
 			if err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 				return
@@ -74,7 +74,7 @@ func (d *Daemon) revocationLists() http.Handler {
 
 // revocationList caches one revocation list.
 type revocationList struct {
-	d    *Daemon
+	env
 	root bool
 
 	mu     sync.Mutex // guards the fields below; held while a list is signed
@@ -87,13 +87,13 @@ type revocationList struct {
 // get returns the list, and signs a new one if the cached list is older than listAge. Anybody can
 // request the list, so a failure of the HSM is cached for listAge too. A PIN that the HSM has
 // rejected is never retried, because retries would lock the HSM.
-func (l *revocationList) get() ([]byte, error) {
+func (l *revocationList) get(ctx context.Context) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Since(l.made) <= listAge {
 		return l.der, l.err
 	}
-	_, m, _ := l.d.parts()
+	_, m, _ := l.node.parts()
 	if m == nil {
 		return nil, warden.Errorf(warden.CodeNotManager, "", "this daemon is no manager, or is locked")
 	}
@@ -101,12 +101,12 @@ func (l *revocationList) get() ([]byte, error) {
 	if len(uri) > 0 && bytes.Equal(uri, l.denied) {
 		return nil, l.err
 	}
-	der, err := m.Keys().RevocationList(l.d.ctx, l.root)
+	der, err := m.Keys().RevocationList(ctx, l.root)
 	if err != nil && (!l.root || len(uri) == 0) { // No HSM was involved, so do not cache the error.
 		return nil, err
 	}
 	if l.der, l.err, l.made = der, nil, time.Now(); err != nil {
-		l.d.logger.Error("failed to sign the revocation list of the root CA", "error", err)
+		l.logger.Error("failed to sign the revocation list of the root CA", "error", err)
 		l.err = warden.Errorf(warden.CodeUnavailable, "", "the root CA has not signed its list: the log of this manager says why")
 	}
 	if warden.CodeOf(err) == warden.CodeDenied {

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"path"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
@@ -17,8 +18,13 @@ import (
 	"warden/metrics"
 )
 
-// This file keeps the daemon's TCP ports from services: from published ports, and from tasks on the
-// host network.
+// ports keeps the daemon's TCP ports from services: from published ports, and from tasks on the
+// host network. Safe for concurrent use.
+type ports struct {
+	env
+	blocked outcome  // why a new manager could not open its port
+	killed  sync.Map // why the daemon has killed a task, by task ID
+}
 
 // reserver is a Network that keeps published ports off the daemon's own ports.
 type reserver interface {
@@ -26,11 +32,11 @@ type reserver interface {
 }
 
 // managerAddresses returns the addresses on which the daemon listens while it is a manager.
-func (d *Daemon) managerAddresses() []string {
-	if d.cfg.DockerListen == "" {
-		return []string{d.addresses.listen()}
+func (p *ports) managerAddresses() []string {
+	if p.cfg.DockerListen == "" {
+		return []string{p.addresses.listen()}
 	}
-	return []string{d.addresses.listen(), d.cfg.DockerListen}
+	return []string{p.addresses.listen(), p.cfg.DockerListen}
 }
 
 // portsOf returns the ports of addresses in the form HOST:PORT. It skips an address without a fixed
@@ -45,25 +51,24 @@ func portsOf(addresses []string) (ports []uint32) {
 	return ports
 }
 
-// reservePorts tells the network process on which ports a node of this role listens. The caller
-// holds d.op, unless the socket is not served yet.
-func (d *Daemon) reservePorts(role string) {
-	network, ok := d.network.(reserver)
+// reserve tells the network process on which ports a node of this role listens.
+func (p *ports) reserve(ctx context.Context, n Network, role string) {
+	network, ok := n.(reserver)
 	if !ok {
 		return
 	}
-	scraped, _, _ := metrics.Purpose.Address(d.cfg.Metrics)
-	listed, _, _ := lists.Address(d.cfg.CRL)
+	scraped, _, _ := metrics.Purpose.Address(p.cfg.Metrics)
+	listed, _, _ := lists.Address(p.cfg.CRL)
 	addresses := []string{scraped, listed}
 	if role == ca.RoleManager {
-		addresses = append(addresses, d.managerAddresses()...)
+		addresses = append(addresses, p.managerAddresses()...)
 	}
-	var ports []*api.HostPort
+	var own []*api.HostPort
 	for _, port := range portsOf(addresses) {
-		ports = append(ports, &api.HostPort{Protocol: api.Protocol_PROTOCOL_TCP, Port: port})
+		own = append(own, &api.HostPort{Protocol: api.Protocol_PROTOCOL_TCP, Port: port})
 	}
-	if err := network.Reserve(d.ctx, ports); err != nil && d.ctx.Err() == nil {
-		d.logger.Error("failed to keep published ports off the daemon's own ports", "error", err)
+	if err := network.Reserve(ctx, own); err != nil && ctx.Err() == nil {
+		p.logger.Error("failed to keep published ports off the daemon's own ports", "error", err)
 	}
 }
 
@@ -72,7 +77,7 @@ const takeTime = 5 * time.Second
 
 // takeFromTasks kills this node's tasks on the host network that keep the daemon from opening an
 // address. Without the daemon, nobody could stop these tasks, and the daemon would never start.
-func (d *Daemon) takeFromTasks(address string) {
+func (p *ports) takeFromTasks(address string) {
 	at, err := net.ResolveTCPAddr("tcp", address)
 	if err != nil || !isInUse(at) {
 		return
@@ -83,14 +88,14 @@ func (d *Daemon) takeFromTasks(address string) {
 	}
 	killed := false
 	for t := range hosttasks.At(netip.AddrPortFrom(ip, uint16(at.Port))) {
-		if !d.dir.hasTask(t.ID) {
+		if !p.dir.hasTask(t.ID) {
 			continue // the task of another daemon counts as a program of the host
 		}
-		d.logger.Warn("killing a task on the host network, because it has the daemon's port", "address", address, "task_id", t.ID)
-		d.killed.Store(t.ID, "the node killed the task, because Warden itself needs port "+strconv.Itoa(at.Port)+"/tcp")
+		p.logger.Warn("killing a task on the host network, because it has the daemon's port", "address", address, "task_id", t.ID)
+		p.killed.Store(t.ID, "the node killed the task, because Warden itself needs port "+strconv.Itoa(at.Port)+"/tcp")
 		if err := t.Kill(); err != nil {
-			d.killed.Delete(t.ID)
-			d.logger.Warn("failed to kill the task", "task_id", t.ID, "error", err)
+			p.killed.Delete(t.ID)
+			p.logger.Warn("failed to kill the task", "task_id", t.ID, "error", err)
 			continue
 		}
 		killed = true
@@ -106,8 +111,8 @@ func (s stateDir) hasTask(id string) bool {
 }
 
 // whyKilled implements agent.Config.Killed.
-func (d *Daemon) whyKilled(taskID string) string {
-	why, _ := d.killed.LoadAndDelete(taskID)
+func (p *ports) whyKilled(taskID string) string {
+	why, _ := p.killed.LoadAndDelete(taskID)
 	text, _ := why.(string)
 	return text
 }

@@ -10,17 +10,17 @@ import (
 )
 
 // protection returns this manager's report on how its host guards its keys.
-func (d *Daemon) protection(i *identity) *api.KeyProtection {
+func (rep *reporter) protection(i *identity) *api.KeyProtection {
 	id, _ := i.now()
-	p := &api.KeyProtection{AutoUnlock: id.HostKey != nil, Notes: d.hostNotes()}
-	if _, err := d.program.get(); err != nil {
+	p := &api.KeyProtection{AutoUnlock: id.HostKey != nil, Notes: rep.hostNotes()}
+	if _, err := rep.unlocker.program.get(); err != nil {
 		p.ProgramFailure = strings.ToValidUTF8(err.Error()+"; "+warden.HintOf(err), "")
 	}
 	return p
 }
 
 // hostNotes returns the weaknesses of this host that do not keep the node from working.
-func (d *Daemon) hostNotes() (notes []string) {
+func (rep *reporter) hostNotes() (notes []string) {
 	if can, v2 := cgroups.CanSwap(os.DirFS("/")); can {
 		remedy := "turn swap off, unless it is encrypted"
 		if v2 {
@@ -28,12 +28,12 @@ func (d *Daemon) hostNotes() (notes []string) {
 		}
 		notes = append(notes, "the daemon's memory can be swapped, so keys and secrets can reach the disk: "+remedy)
 	}
-	_, m, _ := d.parts()
+	_, m, _ := rep.node.parts()
 	if m == nil || !m.Ready() {
 		return notes
 	}
-	c, hasProgram := m.Store().View().Cluster(), d.cfg.UnlockProgram != ""
-	switch warning, _ := d.program.get(); {
+	c, hasProgram := m.Store().View().Cluster(), rep.cfg.UnlockProgram != ""
+	switch warning, _ := rep.unlocker.program.get(); {
 	case c.GetAutoUnlock() && !hasProgram:
 		notes = append(notes, "stays locked after a restart, because its daemon runs without --unlock-program")
 	case c.GetAutolock() && !c.GetAutoUnlock() && hasProgram:

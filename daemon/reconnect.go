@@ -16,7 +16,7 @@ import (
 // Reconnect gives this node the new address of one of its managers. It is needed when all managers
 // have changed their addresses.
 func (l *local) Reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
-	reply, err := l.d.reconnect(ctx, r)
+	reply, err := l.d.finder.reconnect(ctx, r)
 	return reply, api.Error(err)
 }
 
@@ -26,15 +26,14 @@ func (l *local) Reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.Re
 // If the manager's key is not pinned or nothing answers, the node keeps the address as a pending
 // one, and the pins stay as they are. The call still fails, because scripts repeat it until the
 // node has accepted the manager.
-func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
+func (f *finder) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
 	const op = "reconnecting"
 	address, err := managerAt(r.GetAddress())
 	if err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	i, kf, m := d.identity, d.locked, d.manager
-	d.mu.Unlock()
+	now := f.node.now()
+	i, kf, m := now.identity, now.locked, now.manager
 	switch {
 	case kf != nil:
 		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op, "this manager is locked"), "unlock it first with `wardenctl swarm unlock`")
@@ -44,7 +43,7 @@ func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 	found, failure := managerThere(ctx, i, m, address, false)
 	switch code := warden.CodeOf(failure); {
 	case failure == nil:
-		return &api.ReconnectReply{ManagerId: found.NodeId, Address: address}, warden.Wrap(op, d.follows(i, found))
+		return &api.ReconnectReply{ManagerId: found.NodeId, Address: address}, warden.Wrap(op, f.follows(i, found))
 	case errors.Is(ctx.Err(), context.Canceled): // The caller has given up on this address.
 	case code == warden.CodeWrongKey:
 		failure = keepForLater(ctx, i, m, address, failure)
@@ -102,46 +101,46 @@ func managerThere(ctx context.Context, i *identity, m *manager.Manager, address 
 }
 
 // follows stores the new address of a manager, and forgets the pending addresses.
-func (d *Daemon) follows(i *identity, to *api.ManagerInfo) error {
+func (f *finder) follows(i *identity, to *api.ManagerInfo) error {
 	if err := i.moved(to); err != nil {
 		return err
 	}
-	d.logger.Info("stored a new address of a manager", "manager_id", to.NodeId, "address", to.Address)
+	f.logger.Info("stored a new address of a manager", "manager_id", to.NodeId, "address", to.Address)
 	return i.pendingAddresses.forget()
 }
 
 // keepReconnecting dials the pending addresses whenever the node is lost, until ctx ends. session
 // returns the ID of the manager with which the node has a session, or "".
-func (d *Daemon) keepReconnecting(ctx context.Context, i *identity, session func() string) {
+func (f *finder) keepReconnecting(ctx context.Context, i *identity, session func() string) {
 	p := i.pendingAddresses
 	for pause := searchMin; p.await(ctx) && warden.Sleep(ctx, pause); {
-		_, m, _ := d.parts()
+		_, m, _ := f.node.parts()
 		var err error
 		switch kept, with := p.get(), session(); {
 		case len(kept.Addresses) == 0:
 			pause = searchMin
-		case d.lost(with, m):
-			pause, err = min(2*pause, searchMax), d.tryPending(ctx, i, m, kept.Addresses)
+		case f.lost(with, m):
+			pause, err = min(2*pause, searchMax), f.tryPending(ctx, i, m, kept.Addresses)
 		case with != "" && time.Since(kept.Given).Abs() > pendingFor:
 			pause, err = searchMin, p.forget()
 		default:
 			pause = searchMin
 		}
 		if ctx.Err() == nil && err != nil {
-			p.last.note(err, d.logger, "cannot use the address from `swarm reconnect` yet")
+			p.last.note(err, f.logger, "cannot use the address from `swarm reconnect` yet")
 		}
 	}
 }
 
 // tryPending follows the first known manager that answers at one of the addresses.
-func (d *Daemon) tryPending(ctx context.Context, i *identity, m *manager.Manager, addresses []string) error {
+func (f *finder) tryPending(ctx context.Context, i *identity, m *manager.Manager, addresses []string) error {
 	found, failures := discovery.First(ctx, addresses, func(ctx context.Context, address string) (*api.ManagerInfo, error) {
 		return managerThere(ctx, i, m, address, false)
 	}, func(error) bool { return false })
 	if failures != nil {
 		return mostTelling(failures)
 	}
-	return d.follows(i, found)
+	return f.follows(i, found)
 }
 
 // stillReconnecting returns why a lost node does not use its pending addresses yet, or nil if it

@@ -85,7 +85,7 @@ func (p peerCredentials) Clone() credentials.TransportCredentials { return p }
 func (peerCredentials) OverrideServerName(string) error           { return nil }
 
 // actorOf identifies the user who made a call on the local socket.
-func (d *Daemon) actorOf(ctx context.Context) (*api.Actor, error) {
+func (n *nodeState) actorOf(ctx context.Context) (*api.Actor, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return nil, warden.Errorf(warden.CodeDenied, "authenticating caller", "no peer")
@@ -95,16 +95,23 @@ func (d *Daemon) actorOf(ctx context.Context) (*api.Actor, error) {
 		return nil, warden.Errorf(warden.CodeDenied, "authenticating caller", "no credentials")
 	}
 	a := &api.Actor{Kind: "uid", Name: strconv.FormatUint(uint64(c.uid), 10)}
-	if i, _, _ := d.parts(); i != nil {
+	if i, _, _ := n.parts(); i != nil {
 		id, _ := i.now()
 		a.Via = id.NodeID
 	}
 	return a, nil
 }
 
+// localAPI authorises the calls on the daemon's sockets, and passes each to its service.
+type localAPI struct {
+	node   *nodeState
+	local  api.LocalServer
+	report *reporter
+}
+
 // socketServer returns a gRPC server for the services Local and Control. Each Control call goes to
 // the manager that runs at the time of the call.
-func (d *Daemon) socketServer() *grpc.Server {
+func (l *localAPI) socketServer() *grpc.Server {
 	s := grpc.NewServer(grpc.Creds(peerCredentials{}), grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax),
 		// With dynamic windows, gRPC would send a ping for each call to measure the bandwidth.
 		grpc.StaticStreamWindowSize(socketWindow), grpc.StaticConnWindowSize(2*socketWindow),
@@ -112,35 +119,35 @@ func (d *Daemon) socketServer() *grpc.Server {
 		grpc.WriteBufferSize(256<<10),
 		// Workers reuse their grown stacks. Further concurrent calls get their own goroutines.
 		grpc.NumStreamWorkers(2),
-		grpc.UnaryInterceptor(d.decide))
-	d.register(s)
+		grpc.UnaryInterceptor(l.decide))
+	l.register(s)
 	return s
 }
 
-// register adds the services Local and Control to s, which must intercept calls with d.decide.
-func (d *Daemon) register(s grpc.ServiceRegistrar) {
-	api.RegisterLocalServer(s, &local{d: d})
+// register adds the services Local and Control to s, which must intercept calls with l.decide.
+func (l *localAPI) register(s grpc.ServiceRegistrar) {
+	api.RegisterLocalServer(s, l.local)
 	desc := api.Control_ServiceDesc
 	desc.HandlerType = (*any)(nil)
 	desc.Methods = append([]grpc.MethodDesc(nil), desc.Methods...)
 	for k, m := range desc.Methods {
 		desc.Methods[k].Handler = func(_ any, ctx context.Context, dec func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-			c, err := d.controlFor(ctx)
+			c, err := l.controlFor(ctx)
 			if err != nil {
 				return nil, api.Error(err)
 			}
 			reply, err := m.Handler(c, ctx, dec, nil)
-			return reply, d.explain(err)
+			return reply, l.report.explain(err)
 		}
 	}
 	desc.Streams = append([]grpc.StreamDesc(nil), desc.Streams...)
 	for k, m := range desc.Streams {
 		desc.Streams[k].Handler = func(_ any, stream grpc.ServerStream) error {
-			c, err := d.controlFor(stream.Context())
+			c, err := l.controlFor(stream.Context())
 			if err != nil {
 				return api.Error(err)
 			}
-			return d.explain(m.Handler(c, stream))
+			return l.report.explain(m.Handler(c, stream))
 		}
 	}
 	s.RegisterService(&desc, nil)
@@ -148,8 +155,8 @@ func (d *Daemon) register(s grpc.ServiceRegistrar) {
 
 // decide is the interceptor that authorises calls of the Local service with package policy. Package
 // control authorises the calls of Control.
-func (d *Daemon) decide(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	a, err := d.actorOf(ctx)
+func (l *localAPI) decide(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	a, err := l.node.actorOf(ctx)
 	if err == nil {
 		err = policy.Decide(policy.Subject{Kind: a.Kind, Name: a.Name}, info.FullMethod, "").Err("calling " + info.FullMethod)
 	}
@@ -160,23 +167,29 @@ func (d *Daemon) decide(ctx context.Context, req any, info *grpc.UnaryServerInfo
 }
 
 // controlFor returns the running manager's Control service for the caller.
-func (d *Daemon) controlFor(ctx context.Context) (api.ControlServer, error) {
-	actor, err := d.actorOf(ctx)
+func (l *localAPI) controlFor(ctx context.Context) (api.ControlServer, error) {
+	actor, err := l.node.actorOf(ctx)
 	if err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	const op = "asking this manager"
+	now := l.node.now()
 	switch {
-	case d.manager != nil:
-		return d.manager.Control().As(actor), nil
-	case d.state == StateLocked:
+	case now.manager != nil:
+		return now.manager.Control().As(actor), nil
+	case now.state == StateLocked:
 		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op,
-			"it is locked and needs the unlock key whose ID is %s", d.locked.KeyID), "run `wardenctl swarm unlock`")
-	case d.identity != nil:
+			"it is locked and needs the unlock key whose ID is %s", now.locked.KeyID), "run `wardenctl swarm unlock`")
+	case now.identity != nil:
 		return nil, warden.Hint(warden.Errorf(warden.CodeNotManager, op, "this node is a worker"), "run the command on a manager")
 	}
 	return nil, warden.Hint(warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster"),
 		"start one with `wardenctl swarm init`, or join one with `wardenctl swarm join`")
+}
+
+// local implements the Local service, whose calls concern this daemon and are served in every
+// state.
+type local struct {
+	api.UnimplementedLocalServer
+	d *Daemon
 }

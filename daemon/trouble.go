@@ -17,17 +17,16 @@ import (
 
 // troubles returns the problems that keep this node from working, as far as the node can detect
 // them. Each error has a hint. Causes are listed before their effects.
-func (d *Daemon) troubles() []error {
-	if kf := d.lockedFile(); kf != nil {
-		if err := d.whyStillLocked(kf); err != nil {
+func (rep *reporter) troubles() []error {
+	if kf := rep.node.now().locked; kf != nil {
+		if err := rep.unlocker.whyStillLocked(kf); err != nil {
 			return []error{err}
 		}
 	}
-	d.mu.Lock()
-	i, m, a, k := d.identity, d.manager, d.agent, d.keeper
-	d.mu.Unlock()
+	now := rep.node.now()
+	i, m, a, k := now.identity, now.manager, now.agent, now.keeper
 	if i == nil || a == nil {
-		if err := d.autoJoined.get(); err != nil && d.mayJoinByItself() {
+		if err := rep.autoJoin.last.get(); err != nil && rep.autoJoin.allowed() {
 			return []error{err}
 		}
 		return nil
@@ -38,23 +37,23 @@ func (d *Daemon) troubles() []error {
 		charter = i.ledger.Trouble()
 	}
 	if m != nil {
-		cannotWrite, docker = d.dir.cannotWrite(m), m.DockerTrouble()
+		cannotWrite, docker = rep.dir.cannotWrite(m), m.DockerTrouble()
 	} else if leaf.Role == ca.RoleManager {
-		port = d.portless.get()
+		port = rep.ports.blocked.get()
 	}
 	session, _ := a.Session()
-	if err := d.searched.get(); err != nil && d.lost(session, m) {
+	if err := rep.finder.searched.get(); err != nil && rep.finder.lost(session, m) {
 		search = err
 	}
-	if d.lost(session, m) {
+	if rep.finder.lost(session, m) {
 		pending = i.stillReconnecting()
 	}
 	if session == "" {
-		connection = d.attempts.refused(leaf, time.Now())
+		connection = rep.finder.attempts.refused(leaf, time.Now())
 		// On a manager, `wardenctl status` explains in more detail why the other managers are
 		// unreachable.
 		if connection == nil && leaf.Role != ca.RoleManager {
-			connection = d.attempts.unreached()
+			connection = rep.finder.attempts.unreached()
 		}
 	}
 	if k != nil && k.trouble() != "" {
@@ -66,26 +65,27 @@ func (d *Daemon) troubles() []error {
 		expired = expiredCA(i, m, time.Now())
 	}
 	if cannotWrite == nil {
-		disk = d.dir.unwritable()
+		disk = rep.dir.unwritable()
 	}
 	// On a manager, the status of the cluster names the short disks.
 	if disk == nil && m == nil {
-		disk = d.shortDisk()
+		disk = rep.shortDisk()
 	}
-	all := append([]error{cannotWrite, port, pending, connection, search, expired, disk, lock, docker, charter, d.registered.get()}, d.dir.auditTroubles(m)...)
+	all := append([]error{cannotWrite, port, pending, connection, search, expired, disk, lock, docker, charter, rep.finder.registered.get()},
+		rep.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 
 // obstacle returns the problem that keeps this manager from leading or from following a leader, or
 // nil. While such a problem exists, the usual advice for a lost majority would be misleading.
-func (d *Daemon) obstacle() error {
-	i, m, _ := d.parts()
+func (rep *reporter) obstacle() error {
+	i, m, _ := rep.node.parts()
 	if i == nil || m == nil {
 		return nil
 	}
 	_, leaf := i.now()
 	now := time.Now()
-	err := cmp.Or(d.dir.cannotWrite(m), d.attempts.refused(leaf, now))
+	err := cmp.Or(rep.dir.cannotWrite(m), rep.finder.attempts.refused(leaf, now))
 	// The leader needs no certificate to serve its own socket.
 	if err != nil || m.Store().IsLeader() {
 		return err
@@ -99,11 +99,11 @@ func (d *Daemon) obstacle() error {
 
 // explain prefixes the error of a call with this manager's obstacle, if the obstacle may have
 // caused the error. The error keeps its code. The argument and the result are gRPC statuses.
-func (d *Daemon) explain(err error) error {
+func (rep *reporter) explain(err error) error {
 	failure := api.FromError(err)
 	switch warden.CodeOf(failure) {
 	case warden.CodeNoLeader, warden.CodeNotLeader, warden.CodeUnavailable, warden.CodeTimeout, warden.CodeInternal:
-		if cause := d.obstacle(); cause != nil {
+		if cause := rep.obstacle(); cause != nil {
 			return api.Error(warden.Hint(warden.Wrap(cause.Error(), failure), warden.HintOf(cause)))
 		}
 	}

@@ -88,43 +88,43 @@ func (p *sharePool) progress() *api.UnlockProgress {
 }
 
 // takeShare adds a sealed share to the pool, and starts the manager if the shares make the unlock
-// key. d.op is held.
-func (d *Daemon) takeShare(actor *api.Actor, kf *autolock.KeyFile, sealed []byte) (*api.UnlockReply, error) {
+// key. u.op is held.
+func (u *unlocker) takeShare(actor *api.Actor, kf *autolock.KeyFile, sealed []byte) (*api.UnlockReply, error) {
 	var done *shares.Combined
 	var number []uint32
-	err := d.receive(sealed, "a share", warden.ShareTextMax, func(text []byte) error {
+	err := u.receive(sealed, "a share", warden.ShareTextMax, func(text []byte) error {
 		share, err := shares.Parse(text)
 		if err != nil {
 			return err
 		}
 		share.Wipe()
 		number = []uint32{uint32(share.Number)}
-		done, err = d.shares.add(text)
+		done, err = u.shares.add(text)
 		return err
 	})
-	d.noteLocked(actor, "give unlock share", err, numbersField("shares", number)...)
+	u.noteLocked(actor, "give unlock share", err, numbersField("shares", number)...)
 	if err != nil {
 		return nil, err
 	}
-	d.logger.Info("received a share of the unlock key", "share", number[0], "subject", actor.Kind+":"+actor.Name)
+	u.logger.Info("received a share of the unlock key", "share", number[0], "subject", actor.Kind+":"+actor.Name)
 	if done == nil {
-		return &api.UnlockReply{NodeId: kf.NodeID, Progress: d.shares.progress()}, nil
+		return &api.UnlockReply{NodeId: kf.NodeID, Progress: u.shares.progress()}, nil
 	}
 	defer done.Key.Wipe()
 	if len(done.Forged) > 0 {
-		d.logger.Warn("left out forged shares of the unlock key", "shares", done.Forged)
+		u.logger.Warn("left out forged shares of the unlock key", "shares", done.Forged)
 	}
-	err = done.Key.Use(func(text []byte) error { return d.unlockWith(kf, text) })
-	d.noteUnlock(actor, err, append(numbersField("shares", done.Numbers), numbersField("forged_shares", done.Forged)...)...)
+	err = done.Key.Use(func(text []byte) error { return u.unlockWith(kf, text) })
+	u.noteUnlock(actor, err, append(numbersField("shares", done.Numbers), numbersField("forged_shares", done.Forged)...)...)
 	if err != nil {
 		return nil, warden.Wrap("the shares made the key, but must be given again after this error", err)
 	}
 	return &api.UnlockReply{NodeId: kf.NodeID}, nil
 }
 
-// forgetShares empties the pool at an operator's request. d.op is held.
-func (d *Daemon) forgetShares(actor *api.Actor, kf *autolock.KeyFile) *api.UnlockReply {
-	d.shares.forget()
-	d.noteLocked(actor, "reset unlock shares", nil)
-	return &api.UnlockReply{NodeId: kf.NodeID, Progress: d.shares.progress()}
+// forgetShares empties the pool at an operator's request. u.op is held.
+func (u *unlocker) forgetShares(actor *api.Actor, kf *autolock.KeyFile) *api.UnlockReply {
+	u.shares.forget()
+	u.noteLocked(actor, "reset unlock shares", nil)
+	return &api.UnlockReply{NodeId: kf.NodeID, Progress: u.shares.progress()}
 }
