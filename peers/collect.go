@@ -19,17 +19,16 @@ type Outputs struct {
 
 // Collect returns the values of a task, which the caller wipes. It returns CodeUnavailable if no
 // reachable manager has the node's session, or an error of the node.
-func (o *Outputs) Collect(ctx context.Context, nodeID string, req *api.CollectRequest) (reply *api.CollectReply, err error) {
+func (o *Outputs) Collect(ctx context.Context, nodeID string, req *api.CollectRequest) (*api.CollectReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, execPatience)
 	defer cancel()
-	err = askHolders(ctx, o.Peers, o.Claim(nodeID), func() (err error) {
-		reply, err = o.Own(ctx, nodeID, req)
-		return err
-	}, func(client api.PeerClient) (err error) {
-		reply, err = client.RelayCollect(ctx, req)
-		return err
-	})
-	return reply, err
+	return nodeCall[*api.CollectReply]{
+		own: func(ctx context.Context) (*api.CollectReply, error) { return o.Own(ctx, nodeID, req) },
+		relay: func(ctx context.Context, client api.PeerClient) (*api.CollectReply, error) {
+			return client.RelayCollect(ctx, req)
+		},
+		discard: (*api.CollectReply).Wipe,
+	}.ask(ctx, o.Peers, o.Claim(nodeID))
 }
 
 // RelayCollect returns the values of a task whose node has its session with this manager.

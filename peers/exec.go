@@ -25,54 +25,18 @@ type Execs struct {
 // The caller must close the call. Open returns CodeUnavailable if no reachable manager has the
 // node's session, or an error of the node or of its manager.
 //
-// Open asks all managers at once, so that a manager that hangs delays nothing. The command still
+// Open may reach the node through several managers. The command still
 // runs at most once, because the node waits for a message on the call that Open returns.
 func (e *Execs) Open(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error) {
-	return askAll(e.Peers, func(holder string) (*api.ExecCall, error) { return e.through(ctx, holder, nodeID, start) }, (*api.ExecCall).Close)
-}
-
-// askAll calls ask for all managers at once, and returns the first answer of a manager that has the
-// node's session. Later answers without an error are passed to discard. ask must limit its own
-// time.
-func askAll[T any](p *Peers, ask func(holder string) (T, error), discard func(T)) (none T, err error) {
-	type answer struct {
-		value T
-		err   error
-	}
-	answers, chosen := make(chan answer), make(chan struct{})
-	defer close(chosen)
-	managers := holders(p, "")
-	for _, holder := range managers {
-		go func() { // ends with ask
-			value, err := ask(holder)
-			select {
-			case answers <- answer{value, err}:
-			case <-chosen:
-				if err == nil {
-					discard(value)
-				}
-			}
-		}()
-	}
-	for range managers {
-		a := <-answers
-		if code := warden.CodeOf(a.err); code != warden.CodeUnavailable && code != warden.CodeTimeout {
-			return a.value, a.err
-		}
-	}
-	return none, warden.Errorf(warden.CodeUnavailable, "", "no manager can reach the node")
-}
-
-func (e *Execs) through(ctx context.Context, holder, nodeID string, start *api.ExecStart) (*api.ExecCall, error) {
-	if holder == e.Peers.self.NodeID {
-		return e.Own(ctx, nodeID, start)
-	}
-	client, err := e.Peers.Client(holder)
-	if err != nil {
-		return nil, err
-	}
-	call, err := api.OpenExec(ctx, client.RelayExec, start, execPatience)
-	return call, api.FromError(err)
+	// The call outlasts the search, so it uses the caller's context.
+	call, err := nodeCall[*api.ExecCall]{
+		own: func(_ context.Context) (*api.ExecCall, error) { return e.Own(ctx, nodeID, start) },
+		relay: func(_ context.Context, client api.PeerClient) (*api.ExecCall, error) {
+			return api.OpenExec(ctx, client.RelayExec, start, execPatience)
+		},
+		discard: (*api.ExecCall).Close,
+	}.ask(ctx, e.Peers, "")
+	return call, unreached(err)
 }
 
 // RelayExec runs a command in a task whose node has its session with this manager. The calling

@@ -19,13 +19,15 @@ type Images struct {
 // NodeImages sends req to the node and returns the node's answer. It returns CodeUnavailable if no
 // reachable manager has the node's session, CodeUnsupported if the node or its manager does not
 // support the call, or an error of the node.
-func (i *Images) NodeImages(ctx context.Context, nodeID string, req *api.ImagesRequest) (reply *api.ImagesReply, err error) {
-	err = askHolders(ctx, i.Peers, i.Claim(nodeID), func() (err error) {
-		reply, err = i.Own(ctx, nodeID, req)
-		return err
-	}, func(client api.PeerClient) (err error) {
-		reply, err = client.RelayImages(ctx, &api.RelayImagesRequest{NodeId: nodeID, Request: req})
-		return err
-	})
-	return reply, err
+func (i *Images) NodeImages(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error) {
+	call := nodeCall[*api.ImagesReply]{
+		own: func(ctx context.Context) (*api.ImagesReply, error) { return i.Own(ctx, nodeID, req) },
+		relay: func(ctx context.Context, client api.PeerClient) (*api.ImagesReply, error) {
+			return client.RelayImages(ctx, &api.RelayImagesRequest{NodeId: nodeID, Request: req})
+		},
+	}
+	if req.GetPrune() {
+		return call.askOnce(ctx, i.Peers, i.Claim(nodeID), nodeID)
+	}
+	return call.ask(ctx, i.Peers, i.Claim(nodeID))
 }

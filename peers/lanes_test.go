@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"warden"
 	"warden/api"
 	"warden/ca"
@@ -25,9 +27,17 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// serve runs a manager's peer door on loopback. It returns that manager's ID, and the Peers of a
-// second manager. Both have the records.
-func serve(t *testing.T, cfg ServerConfig, records ...*api.Object) (id string, p *Peers) {
+// serving returns a manager for serve that passes its calls to the functions in cfg.
+func serving(cfg ServerConfig) func(ServerConfig) *grpc.Server {
+	return func(base ServerConfig) *grpc.Server {
+		cfg.Store, cfg.Judge, cfg.Refused = base.Store, base.Judge, base.Refused
+		return NewServer(cfg)
+	}
+}
+
+// serve runs the peer doors of managers on loopback. It returns their IDs, and the Peers of one
+// more manager. All have the task's record.
+func serve(t *testing.T, task *api.Task, managers ...func(base ServerConfig) *grpc.Server) (ids []string, p *Peers) {
 	cluster, now := warden.NewID(), time.Now()
 	rootDER, rootKey, err := ca.NewRoot(cluster, now)
 	if err != nil {
@@ -46,25 +56,35 @@ func serve(t *testing.T, cfg ServerConfig, records ...*api.Object) (id string, p
 		n.KeyHash = hash[:]
 		return n, func() *tls.Certificate { return &tls.Certificate{Certificate: authority.Chain(der), PrivateKey: key} }
 	}
-	callee, calleeCert := manager()
+	records := []*api.Object{store.Wrap(task)}
+	var ports []net.Listener
+	var certs []func() *tls.Certificate
+	for range managers {
+		n, cert := manager()
+		port := must(net.Listen("tcp", "127.0.0.1:0"))
+		n.Address = port.Addr().String()
+		ids, records = append(ids, n.Id), append(records, store.Wrap(n))
+		ports, certs = append(ports, port), append(certs, cert)
+	}
 	caller, callerCert := manager()
-	port, admitted := must(net.Listen("tcp", "127.0.0.1:0")), door.NewListener()
-	callee.Address = port.Addr().String()
-	cfg.Store = storetest.New(t, append(records, store.Wrap(callee))...)
+	cfg := ServerConfig{Store: storetest.New(t, records...)}
 	cfg.Judge, cfg.Refused = func(ca.Identity) error { return nil }, func(error) {}
 	p = New(Self{NodeID: caller.Id, ClusterID: cluster, Certificate: callerCert, Root: func() *x509.Certificate { return root },
 		Known: func() *api.ManagerList { return nil }}, cfg.Store, &Origins{})
-	server, doors := NewServer(cfg), door.New(door.Config{
-		Certificate: calleeCert, Trust: p.Trust, Logger: slog.New(slog.DiscardHandler),
-		Judge:    func(string, ca.Identity, bool) error { return nil },
-		Pinned:   func(ca.Identity) bool { return true },
-		Handlers: map[string]func(context.Context, *door.Conn){warden.DoorPeer: admitted.Handle},
-	})
-	var running sync.WaitGroup
-	running.Go(func() { server.Serve(admitted) })
-	running.Go(func() { doors.Serve(t.Context(), port) })
-	t.Cleanup(func() { p.Close(); server.Stop(); running.Wait() })
-	return callee.Id, p
+	for i, newServer := range managers {
+		admitted := door.NewListener()
+		server, doors := newServer(cfg), door.New(door.Config{
+			Certificate: certs[i], Trust: p.Trust, Logger: slog.New(slog.DiscardHandler),
+			Judge:    func(string, ca.Identity, bool) error { return nil },
+			Pinned:   func(ca.Identity) bool { return true },
+			Handlers: map[string]func(context.Context, *door.Conn){warden.DoorPeer: admitted.Handle},
+		})
+		var running sync.WaitGroup
+		running.Go(func() { server.Serve(admitted) })
+		running.Go(func() { doors.Serve(t.Context(), ports[i]) })
+		t.Cleanup(func() { p.Close(); server.Stop(); running.Wait() })
+	}
+	return ids, p
 }
 
 // The test follows more logs than one connection can carry. Each log still delivers its line, and
@@ -72,19 +92,20 @@ func serve(t *testing.T, cfg ServerConfig, records ...*api.Object) (id string, p
 func TestLogsHoldNoCallUp(t *testing.T) {
 	const logs = callsMax + 1
 	task := storetest.Task(storetest.Service("web", warden.DefaultZone), 1)
-	id, p := serve(t, ServerConfig{
+	ids, p := serve(t, task, serving(ServerConfig{
 		Lock: func() *api.LockState { return &api.LockState{} },
 		Logs: func(ctx context.Context, _ string, _ *api.LogsRequest, send func(*api.LogChunk) error) error {
 			send(&api.LogChunk{})
 			<-ctx.Done()
 			return nil
 		},
-	}, store.Wrap(task))
+	}))
+	id := ids[0]
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	var reads sync.WaitGroup
 	defer reads.Wait()
 	defer cancel()
-	l, began := &Logs{Peers: p, Claim: func(string) string { return id }}, make(chan error, 2*logs)
+	l, began := &Logs{Peers: p, Own: session(noSession).config().Logs, Claim: func(string) string { return id }}, make(chan error, 2*logs)
 	for range logs {
 		reads.Go(func() {
 			began <- l.RelayLogs(ctx, "node", &api.LogsRequest{TaskId: task.Id}, func(*api.LogChunk) error { began <- nil; return nil })

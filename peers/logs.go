@@ -19,17 +19,22 @@ type Logs struct {
 	Claim func(nodeID string) (manager string)
 }
 
-// RelayLogs streams the log of a task through the manager that has the node's session. The leader
-// knows that manager from its claims. Any other manager tries each manager in turn. If the session
-// ends, RelayLogs returns CodeUnavailable.
+// RelayLogs streams the log of a task through the manager that has the node's session. If the
+// session ends, RelayLogs returns CodeUnavailable.
 func (l *Logs) RelayLogs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
-	var err error
+	req = api.Clone(req) // An attempt that has lost may still read it.
 	sent := false
-	for _, holder := range holders(l.Peers, l.Claim(nodeID)) {
-		err = l.from(ctx, holder, nodeID, req, func(c *api.LogChunk) error { sent = true; return send(c) })
-		if sent || warden.CodeOf(err) != warden.CodeUnavailable || ctx.Err() != nil {
-			return err
-		}
+	err := l.Peers.search(ctx, l.Claim(nodeID), func(ctx context.Context, manager string, win func() bool) error {
+		return l.from(ctx, manager, nodeID, req, func(c *api.LogChunk) error {
+			if !win() {
+				return context.Canceled
+			}
+			sent = true
+			return send(c)
+		})
+	})
+	if !sent && warden.CodeOf(err) == warden.CodeUnavailable && l.Peers.store.View().Task(req.GetTaskId()) == nil {
+		return warden.Errorf(warden.CodeNotFound, "relaying logs", "no task %s", req.GetTaskId())
 	}
 	return err
 }
@@ -47,7 +52,7 @@ func (l *Logs) from(ctx context.Context, holder, nodeID string, req *api.LogsReq
 	defer cancel()
 	stream, err := client.Relay(ctx, req)
 	if err != nil {
-		return api.FromError(err)
+		return err
 	}
 	for {
 		chunk, err := stream.Recv()
@@ -55,7 +60,7 @@ func (l *Logs) from(ctx context.Context, holder, nodeID string, req *api.LogsReq
 			return nil
 		}
 		if err != nil {
-			return api.FromError(err)
+			return err
 		}
 		if err := send(chunk); err != nil {
 			return err

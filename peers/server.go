@@ -181,8 +181,8 @@ func (s *Server) Relay(req *api.LogsRequest, stream grpc.ServerStreamingServer[a
 		return api.Error(err)
 	}
 	t := s.cfg.Store.View().Task(req.GetTaskId())
-	if t == nil {
-		return api.Error(warden.Errorf(warden.CodeNotFound, "relaying logs", "no task %s", req.GetTaskId()))
+	if t == nil { // This replica may be behind, and the answer of the node's manager must count.
+		return api.Error(warden.Errorf(warden.CodeUnavailable, "relaying logs", "no task %s", req.GetTaskId()))
 	}
 	return api.Error(s.cfg.Logs(stream.Context(), t.NodeId, req, stream.Send))
 }

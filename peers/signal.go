@@ -17,23 +17,18 @@ type Signals struct {
 // Send has the node send a signal to one of its tasks. It returns CodeUnavailable if no reachable
 // manager has the node's session, or an error of the node or of its manager.
 //
-// Send asks all managers at once, so that a manager that hangs delays nothing. The program still
+// Send may reach the node through several managers. The program still
 // gets one signal, because the node knows the request by its ID.
 func (s *Signals) Send(ctx context.Context, nodeID string, req *api.SignalRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, execPatience)
 	defer cancel()
-	_, err := askAll(s.Peers, func(holder string) (*api.SignalReply, error) {
-		if holder == s.Peers.self.NodeID {
-			return nil, s.Own(ctx, nodeID, req)
-		}
-		client, err := s.Peers.Client(holder)
-		if err != nil {
-			return nil, err
-		}
-		reply, err := client.RelaySignal(ctx, req)
-		return reply, api.FromError(err)
-	}, func(*api.SignalReply) {})
-	return err
+	_, err := nodeCall[*api.SignalReply]{
+		own: func(ctx context.Context) (*api.SignalReply, error) { return nil, s.Own(ctx, nodeID, req) },
+		relay: func(ctx context.Context, client api.PeerClient) (*api.SignalReply, error) {
+			return client.RelaySignal(ctx, req)
+		},
+	}.ask(ctx, s.Peers, "")
+	return unreached(err)
 }
 
 // RelaySignal sends a signal to a task whose node has its session with this manager. The calling

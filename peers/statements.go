@@ -14,15 +14,13 @@ type Statements struct {
 }
 
 // Attest returns the node's statement. Errors: as for Images.NodeImages.
-func (s *Statements) Attest(ctx context.Context, nodeID string, req *api.AttestRequest) (reply *api.SignedStatement, err error) {
-	err = askHolders(ctx, s.Peers, s.Claim(nodeID), func() (err error) {
-		reply, err = s.Own(ctx, nodeID, req)
-		return err
-	}, func(client api.PeerClient) (err error) {
-		reply, err = client.RelayAttest(ctx, &api.RelayAttestRequest{NodeId: nodeID, Request: req})
-		return err
-	})
-	return reply, err
+func (s *Statements) Attest(ctx context.Context, nodeID string, req *api.AttestRequest) (*api.SignedStatement, error) {
+	return nodeCall[*api.SignedStatement]{
+		own: func(ctx context.Context) (*api.SignedStatement, error) { return s.Own(ctx, nodeID, req) },
+		relay: func(ctx context.Context, client api.PeerClient) (*api.SignedStatement, error) {
+			return client.RelayAttest(ctx, &api.RelayAttestRequest{NodeId: nodeID, Request: req})
+		},
+	}.ask(ctx, s.Peers, s.Claim(nodeID))
 }
 
 // RelayAttest asks a guarded node for its statement.

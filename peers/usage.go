@@ -14,15 +14,17 @@ type Samples struct {
 }
 
 // Usage returns the node's sample. Errors: as for Images.NodeImages.
-func (s *Samples) Usage(ctx context.Context, nodeID string) (reply *api.NodeUsage, err error) {
-	err = askHolders(ctx, s.Peers, s.Claim(nodeID), func() (err error) {
-		reply, err = s.Own(ctx, nodeID)
-		return err
-	}, func(client api.PeerClient) (err error) {
-		reply, err = client.RelayUsage(ctx, &api.RelayUsageRequest{NodeId: nodeID})
-		return err
-	})
-	return reply, err
+func (s *Samples) Usage(ctx context.Context, nodeID string) (*api.NodeUsage, error) {
+	return nodeCall[*api.NodeUsage]{
+		own:   func(ctx context.Context) (*api.NodeUsage, error) { return s.Own(ctx, nodeID) },
+		relay: relayUsage(nodeID),
+	}.ask(ctx, s.Peers, s.Claim(nodeID))
+}
+
+func relayUsage(nodeID string) func(context.Context, api.PeerClient) (*api.NodeUsage, error) {
+	return func(ctx context.Context, client api.PeerClient) (*api.NodeUsage, error) {
+		return client.RelayUsage(ctx, &api.RelayUsageRequest{NodeId: nodeID})
+	}
 }
 
 // RelayUsage asks a node what its tasks use.

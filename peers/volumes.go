@@ -20,10 +20,11 @@ type Volumes struct {
 // removed. It returns CodeUnavailable if no reachable manager has the node's session,
 // CodeUnsupported if the node's version has no volumes, or an error of the node.
 func (v *Volumes) DeleteVolume(ctx context.Context, nodeID, name string) error {
-	return askHolders(ctx, v.Peers, v.Claim(nodeID), func() error {
-		return v.Own(ctx, nodeID, name)
-	}, func(client api.PeerClient) (err error) {
-		_, err = client.RelayDelete(ctx, &api.RelayDeleteRequest{NodeId: nodeID, Name: name, Index: v.Peers.store.View().Index()})
-		return err
-	})
+	_, err := nodeCall[*api.DeleteVolumeReply]{
+		own: func(ctx context.Context) (*api.DeleteVolumeReply, error) { return nil, v.Own(ctx, nodeID, name) },
+		relay: func(ctx context.Context, client api.PeerClient) (*api.DeleteVolumeReply, error) {
+			return client.RelayDelete(ctx, &api.RelayDeleteRequest{NodeId: nodeID, Name: name, Index: v.Peers.store.View().Index()})
+		},
+	}.askOnce(ctx, v.Peers, v.Claim(nodeID), nodeID)
+	return err
 }
