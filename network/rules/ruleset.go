@@ -43,6 +43,9 @@ const (
 	statusDNAT     = 1 << 5 // the destination address was translated
 )
 
+// These are the priorities of the kernel's own steps at a hook. Lower ones run first.
+const atDefragment, atRaw, atMangle, atDNAT, atFilter, atSNAT = -400, -300, -150, -100, 0, 100
+
 // spreads is the number of size classes for load balancing. A service is in class k if it has more
 // than 2^(k-1) and at most 2^k ready tasks.
 const spreads = 18
@@ -64,12 +67,23 @@ type chain struct {
 // only the elements of the sets do. The comment beside each rule shows the rule in the syntax of
 // nft. judge.go mirrors the rules that admit a connection.
 func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
-	const (
-		defragment, raw, mangle, dstnat, filter, srcnat = -400, -300, -150, -100, 0, 100
-	)
-	pre, in1, fwd, out, post := nftables.ChainHookPrerouting, nftables.ChainHookInput, nftables.ChainHookForward, nftables.ChainHookOutput, nftables.ChainHookPostrouting
+	chains := slices.Concat(trackingChains(isZoneless), destinationChains(), hostChains(), forwardChains(),
+		accessChains(), refusalChains(), sourceChains(own))
+	if isBlind { // otherwise egressProgram reads the mark and then clears it
+		// nft: oifname "wdx0" meta mark set 0
+		chains = append(chains, chain{hook("unmark", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, atMangle),
+			[]exprs{rule(oif(passing), number(0), setMark())}})
+	}
+	for k := range spreads {
+		chains = append(chains, virtualChain(k), portChain(k))
+	}
+	return chains
+}
+
+// trackingChains drop forged packets, and decide how conntrack sees and marks the others.
+func trackingChains(isZoneless bool) []chain {
 	chains := []chain{
-		{hook("raw", nftables.ChainTypeFilter, pre, raw), []exprs{
+		{hook("raw", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, atRaw), []exprs{
 			// nft: iifname "wd*" ip daddr 127.0.0.0/8 drop
 			rule(iif(ours), loopback(), drop()),
 			// nft: iifname != { "wd*", "lo" } fib saddr oifname "wd*" drop
@@ -79,7 +93,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		}},
 		// This chain runs before the kernel joins fragments. Otherwise a task with a raw socket
 		// could have its own fragment joined to a datagram of another task.
-		{hook("senders", nftables.ChainTypeFilter, pre, defragment-1), []exprs{
+		{hook("senders", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, atDefragment-1), []exprs{
 			// nft: meta mark 0xd5 meta mark set 0
 			rule(packetMark(markUnfiltered), number(0), setMark()),
 			// nft: iifname "wdt*" iifname . ip saddr != @tasks drop
@@ -88,11 +102,11 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		// Do not track VXLAN packets. The kernel picks a source port for each encapsulated flow,
 		// and a new one when TCP retransmits. Each port would occupy a conntrack entry for 30 s. On
 		// a slow path these entries would fill the table, and no program on the host could connect.
-		{hook("raw_host", nftables.ChainTypeFilter, out, raw), []exprs{
+		{hook("raw_host", nftables.ChainTypeFilter, nftables.ChainHookOutput, atRaw), []exprs{
 			// nft: oifname "wdf*" udp dport 7790 notrack
 			rule(oif(tunnels), udpPort(passPort), untracked()),
 		}},
-		{hook("marks", nftables.ChainTypeFilter, pre, mangle), []exprs{
+		{hook("marks", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, atMangle), []exprs{
 			// nft: iifname "wdx0" ether saddr & ff:ff:ff:00:00:00 != 02:77:d7:00:00:00 drop
 			rule(iif(passing), senderMAC(), drop()),
 			// nft: iifname "wdx0" ct direction original ct mark set @ll,64,32
@@ -103,8 +117,23 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(iif(passing), passed(), setMark()),
 			rule(iif(tasks), passed(), setMark()),
 		}},
+	}
+	if !isZoneless {
+		// Give each node that passes clients on its own conntrack zone, because a client may use
+		// the same source port for connections through several nodes. If two such connections would
+		// look the same to the task, conntrack changes the source port of one.
+		//
+		//	iifname "wdx0" ct original zone set @ll,72,16
+		chains[0].rules = append(chains[0].rules, rule(iif(passing), exprs{frame(r0, 9, 2)}, setZone()))
+	}
+	return chains
+}
+
+// destinationChains send the connections to virtual IPs and published ports on to tasks.
+func destinationChains() []chain {
+	return []chain{
 		// The priority puts this chain before Docker's rules for the same port.
-		{hook("services", nftables.ChainTypeNAT, pre, dstnat-1), []exprs{
+		{hook("services", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, atDNAT-1), []exprs{
 			// nft: ip daddr vmap @virtual
 			rule(exprs{daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),
 			// nft: ip saddr @internal return
@@ -135,7 +164,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(protocol(unix.IPPROTO_TCP), toGateway()),
 			rule(protocol(unix.IPPROTO_UDP), toGateway()),
 		}},
-		{hook("services_host", nftables.ChainTypeNAT, out, dstnat-1), []exprs{
+		{hook("services_host", nftables.ChainTypeNAT, nftables.ChainHookOutput, atDNAT-1), []exprs{
 			rule(exprs{daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),
 			rule(called(), in(setTaken), back()), // nft: meta l4proto . th dport @taken return
 			// nft: ip daddr . meta l4proto . th dport @taken_at return
@@ -146,12 +175,18 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(loopback(), exprs{daddr(r0), notEqualTo([]byte{127, 0, 0, 1})}, back()),
 			rule(isHost(false), called(), find(setPorts, unix.NFT_REG_VERDICT)),
 		}},
-		{hook("way", nftables.ChainTypeFilter, pre, dstnat+1), []exprs{
+		{hook("way", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, atDNAT+1), []exprs{
 			// nft: ct mark 0xd6 ct direction original ip saddr != @pools ip saddr != @sources meta
 			// mark set 0xd8
 			rule(ctMark(markPort), direction(original), notFrom(setPools), notFrom(setSources), number(markPass), setMark()),
 		}},
-		{hook("input", nftables.ChainTypeFilter, in1, filter), []exprs{
+	}
+}
+
+// hostChains filter the packets to and from the host itself.
+func hostChains() []chain {
+	return []chain{
+		{hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, atFilter), []exprs{
 			// nft: iifname "wdf*" udp dport 7790 ip saddr . @th,192,32 @passers accept
 			rule(iif(tunnels), udpPort(passPort), outerAndInner(), in(setPassers), accept()),
 			// nft: udp dport 7790 drop
@@ -172,7 +207,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			// nft: iifname "wd*" ct state != { established, related } drop
 			rule(iif(ours), notOpen(), drop()),
 		}},
-		{hook("output", nftables.ChainTypeFilter, out, filter), []exprs{
+		{hook("output", nftables.ChainTypeFilter, nftables.ChainHookOutput, atFilter), []exprs{
 			// nft: oifname "wdf*" udp dport 7790 meta skuid != 4294967295 drop
 			rule(oif(tunnels), udpPort(passPort), fromProgram(), drop()),
 			// nft: oifname "wd*" ct mark 0xd4 ct state established goto refuse
@@ -183,7 +218,13 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			//	  meta mark & 0xff != { 0xd7, 0xd8 } goto nowhere
 			rule(untranslated(), nowhere(), goTo("nowhere")),
 		}},
-		{hook("forward", nftables.ChainTypeFilter, fwd, filter), []exprs{
+	}
+}
+
+// forwardChains filter the packets that pass through the host.
+func forwardChains() []chain {
+	return []chain{
+		{hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, atFilter), []exprs{
 			// nft: iif @closed oif @closed drop
 			rule(index(expr.MetaKeyIIF), in(setClosed), index(expr.MetaKeyOIF), in(setClosed), drop()),
 			// nft: iifname != "wd*" oifname != "wd*" accept
@@ -226,6 +267,12 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			//	ip daddr @gateways tcp option maxseg size set 1380
 			rule(to(setGateways), usualSegment(), clampSegment()),
 		}},
+	}
+}
+
+// accessChains decide which new connections a local task may open and accept.
+func accessChains() []chain {
+	return []chain{
 		// The chain sender decides which destinations a local task may connect to.
 		{&nftables.Chain{Name: "sender"}, append(append([]exprs{
 			rule(notOif(ours), goTo("outside")), // nft: oifname != "wd*" goto outside
@@ -253,6 +300,12 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		}},
 		// The chain receiver decides which sources may connect to a local task.
 		{&nftables.Chain{Name: "receiver"}, append(shared(false), drop())},
+	}
+}
+
+// refusalChains end the packets that other chains have turned down.
+func refusalChains() []chain {
+	return []chain{
 		// The chain nowhere handles packets for unused pool addresses. It silently drops those of
 		// open connections, because their route may come back. If the task is really gone, the
 		// cutter deletes the connection, and its next packet is refused.
@@ -268,7 +321,13 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			// nft: reject with icmp admin-prohibited
 			{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: 13}},
 		}},
-		{hook("source", nftables.ChainTypeNAT, post, srcnat-1), []exprs{
+	}
+}
+
+// sourceChains translate source addresses, so that replies come back through this node.
+func sourceChains(own [4]byte) []chain {
+	return []chain{
+		{hook("source", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, atSNAT-1), []exprs{
 			// Handle a task that connects to itself through its service:
 			//
 			//	ct status dnat ip saddr . ip daddr @self snat to 169.254.1.1
@@ -287,22 +346,6 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(notOif(ours), notOif("lo"), exprs{saddr(r0), saddr(r1)}, in(setSelf), exprs{&expr.Masq{}}),
 		}},
 	}
-	if !isZoneless {
-		// Give each node that passes clients on its own conntrack zone, because a client may use
-		// the same source port for connections through several nodes. If two such connections would
-		// look the same to the task, conntrack changes the source port of one.
-		//
-		//	iifname "wdx0" ct original zone set @ll,72,16
-		chains[0].rules = append(chains[0].rules, rule(iif(passing), exprs{frame(r0, 9, 2)}, setZone()))
-	}
-	if isBlind { // otherwise egressProgram reads the mark and then clears it
-		// nft: oifname "wdx0" meta mark set 0
-		chains = append(chains, chain{hook("unmark", nftables.ChainTypeFilter, post, mangle), []exprs{rule(oif(passing), number(0), setMark())}})
-	}
-	for k := range spreads {
-		chains = append(chains, virtualChain(k), portChain(k))
-	}
-	return chains
 }
 
 // gateway is the next hop of every task's default route.
