@@ -3,346 +3,252 @@ package warden_test
 import (
 	"go/parser"
 	"go/token"
+	"maps"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// may lists, for each package of the product, the packages of this module that it may import. "."
-// is the root. The package fuzz and the packages below test/ have no row: they may import anything,
-// and no row names them. Test files may import more, too. Every package may import those of anyMay.
-var may = map[string]string{
-	".":                         "",
-	"taskspec":                  ". internal/placing/zonehint internal/shellword",
-	"api":                       ". internal/placing/zonehint internal/network/egress internal/namelist internal/state/fieldrule taskspec internal/access/callrule internal/shellword",
-	"internal/placing/zonehint": ". internal/shellword",
-	"internal/access/callrule":  "",
-	"internal/chans":            "",
-	"internal/network/egress":   ". internal/shellword",
-	"internal/state/fieldrule":  ".",
-	"internal/invisible":        "",
-	"internal/typed":            ".",
-	"internal/typedflag":        ".",
-	"internal/sensitive":        ".",
-	"internal/durable":          ".",
-	"internal/rootpath":         ".",
-	"autolock/program":          ". autolock internal/rootpath",
-	"internal/keyset":           ". internal/sensitive",
-	"internal/courier":          ". internal/sensitive",
-	"internal/prompt":           ".",
-	"internal/safejson":         "",
-	"internal/pasted":           "internal/textfile",
-	"internal/keys/keyio": ". api autolock shares internal/durable internal/pasted internal/prompt internal/sensitive " +
-		"internal/textfile backup/backupkey",
-	"shares":                     ". api internal/sensitive",
-	"internal/state/tally":       ". api",
-	"internal/state/quota":       ". api",
-	"internal/emptyflag":         "",
-	"internal/manpage":           ".",
-	"internal/shellword":         "",
-	"internal/releases":          "",
-	"internal/clients/browse":    ". api",
-	"internal/namelist":          "",
-	"internal/imageref":          "",
-	"internal/clients/logcursor": "api",
-	"internal/thread":            "",
-	"internal/netdump":           "",
-	"executor/internal/drain":    "",
-	"internal/host":              ".",
-	"internal/running/hosttasks": "",
-	"internal/netns":             "internal/thread",
-	"internal/systemd":           ".",
-	"internal/cgroups":           ". internal/systemd",
-	"dockerview":                 ". api secrets/recipe taskspec internal/network/servicehost internal/safejson",
-	"internal/inproc":            "",
-	"dockerspec":                 ". api taskspec scheduler servicespec internal/state/fieldrule internal/imageref",
-	"dockerapi": ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted" +
-		" internal/clients/workerzones internal/safejson shares internal/state/quota internal/imageref",
-	"stack/compose": ". api dockerspec taskspec secrets/recipe internal/pasted",
-	"stack": ". api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy " +
-		"internal/clients/browse internal/state/fieldrule internal/namelist internal/clients/specrule internal/state/netrule internal/state/portchoice",
-	"internal/clients/workerzones": ". api internal/namelist",
-	"internal/clients/specrule":    ". api taskspec internal/network/servicehost",
+// A packageSet is a list of patterns, separated by spaces. A pattern is a folder of this tree, "."
+// for the root package, or the import path of a foreign package. "*" stands for any text in one
+// element of the path, "x/..." for x and all below it, and "..." for the whole tree. A pattern with
+// a leading "-" takes packages out of the set again.
+type packageSet string
 
-	"autolock":                    ". internal/sensitive internal/durable internal/keyset",
-	"secrets/recipe":              ". api",
-	"secrets":                     ". internal/sensitive internal/keyset",
-	"advertise":                   ".",
-	"ca":                          ".",
-	"ca/hsm":                      ". ca/hsm/protocol",
-	"ca/hsm/protocol":             ".",
-	"ca/subject":                  ".",
-	"dockertls":                   ". api ca ca/pemfile ca/subject clusterkeys door",
-	"internal/unixsocket":         ".",
-	"ca/pemfile":                  ".",
-	"tokens":                      ". internal/sensitive",
-	"policy":                      ". api internal/access/callrule",
-	"audit":                       ". api",
-	"scheduler":                   ". internal/shellword internal/placing/volumehint",
-	"internal/placing/volumehint": "internal/shellword",
-	"internal/placing/volumerule": ". api scheduler store/state internal/namelist internal/placing/volumehint",
-	"servicespec":                 ". api scheduler taskspec",
-	"convergence":                 ". api internal/shellword",
-	"clusterhealth":               ". api internal/namelist",
-	"store/sealedlog":             ".",
-	"store/auditlog":              ". api audit store/sealedlog internal/durable internal/keyset",
-	"store/rafttransport":         ".",
-	"store":                       ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/state/tally",
-	"store/state": ". api audit policy taskspec secrets/recipe internal/state/fieldrule internal/releases internal/shellword " +
-		"store/state/internal/describe store/state/internal/check store/state/internal/intern store/state/internal/redact " +
-		"store/state/internal/rewind store/state/internal/indexkey internal/access/oidcrule internal/access/tempaccess internal/state/quota" +
-		" internal/state/portchoice internal/state/netrule",
-	"internal/state/netrule":    ".",
-	"internal/state/portchoice": ". api",
+const (
+	// testCode has the packages that exist only for tests.
+	testCode packageSet = " test/... store/storetest executor/conformance cmd/wardenctl/internal/clitest "
+	// workerCode runs on every node, on behalf of tasks.
+	workerCode packageSet = " agent/... executor/... tmpfsmount image readapi zoneview identity/keeper/... identity/workloadapi" +
+		" guard/ledger network/... -network/feed internal/running/... internal/network/... "
+	// keyCode opens or uses the keys of the CAs, and the keyset that seals secrets.
+	keyCode packageSet = " ca ca/hsm clusterkeys identity secrets internal/keys/sealedkeys "
+	// raftCode replicates the state.
+	raftCode packageSet = " store github.com/hashicorp/raft*/... "
+)
 
-	"store/state/internal/rewind":   "api",
-	"store/state/internal/indexkey": "api",
-	"store/state/internal/intern":   ". api",
-	"store/state/internal/redact":   ". api internal/state/fieldrule",
-	"store/state/internal/check":    ". api audit",
-	"store/state/internal/describe": ". api internal/state/fieldrule internal/access/oidcrule internal/state/quota",
-	"store/storetest":               ". api identity secrets store internal/keyset internal/sensitive",
-	"door":                          ". ca",
-	"join":                          ". advertise api ca tokens",
-	"dispatcher": ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/collector internal/fairshare " +
-		"internal/sensitive internal/state/tally guard internal/state/fieldrule internal/keys/jwtsvid",
-	"identity/keeper":                   ". api executor internal/keys/jwtsvid identity/keeper/internal/keystore internal/sensitive",
-	"identity":                          ". api ca secrets taskspec internal/keys/jwtsvid internal/network/servicehost",
-	"internal/keys/jwtsvid":             "",
-	"internal/access/oidcrule":          ". api internal/shellword",
-	"internal/access/tempaccess":        ". api policy",
-	"internal/access/idtoken":           ". api internal/access/oidcrule",
-	"internal/keys/charterwarn":         "api guard internal/namelist",
-	"internal/keys/makerlogin":          "",
-	"guard/ledger":                      ". api guard internal/durable",
-	"guard":                             ". api taskspec internal/sensitive internal/textfile",
-	"guard/internal/records":            "api",
-	"guard/deploy":                      ". api guard guard/internal/records image servicespec taskspec secrets/recipe internal/durable",
-	"network":                           ". api",
-	"network/vetted":                    ". api guard network taskspec",
-	"network/feed":                      ". api network store taskspec",
-	"zoneview":                          ". internal/state/fieldrule api",
-	"zoneview/feed":                     ". api store zoneview",
-	"readapi":                           ". api dockerapi executor zoneview internal/durable internal/unixsocket",
-	"network/rules":                     ". internal/network/egress api network internal/netdump internal/thread",
-	"network/tunnel":                    ". api network internal/cgroups internal/systemd internal/unixsocket",
-	"network/names":                     ". internal/network/egress api network internal/fairshare internal/netns internal/network/servicehost",
-	"internal/fairshare":                ".",
-	"internal/network/servicehost":      "",
-	"identity/keeper/internal/keystore": ". executor internal/sensitive",
-	"identity/workloadapi":              ". executor executor/confine internal/fairshare internal/keys/jwtsvid internal/sensitive",
-	"network/ready":                     ". api internal/netns",
-	"network/plane": ". internal/shellword api guard network network/vetted network/names network/ready network/rules network/tunnel " +
-		"internal/durable internal/running/hosttasks internal/netns internal/systemd internal/unixsocket",
-	"tmpfsmount":       ". taskspec internal/sensitive internal/thread",
-	"executor":         ". internal/network/egress taskspec internal/sensitive",
-	"executor/confine": "",
-	"executor/health":  ". executor executor/confine executor/internal/foster taskspec executor/internal/drain internal/unixsocket",
-	"executor/mounts": ". internal/diskspace internal/running/unowned executor/confine taskspec internal/durable internal/thread " +
-		"internal/shellword internal/placing/zonehint",
-	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
-	"executor/process": ". internal/network/egress executor internal/running/hosttasks executor/internal/etcfile executor/confine executor/health " +
-		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups executor/internal/drain " +
-		"executor/internal/netshare executor/internal/meter executor/internal/copier executor/internal/proclist executor/internal/foster " +
-		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
-	"executor/docker": ". internal/network/egress executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
-		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
-		"executor/internal/netshare executor/internal/meter executor/internal/proclist internal/cgroups " +
-		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host internal/unixsocket",
-	"executor/conformance": ". executor executor/mounts internal/running/unowned taskspec internal/sensitive internal/cpulevel internal/unixsocket",
-	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
-	"internal/backoff":     ".",
-	"agent": ". api taskspec executor identity/keeper readapi internal/sensitive internal/state/tally guard guard/ledger internal/host" +
-		" agent/internal/logforward agent/internal/transfer executor/mounts internal/network/egress",
-	"agent/internal/transfer": "internal/namelist internal/shellword " +
-		". api taskspec guard backup/backupkey executor/mounts internal/durable internal/running/volumetar internal/running/volumelabel",
-	"internal/running/volumelabel": "backup/backupkey",
-	"internal/running/volumetar":   ". api internal/diskspace internal/running/unowned",
-	"internal/running/unowned":     "",
-	"internal/diskspace":           "",
-	"internal/agefile":             ".",
-	"agent/internal/logforward":    ". internal/network/egress api executor taskspec internal/durable",
-	"orchestrator":                 ". internal/state/fieldrule api store scheduler taskspec internal/state/tally internal/placing/volumerule",
-
-	"control": ". api store" +
-		belowControl("core renewal secrets networks volumes tasks usage audits nodes services access reads zones cluster authority status") +
-		belowControl("transfers"),
-	"control/internal/report":  ". api internal/namelist",
-	"control/internal/needs":   ".",
-	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
-	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
-	"control/internal/core": ". api audit guard internal/access/callrule internal/fairshare internal/pasted internal/sensitive " +
-		"internal/clients/browse internal/access/tempaccess policy store" + belowControl("report needs lookup guarded"),
-	"control/internal/secrets":  handlers + " internal/keys/makerlogin internal/namelist internal/state/quota internal/sensitive internal/clients/specrule secrets secrets/recipe",
-	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth internal/clients/specrule",
-	"control/internal/networks": handlers + " internal/network/egress internal/shellword",
-	"control/internal/volumes":  handlers + " scheduler internal/placing/volumehint internal/placing/volumerule internal/namelist internal/shellword",
-	"control/internal/tasks":    handlers + " internal/clients/logcursor",
-	"control/internal/usage":    handlers,
-	"control/internal/audits":   handlers + " audit store/auditlog",
-	"control/internal/nodes":    handlers + " internal/namelist internal/access/tempaccess clusterhealth identity tokens" + belowControl("secrets networks volumes"),
-	"control/internal/services": handlers + " internal/access/callrule internal/state/fieldrule internal/clients/specrule scheduler servicespec" +
-		belowControl("renewal secrets networks volumes"),
-	"control/internal/access": handlers + " ca/subject tokens internal/access/oidcrule" + belowControl("nodes"),
-	"control/internal/reads":  handlers + " audit store/auditlog" + belowControl("renewal secrets networks volumes audits nodes"),
-	"control/internal/zones":  handlers + " guard internal/keys/charterwarn internal/state/quota" + belowControl("nodes"),
-	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity internal/access/idtoken internal/access/oidcrule" +
-		belowControl("networks volumes nodes zones"),
-	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
-	"control/internal/status": handlers + " clusterhealth guard internal/clients/workerzones internal/shellword internal/state/tally scheduler" +
-		belowControl("renewal secrets networks volumes nodes zones cluster authority transfers"),
-	"control/internal/transfers": handlers + " backup/backupkey guard internal/keys/makerlogin internal/shellword internal/placing/volumehint scheduler" +
-		" internal/placing/volumerule" + belowControl("volumes"),
-	"control/internal/gencalls": "api internal/access/callrule",
-
-	"internal/allowance":         ".",
-	"liveness":                   ". api ca clusterhealth store store/rafttransport internal/allowance",
-	"clusterkeys":                ". api audit ca ca/hsm identity secrets store internal/sensitive internal/keys/sealedkeys",
-	"backup":                     ". api audit store store/auditlog store/state internal/durable internal/state/backupfile",
-	"backup/backupkey":           ". api internal/sensitive",
-	"internal/keys/sealedkeys":   ". api ca identity secrets store/state",
-	"internal/state/backupfile":  ". internal/agefile api audit backup/backupkey store/state internal/keys/sealedkeys",
-	"internal/clients/backupcmd": ". api backup/backupkey ca/pemfile internal/state/backupfile internal/keys/keyio internal/pasted internal/prompt",
-	"restore":                    ". api audit autolock ca clusterkeys identity store",
-	"peers":                      ". advertise api audit ca door store store/auditlog",
-	"membership":                 ". api liveness store",
-	"admission":                  ". api ca clusterkeys internal/allowance join peers store tokens guard identity internal/access/idtoken internal/access/oidcrule",
-	"manager": ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door identity " +
-		"image join liveness membership orchestrator peers store store/sealedlog store/rafttransport " +
-		"internal/allowance internal/collector internal/state/tally dockerapi dockertls internal/inproc backup " +
-		"internal/fairshare internal/access/idtoken",
-	"metrics":            ". api internal/plainhttp",
-	"internal/plainhttp": ".",
-	"daemon": ". internal/diskspace restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program " +
-		"internal/cgroups ca clusterkeys door executor join manager peers policy tokens internal/courier " +
-		"internal/cpulevel internal/durable internal/running/hosttasks internal/netdump internal/sensitive internal/state/tally " +
-		"internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls " +
-		"internal/unixsocket shares backup guard guard/ledger internal/state/quota",
-	"remote":            ". api ca discovery door join tokens internal/filelock internal/durable internal/sensitive internal/textfile",
-	"internal/filelock": ".",
-	"guard/signer":      ". api guard guard/internal/records internal/durable internal/filelock internal/textfile",
-	"discovery":         ". advertise internal/textfile internal/pasted",
-	"internal/textfile": ".",
-	"dashboard": ". internal/keys/makerlogin api clusterhealth convergence dockerspec dockerview policy " +
-		"internal/clients/workerzones internal/plainhttp internal/state/quota",
-	"internal/collector": "",
-	"internal/cpulevel":  "",
-	"cmd/warden": ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane " +
-		"network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker " +
-		"executor/process internal/durable internal/host internal/collector internal/emptyflag internal/manpage internal/prompt " +
-		"internal/sensitive dockertls discovery tokens internal/keys/keyio backup internal/clients/backupcmd " +
-		"internal/pasted internal/releases internal/namelist guard internal/typedflag cmd/warden/internal/devnet cmd/warden/internal/enginevolumes",
-	"cmd/warden/internal/enginevolumes": ". api",
-	"cmd/warden/internal/devnet":        "internal/netns internal/thread",
-	"cmd/wardenctl": ". internal/emptyflag internal/keys/makerlogin internal/network/egress api audit policy remote guard/signer guard " +
-		"tokens taskspec autolock ca ca/pemfile clusterhealth " +
-		"internal/clients/workerzones convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
-		" internal/typedflag internal/access/idtoken internal/access/oidcrule internal/clients/specrule internal/agefile internal/running/volumetar" +
-		" internal/state/quota internal/clients/logcursor internal/state/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
-		"internal/running/volumelabel internal/unixsocket internal/keys/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
-		"internal/keys/charterwarn internal/namelist internal/releases internal/shellword internal/clients/browse internal/clients/backupcmd internal/keys/jwtsvid",
-
-	"executor/internal/runner":  ". executor executor/confine executor/health executor/internal/copier executor/internal/drain internal/unixsocket",
-	"executor/process/helper":   "executor/process executor/internal/gate",
-	"executor/internal/nextdir": ". executor tmpfsmount internal/sensitive",
-	"executor/internal/foster":  "executor/confine",
-	"executor/internal/meter":   "executor internal/cgroups",
-	"executor/internal/etcfile": "executor taskspec",
-	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner executor/internal/copier internal/running/hosttasks",
-
-	"executor/internal/copier":   "",
-	"executor/internal/proclist": ". executor",
-	"executor/internal/netshare": ". internal/network/egress executor executor/mounts taskspec internal/sensitive internal/thread",
+// A prohibition says that no package of from imports a package of to, neither directly nor through
+// other packages of this tree. Test files may import anything.
+type prohibition struct {
+	name     string
+	from, to packageSet
+	reason   string
 }
 
-// anyMay lists the small, pure packages that need no mention in a row.
-var anyMay = []string{"internal/chans", "internal/invisible", "internal/typed"}
-
-// handlers is what every package of control's handlers may import.
-var handlers = ". api store policy taskspec internal/clients/browse" + belowControl("report needs lookup guarded core")
-
-// belowControl returns the paths of packages below control/internal.
-func belowControl(names string) string {
-	return strings.ReplaceAll(" "+names, " ", " control/internal/")
+var prohibitions = []prohibition{
+	{
+		name:   "the product reaches no test code",
+		from:   "..." + without(testCode),
+		to:     testCode + "testing/...",
+		reason: "Test code has fixed keys, fake clocks and hostile peers. None of them may be shipped.",
+	},
+	{
+		name: "tools reach no part of the product",
+		from: ". internal/*",
+		to:   "... -. -internal/*",
+		reason: "Every package may use the tools, so they know only each other and the root package's errors and limits. " +
+			"A part of the product belongs in its wing's folder of internal, or below its only user.",
+	},
+	{
+		name: "decisions reach no state, disk or peer",
+		from: "api policy tokens scheduler taskspec servicespec convergence clusterhealth guard audit shares dockerspec secrets/recipe" +
+			" internal/access/oidcrule internal/access/tempaccess internal/state/quota internal/clients/specrule",
+		to:     keyCode + "store/... executor/... internal/durable net/http os/exec",
+		reason: "Managers, nodes and clients repeat each other's checks. They agree only if a decision depends on its arguments alone.",
+	},
+	{
+		name: "the state reaches no raft and no key",
+		from: "store/state/...",
+		to:   raftCode + keyCode + "internal/keyset internal/durable net/http os/exec",
+		reason: "All replicas must apply a command alike, whoever leads and whatever their hosts have. " +
+			"The apply writes the audit log, so it must see secrets only sealed.",
+	},
+	{
+		name:   "replication and placement reach no key",
+		from:   "store/... -store/storetest orchestrator network/feed zoneview/feed",
+		to:     keyCode,
+		reason: "These packages read the records of all zones. They pass sealed values on, and never open one.",
+	},
+	{
+		name:   "admitting, authorising and issuing stay apart",
+		from:   "tokens policy ca/... door secrets autolock/...",
+		to:     "tokens policy store/...",
+		reason: "A token admits, a record authorises, and a key signs or seals. None of them may stand in for another.",
+	},
+	{
+		name: "a worker's code reaches no CA key and no state",
+		from: workerCode,
+		to:   keyCode + raftCode + "store/... tokens",
+		reason: "A worker knows only what managers send over its session. " +
+			"It never dials a manager for a task, issues a certificate, or opens the cluster's secrets.",
+	},
+	{
+		name: "the code around a task reaches no cluster protocol",
+		from: "executor/... tmpfsmount image identity/workloadapi",
+		to:   "api autolock/... internal/keyset",
+		reason: "This code reads what tasks and registries send. " +
+			"It gets only values that the agent has checked, and knows neither the managers' messages nor the node's key file.",
+	},
+	{
+		name:   "a task's helper reaches no network client",
+		from:   "executor/process/... executor/internal/...",
+		to:     "executor/docker image net/http crypto/tls google.golang.org/... github.com/moby/moby/...",
+		reason: "The helper runs as root beside each task, or inside its container. Each task pays for its memory, and can attack its code.",
+	},
+	{
+		name:   "the network process reaches no node key and no secret",
+		from:   "network/... -network/feed",
+		to:     "autolock/... internal/keyset executor/... tmpfsmount guard/ledger",
+		reason: "This process parses the DNS queries of tasks, so it has no code that handles the node's key or a secret.",
+	},
+	{
+		name:   "a manager's code runs no task",
+		from:   "manager control/... restore",
+		to:     "agent/... executor/... tmpfsmount guard/ledger network/... -network -network/feed",
+		reason: "A manager acts on a host only through that node's session, where the node checks each order again.",
+	},
+	{
+		name:   "no daemon reaches an operator's or a signer's key",
+		from:   "cmd/warden/...",
+		to:     "remote guard/signer guard/deploy",
+		reason: "A guarded zone withstands hostile managers only because its orders are signed elsewhere.",
+	},
+	{
+		name:   "front ends reach the state only through calls",
+		from:   "dockerapi dockerview dashboard metrics stack/... discovery guard/...",
+		to:     keyCode + "store/... control/...",
+		reason: "A call is authorised, narrowed to the caller's zones, and audited. A direct read would skip all three.",
+	},
+	{
+		name: "handlers reach no other part of a manager",
+		from: "control/...",
+		to:   "clusterkeys ca/hsm door join dispatcher orchestrator liveness",
+		reason: "Handlers act on operators' input. " +
+			"They get from the cluster's keys, the doors and the sessions only the calls that the manager hands them.",
+	},
+	{
+		name:   "clients reach no raft and no code of a node",
+		from:   "cmd/wardenctl/... remote join internal/clients/...",
+		to:     raftCode + "ca/hsm executor/... network/... guard/ledger",
+		reason: "A client is no member of the cluster. It runs without privileges, also on macOS and Windows.",
+	},
 }
 
-// ctlMay lists, for each package in cmd/wardenctl/internal, the siblings that it may import. Each
-// of them may also import what the row of cmd/wardenctl names.
-var ctlMay = map[string]string{
-	"clitest":  "",
-	"opt":      "",
-	"ui":       "opt",
-	"cli":      "opt ui",
-	"await":    "ui cli",
-	"signing":  "opt ui cli",
-	"secrets":  "opt ui cli await signing",
-	"networks": "opt ui cli signing",
-	"volumes":  "opt ui cli signing backup",
-	"tasks":    "opt ui cli",
-	"stats":    "opt ui cli",
-	"services": "opt ui cli await signing secrets volumes tasks stats",
-	"stacks":   "opt ui cli await signing secrets tasks services",
-	"nodes":    "opt ui cli await secrets volumes tasks stats",
-	"zones":    "opt ui cli signing",
-	"access":   "opt ui cli",
-	"audit":    "opt ui cli",
-	"backup":   "opt ui cli",
-	"ca":       "opt ui cli await nodes",
-	"cluster":  "opt ui cli signing nodes ca production",
-	"docker":   "opt ui cli",
-
-	"production": "ui cli",
+// without returns the patterns that take the packages of s out of a set.
+func without(s packageSet) packageSet {
+	return packageSet(" -" + strings.Join(strings.Fields(string(s)), " -"))
 }
 
-func init() {
-	const below = "cmd/wardenctl/internal/"
-	outside := may["cmd/wardenctl"]
-	for pkg, siblings := range ctlMay {
-		may[below+pkg] = outside + strings.ReplaceAll(" "+siblings, " ", " "+below)
-		if pkg != "clitest" {
-			may["cmd/wardenctl"] += " " + below + pkg
-		}
-	}
-}
-
-// TestImports holds the layers: what a package may know of.
 func TestImports(t *testing.T) {
-	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	short := func(path string) string {
-		if path == "warden" {
-			return "."
-		}
-		return strings.TrimPrefix(path, "warden/")
-	}
-	for line := range strings.Lines(string(out)) {
-		words := strings.Fields(line)
-		pkg := short(words[0])
-		if pkg == "fuzz" || strings.HasPrefix(pkg, "test/") {
-			continue
-		}
-		ok, known := may[pkg]
-		if !known {
-			t.Errorf("package %s is not in the import table", pkg)
-			continue
-		}
-		for _, dep := range words[1:] {
-			if pkg == "store/state" && strings.HasPrefix(dep, "github.com/hashicorp/raft") {
-				t.Errorf("%s must not import raft", pkg)
+	graph := readImports(t)
+	for _, p := range prohibitions {
+		t.Run(p.name, func(t *testing.T) {
+			from, to := graph.expand(t, p.from), graph.expand(t, p.to)
+			for _, pkg := range slices.Sorted(maps.Keys(from)) {
+				if chain := graph.shortestChain(pkg, to); chain != nil {
+					t.Errorf("forbidden imports: %s", strings.Join(chain, " -> "))
+				}
 			}
-			if dep != "warden" && !strings.HasPrefix(dep, "warden/") {
+			if t.Failed() {
+				t.Log(p.reason)
+			}
+		})
+	}
+}
+
+// An importGraph has the imports of each package of this tree.
+type importGraph map[string][]string
+
+// readImports reads the files of all systems and build tags, apart from test files.
+func readImports(t *testing.T) importGraph {
+	t.Helper()
+	graph := importGraph{}
+	sources(t, func(file, text string) {
+		if strings.HasSuffix(file, "_test.go") {
+			return
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), file, text, parser.ImportsOnly)
+		if err != nil {
+			t.Fatal(err)
+		}
+		imports := graph[path.Dir(file)]
+		for _, spec := range f.Imports {
+			name := strings.TrimPrefix(strings.Trim(spec.Path.Value, `"`), "warden/")
+			if name == "warden" {
+				name = "."
+			}
+			if !slices.Contains(imports, name) {
+				imports = append(imports, name)
+			}
+		}
+		graph[path.Dir(file)] = imports
+	})
+	return graph
+}
+
+// expand returns the packages of s. A pattern without a match fails the test, because a moved
+// package would otherwise escape its prohibitions.
+func (g importGraph) expand(t *testing.T, s packageSet) map[string]bool {
+	t.Helper()
+	set := map[string]bool{}
+	for word := range strings.FieldsSeq(string(s)) {
+		pattern, remove := strings.CutPrefix(word, "-")
+		found := g.matching(pattern)
+		if len(found) == 0 {
+			t.Errorf("the pattern %q matches no package", pattern)
+		}
+		for _, pkg := range found {
+			if remove {
+				delete(set, pkg)
+			} else {
+				set[pkg] = true
+			}
+		}
+	}
+	return set
+}
+
+// matching returns those of the tree's packages and their imports that match the pattern.
+func (g importGraph) matching(pattern string) []string {
+	all := slices.Collect(maps.Keys(g))
+	if pattern == "..." {
+		return all
+	}
+	for _, imports := range g {
+		all = append(all, imports...)
+	}
+	pattern, below := strings.CutSuffix(pattern, "/...")
+	return slices.DeleteFunc(all, func(pkg string) bool {
+		for below && strings.Count(pkg, "/") > strings.Count(pattern, "/") {
+			pkg = path.Dir(pkg)
+		}
+		matches, _ := path.Match(pattern, pkg) // a malformed pattern matches nothing
+		return !matches
+	})
+}
+
+// shortestChain returns the imports that lead from start to another package in targets, or nil.
+func (g importGraph) shortestChain(start string, targets map[string]bool) []string {
+	seen := map[string]bool{start: true}
+	for queue := [][]string{{start}}; len(queue) > 0; queue = queue[1:] {
+		chain := queue[0]
+		for _, next := range g[chain[len(chain)-1]] {
+			if seen[next] {
 				continue
 			}
-			if d := short(dep); !slices.Contains(anyMay, d) && !strings.Contains(" "+ok+" ", " "+d+" ") {
-				t.Errorf("%s must not import %s", pkg, d)
+			seen[next] = true
+			longer := append(slices.Clone(chain), next)
+			if targets[next] {
+				return longer
 			}
+			queue = append(queue, longer)
 		}
 	}
+	return nil
 }
 
 // TestLeaksAreLookedFor wants each package with tests to look at what they leave.
