@@ -23,7 +23,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/clusterkeys"
-	"warden/internal/allowance"
+	"warden/internal/state/allowance"
 	"warden/join"
 	"warden/peers"
 	"warden/store"

@@ -246,7 +246,7 @@ func (a *Agent) adopt(ctx context.Context) error {
 		if t.health.State == executor.HealthStarting {
 			t.status.State = api.TaskState_TASK_STARTING
 		}
-		if hasLostNext(e) {
+		if makerLostItsFolder(e) {
 			t.making.deadline, t.failure = time.Now(), nextLost
 		}
 		a.tasks[t.id] = t

@@ -55,8 +55,8 @@ func (t *task) problem() string {
 	switch {
 	case t.isIll:
 		return t.illness()
-	case len(t.shares.silent) > 0: // This may be why a health check fails.
-		return t.shares.problem()
+	case len(t.netShares.silent) > 0: // This may be why a health check fails.
+		return t.netShares.problem()
 	case t.health.Failure != "":
 		return reportable(t.health.Failure)
 	case t.stale != "":
@@ -84,7 +84,7 @@ func (t *task) retell() {
 	if state == api.TaskState_TASK_STARTING {
 		status.Message = "waiting for its health check to succeed"
 	} else {
-		status.Silent, status.SilentServers = t.listening.GetSilent(), t.shares.silent
+		status.Silent, status.SilentServers = t.listening.GetSilent(), t.netShares.silent
 	}
 	if !proto.Equal(status, t.status) {
 		t.status = status

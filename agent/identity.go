@@ -148,7 +148,7 @@ func (a *Agent) ServeIdentities(ctx context.Context) error {
 	defer a.cfg.WorkloadAPI.Close()
 	var served sync.WaitGroup
 	for _, t := range a.resumeIdentities(ctx) {
-		if hasLostNext(t.exec) {
+		if makerLostItsFolder(t.exec) {
 			served.Go(func() { _ = t.exec.Stop(ctx, 0) }) // ends with the task or with ctx
 		}
 		if t.keptIdentity() != nil {

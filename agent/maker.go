@@ -37,8 +37,9 @@ func newMaking(record *api.Task) (m making) {
 	return m
 }
 
-// hasLostNext reports whether e is a maker's task whose folder has gone with an earlier daemon.
-func hasLostNext(e executor.Task) bool {
+// makerLostItsFolder reports whether e is a maker's task whose folder has gone with an earlier
+// daemon.
+func makerLostItsFolder(e executor.Task) bool {
 	maker, ok := e.(executor.Maker)
 	return ok && maker.LostNext()
 }

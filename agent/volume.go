@@ -49,8 +49,8 @@ func (a *Agent) removeVolume(ctx context.Context, name string, moved bool, by ..
 	}
 	a.cfg.Logger.Info("deleting volume", append(by, "volume", name)...)
 	remove := volumes.RemoveVolume
-	if keeper, able := a.cfg.Executor.(volumeKeeper); able && moved {
-		remove = keeper.MountsNode().RemoveCurrent
+	if folders, able := a.cfg.Executor.(volumeFolders); able && moved {
+		remove = folders.MountsNode().RemoveCurrent
 	}
 	if err = remove(ctx, name); err != nil {
 		a.cfg.Logger.Error("could not delete volume", "volume", name, "error", err)

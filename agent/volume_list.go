@@ -43,11 +43,11 @@ func (l *volumeList) addTo(a *Agent, d *api.NodeDescription) *api.NodeDescriptio
 
 // stateVolumes adds the volumes of a guarded node to its statement.
 func (a *Agent) stateVolumes(s *api.NodeStatement) {
-	keeper, able := a.cfg.Executor.(volumeKeeper)
+	folders, able := a.cfg.Executor.(volumeFolders)
 	if !able {
 		return
 	}
-	zones, complete := keeper.MountsNode().Inventory(guardedCluster)
+	zones, complete := folders.MountsNode().Inventory(guardedCluster)
 	maps.DeleteFunc(zones, func(_, zone string) bool { return zone != s.Zone && zone != "" })
 	if complete && len(zones) <= statedMax {
 		s.Volumes, s.AllVolumes = slices.Sorted(maps.Keys(zones)), true

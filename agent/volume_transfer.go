@@ -21,13 +21,13 @@ const (
 	transferPatience = 10 * time.Second
 )
 
-// volumeKeeper is an executor whose volumes are folders of the node.
-type volumeKeeper interface{ MountsNode() mounts.Node }
+// volumeFolders is an executor whose volumes are folders of the node.
+type volumeFolders interface{ MountsNode() mounts.Node }
 
 // TransferVolume sends or receives the data of a volume. The errors do not name the volume, because
 // the manager adds the name.
 func (s *session) TransferVolume(stream api.TransferStream) error {
-	keeper, able := s.a.cfg.Executor.(volumeKeeper)
+	folders, able := s.a.cfg.Executor.(volumeFolders)
 	if !able {
 		return s.UnimplementedSessionServer.TransferVolume(stream)
 	}
@@ -42,7 +42,7 @@ func (s *session) TransferVolume(stream api.TransferStream) error {
 	if r := start.Replaced; r != nil {
 		log = log.With("replaced_at", warden.Clip(strings.Join(r.Times(), " ")), "discard", r.Discard)
 	}
-	t := &transfer.Transfer{Start: start, Log: s.a.cfg.Logger, Stream: shared, Node: keeper.MountsNode(),
+	t := &transfer.Transfer{Start: start, Log: s.a.cfg.Logger, Stream: shared, Node: folders.MountsNode(),
 		Volume: taskspec.Mount{Source: start.Volume, Labels: start.Labels, Cluster: s.a.cfg.ClusterID, Zone: s.zone, Node: s.a.cfg.NodeID}}
 	if err := s.admitTransfer(stream.Context(), t); err != nil {
 		log.Warn("refused to transfer a volume", "error", err)

@@ -53,11 +53,11 @@ func Failures(tasks []*api.Line, now time.Time) string {
 	if most > 1 {
 		times = fmt.Sprintf("%d times in a row", most)
 	}
-	share := fmt.Sprintf("%d of %d tasks fail", count, len(wanted))
+	howMany := fmt.Sprintf("%d of %d tasks fail", count, len(wanted))
 	if len(wanted) == 1 {
-		share = "the only task fails"
+		howMany = "the only task fails"
 	} else if count == 1 {
-		share += "s"
+		howMany += "s"
 	}
-	return fmt.Sprintf("%s; %s has failed %s: %s", share, worst.Name(), times, cmp.Or(why, "no reason is known"))
+	return fmt.Sprintf("%s; %s has failed %s: %s", howMany, worst.Name(), times, cmp.Or(why, "no reason is known"))
 }

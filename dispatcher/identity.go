@@ -10,9 +10,9 @@ import (
 	"warden"
 	"warden/api"
 	"warden/identity"
-	"warden/internal/allowance"
 	"warden/internal/chans"
 	"warden/internal/keys/jwtsvid"
+	"warden/internal/state/allowance"
 	"warden/store"
 )
 

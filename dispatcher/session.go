@@ -38,7 +38,7 @@ type session struct {
 	ctx    context.Context         // ends with the session; routes calls over link
 	pusher *pusher                 // nil if RenewOnly; one goroutine at a time uses it
 
-	readers fairshare.Share // each operator's share of logs
+	readers fairshare.Limit // each operator's share of logs
 
 	logs      atomic.Int64  // number of logs being read
 	execs     atomic.Int64  // number of commands being run
@@ -116,7 +116,7 @@ func (d *Dispatcher) Serve(ctx context.Context, conn net.Conn, p Peer) error {
 
 	s := &session{d: d, id: warden.NewID(), peer: p, link: link, client: client, ctx: ctx, end: end, renewKick: make(chan struct{}, 1),
 		told: map[string]*api.TaskReport{}, flips: map[string]int{},
-		readers: fairshare.Share{Each: logsPerReader, Total: logsOfReaders}}
+		readers: fairshare.Limit{Each: logsPerReader, Total: logsOfReaders}}
 	if !p.RenewOnly {
 		s.pusher = &pusher{s: s, have: newHolding()}
 	}

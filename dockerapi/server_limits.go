@@ -64,8 +64,8 @@ var quotas = [holdings]struct {
 // A reader is a task that calls the read-only API. The daemon's work for a reader is not charged to
 // the task's cgroup, so a reader's requests wait once the reader has used up its share of time.
 const (
-	readerShare    = 10          // One reader gets a tenth of a core,
-	readersShare   = 2           // and all readers of the process together get half of one.
+	readerDivisor  = 10          // One reader gets a tenth of a core,
+	readersDivisor = 2           // and all readers of the process together get half of one.
 	readerBurst    = time.Second // the work that a rested reader gets without waiting
 	requestCost    = 500 * time.Microsecond
 	connectionCost = 2 * time.Millisecond
@@ -227,7 +227,7 @@ func (a *account) charge(work time.Duration) {
 	if now := time.Now(); a.rested.Before(now) {
 		a.rested = now
 	}
-	a.rested = a.rested.Add(work * time.Duration(max(readerShare, readersShare*(readersWaiting.Load()+1))))
+	a.rested = a.rested.Add(work * time.Duration(max(readerDivisor, readersDivisor*(readersWaiting.Load()+1))))
 }
 
 // settle waits until a reader is within its share again, or ctx ends.
@@ -236,7 +236,7 @@ func (a *account) settle(ctx context.Context) {
 		return
 	}
 	a.all.mu.Lock()
-	debt := time.Until(a.rested.Add(-readerShare * readerBurst))
+	debt := time.Until(a.rested.Add(-readerDivisor * readerBurst))
 	a.all.mu.Unlock()
 	if debt > 0 {
 		readersWaiting.Add(1)

@@ -317,7 +317,7 @@ func TestReadersPayForRefusalsToo(t *testing.T) {
 	}
 	w.server.accounts.mu.Lock()
 	defer w.server.accounts.mu.Unlock()
-	if owed, least := w.server.accounts.byID["task"].rested.Sub(start), readerShare*(connectionCost+9*requestCost); owed < least {
+	if owed, least := w.server.accounts.byID["task"].rested.Sub(start), readerDivisor*(connectionCost+9*requestCost); owed < least {
 		t.Errorf("a connection with ten requests costs %v, want at least %v", owed, least)
 	}
 }

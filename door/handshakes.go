@@ -22,20 +22,20 @@ const handshakesMax = 1024
 // others out, and a client that holds many open loses its own first. Safe for concurrent use.
 type handshakes struct {
 	// guards the fields below; held while closing a connection, which does not block
-	mu     sync.Mutex
-	order  list.List // elements are *shaking, oldest first
-	at     map[*Conn]*list.Element
-	shares map[netip.Prefix]*share
+	mu      sync.Mutex
+	order   list.List // elements are *shaking, oldest first
+	at      map[*Conn]*list.Element
+	sources map[netip.Prefix]*source
 }
 
 // shaking is a connection in the list.
 type shaking struct {
 	c  *Conn
-	of *share
+	of *source
 }
 
-// share counts the handshakes that one address has in progress.
-type share struct {
+// source counts the handshakes that one address has in progress.
+type source struct {
 	key netip.Prefix
 	n   int
 }
@@ -45,19 +45,19 @@ func (h *handshakes) begin(c *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.at == nil {
-		h.at, h.shares = map[*Conn]*list.Element{}, map[netip.Prefix]*share{}
+		h.at, h.sources = map[*Conn]*list.Element{}, map[netip.Prefix]*source{}
 	}
 	key := network(c.Remote)
-	own := h.shares[key]
+	own := h.sources[key]
 	if own == nil {
-		own = &share{key: key}
-		h.shares[key] = own
+		own = &source{key: key}
+		h.sources[key] = own
 	}
 	if h.order.Len() >= handshakesMax {
 		old := h.victim(own)
 		h.remove(old)
 		old.Close()
-		h.shares[key] = own // remove may have deleted this address's share
+		h.sources[key] = own // remove may have deleted this address's source
 	}
 	h.at[c] = h.order.PushBack(&shaking{c, own})
 	own.n++
@@ -65,8 +65,8 @@ func (h *handshakes) begin(c *Conn) {
 
 // victim returns the connection to evict for a new one from the address own. The list must be full,
 // and the caller must hold h.mu.
-func (h *handshakes) victim(own *share) *Conn {
-	fair := max(1, handshakesMax/len(h.shares))
+func (h *handshakes) victim(own *source) *Conn {
+	fair := max(1, handshakesMax/len(h.sources))
 	for e := h.order.Front(); e != nil; e = e.Next() {
 		switch s := e.Value.(*shaking); {
 		case own.n >= fair && s.of != own:
@@ -94,7 +94,7 @@ func (h *handshakes) remove(c *Conn) {
 	delete(h.at, c)
 	of := e.Value.(*shaking).of
 	if of.n--; of.n == 0 {
-		delete(h.shares, of.key)
+		delete(h.sources, of.key)
 	}
 }
 

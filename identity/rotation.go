@@ -109,7 +109,7 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 	for _, t := range removed {
 		switch {
 		case t.GetMeta().GetIndex() <= w.RemovalsIndex || !Exposes(t):
-		case t.Compromised && !withinShare(t, recent):
+		case t.Compromised && !mayStartUrgent(t, recent):
 			slowed = &api.IdentityRotation{Reason: "node " + t.Id + " was removed as compromised", OverlapNs: int64(warden.IdentityOverlap), Slowed: true}
 		case t.Compromised:
 			return &api.IdentityRotation{Reason: "node " + t.Id + " was removed as compromised", Compromised: true}

@@ -115,7 +115,7 @@ func (s *Store) Prune(keep func(Info) bool) (removed []Info, freed int64, err er
 	}
 	var unused []string
 	for id, size := range s.layers {
-		if !needed[id] && s.pins[id] == 0 {
+		if !needed[id] && s.inUse[id] == 0 {
 			unused = append(unused, id)
 			freed += size
 		}

@@ -69,7 +69,7 @@ func (s *Store) unused() (images []Info, bytes int64) {
 		}
 	}
 	for id, size := range s.layers {
-		if !needed[id] && s.pins[id] == 0 {
+		if !needed[id] && s.inUse[id] == 0 {
 			bytes += size
 		}
 	}

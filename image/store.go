@@ -73,9 +73,9 @@ type Store struct {
 	busy   map[string]chan struct{} // layers being unpacked; the channel is closed when that ends
 	// pulling has the references that are being pulled for the first time; see queue.
 	pulling map[string]chan struct{}
-	// pins counts the calls of Get that need each layer. Prune keeps a pinned layer even if no
+	// inUse counts the calls of Get that need each layer. Prune keeps such a layer even if no
 	// record names it yet.
-	pins    map[string]int
+	inUse   map[string]int
 	loose   []string // layers that are not yet synced to disk
 	syncing bool
 }
@@ -126,7 +126,7 @@ func Open(dir string) (*Store, error) {
 	}
 	s := &Store{dir: dir, boot: strings.TrimSpace(string(boot)), lock: lock, most: usual, turns: make(chan struct{}, unpacking),
 		logger: slog.New(slog.DiscardHandler), images: map[string]*record{}, names: map[string]string{}, layers: map[string]int64{},
-		busy: map[string]chan struct{}{}, pulling: map[string]chan struct{}{}, pins: map[string]int{}}
+		busy: map[string]chan struct{}{}, pulling: map[string]chan struct{}{}, inUse: map[string]int{}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.load(); err != nil {

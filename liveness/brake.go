@@ -21,11 +21,11 @@ import (
 //
 // Managers do not count. They can answer while no worker reaches them.
 const (
-	together   = time.Minute
-	brakeTime  = 5 * time.Minute
-	brakeStep  = 10 * time.Second
-	brakeShare = 100 // each step lets one in this many caught workers go, and at least one
-	returnTime = 30 * time.Second
+	together     = time.Minute
+	brakeTime    = 5 * time.Minute
+	brakeStep    = 10 * time.Second
+	brakeDivisor = 100 // each step lets one in this many caught workers go, and at least one
+	returnTime   = 30 * time.Second
 )
 
 // worker is what the brake knows about a worker at one moment.
@@ -146,7 +146,7 @@ func (b *brake) decide(workers []worker, caught map[string]catch, all *census, z
 			delete(caught, w.id)
 			continue
 		case !c.absence.Held(): // It was let go, and still counts against the workers that answer.
-		case zone.answering > 0 && c.hasTasks && now.Sub(c.since) >= brakeTime && !paused && gone[w.zone] < max(1, zone.caught/brakeShare):
+		case zone.answering > 0 && c.hasTasks && now.Sub(c.since) >= brakeTime && !paused && gone[w.zone] < max(1, zone.caught/brakeDivisor):
 			c.absence = api.Absence_ABSENCE_UNSPECIFIED
 			gone[w.zone]++
 		default:

@@ -10,7 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
-	"warden/internal/allowance"
+	"warden/internal/state/allowance"
 	"warden/store"
 )
 

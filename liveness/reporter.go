@@ -196,14 +196,14 @@ func (r *Reporter) sync(ctx context.Context, list bool) error {
 // CatchUp waits until this replica has applied everything that the leader had committed at some
 // moment after the call. Concurrent callers share one report.
 func (r *Reporter) CatchUp(ctx context.Context) error {
-	return r.share(ctx, &r.catching, false)
+	return r.syncOnce(ctx, &r.catching, false)
 }
 
 // Sessions is like CatchUp, but the leader also learns the present state of all sessions.
-func (r *Reporter) Sessions(ctx context.Context) error { return r.share(ctx, &r.telling, true) }
+func (r *Reporter) Sessions(ctx context.Context) error { return r.syncOnce(ctx, &r.telling, true) }
 
-// share runs sync once for all callers that wait in fl.
-func (r *Reporter) share(ctx context.Context, fl *flight, list bool) error {
+// syncOnce runs sync once for all callers that wait in fl.
+func (r *Reporter) syncOnce(ctx context.Context, fl *flight, list bool) error {
 	return fl.join(ctx, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()

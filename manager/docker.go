@@ -42,7 +42,7 @@ type dockerPort struct {
 
 // serveDocker serves Docker's API over TLS until ctx ends. The cluster does not need the port, so a
 // port that cannot be opened does not end the manager: see DockerTrouble.
-func (m *Manager) serveDocker(ctx context.Context, operators *operatorKeeper, calls *operatorCalls) error {
+func (m *Manager) serveDocker(ctx context.Context, operators *operatorDoor, calls *operatorCalls) error {
 	l := m.listenDocker(ctx)
 	if l == nil {
 		return nil

@@ -88,11 +88,11 @@ func TestJudge(t *testing.T) {
 func TestLeaseIsLostInAHandshake(t *testing.T) {
 	c := newCluster(t)
 	w := c.join(api.Role_ROLE_WORKER, "w")
-	keeper := &doorkeeper{store: c.first.m.store, lease: &c.first.m.lease, reporter: c.first.m.reporter}
-	if err := keeper.judge(warden.DoorNode, w.identity, false); err != nil {
+	rules := &doorRules{store: c.first.m.store, lease: &c.first.m.lease, reporter: c.first.m.reporter}
+	if err := rules.judge(warden.DoorNode, w.identity, false); err != nil {
 		t.Errorf("with the lease: %v", err)
 	}
-	lost := &doorkeeper{store: c.first.m.store, lease: &liveness.Lease{}}
+	lost := &doorRules{store: c.first.m.store, lease: &liveness.Lease{}}
 	if err := lost.judge(warden.DoorNode, w.identity, false); warden.CodeOf(err) != warden.CodeUnavailable {
 		t.Errorf("without it: %v, want %s", err, warden.CodeUnavailable)
 	}
@@ -108,10 +108,10 @@ func TestAManagerWithoutALeaderGivesNoFinalVerdict(t *testing.T) {
 	renewed := other.identity
 	renewed.KeyHash[0]++
 	m := c.first.m
-	keeper := &doorkeeper{store: m.store, lease: &m.lease, reporter: m.reporter}
+	rules := &doorRules{store: m.store, lease: &m.lease, reporter: m.reporter}
 	verdicts := func() [2]warden.Code {
 		_, err := join.Login(t.Context(), c.first.address, invitation, c.newKey(), nil)
-		return [2]warden.Code{warden.CodeOf(keeper.judge(warden.DoorPeer, renewed, false)), warden.CodeOf(err)}
+		return [2]warden.Code{warden.CodeOf(rules.judge(warden.DoorPeer, renewed, false)), warden.CodeOf(err)}
 	}
 	await(t, "a leader lets the manager refuse the key and the token for good", func() bool {
 		return verdicts() == [2]warden.Code{warden.CodeWrongKey, warden.CodeUnknownToken}

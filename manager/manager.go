@@ -3,7 +3,7 @@
 // membership.
 //
 // The package mostly wires other packages together, among them admission, clusterkeys, liveness,
-// membership and peers. It implements the rules of the doors (judge.go, doorkeeper.go,
+// membership and peers. It implements the rules of the doors (judge.go, doorrules.go,
 // operators.go), the updates of this manager's address, housekeeping, and the recovery of a cluster
 // that has lost its other managers.
 //
@@ -269,11 +269,11 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		Lock:    func() *api.LockState { return clusterkeys.LockStateOf(m.store.View().Cluster()) },
 	})
 	limiter := join.NewLimiter()
-	keeper := &doorkeeper{
+	rules := &doorRules{
 		store: m.store, known: m.cfg.Known, lease: &m.lease, reporter: m.reporter, alarms: &m.alarms, admission: m.admission, dispatcher: m.dispatcher,
 		limiter: limiter, counts: &m.counts, logger: m.logger,
 	}
-	operators, admitted, refused := m.newOperatorKeeper(), door.NewListener(), door.NewListener()
+	operators, admitted, refused := m.newOperatorDoor(), door.NewListener(), door.NewListener()
 	calls := m.newOperatorCalls()
 	joins := &join.Server{
 		Admit: m.admission.Admit, Login: m.admission.Login, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join"),
@@ -286,21 +286,21 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		Certificate: m.keys.ForAllVersions(m.cfg.Certificate),
 		Handovers:   m.cfg.Handovers,
 		Trust:       m.peers.Trust,
-		Pinned:      keeper.pinned,
-		Recorded:    keeper.recorded,
+		Pinned:      rules.pinned,
+		Recorded:    rules.recorded,
 		Returning:   func(name string, id ca.Identity) ([][]byte, bool) { return returning(m.store.View(), name, id) },
 		Early:       func(name string, id ca.Identity) bool { return mayBeEarly(m.store.View(), name, id) },
-		Judge:       keeper.judge,
-		Allow:       keeper.allow,
-		Refused:     keeper.refused,
+		Judge:       rules.judge,
+		Allow:       rules.allow,
+		Refused:     rules.refused,
 		Handlers: map[string]func(context.Context, *door.Conn){
 			warden.DoorRaft: func(_ context.Context, c *door.Conn) {
 				defer m.origins.Begin(c.ID.NodeID, c.Remote)()
 				m.transport.Serve(c, c.ID.NodeID)
 			},
 			warden.DoorPeer:    peerListener.Handle,
-			warden.DoorNode:    keeper.serveNode,
-			warden.DoorJoin:    func(ctx context.Context, c *door.Conn) { keeper.serveJoin(ctx, joins, c) },
+			warden.DoorNode:    rules.serveNode,
+			warden.DoorJoin:    func(ctx context.Context, c *door.Conn) { rules.serveJoin(ctx, joins, c) },
 			warden.DoorControl: admitted.Handle,
 		},
 		Operators: &door.Operators{Admit: operators.admit, Keep: operators.keep, Refuse: refused.Handle},

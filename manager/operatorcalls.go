@@ -12,7 +12,7 @@ import (
 	"warden/api"
 	"warden/control"
 	"warden/door"
-	"warden/internal/allowance"
+	"warden/internal/state/allowance"
 	"warden/store"
 )
 

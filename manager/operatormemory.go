@@ -32,11 +32,11 @@ const (
 
 // callMemory gives each operator a share of the manager's memory. A call that exceeds the share
 // waits, and delays no other operator. Safe for concurrent use.
-type callMemory struct{ reads, requests, replies fairshare.Share }
+type callMemory struct{ reads, requests, replies fairshare.Limit }
 
 func newCallMemory() *callMemory {
-	return &callMemory{reads: fairshare.Share{Each: readsPerOperator}, requests: fairshare.Share{Each: requestBytesMax},
-		replies: fairshare.Share{Each: replyBytesMax}}
+	return &callMemory{reads: fairshare.Limit{Each: readsPerOperator}, requests: fairshare.Limit{Each: requestBytesMax},
+		replies: fairshare.Limit{Each: replyBytesMax}}
 }
 
 // meter returns a handler that runs its call within the operator's share. A server that uses
@@ -109,10 +109,10 @@ func (s *meteredStream) RecvMsg(m any) error {
 }
 
 // await waits for a part of the operator's share. Errors: CodeLimited.
-func (s *meteredStream) await(share *fairshare.Share, n int64) (release func(), err error) {
+func (s *meteredStream) await(limit *fairshare.Limit, n int64) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(s.Context(), memoryPatience)
 	defer cancel()
-	if release, err = share.Wait(ctx, s.who.Share(), n); err != nil {
+	if release, err = limit.Wait(ctx, s.who.Share(), n); err != nil {
 		err = warden.Errorf(warden.CodeLimited, "accepting the call",
 			"other calls of operator %s use up the operator's share of this manager's memory", s.who.Name)
 		return nil, api.Error(warden.Hint(err, "wait until other commands have ended"))

@@ -86,7 +86,7 @@ func TestKeysFromIDTokensLeaveTheOperatorsMemoryFree(t *testing.T) {
 	s := &meteredStream{ServerStream: heldStream{ctx: t.Context(), request: must[[]byte](t)(proto.Marshal(large))},
 		memory: newCallMemory(), who: job, conn: t.Context(), running: t.Context()}
 	must[int](t)(0, errors.Join(s.RecvMsg(&api.LogChunk{}), s.SendMsg(large)))
-	for name, share := range map[string]*fairshare.Share{"requests": &s.memory.requests, "replies": &s.memory.replies} {
+	for name, share := range map[string]*fairshare.Limit{"requests": &s.memory.requests, "replies": &s.memory.replies} {
 		_, otherJob := share.Try(job.Share(), share.Each)
 		_, invited := share.Try(door.Operator{ID: "ci"}.Share(), share.Each)
 		if otherJob || !invited {

@@ -15,7 +15,7 @@ import (
 	"warden/control"
 	"warden/dockertls"
 	"warden/door"
-	"warden/internal/allowance"
+	"warden/internal/state/allowance"
 	"warden/liveness"
 	"warden/policy"
 	"warden/store"
@@ -38,8 +38,8 @@ const (
 // command finish while another command renews the key.
 const replacedGrace = 10 * time.Minute
 
-// operatorKeeper decides who may use the operators' door. Safe for concurrent use.
-type operatorKeeper struct {
+// operatorDoor decides who may use the operators' door. Safe for concurrent use.
+type operatorDoor struct {
 	nodeID  string
 	store   *store.Store
 	lease   *liveness.Lease
@@ -57,8 +57,8 @@ type operatorKeeper struct {
 	logged allowance.Allowance // by key ID
 }
 
-func (m *Manager) newOperatorKeeper() *operatorKeeper {
-	return &operatorKeeper{
+func (m *Manager) newOperatorDoor() *operatorDoor {
+	return &operatorDoor{
 		nodeID: m.cfg.NodeID, store: m.store, lease: &m.lease, alarms: &m.alarms, report: m.reporter.Ask, catchUp: m.reporter.CatchUp,
 		control: m.control, explain: m.explain, files: m.cfg.Docker.Files, logger: m.logger,
 		asking: make(chan struct{}, 1), pace: rate.NewLimiter(rate.Every(catchUpEvery), catchUpBurst),
@@ -70,38 +70,38 @@ func (m *Manager) newOperatorKeeper() *operatorKeeper {
 // admit catches up with the leader before it calls a key unknown or expired.
 //
 // Errors: CodeUnavailable if another manager may admit the key; otherwise as for judgeKey.
-func (k *operatorKeeper) admit(ctx context.Context, keyHash [32]byte, remote netip.Addr) (door.Operator, error) {
-	return k.admitBy(ctx, remote, func(v *store.View, now time.Time) (door.Operator, error) { return judgeKey(v, keyHash, now) })
+func (d *operatorDoor) admit(ctx context.Context, keyHash [32]byte, remote netip.Addr) (door.Operator, error) {
+	return d.admitBy(ctx, remote, func(v *store.View, now time.Time) (door.Operator, error) { return judgeKey(v, keyHash, now) })
 }
 
 // admitBy admits the client whose key or subject judge looks up.
-func (k *operatorKeeper) admitBy(ctx context.Context, remote netip.Addr, judge func(*store.View, time.Time) (door.Operator, error)) (door.Operator, error) {
+func (d *operatorDoor) admitBy(ctx context.Context, remote netip.Addr, judge func(*store.View, time.Time) (door.Operator, error)) (door.Operator, error) {
 	arrived := time.Now()
-	o, err := judge(k.store.View(), arrived)
-	if lost := k.leased(); lost != nil {
+	o, err := judge(d.store.View(), arrived)
+	if lost := d.leased(); lost != nil {
 		if err == nil { // A stranger is not told about this host's problems.
-			lost = k.explain(lost)
+			lost = d.explain(lost)
 		}
 		return o, lost
 	}
 	if code := warden.CodeOf(err); code == warden.CodeDenied || code == warden.CodeExpired {
-		if k.awaitLeader(ctx, arrived) != nil {
+		if d.awaitLeader(ctx, arrived) != nil {
 			return o, warden.Hint(warden.Errorf(warden.CodeUnavailable, "checking the key", "this manager does not accept the key, but may be out of date, because no leader answers"), leaderlessHint)
 		}
-		o, err = judge(k.store.View(), time.Now())
+		o, err = judge(d.store.View(), time.Now())
 	}
 	if err == nil || o.ID == "" {
 		return o, err
 	}
 	replaced := warden.CodeOf(err) == warden.CodeWrongKey
 	if replaced {
-		k.alarms.ReplacedKey(o.KeyID, remote, time.Now())
+		d.alarms.ReplacedKey(o.KeyID, remote, time.Now())
 	}
-	k.control.NoteRefusal(actorOf(o, k.nodeID, remote), "connect", err)
-	if ok, _ := k.logged.Spend(o.KeyID, "", time.Now()); ok {
-		k.logger.Warn("refused the key of an operator", "operator", o.Name, "key_id", o.KeyID, "remote", remote.String(), "code", warden.CodeOf(err), "reason", err)
+	d.control.NoteRefusal(actorOf(o, d.nodeID, remote), "connect", err)
+	if ok, _ := d.logged.Spend(o.KeyID, "", time.Now()); ok {
+		d.logger.Warn("refused the key of an operator", "operator", o.Name, "key_id", o.KeyID, "remote", remote.String(), "code", warden.CodeOf(err), "reason", err)
 		if replaced {
-			k.report()
+			d.report()
 		}
 	}
 	return o, err
@@ -110,44 +110,44 @@ func (k *operatorKeeper) admitBy(ctx context.Context, remote netip.Addr, judge f
 // awaitLeader waits until the replica has everything that the leader had committed at the time
 // since. All waiting handshakes share one paced question to the leader. So a flood of strangers
 // does not load the leader, and only delays a fresh login instead of locking it out.
-func (k *operatorKeeper) awaitLeader(ctx context.Context, since time.Time) error {
+func (d *operatorDoor) awaitLeader(ctx context.Context, since time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpWait)
 	defer cancel()
 	select {
-	case k.asking <- struct{}{}:
-		defer func() { <-k.asking }()
+	case d.asking <- struct{}{}:
+		defer func() { <-d.asking }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if k.lease.CaughtUpSince(since) {
+	if d.lease.CaughtUpSince(since) {
 		return nil
 	}
-	if err := k.pace.Wait(ctx); err != nil {
+	if err := d.pace.Wait(ctx); err != nil {
 		return err
 	}
-	return k.catchUp(ctx)
+	return d.catchUp(ctx)
 }
 
 // refusedInvitation notes that the holder of an invitation was refused at a login or a join. actor
 // is nil if the invitation has been removed meanwhile.
-func (k *operatorKeeper) refusedInvitation(actor *api.Actor, login bool, err error) {
+func (d *operatorDoor) refusedInvitation(actor *api.Actor, login bool, err error) {
 	switch {
 	case actor == nil:
 	case login:
-		k.control.NoteRefusal(actor, "log in", err)
+		d.control.NoteRefusal(actor, "log in", err)
 	default:
-		k.control.NoteRefusal(actor, "join node", err)
+		d.control.NoteRefusal(actor, "join node", err)
 	}
 }
 
 // keep implements door.Operators.Keep.
-func (k *operatorKeeper) keep(o door.Operator) (time.Time, error) {
-	until, err := judgeConnection(k.store.View(), o, time.Now())
-	if err == nil && o.Voucher.Subject != "" && !k.files.Trusts(o.Voucher) {
+func (d *operatorDoor) keep(o door.Operator) (time.Time, error) {
+	until, err := judgeConnection(d.store.View(), o, time.Now())
+	if err == nil && o.Voucher.Subject != "" && !d.files.Trusts(o.Voucher) {
 		err = errAnchorRemoved
 	}
 	if err == nil {
-		err = k.explain(k.leased())
+		err = d.explain(d.leased())
 	}
 	return until, err
 }
@@ -157,11 +157,11 @@ const leaderlessHint = "if no manager answers, the cluster may have lost its maj
 var errNoLease = warden.Hint(warden.Errorf(warden.CodeUnavailable, "serving operators", "this manager has had no answer from a leader for %s", warden.LeaseHold), leaderlessHint)
 
 // leased returns an error while this manager has no lease, and so could have missed a removal.
-func (k *operatorKeeper) leased() error {
+func (d *operatorDoor) leased() error {
 	switch {
-	case !k.lease.Ready():
+	case !d.lease.Ready():
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "serving operators", "this manager has not caught up with a leader since its start"), leaderlessHint)
-	case k.lease.Age(time.Now()) > warden.LeaseHold:
+	case d.lease.Age(time.Now()) > warden.LeaseHold:
 		return errNoLease
 	}
 	return nil

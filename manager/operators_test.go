@@ -344,7 +344,7 @@ func TestOperatorsNeedTheLease(t *testing.T) {
 	c := newCluster(t)
 	key := c.login(c.invite("ann", "viewer"))
 	hash := must[[32]byte](t)(ca.KeyHash(key.Public()))
-	k := c.first.m.newOperatorKeeper()
+	k := c.first.m.newOperatorDoor()
 	k.explain = (&Manager{cfg: Config{Obstacle: func() error {
 		return warden.Hint(warden.Errorf(warden.CodeInternal, "", "the disk is full"), "make room")
 	}}}).explain
@@ -373,8 +373,8 @@ func TestOperatorsNeedTheLease(t *testing.T) {
 func TestUnknownKeysShareQuestionsToTheLeader(t *testing.T) {
 	c := newCluster(t)
 	invitation, key := c.invite("ann", "viewer"), c.newKey()
-	k := c.first.m.newOperatorKeeper()
-	// Only the keeper's own questions renew this lease. The first one brings a login.
+	k := c.first.m.newOperatorDoor()
+	// Only the door's own questions renew this lease. The first one brings a login.
 	var asked atomic.Int64
 	k.lease = &liveness.Lease{}
 	k.lease.Begin()

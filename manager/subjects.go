@@ -17,8 +17,8 @@ import (
 // audit log.
 
 // admitSubject implements door.DockerPort.Admit. Errors: as for admit, and as for judgeSubject.
-func (k *operatorKeeper) admitSubject(ctx context.Context, voucher door.Voucher, remote netip.Addr) (door.Operator, error) {
-	return k.admitBy(ctx, remote, func(v *store.View, now time.Time) (door.Operator, error) { return judgeSubject(v, voucher, now) })
+func (d *operatorDoor) admitSubject(ctx context.Context, voucher door.Voucher, remote netip.Addr) (door.Operator, error) {
+	return d.admitBy(ctx, remote, func(v *store.View, now time.Time) (door.Operator, error) { return judgeSubject(v, voucher, now) })
 }
 
 // judgeSubject decides whether a client that a CA has vouched for may connect. Errors: CodeDenied,

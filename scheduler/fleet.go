@@ -123,7 +123,7 @@ func (p *placer) withdraw(nodes set, services map[string]bool) {
 	}
 	for id := range services {
 		s := p.service(id)
-		s.tasks = slices.DeleteFunc(s.tasks, func(on share) bool { return nodes.has(int(on.node)) })
+		s.tasks = slices.DeleteFunc(s.tasks, func(on taskCount) bool { return nodes.has(int(on.node)) })
 		maps.DeleteFunc(s.failures, func(i int32, _ int) bool { return nodes.has(int(i)) })
 		maps.DeleteFunc(s.unfit, func(i int32, _ bool) bool { return nodes.has(int(i)) })
 		if len(s.tasks)+len(s.failures) == 0 {
@@ -158,7 +158,7 @@ func (p *placer) trim() {
 	clearAbove(p.runs, keptSetsMax)
 	clearAbove(p.values, keptIndexesMax)
 	clearAbove(p.partitions, keptIndexesMax)
-	p.round = round{} // It points to the caller's groups.
+	p.batch = batch{} // It points to the caller's groups.
 }
 
 func clearAbove[K comparable, V any](m map[K]V, most int) {

@@ -117,8 +117,8 @@ type placer struct {
 	// copies holds the number of tasks of the current group's service on each node. All entries are
 	// zero between groups.
 	copies []int
-	round  round  // reused by begin, to avoid allocations
-	ranked []rank // scratch space for round.rank
+	batch  batch  // reused by begin, to avoid allocations
+	ranked []rank // scratch space for batch.rank
 	open   set    // scratch space for prefer, not preserved across its recursive calls
 	best   set    // scratch space for prefer, like open
 	free   set    // scratch space for fewest
@@ -128,15 +128,15 @@ type placer struct {
 // service holds the tasks and failures of one service, by node. The maps are nil until needed,
 // because most services have no failures.
 type service struct {
-	// tasks has one entry for each node that runs the service. During a round, the current counts
+	// tasks has one entry for each node that runs the service. During a batch, the current counts
 	// are in placer.copies instead.
-	tasks    []share
+	tasks    []taskCount
 	failures map[int32]int  // the number of failures, for nodes with at least FailuresMax
 	unfit    map[int32]bool // the nodes in failures that are unfit for the service
 }
 
-// share is the number of tasks that one service has on one node.
-type share struct{ node, tasks int32 }
+// taskCount is the number of tasks that one service has on one node.
+type taskCount struct{ node, tasks int32 }
 
 func newPlacer(nodes []Node) *placer {
 	sorted := make([]*Node, len(nodes))
@@ -195,7 +195,7 @@ func (p *placer) enter(i int, n *Node) {
 	for id, count := range n.ServiceTasks {
 		if count > 0 {
 			s := p.service(id)
-			s.tasks = append(s.tasks, share{int32(i), int32(count)})
+			s.tasks = append(s.tasks, taskCount{int32(i), int32(count)})
 		}
 	}
 	for id, count := range n.RecentFailures {
@@ -295,7 +295,7 @@ func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
 
 // place places the tasks on the nodes that fit, and returns the number of tasks placed. Nodes with
 // a short disk get only the tasks for which the other nodes have no room.
-func (x *round) place(ids []string) (done int) {
+func (x *batch) place(ids []string) (done int) {
 	if x.fit.meets(x.short) {
 		roomy := slices.Clone(x.fit)
 		roomy.without(x.short)

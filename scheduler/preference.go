@@ -94,7 +94,7 @@ func (p *partition) reset() {
 
 // divide looks up one partition for each label that the group spreads over, and counts the
 // service's existing tasks in each branch.
-func (x *round) divide() {
+func (x *batch) divide() {
 	for i := range x.g.Spreads {
 		part := x.partition(x.g.Spreads[:i+1])
 		x.parts = append(x.parts, part)
@@ -111,7 +111,7 @@ func (x *round) divide() {
 //
 // The result is the same as if the tasks were placed one at a time. Each task goes to the label
 // value with the fewest tasks, and the strategy breaks ties by choosing the best node.
-func (x *round) prefer(depth int, among set, ids []string) int {
+func (x *batch) prefer(depth int, among set, ids []string) int {
 	if depth == len(x.parts) {
 		return x.choose(among, ids)
 	}
@@ -194,7 +194,7 @@ func (p *partition) fewestByNode(s set) {
 // level places tasks in bulk, so that each label value with room gets the same number of tasks, as
 // far as there are enough tasks. It returns the number of tasks placed. The tasks that remain are
 // so few that each value gets at most one more.
-func (x *round) level(depth int, among set, ids []string) int {
+func (x *batch) level(depth int, among set, ids []string) int {
 	inside := newSet(len(x.nodes))
 	open := make([]*branch, 0, len(x.parts[depth].all)) // the branches that may have room
 	for i := range x.parts[depth].all {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// round holds the state for placing the tasks of one group.
-type round struct {
+// batch holds the state for placing the tasks of one group.
+type batch struct {
 	*placer
 	g      *Group
 	s      *service
@@ -18,12 +18,12 @@ type round struct {
 	most   int          // the limit of the service's tasks per node, or 0 for no limit
 }
 
-// begin starts a round for the group. It fills known and copies with the service's existing tasks
-// and failures, and looks up the sets that all tasks of the group need. Only one round can be
+// begin starts a batch for the group. It fills known and copies with the service's existing tasks
+// and failures, and looks up the sets that all tasks of the group need. Only one batch can be
 // active at a time.
-func (p *placer) begin(g *Group, placed *[]Placement) *round {
-	x := &p.round
-	*x = round{placer: p, g: g, s: p.service(g.ServiceID), placed: placed, parts: x.parts[:0], is: x.is[:0], barred: x.barred[:0], most: g.MaxPerNode}
+func (p *placer) begin(g *Group, placed *[]Placement) *batch {
+	x := &p.batch
+	*x = batch{placer: p, g: g, s: p.service(g.ServiceID), placed: placed, parts: x.parts[:0], is: x.is[:0], barred: x.barred[:0], most: g.MaxPerNode}
 	if g.shuns() {
 		x.most = 1
 	}
@@ -44,9 +44,9 @@ func (p *placer) begin(g *Group, placed *[]Placement) *round {
 	return x
 }
 
-// end finishes the round. It saves the service's new task counts, and clears known, copies and the
+// end finishes the batch. It saves the service's new task counts, and clears known, copies and the
 // counts in the partitions.
-func (x *round) end() {
+func (x *batch) end() {
 	for i, on := range x.s.tasks {
 		x.s.tasks[i].tasks, x.copies[on.node] = int32(x.copies[on.node]), 0
 	}
@@ -68,7 +68,7 @@ func (s *service) dropFull(among set, g *Group) {
 }
 
 // give assigns a task to node i, and reports whether the node can take another task of the group.
-func (x *round) give(i int, id string) bool {
+func (x *batch) give(i int, id string) bool {
 	x.take(i, x.g, id, x.placed)
 	for _, c := range x.is {
 		c.add(i, true)
@@ -77,7 +77,7 @@ func (x *round) give(i int, id string) bool {
 		s.add(i)
 	}
 	if x.copies[i]++; x.copies[i] == 1 {
-		x.s.tasks = append(x.s.tasks, share{node: int32(i)})
+		x.s.tasks = append(x.s.tasks, taskCount{node: int32(i)})
 	}
 	x.known.add(i)
 	for _, p := range x.parts {
@@ -92,7 +92,7 @@ func (x *round) give(i int, id string) bool {
 
 // choose places tasks on the nodes in the set among according to the group's strategy. It returns
 // the number of tasks placed.
-func (x *round) choose(among set, ids []string) int {
+func (x *batch) choose(among set, ids []string) int {
 	switch x.g.Strategy {
 	case Binpack:
 		return x.pack(among, ids)
@@ -109,7 +109,7 @@ func (x *round) choose(among set, ids []string) int {
 // spread places one task on each node that has neither tasks nor repeated failures of the service.
 // It starts with the nodes that have the fewest tasks, and breaks ties by ID. It returns the number
 // of tasks placed.
-func (x *round) spread(among set, ids []string) int {
+func (x *batch) spread(among set, ids []string) int {
 	for x.lowest < len(x.levels) && x.levels[x.lowest].size == 0 {
 		x.lowest++
 	}
@@ -138,7 +138,7 @@ func (x *round) spread(among set, ids []string) int {
 
 // stack places tasks on the nodes that spread skips, which already have tasks or repeated failures
 // of the service. It returns the number of tasks placed.
-func (x *round) stack(among set, ids []string) int {
+func (x *batch) stack(among set, ids []string) int {
 	r := x.rank(among, func(w int) uint64 { return x.known[w] })
 	for i := len(r)/2 - 1; i >= 0; i-- {
 		sink(r, i)
@@ -161,7 +161,7 @@ func (x *round) stack(among set, ids []string) int {
 
 // rank returns the rank of each node that fits, has room, is in the set among, and is selected by a
 // mask. The call only(w) returns word w of the mask. The result is in the order of placer.nodes.
-func (x *round) rank(among set, only func(w int) uint64) []rank {
+func (x *batch) rank(among set, only func(w int) uint64) []rank {
 	x.ranked = x.ranked[:0]
 	for w, word := range x.fit {
 		for word &= among[w] & only(w); word != 0; word &= word - 1 {
@@ -176,7 +176,7 @@ func (x *round) rank(among set, only func(w int) uint64) []rank {
 
 // pack fills one node after another. It starts with the nodes that have the most tasks, and breaks
 // ties by ID. It returns the number of tasks placed.
-func (x *round) pack(among set, ids []string) int {
+func (x *batch) pack(among set, ids []string) int {
 	done := 0
 	for level := len(x.levels) - 1; level >= 0 && done < len(ids); level-- {
 		if x.levels[level].size == 0 {
@@ -194,7 +194,7 @@ func (x *round) pack(among set, ids []string) int {
 }
 
 // fill places as many of the tasks on node i as fit, and returns their number.
-func (x *round) fill(i int, ids []string) int {
+func (x *batch) fill(i int, ids []string) int {
 	if x.nodes[i].room(x.g) != fits {
 		return 0
 	}
@@ -208,7 +208,7 @@ func (x *round) fill(i int, ids []string) int {
 
 // scatter places each task on a node that is chosen by a hash of the task's ID. It returns the
 // number of tasks placed.
-func (x *round) scatter(among set, ids []string) int {
+func (x *batch) scatter(among set, ids []string) int {
 	left := slices.Clone(among)
 	left.keep(x.fit)
 	for i := range x.s.failures {
@@ -243,7 +243,7 @@ func number(id string) uint64 {
 
 // failed places tasks on the nodes where the service recently failed, starting with the best-ranked
 // node. It returns the number of tasks placed.
-func (x *round) failed(among set, ids []string) int {
+func (x *batch) failed(among set, ids []string) int {
 	if len(ids) == 0 || len(x.s.failures) == 0 {
 		return 0
 	}

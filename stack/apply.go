@@ -66,10 +66,10 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 		update := func(spec *api.ServiceSpec) (*api.ChangeReply, error) {
 			return p.client.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.ID, Version: version, Spec: spec})
 		}
-		if s.hold != nil {
+		if s.pinned != nil {
 			phases[0] = append(phases[0], job{do: func() error {
-				// Without the hold, a task may be replaced twice, which is no reason to give up.
-				reply, err := update(s.hold)
+				// Without the pins, a task may be replaced twice, which is no reason to give up.
+				reply, err := update(s.pinned)
 				if version = max(version, reply.GetVersion()); api.Transient(err) {
 					return err
 				}

@@ -244,9 +244,10 @@ func ofKind[Q, R any](kind api.Kind, secret, config func(context.Context, Q, ...
 // followFiles notes which services get new versions of secrets and configs.
 //
 // Each rotation and each update begins to replace tasks at once, so a service that is affected by
-// several of them would replace its first tasks twice. Such a service first gets a hold: its
-// present spec, pinned to the current versions. The hold replaces no task, and the rotations do not
-// affect a pinned service. The final update then brings the new spec and all new versions together.
+// several of them would replace its first tasks twice. Such a service first gets its
+// present spec, pinned to the current versions. That update replaces no task, and the rotations do
+// not affect a pinned service. The final update then brings the new spec and all new versions
+// together.
 func (p *planner) followFiles() {
 	rotated := map[string]*fileChange{}
 	for _, f := range p.files {
@@ -258,17 +259,17 @@ func (p *planner) followFiles() {
 		if s.stored == nil || len(rotated) == 0 {
 			continue
 		}
-		hold, causes := api.Clone(s.stored.Spec), map[string]bool{}
+		pinned, causes := api.Clone(s.stored.Spec), map[string]bool{}
 		if s.ReplacesTasks {
 			causes["its spec"] = true
 		}
-		for _, r := range hold.Task.Files() {
+		for _, r := range pinned.Task.Files() {
 			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && !r.InPlace() {
 				r.Version, causes[f.ID] = f.stored.CurrentVersion, true
 			}
 		}
 		if len(causes) > 1 && !s.spec.HasRounds() {
-			s.hold, s.writes = hold, true
+			s.pinned, s.writes = pinned, true
 		}
 		seen := map[string]bool{}
 		for _, r := range s.spec.Task.Files() {

@@ -169,7 +169,7 @@ func TestAFailedDeployCanBeRepeated(t *testing.T) {
 		if failed := p.Apply(t.Context(), func(*Change) {}); len(failed) != 1 {
 			t.Fatalf("Apply() with call %d cut = %v, want one error", fails, failed)
 		}
-		w.before, total = nil, 5 // the removal, the hold, the rotation and two services
+		w.before, total = nil, 5 // the removal, the pins, the rotation and two services
 		w.deploy(next, Options{Prune: true})
 		web := w.service("web").Spec.Task
 		if w.service("db") != nil || w.service("cache") == nil || !slices.Contains(web.Env, "MODE=fast") || web.Secrets[0].Version != 0 || w.store.View().File(web.Secrets[0].SecretId).CurrentVersion != 2 {

@@ -23,7 +23,7 @@ type serviceChange struct {
 	stored   *api.Service // nil if the service is new
 	// The spec must be sent. A new version of a secret alone needs no call.
 	writes bool
-	hold   *api.ServiceSpec // see followFiles
+	pinned *api.ServiceSpec // see followFiles
 	wave   int              // see orderServices
 	found  dockerspec.Findings
 	warned []string // the managers' warnings that the plan has reported
@@ -59,7 +59,8 @@ func (p *planner) parseServices(files []*fileChange) {
 		}
 		t, current := spec.Task, s.stored.GetSpec().GetTask()
 		t.Zone, t.Force = cmp.Or(t.Zone, current.GetZone(), zone, warden.DefaultZone), current.GetForce()
-		// A rollback or a hold leaves a version pinned, but the tasks must get what the files say.
+		// A rollback or followFiles leaves a version pinned, but the tasks must get what the files
+		// say.
 		for k, r := range references(t) {
 			if own[k] {
 				r.Version = 0

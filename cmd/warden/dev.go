@@ -57,21 +57,21 @@ On Ctrl-C, or if this command is killed, all nodes leave the cluster, which ends
 			if o.managers < 1 || o.managers > 7 || o.workers < 0 || o.workers > 50 {
 				return warden.Errorf(warden.CodeUsage, "reading the flags", "--managers takes 1 to 7, --workers 0 to 50")
 			}
-			return runDevKeeper(cmd)
+			return runDevChild(cmd)
 		},
 	}
 	o.add(cmd.Flags())
 	return cmd
 }
 
-// devKeeper is the hidden command that does the work of `warden dev`. It is a second process, so
+// devChild is the hidden command that does the work of `warden dev`. It is a second process, so
 // that it can take the cluster down after `warden dev` was killed.
-const devKeeper = "internal-dev"
+const devChild = "internal-dev"
 
-func devKeeperCommand() *cobra.Command {
+func devChildCommand() *cobra.Command {
 	var o devOptions
-	cmd := &cobra.Command{Use: devKeeper, Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		// The reader of the output may end first. A failed write must not kill the keeper.
+	cmd := &cobra.Command{Use: devChild, Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+		// The reader of the output may end first. A failed write must not kill the child.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 		return o.run(cmd.Context(), cmd.OutOrStdout())
 	}}
@@ -84,23 +84,23 @@ type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprint("exit code ", int(c)) }
 
-// runDevKeeper runs the keeper with the flags of cmd. The keeper gets SIGTERM when the context or
+// runDevChild runs the child with the flags of cmd. The child gets SIGTERM when the context or
 // this process ends.
-func runDevKeeper(cmd *cobra.Command) error {
+func runDevChild(cmd *cobra.Command) error {
 	const op = "running the cluster"
 	self, err := os.Executable()
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	keeper := exec.CommandContext(cmd.Context(), self, devKeeper)
-	cmd.Flags().Visit(func(f *pflag.Flag) { keeper.Args = append(keeper.Args, "--"+f.Name+"="+f.Value.String()) })
-	keeper.Stdout, keeper.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
-	keeper.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
-	keeper.Cancel = func() error { return keeper.Process.Signal(syscall.SIGTERM) }
+	child := exec.CommandContext(cmd.Context(), self, devChild)
+	cmd.Flags().Visit(func(f *pflag.Flag) { child.Args = append(child.Args, "--"+f.Name+"="+f.Value.String()) })
+	child.Stdout, child.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
+	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
+	child.Cancel = func() error { return child.Process.Signal(syscall.SIGTERM) }
 	runtime.LockOSThread() // The kernel sends Pdeathsig when the starting thread ends.
 	defer runtime.UnlockOSThread()
-	err = keeper.Run()
-	switch code := keeper.ProcessState.ExitCode(); {
+	err = child.Run()
+	switch code := child.ProcessState.ExitCode(); {
 	case code == 0:
 		return nil
 	case code > 0:

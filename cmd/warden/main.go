@@ -65,7 +65,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return warden.Recode(warden.CodeUsage, "", typedflag.Plain(err))
 	})
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { warnOfEmpty(cmd, args) }
-	root.AddCommand(runCommand(), devCommand(), devKeeperCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
+	root.AddCommand(runCommand(), devCommand(), devChildCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
 		stopTasksCommand(), forgetEngineCommand(), releasePortCommand(), manpage.Command("warden", version), &cobra.Command{
 			Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 			Run: func(cmd *cobra.Command, _ []string) {

@@ -15,12 +15,12 @@ import (
 // gets its root, and that no later task does.
 func testUnownedVolume(t *testing.T, s suite) {
 	s.needsMounts(t)
-	keeper, able := s.e.(interface{ MountsNode() mounts.Node })
+	folders, able := s.e.(interface{ MountsNode() mounts.Node })
 	if !able {
 		t.Skip("the executor cannot restore volumes")
 	}
 	m := volume(s.newVolume(t), "/data")
-	data := filepath.Join(keeper.MountsNode().Volumes, m.Source, "data")
+	data := filepath.Join(folders.MountsNode().Volumes, m.Source, "data")
 	restore := func() {
 		if err := errors.Join(os.MkdirAll(data, 0o700), os.Chown(data, 501, 20), unowned.Mark(data)); err != nil {
 			t.Fatal(err)

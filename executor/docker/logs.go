@@ -62,7 +62,7 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 	}
 	if o.Tail == 0 {
 		// Deliver every line from this moment on, even if the engine is slow to open the stream.
-		r.place.begin(time.Now())
+		r.cursor.begin(time.Now())
 	}
 	for backoff := resumeMin; ; backoff = min(2*backoff, resumeMax) {
 		// Check before reading: if the task has already ended, this read returns the complete log.
@@ -108,7 +108,7 @@ type logReader struct {
 	goesOn  [2]bool     // for stdout and stderr: whether the last piece ended mid-line
 	idle    *time.Timer // cancels a silent stream unless the log is being followed
 
-	place  logPlace  // behind the lines that were passed to f
+	cursor logCursor // behind the lines that were passed to f
 	since  time.Time // older lines are skipped
 	before int64     // in a saved log: how many lines come before the tail
 
@@ -152,9 +152,9 @@ func (r *logReader) read(ctx context.Context) (lines int, err error) {
 }
 
 // resume prepares for a stream that repeats the log from r.since on. It returns false if the reader
-// has no place in the log yet.
+// has no position in the log yet.
 func (r *logReader) resume() bool {
-	since := r.place.resume()
+	since := r.cursor.resume()
 	r.since = later(r.since, since)
 	return !since.IsZero()
 }
@@ -165,7 +165,7 @@ func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 	in := bufio.NewReaderSize(stream, 64<<10)
 	for {
 		if r.skips != nil && in.Buffered() == 0 {
-			r.skips.await(in, later(r.since, r.place.newest()))
+			r.skips.await(in, later(r.since, r.cursor.newest()))
 		}
 		text, output, err := r.next(in)
 		if errors.Is(err, io.EOF) {
@@ -181,10 +181,10 @@ func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 		if r.idle != nil {
 			r.idle.Reset(workTime)
 		}
-		if r.skips != nil && r.skips.skipped(later(r.since, r.place.newest()), at) {
+		if r.skips != nil && r.skips.skipped(later(r.since, r.cursor.newest()), at) {
 			return lines, nil // read finds the cause
 		}
-		if r.before--; r.before >= 0 || at.Before(r.since) || r.place.passed(output, at) {
+		if r.before--; r.before >= 0 || at.Before(r.since) || r.cursor.passed(output, at) {
 			continue
 		}
 		lines++

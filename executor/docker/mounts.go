@@ -117,7 +117,7 @@ func (m idMap) ranges() (all mounts.IDMap) {
 }
 
 // attach mounts the task's volumes, bind mounts and tmpfs mounts in the container. It then unlocks
-// the new volumes that it has filled. shares is the link to the keeper of the network shares.
+// the new volumes that it has filled. shares is the link to the mounter of the network shares.
 func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os.File, places *mounts.Targets) error {
 	if len(spec.Mounts) == 0 {
 		return nil

@@ -38,7 +38,7 @@ func (j job) diskIDs(m taskspec.Mount) mounts.IDs {
 
 // mountAll prepares the task's mounts. trees holds the detached mounts of the volumes and bind
 // mounts. Init inherits them as consecutive file descriptors, starting at first. shares is the link
-// to the keeper of the network shares, or nil.
+// to the mounter of the network shares, or nil.
 func (s *supervisor) mountAll(first int, shares *os.File) (sources mounts.Sources, trees []*os.File, all []mounted, err error) {
 	if sources, err = s.job.Node.Open(context.Background(), s.job.Mounts, s.job.Dir); err != nil {
 		return nil, nil, nil, err

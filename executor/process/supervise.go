@@ -36,7 +36,7 @@ const (
 	execFD     = 8  // the socket for commands
 	identityFD = 9  // the detached mount with the identity, if any
 	nextFD     = 10 // the detached mount for warden.NextDir, if any
-	sharesFD   = 11 // the link to the keeper of the network shares, if any
+	sharesFD   = 11 // the link to the mounter of the network shares, if any
 )
 
 // drainTime is how long a supervisor keeps reading output after the task's processes have ended. It

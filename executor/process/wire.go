@@ -59,7 +59,7 @@ type job struct {
 	Makes         bool           // whether the task gets warden.NextDir
 
 	HasShares bool     // whether the task has network shares
-	shares    *os.File // the link to their keeper
+	shares    *os.File // the link to their mounter
 
 	hold      *os.File // keeps the image on the node while the supervisor has it open
 	FromImage bool     // whether the root is an image rather than the host's files

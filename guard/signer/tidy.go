@@ -48,56 +48,56 @@ type Stay struct {
 // a restore or a move, and the lines that allow backups of unused volumes. Whatever the usage says,
 // the newest order of each service, the versions that it pins, and each newest version stay. Pure.
 func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
-	k := keeper{c, map[*guard.Order]Stay{}, map[*api.ValueLine]Stay{}}
+	reasons := stayReasons{c, map[*guard.Order]Stay{}, map[*api.ValueLine]Stay{}}
 	for _, v := range c.Values() {
-		k.values[c.Value(v.Config, v.Name, 0)] = Stay{Why: "the newest version"}
+		reasons.values[c.Value(v.Config, v.Name, 0)] = Stay{Why: "the newest version"}
 	}
 	for _, service := range c.Services() {
 		o := newest(c, service)
-		k.orders[o] = Stay{Why: "the newest order"}
-		k.keep(o, o.Spec.GetTask(), Stay{Why: "pinned by service " + service})
+		reasons.orders[o] = Stay{Why: "the newest order"}
+		reasons.keep(o, o.Spec.GetTask(), Stay{Why: "pinned by service " + service})
 		if o.Spec == nil {
 			for _, v := range c.Values() {
-				k.values[v] = cmp.Or(k.values[v], Stay{Why: "perhaps pinned by service " + service + ", whose spec cannot be read"})
+				reasons.values[v] = cmp.Or(reasons.values[v], Stay{Why: "perhaps pinned by service " + service + ", whose spec cannot be read"})
 			}
 		}
 	}
 	for _, t := range u.Tasks {
 		if signed, orders, err := c.Match(t.GetServiceName(), t.GetSpec()); err == nil {
-			k.keep(orders[0], signed, Stay{Why: "used by a task of service " + t.ServiceName, Claimed: true})
+			reasons.keep(orders[0], signed, Stay{Why: "used by a task of service " + t.ServiceName, Claimed: true})
 			if t.Refreshing() {
-				k.keepRefreshed(signed, Stay{Why: "perhaps still in a task of service " + t.ServiceName + " that awaits a new version", Claimed: true})
+				reasons.keepRefreshed(signed, Stay{Why: "perhaps still in a task of service " + t.ServiceName + " that awaits a new version", Claimed: true})
 			}
 		}
 	}
 	for _, s := range u.Services {
-		k.keepService(s.Spec, "used by service ")
+		reasons.keepService(s.Spec, "used by service ")
 		if s.UpdateStatus.GetState() == api.UpdateState_UPDATE_UPDATING || s.UpdateStatus.GetState().Paused() {
-			k.keepService(records.Previous(s), "needed to roll back the unfinished update of service ")
+			reasons.keepService(records.Previous(s), "needed to roll back the unfinished update of service ")
 		}
 	}
 	protected := func(use api.Use) bool { return u.KeepProtected && c.ProtectedUser(use) != "" }
 	owners := Stay{Why: "only owners tidy for a protected service"}
 	for _, o := range c.AllOrders() {
 		if u.KeepProtected && c.Protects(o.Service) {
-			k.orders[o] = cmp.Or(k.orders[o], owners)
+			reasons.orders[o] = cmp.Or(reasons.orders[o], owners)
 		}
 	}
 	for _, v := range c.Values() {
 		if protected(api.UseOfFile(v.Config, v.Name)) {
-			k.values[v] = cmp.Or(k.values[v], owners)
+			reasons.values[v] = cmp.Or(reasons.values[v], owners)
 		}
 	}
 	d = c.Draft()
 	for _, o := range c.AllOrders() {
-		if stay, kept := k.orders[o]; kept {
+		if stay, kept := reasons.orders[o]; kept {
 			stays = append(stays, Stay{orderName(o.Line()), stay.Why, stay.Claimed})
 		} else {
 			d.RemoveOrder(o)
 		}
 	}
 	for _, v := range c.Values() {
-		if stay, kept := k.values[v]; kept {
+		if stay, kept := reasons.values[v]; kept {
 			stays = append(stays, Stay{ValueName(v), stay.Why, stay.Claimed})
 		} else {
 			d.RemoveValue(v)
@@ -115,35 +115,35 @@ func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 	return d, stays
 }
 
-// keeper has the first reason for each line that stays.
-type keeper struct {
+// stayReasons has the first reason for each line that stays.
+type stayReasons struct {
 	charter *guard.Charter
 	orders  map[*guard.Order]Stay
 	values  map[*api.ValueLine]Stay
 }
 
-func (k keeper) keep(o *guard.Order, t *api.TaskSpec, why Stay) {
-	k.orders[o] = cmp.Or(k.orders[o], why)
+func (reasons stayReasons) keep(o *guard.Order, t *api.TaskSpec, why Stay) {
+	reasons.orders[o] = cmp.Or(reasons.orders[o], why)
 	for i, r := range t.Files() {
-		v := k.charter.Value(i >= len(t.Secrets), r.SecretName, r.Version)
-		k.values[v] = cmp.Or(k.values[v], why)
+		v := reasons.charter.Value(i >= len(t.Secrets), r.SecretName, r.Version)
+		reasons.values[v] = cmp.Or(reasons.values[v], why)
 	}
 }
 
 // keepRefreshed keeps all versions of the files that change in place. Until a node confirms such a
 // change, the task's record does not say which version the task has.
-func (k keeper) keepRefreshed(t *api.TaskSpec, why Stay) {
+func (reasons stayReasons) keepRefreshed(t *api.TaskSpec, why Stay) {
 	for i, r := range t.Files() {
 		if r.InPlace() {
-			for _, v := range k.charter.Versions(i >= len(t.Secrets), r.SecretName) {
-				k.values[v] = cmp.Or(k.values[v], why)
+			for _, v := range reasons.charter.Versions(i >= len(t.Secrets), r.SecretName) {
+				reasons.values[v] = cmp.Or(reasons.values[v], why)
 			}
 		}
 	}
 }
 
-func (k keeper) keepService(spec *api.ServiceSpec, why string) {
-	if o, err := k.charter.MatchService(spec); err == nil {
-		k.keep(o, spec.Task, Stay{Why: why + o.Service, Claimed: true})
+func (reasons stayReasons) keepService(spec *api.ServiceSpec, why string) {
+	if o, err := reasons.charter.MatchService(spec); err == nil {
+		reasons.keep(o, spec.Task, Stay{Why: why + o.Service, Claimed: true})
 	}
 }

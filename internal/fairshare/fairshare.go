@@ -1,5 +1,5 @@
 // Package fairshare divides a resource so that greedy users cannot take all of it. A Pool serves
-// the tasks of a node. A Share and a Pace serve the callers of a manager.
+// the tasks of a node. A Limit and a Pace serve the callers of a manager.
 package fairshare
 
 import "sync"

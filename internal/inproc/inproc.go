@@ -58,7 +58,7 @@ func (c *Conn) Invoke(ctx context.Context, name string, request, reply any, _ ..
 	}
 	answer, err := m.unary(m.service, incoming(ctx), func(into any) error { return decode(into, wire) }, c.Interceptor)
 	if err == nil {
-		share(reply, answer)
+		shallowCopy(reply, answer)
 	}
 	return err
 }
@@ -95,8 +95,8 @@ func decode(into any, wire []byte) error {
 	return nil
 }
 
-// share makes the message to a shallow copy of the message from.
-func share(to, from any) {
+// shallowCopy overwrites the first message with the fields of the second one.
+func shallowCopy(to, from any) {
 	proto.Reset(to.(proto.Message))
 	dst := to.(proto.Message).ProtoReflect()
 	from.(proto.Message).ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {

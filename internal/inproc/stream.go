@@ -57,7 +57,7 @@ func (s *clientStream) CloseSend() error {
 func (s *clientStream) RecvMsg(into any) error {
 	select {
 	case reply := <-s.server.replies:
-		share(into, reply)
+		shallowCopy(into, reply)
 		return nil
 	case <-s.server.ended:
 		if s.err != nil {

@@ -23,17 +23,17 @@ const (
 
 // These are variables so that tests can replace them.
 var (
-	// censusWait is how long the keeper holds its lock to wait for a census.
+	// censusWait is how long the reconciler holds its lock to wait for a census.
 	censusWait  = 50 * time.Millisecond
 	taskSockets = hosttasks.Sockets
 )
 
 // census is one search for the listeners of the host's programs. The search is slow if tasks on the
 // host network have many listeners, processes or open files. A census therefore runs without the
-// keeper's lock. Until its result arrives, the node keeps the ports that it knows, and no service
-// can bind the port of a new listener.
+// reconciler's lock. Until its result arrives, the node keeps the ports that it knows, and no
+// service can bind the port of a new listener.
 type census struct {
-	isNoted bool          // the keeper has used the result; guarded by the keeper's lock
+	isNoted bool          // the reconciler has used the result; guarded by the reconciler's lock
 	done    chan struct{} // closed when the fields below are set
 
 	programs []ready.Listener

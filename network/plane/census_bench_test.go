@@ -85,12 +85,12 @@ func startListeners(t testing.TB, count int) {
 }
 
 // BenchmarkHostTasks measures what tasks on the host network cost the network process, while one of
-// them opens listeners all the time. Each iteration lasts a second and wakes the keeper, as a
-// change of the host does, so the keeper checks the host as often as it can. ms/stall is the
-// longest wait for the keeper's lock.
+// them opens listeners all the time. Each iteration lasts a second and wakes the reconciler, as a
+// change of the host does, so the reconciler checks the host as often as it can. ms/stall is the
+// longest wait for the reconciler's lock.
 //
-// The task opens 100 listeners a second. Limit: the keeper waits 50 ms for a search of the tasks,
-// and the search rests ten times as long as it has worked.
+// The task opens 100 listeners a second. Limit: the reconciler waits 50 ms for a search of the
+// tasks, and the search rests ten times as long as it has worked.
 func BenchmarkHostTasks(b *testing.B) {
 	wire.NeedRoot(b)
 	const nest = `if [ $1 -gt 1 ]; then sh -c "$0" "$0" $(($1 - 1)); else echo; exec cat; fi; exit`
@@ -110,21 +110,22 @@ func BenchmarkHostTasks(b *testing.B) {
 				startTask(b, c.files, "sh", "-c", nest, nest, strconv.Itoa(c.processes))
 			}
 			startListeners(b, c.listeners)
-			k := newKeeper("1", slog.New(slog.DiscardHandler))
-			defer k.close()
-			if trouble := k.status.trouble(); trouble != "" {
-				b.Fatalf("the keeper cannot work: %s", trouble)
+			rc := newReconciler("1", slog.New(slog.DiscardHandler))
+			defer rc.close()
+			if trouble := rc.status.trouble(); trouble != "" {
+				b.Fatalf("the reconciler cannot work: %s", trouble)
 			}
-			k.mu.Lock()
-			k.isOpen = true // The keeper rests between its checks only on a host with a network.
-			k.mu.Unlock()
+			rc.mu.Lock()
+			// The reconciler rests between its checks only on a host with a network.
+			rc.isOpen = true
+			rc.mu.Unlock()
 			var stall time.Duration
 			before := cpuTime()
 			for b.Loop() {
-				k.call()
+				rc.call()
 				for end := time.Now().Add(time.Second); time.Now().Before(end); {
 					asked := <-time.After(10 * time.Millisecond)
-					k.opened()
+					rc.opened()
 					stall = max(stall, time.Since(asked))
 				}
 			}

@@ -65,9 +65,9 @@ func TestTheListenersOfTasksAreNotRemembered(t *testing.T) {
 // TestASlowCensusHoldsUpNothing stalls the search of the tasks, as millions of open files do.
 func TestASlowCensusHoldsUpNothing(t *testing.T) {
 	wire.NeedRoot(t)
-	k := known(t)
-	k.logger = slog.New(slog.DiscardHandler)
-	p := &k.ports
+	rc := known(t)
+	rc.logger = slog.New(slog.DiscardHandler)
+	p := &rc.ports
 	_, ssh := listenAt(t, ":22")
 	<-p.beginCensus().done
 	p.note(p.census)
@@ -105,11 +105,11 @@ func TestASlowCensusHoldsUpNothing(t *testing.T) {
 
 	// handOver starts a census even during the rest.
 	given := map[port]bool{http.port: true}
-	if err := k.handOver(t.Context(), given); warden.CodeOf(err) != warden.CodeInUse {
+	if err := rc.handOver(t.Context(), given); warden.CodeOf(err) != warden.CodeInUse {
 		t.Errorf("handOver(the port of a running program) = %v, want code %s", err, warden.CodeInUse)
 	}
 	nginx.Close()
-	if err := k.handOver(t.Context(), given); err != nil || p.programs.had[http] != nil {
+	if err := rc.handOver(t.Context(), given); err != nil || p.programs.had[http] != nil {
 		t.Errorf("handOver(the port of a stopped program) = %v, and the node remembers %v; want only port 22", err, p.programs.had)
 	}
 }
@@ -130,7 +130,7 @@ func TestALateCensusTakesNoPortOfTheDaemonForAProgram(t *testing.T) {
 // A task's server forks into the background during the first search, which so misses its socket.
 func TestASocketThatChangesHandsBelongsToItsTask(t *testing.T) {
 	wire.NeedRoot(t)
-	k := known(t)
+	rc := known(t)
 	listenAt(t, ":80")
 	searches := 0
 	replace(t, &taskSockets, func() iter.Seq[hosttasks.Socket] {
@@ -143,7 +143,7 @@ func TestASocketThatChangesHandsBelongsToItsTask(t *testing.T) {
 		}
 		return slices.Values(found)
 	})
-	c := k.ports.beginCensus()
+	c := rc.ports.beginCensus()
 	if <-c.done; len(c.sockets) == 0 || len(c.programs) > 0 {
 		t.Errorf("of %d listeners, the census takes %v for programs, want none", len(c.sockets), c.programs)
 	}

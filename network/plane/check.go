@@ -31,19 +31,19 @@ const (
 
 // check diagnoses the node's network and returns the problems. If task and address are given, it
 // tests the path from that local task to the address.
-func (k *keeper) check(ctx context.Context, task, address string) []*api.NetworkFinding {
-	k.mu.Lock()
-	found, isOpen, a := slices.Concat(k.findings, k.ports.findings()), k.isOpen, k.attached[task]
+func (rc *reconciler) check(ctx context.Context, task, address string) []*api.NetworkFinding {
+	rc.mu.Lock()
+	found, isOpen, a := slices.Concat(rc.findings, rc.ports.findings()), rc.isOpen, rc.attached[task]
 	var others []string
 	if isOpen && address == "" {
-		others = needed(k.believed())
+		others = needed(rc.believed())
 	} else if ip, err := netip.ParseAddr(address); isOpen && err == nil {
-		if id := blocksOf(k.believed()).node(ip); id != "" {
+		if id := blocksOf(rc.believed()).node(ip); id != "" {
 			others = []string{id}
 		}
 	}
-	k.mu.Unlock()
-	if trouble := k.status.trouble(); trouble != "" {
+	rc.mu.Unlock()
+	if trouble := rc.status.trouble(); trouble != "" {
 		found = append(found, &api.NetworkFinding{Class: "trouble", Text: trouble})
 	}
 	if task != "" && a == nil {
@@ -52,18 +52,18 @@ func (k *keeper) check(ctx context.Context, task, address string) []*api.Network
 	if !isOpen { // nothing is set up on this host yet
 		return found
 	}
-	if full := k.crowded(); full != nil {
+	if full := rc.crowded(); full != nil {
 		found = append(found, full)
 	}
 	// If another program diverts the traffic, all further tests would fail and wrongly blame
 	// firewalls.
-	if diverted := k.made.rules.Diverted(); diverted != nil {
+	if diverted := rc.made.rules.Diverted(); diverted != nil {
 		return append(found, diverted)
 	}
-	if stuck := k.made.tunnel.Stuck(); stuck != nil {
+	if stuck := rc.made.tunnel.Stuck(); stuck != nil {
 		found = append(found, stuck)
 	}
-	closed := k.reach(ctx, others)
+	closed := rc.reach(ctx, others)
 	if len(closed) > 0 || a == nil || address == "" {
 		return append(found, closed...)
 	}
@@ -75,15 +75,15 @@ func (k *keeper) check(ctx context.Context, task, address string) []*api.Network
 }
 
 // notes returns warnings about the node's network that do not keep it from working.
-func (k *keeper) notes() []*api.NetworkFinding {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.made == nil {
+func (rc *reconciler) notes() []*api.NetworkFinding {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	if rc.made == nil {
 		return nil
 	}
-	notes := append(k.made.tunnel.Notes(), k.ports.notes()...)
-	notes = slices.Concat(notes, k.resolverNotes(), k.pathNotes())
-	if why := k.made.tunnel.Free(); why != nil {
+	notes := append(rc.made.tunnel.Notes(), rc.ports.notes()...)
+	notes = slices.Concat(notes, rc.resolverNotes(), rc.pathNotes())
+	if why := rc.made.tunnel.Free(); why != nil {
 		notes = append(notes, &api.NetworkFinding{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood of packets can make it use up to 2 GiB: %v", why),
 			Hint: "give the daemon a writable cgroup (systemd: Delegate=yes)"})
 	}
@@ -91,13 +91,13 @@ func (k *keeper) notes() []*api.NetworkFinding {
 }
 
 // resolverNotes says so if the zone's egress list keeps all queries from the node's resolvers. The
-// caller holds k.mu, and k.made is not nil.
-func (k *keeper) resolverNotes() []*api.NetworkFinding {
-	barred := k.made.names.BarredResolvers()
+// caller holds rc.mu, and rc.made is not nil.
+func (rc *reconciler) resolverNotes() []*api.NetworkFinding {
+	barred := rc.made.names.BarredResolvers()
 	if len(barred) == 0 {
 		return nil
 	}
-	zone, entry := k.believed().Settings.GetZone(), netip.AddrPortFrom(barred[0].Addr().WithZone("").Unmap(), barred[0].Port())
+	zone, entry := rc.believed().Settings.GetZone(), netip.AddrPortFrom(barred[0].Addr().WithZone("").Unmap(), barred[0].Port())
 	return []*api.NetworkFinding{{Class: "egress",
 		Text: fmt.Sprintf("tasks cannot resolve outside names, because the egress list of zone %s lacks the node's resolver %s", zone, barred[0]),
 		Hint: fmt.Sprintf("if they need such names, open the resolver to every service of the zone: "+
@@ -107,23 +107,23 @@ func (k *keeper) resolverNotes() []*api.NetworkFinding {
 const firewalls = "check the firewalls of both nodes: they must accept packets from and to the devices wd*"
 
 // reach tests the tunnels to up to peersAsked of the nodes concurrently, and returns the problems.
-func (k *keeper) reach(ctx context.Context, nodes []string) []*api.NetworkFinding {
+func (rc *reconciler) reach(ctx context.Context, nodes []string) []*api.NetworkFinding {
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	nodes = nodes[:min(len(nodes), peersAsked)]
 	found := make([]*api.NetworkFinding, len(nodes))
 	var all sync.WaitGroup
 	for i, id := range nodes {
-		all.Go(func() { found[i] = k.way(ctx, id) }) // ends soon after ctx
+		all.Go(func() { found[i] = rc.way(ctx, id) }) // ends soon after ctx
 	}
 	all.Wait()
 	return slices.DeleteFunc(found, func(f *api.NetworkFinding) bool { return f == nil })
 }
 
 // way tests the tunnel to another node. It returns nil if the tunnel works.
-func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
-	k.mu.Lock()
-	peer, own := k.believed().Peers().Peers[id], k.believed().Settings.GetNumber()
-	k.mu.Unlock()
+func (rc *reconciler) way(ctx context.Context, id string) *api.NetworkFinding {
+	rc.mu.Lock()
+	peer, own := rc.believed().Peers().Peers[id], rc.believed().Settings.GetNumber()
+	rc.mu.Unlock()
 	gateway, tries := peer.GetAddress(), echoTries
 	// Both nodes may be running a check, and simultaneous handshakes both fail. So the node with
 	// the lower number pings longer before it starts a handshake.
@@ -131,8 +131,8 @@ func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 		tries += echoLonger
 	}
 	if !echo(ctx, "", gateway, 0, tries) {
-		if f := k.made.tunnel.Check(ctx, id); f != nil {
-			if rule := k.made.rules.PolicyFor(peer.GetIps()); rule != "" && f.GetClass() == api.FindingSilent {
+		if f := rc.made.tunnel.Check(ctx, id); f != nil {
+			if rule := rc.made.rules.PolicyFor(peer.GetIps()); rule != "" && f.GetClass() == api.FindingSilent {
 				f.Hint += ". Also check this host's " + rule
 			}
 			return f
@@ -141,11 +141,11 @@ func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 			return &api.NetworkFinding{Class: api.FindingDropped, Text: fmt.Sprintf("the tunnel to node %s is up, but packets do not get through", id), Hint: firewalls, PeerId: id}
 		}
 	}
-	device, err := net.InterfaceByName(k.made.tunnel.Way(id))
+	device, err := net.InterfaceByName(rc.made.tunnel.Way(id))
 	if err != nil || ctx.Err() != nil {
 		return nil
 	}
-	mtu := min(device.MTU, max(tunnel.UsualMTU, k.made.rules.PathMTU(id)))
+	mtu := min(device.MTU, max(tunnel.UsualMTU, rc.made.rules.PathMTU(id)))
 	if echo(ctx, "", gateway, mtu, echoTries) {
 		return nil
 	}

@@ -20,13 +20,13 @@ func TestATakenPortIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer vpn.Close()
-	k := unattended(t)
-	give(t, k, func(*api.NetworkSettings) {})
-	if r := k.status.network; len(r.GetKeys()) != 0 || !strings.Contains(r.GetTrouble(), "UDP port 51820") {
+	rc := unattended(t)
+	give(t, rc, func(*api.NetworkSettings) {})
+	if r := rc.status.network; len(r.GetKeys()) != 0 || !strings.Contains(r.GetTrouble(), "UDP port 51820") {
 		t.Errorf("the report with a taken port = %v, want the port and no key", r)
 	}
-	give(t, k, func(s *api.NetworkSettings) { s.DataPathPort, s.Epoch = 4000, 1 })
-	if r := k.status.network; len(r.GetKeys()) != 1 || r.GetKeys()[0].GetPort() != 4000 || r.GetTrouble() != "" {
+	give(t, rc, func(s *api.NetworkSettings) { s.DataPathPort, s.Epoch = 4000, 1 })
+	if r := rc.status.network; len(r.GetKeys()) != 1 || r.GetKeys()[0].GetPort() != 4000 || r.GetTrouble() != "" {
 		t.Errorf("the report with other ports = %v, want one key on port 4000", r)
 	}
 }

@@ -17,17 +17,17 @@ const crowdedPart = 90
 
 // crowded returns a finding if the host's conntrack table is nearly full, and nil otherwise. If one
 // task opened most of the connections, the finding names that task.
-func (k *keeper) crowded() *api.NetworkFinding {
-	return k.crowdedOf(conntrack("count"), conntrack("max"))
+func (rc *reconciler) crowded() *api.NetworkFinding {
+	return rc.crowdedOf(conntrack("count"), conntrack("max"))
 }
 
-func (k *keeper) crowdedOf(count, most int) *api.NetworkFinding {
+func (rc *reconciler) crowdedOf(count, most int) *api.NetworkFinding {
 	if most == 0 || count*100 < most*crowdedPart {
 		return nil
 	}
 	f := &api.NetworkFinding{Class: "connections", Text: fmt.Sprintf("the kernel's table of connections is nearly full (%d of %d); when it is full, new connections of all tasks and of the host fail", count, most),
 		Hint: fmt.Sprintf("if this many connections are expected, enlarge the table: `sysctl -w net.netfilter.nf_conntrack_max=%d`", 2*most)}
-	if task, has := k.busiest(); 2*has > count {
+	if task, has := rc.busiest(); 2*has > count {
 		f.Text += fmt.Sprintf(". Task %s opened %d of them", task, has)
 		f.Hint = "stop this task, or change what it does. " + strings.ToUpper(f.Hint[:1]) + f.Hint[1:]
 	}
@@ -46,12 +46,12 @@ func conntrack(name string) int {
 
 // busiest returns the local task that opened the most connections in the conntrack table, and their
 // number.
-func (k *keeper) busiest() (task string, connections int) {
+func (rc *reconciler) busiest() (task string, connections int) {
 	// If the table changes during the dump, Openers returns an error but still a usable count.
 	open, _ := rules.Openers()
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for id, a := range k.attached {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	for id, a := range rc.attached {
 		address, _ := netip.ParseAddr(a.task.GetAddress())
 		if n := open[address]; n > connections {
 			task, connections = id, n

@@ -22,7 +22,7 @@ func TestCrowded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ns.Close()
-	k := &keeper{attached: map[string]*attached{
+	rc := &reconciler{attached: map[string]*attached{
 		"busy":  {task: &api.Task{Id: "busy", Address: "127.0.0.2"}, ns: ns},
 		"quiet": {task: &api.Task{Id: "quiet", Address: "127.0.0.3"}, ns: ns},
 	}}
@@ -52,10 +52,10 @@ func TestCrowded(t *testing.T) {
 			}
 		}
 		count := conntrack("count")
-		if f := k.crowdedOf(count, count); !strings.Contains(f.GetText(), "Task busy opened 20 of them") {
+		if f := rc.crowdedOf(count, count); !strings.Contains(f.GetText(), "Task busy opened 20 of them") {
 			t.Errorf("crowdedOf(%d, %d) = %v, want the task busy with 20", count, count, f)
 		}
-		if f := k.crowdedOf(count, 2*count); f != nil {
+		if f := rc.crowdedOf(count, 2*count); f != nil {
 			t.Errorf("crowdedOf(%d, %d) = %v, want nil", count, 2*count, f)
 		}
 		return nil

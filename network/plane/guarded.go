@@ -13,7 +13,8 @@ import (
 )
 
 // guarded holds the charter of a guarded node, and the vetted state. Until the first charter
-// arrives, the view is empty, so the keeper leaves the host as an earlier process has set it up.
+// arrives, the view is empty, so the reconciler leaves the host as an earlier process has set it
+// up.
 type guarded struct {
 	charter   *vetted.Charter // nil until the first charter arrives
 	viewed    *vetted.Charter // the charter with which the view was last updated
@@ -42,58 +43,58 @@ func (g *guarded) trouble() error {
 // lag says why the host may still allow something that the charter forbids, or returns "". Managers
 // can delay or break the setup of the host's network. The kernel then keeps the packet filter of an
 // earlier charter.
-func (k *keeper) lag() string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	switch g := k.guarded; {
+func (rc *reconciler) lag() string {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	switch g := rc.guarded; {
 	case g == nil:
-	case k.isStuck:
-		return k.status.trouble()
-	case k.made == nil || !k.isOpen: // The node has no rules and no tunnels.
+	case rc.isStuck:
+		return rc.status.trouble()
+	case rc.made == nil || !rc.isOpen: // The node has no rules and no tunnels.
 	case g.charter == nil:
 		return "the network process has no charter"
 	case g.viewed != g.charter:
 		return "no manager has sent the network state"
-	case k.made.tunnel.IsBehind():
+	case rc.made.tunnel.IsBehind():
 		return "a tunnel has an earlier zone key"
-	case k.made.rules.IsBehind():
+	case rc.made.rules.IsBehind():
 		return "the node has not loaded the current packet filter"
 	}
 	return ""
 }
 
-// believed returns the state that the host's network follows. The caller holds k.mu.
-func (k *keeper) believed() *network.State {
-	if k.guarded != nil {
-		return &k.guarded.view.State
+// believed returns the state that the host's network follows. The caller holds rc.mu.
+func (rc *reconciler) believed() *network.State {
+	if rc.guarded != nil {
+		return &rc.guarded.view.State
 	}
-	return &k.state
+	return &rc.state
 }
 
 // believe checks the changes in d against the charter, and applies the valid ones to the host.
-func (k *keeper) believe(d network.Delta) error {
-	g := k.guarded
+func (rc *reconciler) believe(d network.Delta) error {
+	g := rc.guarded
 	switch {
 	case g == nil:
-		return k.follow(d)
-	case g.charter == nil || k.state.Index == 0:
+		return rc.follow(d)
+	case g.charter == nil || rc.state.Index == 0:
 		return nil
 	}
 	g.viewed = g.charter
-	return k.follow(g.view.Update(g.charter, &k.state, d))
+	return rc.follow(g.view.Update(g.charter, &rc.state, d))
 }
 
 // setCharter makes the host follow a new charter. An empty charter ends all tunnels, while ports
 // and names keep following the previous charter. Failures on the host show in the report and in
 // lag. Errors: CodeUnsupported if the process is not guarded, or the error of ctx.
-func (k *keeper) setCharter(ctx context.Context, signed *api.PlaneCharter) error {
+func (rc *reconciler) setCharter(ctx context.Context, signed *api.PlaneCharter) error {
 	charter := vetted.NewCharter(signed)
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
 	if ctx.Err() != nil { // The daemon has given up, and may have delivered a newer charter since.
 		return ctx.Err()
 	}
-	g := k.guarded
+	g := rc.guarded
 	if g == nil {
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the network process was not started for a guarded node"), "restart the daemon")
 	}
@@ -101,33 +102,33 @@ func (k *keeper) setCharter(ctx context.Context, signed *api.PlaneCharter) error
 	if signed.GetZone() != "" {
 		g.charter = charter
 	}
-	err := errors.Join(k.enforce(), k.believe(network.Delta{}))
-	if k.made != nil { // otherwise the report says why the process cannot work
-		k.report(err)
+	err := errors.Join(rc.enforce(), rc.believe(network.Delta{}))
+	if rc.made != nil { // otherwise the report says why the process cannot work
+		rc.report(err)
 	}
 	if err != nil {
-		k.call()
+		rc.call()
 	}
 	return nil
 }
 
 // enforce applies the parts of the charter that do not depend on the network state.
-func (k *keeper) enforce() error {
-	g := k.guarded
-	if g == nil || !g.isTold || k.made == nil {
+func (rc *reconciler) enforce() error {
+	g := rc.guarded
+	if g == nil || !g.isTold || rc.made == nil {
 		return nil
 	}
-	err := k.made.tunnel.Require(g.preshared)
+	err := rc.made.tunnel.Require(g.preshared)
 	if g.charter == nil {
 		return err
 	}
-	k.made.names.Reserve(g.charter.Reserves)
+	rc.made.names.Reserve(g.charter.Reserves)
 	ports := map[string][]*api.PortConfig{}
-	for id, a := range k.attached {
+	for id, a := range rc.attached {
 		// A task without an order loses its ports, and keeps its networks while the agent stops it.
 		_, ports[id], _ = g.charter.Task(a.task)
 	}
-	return errors.Join(err, k.made.rules.SetPorts(ports))
+	return errors.Join(err, rc.made.rules.SetPorts(ports))
 }
 
 // vet is like vetted.Charter.Task. It returns the task unchanged if g is nil.

@@ -303,10 +303,10 @@ func TestChangesDuringAFailedSetupAreNotLost(t *testing.T) {
 }
 
 func TestAnAbandonedCharterIsIgnored(t *testing.T) {
-	k := &keeper{guarded: &guarded{}}
+	rc := &reconciler{guarded: &guarded{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := k.setCharter(ctx, &api.PlaneCharter{Zone: "old"}); err == nil || k.guarded.charter != nil {
+	if err := rc.setCharter(ctx, &api.PlaneCharter{Zone: "old"}); err == nil || rc.guarded.charter != nil {
 		t.Errorf("setCharter(a cancelled call) = %v, want an error and no charter", err)
 	}
 }

@@ -86,18 +86,18 @@ func (p *prober) probeAll(ids []string, paths map[string]tunnel.Path) (anyResize
 }
 
 // probePaths runs a round of probes after each check of the host, until ctx ends.
-func (k *keeper) probePaths(ctx context.Context) {
-	p := prober{known: map[string]tunnel.Path{}, probe: func(id string, path tunnel.Path) outcome { return k.probe(ctx, id, path) }}
+func (rc *reconciler) probePaths(ctx context.Context) {
+	p := prober{known: map[string]tunnel.Path{}, probe: func(id string, path tunnel.Path) outcome { return rc.probe(ctx, id, path) }}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-k.mended:
+		case <-rc.mended:
 		}
-		paths, sizes := k.made.tunnel.Paths(), k.made.rules.PathMTUs()
+		paths, sizes := rc.made.tunnel.Paths(), rc.made.rules.PathMTUs()
 		for id := range sizes {
 			if _, ok := paths[id]; !ok {
-				_ = k.made.rules.SetPathMTU(id, 0) // the next look reports an error
+				_ = rc.made.rules.SetPathMTU(id, 0) // the next look reports an error
 			}
 		}
 		// The rules may forget a size when the node's settings change.
@@ -109,7 +109,7 @@ func (k *keeper) probePaths(ctx context.Context) {
 // probe finds the largest packet that reaches a node, and gives the routes to the node this MTU.
 // The probes are pings inside the tunnel, which nodes of every version answer and nobody outside
 // can forge.
-func (k *keeper) probe(ctx context.Context, id string, path tunnel.Path) outcome {
+func (rc *reconciler) probe(ctx context.Context, id string, path tunnel.Path) outcome {
 	carries := func(size int) bool { return echo(ctx, "", path.Gateway, size, echoTries) }
 	isUp := false
 	size := path.Unfragmented(func() { isUp = carries(0) })
@@ -128,22 +128,22 @@ func (k *keeper) probe(ctx context.Context, id string, path tunnel.Path) outcome
 			return unanswered
 		}
 	}
-	before := k.made.rules.PathMTU(id)
+	before := rc.made.rules.PathMTU(id)
 	if size == before {
 		return unchanged
 	}
-	_ = k.made.rules.SetPathMTU(id, size) // the next look reports an error
+	_ = rc.made.rules.SetPathMTU(id, size) // the next look reports an error
 	if before == 0 {
 		return unchanged
 	}
-	k.logger.Info("the path to a node carries packets of another size", "node_id", id, "tunnel_mtu", size, "before", before)
+	rc.logger.Info("the path to a node carries packets of another size", "node_id", id, "tunnel_mtu", size, "before", before)
 	return resized
 }
 
 // pathNotes returns a note if probes have found paths that carry smaller packets than the node's
-// links. The caller holds k.mu, and k.made is not nil.
-func (k *keeper) pathNotes() []*api.NetworkFinding {
-	paths, sizes := k.made.tunnel.Paths(), k.made.rules.PathMTUs()
+// links. The caller holds rc.mu, and rc.made is not nil.
+func (rc *reconciler) pathNotes() []*api.NetworkFinding {
+	paths, sizes := rc.made.tunnel.Paths(), rc.made.rules.PathMTUs()
 	maps.DeleteFunc(sizes, func(id string, size int) bool { return size+sizeStep > paths[id].MTU })
 	if len(sizes) == 0 {
 		return nil

@@ -47,11 +47,11 @@ func Release(ctx context.Context, cfg Config, ports []*api.HostPort) error {
 }
 
 func (s *server) Reserve(_ context.Context, r *api.PlanePorts) (*api.DetachReply, error) {
-	return &api.DetachReply{}, api.Error(s.keeper.reserve(portSet(r.GetPorts())))
+	return &api.DetachReply{}, api.Error(s.reconciler.reserve(portSet(r.GetPorts())))
 }
 
 func (s *server) Release(ctx context.Context, r *api.PlanePorts) (*api.DetachReply, error) {
-	return &api.DetachReply{}, api.Error(s.keeper.handOver(ctx, portSet(r.GetPorts())))
+	return &api.DetachReply{}, api.Error(s.reconciler.handOver(ctx, portSet(r.GetPorts())))
 }
 
 func portSet(all []*api.HostPort) map[port]bool {
@@ -63,39 +63,39 @@ func portSet(all []*api.HostPort) map[port]bool {
 }
 
 // reserve takes the daemon's ports away from services. It succeeds even if the disk is full.
-func (k *keeper) reserve(own map[port]bool) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.ports.programs.reserve(own)
-	k.ports.programs.save()
-	if k.made == nil || k.isRemoved {
+func (rc *reconciler) reserve(own map[port]bool) error {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	rc.ports.programs.reserve(own)
+	rc.ports.programs.save()
+	if rc.made == nil || rc.isRemoved {
 		return nil
 	}
-	return k.hold()
+	return rc.hold()
 }
 
 // handOver forgets the programs that had the ports. It changes nothing if one of them still
 // listens. It waits for a new census, because root has usually just stopped the program.
-func (k *keeper) handOver(ctx context.Context, given map[port]bool) error {
-	k.mu.Lock()
-	c := k.ports.beginCensus()
-	k.mu.Unlock()
+func (rc *reconciler) handOver(ctx context.Context, given map[port]bool) error {
+	rc.mu.Lock()
+	c := rc.ports.beginCensus()
+	rc.mu.Unlock()
 	select {
 	case <-c.done:
 	case <-ctx.Done():
 		return warden.Wrap("reading which ports are open", ctx.Err())
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.ports.learn(k.believed())
-	k.ports.note(c)
-	p := &k.ports.programs
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	rc.ports.learn(rc.believed())
+	rc.ports.note(c)
+	p := &rc.ports.programs
 	for at := range given {
-		if k.ports.isOwn(at) {
+		if rc.ports.isOwn(at) {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "Warden itself uses port %s", at), "publish another port")
 		}
 	}
-	for at, holder := range k.ports.kept() {
+	for at, holder := range rc.ports.kept() {
 		if given[at] && holder == api.PortHolder_PORT_HOLDER_PROGRAM {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "a program still listens on port %s", at),
 				"stop the program first, and keep it from starting at the next boot; `ss -tulpn` names it")
@@ -103,16 +103,16 @@ func (k *keeper) handOver(ctx context.Context, given map[port]bool) error {
 	}
 	p.forget(func(at place, had *program) bool { return given[at.port] && !had.isPresent })
 	p.save()
-	k.logger.Info("released ports of programs to services", "ports", portList(given))
+	rc.logger.Info("released ports of programs to services", "ports", portList(given))
 	var err error
-	if k.made != nil && !k.isRemoved {
-		err = k.hold()
+	if rc.made != nil && !rc.isRemoved {
+		err = rc.hold()
 	}
 	return errors.Join(err, warden.Wrap("storing the change", p.unsaved))
 }
 
 // watchPrograms looks at the ports on which the programs of the host listen.
-func (k *keeper) watchPrograms() {
-	k.ports.learn(k.believed())
-	k.ports.watch()
+func (rc *reconciler) watchPrograms() {
+	rc.ports.learn(rc.believed())
+	rc.ports.watch()
 }

@@ -13,33 +13,33 @@ import (
 	"warden/test/wire"
 )
 
-// unattended returns a keeper in the tests' own network namespace. It checks the host only when the
-// test calls look.
-func unattended(t *testing.T) *keeper {
+// unattended returns a reconciler in the tests' own network namespace. It checks the host only when
+// the test calls look.
+func unattended(t *testing.T) *reconciler {
 	t.Helper()
-	k := &keeper{logger: slog.New(slog.NewTextHandler(t.Output(), nil)), status: newStatus("1"), news: make(chan struct{}),
+	rc := &reconciler{logger: slog.New(slog.NewTextHandler(t.Output(), nil)), status: newStatus("1"), news: make(chan struct{}),
 		attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
-	if k.look(); k.made == nil {
-		t.Fatalf("the keeper cannot work: %s", k.status.trouble())
+	if rc.look(); rc.made == nil {
+		t.Fatalf("the reconciler cannot work: %s", rc.status.trouble())
 	}
 	t.Cleanup(func() {
-		if k.made == nil {
+		if rc.made == nil {
 			return
 		}
-		if err := k.remove(); err != nil {
+		if err := rc.remove(); err != nil {
 			t.Error(err)
 		}
-		k.made.close()
+		rc.made.close()
 	})
-	return k
+	return rc
 }
 
-// give sends the keeper the default test settings, after applying change to them.
-func give(t *testing.T, k *keeper, change func(*api.NetworkSettings)) {
+// give sends the reconciler the default test settings, after applying change to them.
+func give(t *testing.T, rc *reconciler, change func(*api.NetworkSettings)) {
 	t.Helper()
 	settings := api.Clone(address)
 	change(settings)
-	if err := k.take(&api.NetworkSet{Index: k.state.Index + 1, Settings: settings}); err != nil {
+	if err := rc.take(&api.NetworkSet{Index: rc.state.Index + 1, Settings: settings}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -52,19 +52,19 @@ func TestAnAnnouncedKeyHasAnAddress(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			wire.NeedRoot(t)
 			t.Chdir(t.TempDir())
-			k := unattended(t)
-			give(t, k, func(*api.NetworkSettings) {})
-			if err := k.open(); err != nil {
+			rc := unattended(t)
+			give(t, rc, func(*api.NetworkSettings) {})
+			if err := rc.open(); err != nil {
 				t.Fatal(err)
 			}
 			if isReplaced {
-				k.made.close()
-				k.made = nil
-				k.release()
-				k = unattended(t)
+				rc.made.close()
+				rc.made = nil
+				rc.release()
+				rc = unattended(t)
 			}
-			give(t, k, func(s *api.NetworkSettings) { s.Epoch = 1 })
-			if keys := k.status.network.GetKeys(); len(keys) != 2 {
+			give(t, rc, func(s *api.NetworkSettings) { s.Epoch = 1 })
+			if keys := rc.status.network.GetKeys(); len(keys) != 2 {
 				t.Fatalf("the node announces the keys %v, want two", keys)
 			}
 			link, err := netlink.LinkByName("wdf1")

@@ -14,10 +14,10 @@ import (
 // published ports. The saved table must be removed, or it would keep capturing connections to the
 // ports that were published when it was saved.
 func TestSavedTableOnAnIdleNode(t *testing.T) {
-	for name, act := range map[string]func(*testing.T, *keeper){
-		"connect": func(t *testing.T, k *keeper) { give(t, k, func(*api.NetworkSettings) {}) },
-		"disconnect": func(t *testing.T, k *keeper) {
-			if err := k.remove(); err != nil {
+	for name, act := range map[string]func(*testing.T, *reconciler){
+		"connect": func(t *testing.T, rc *reconciler) { give(t, rc, func(*api.NetworkSettings) {}) },
+		"disconnect": func(t *testing.T, rc *reconciler) {
+			if err := rc.remove(); err != nil {
 				t.Fatal(err)
 			}
 		},

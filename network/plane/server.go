@@ -19,21 +19,21 @@ import (
 // server implements the gRPC service that the daemon calls.
 type server struct {
 	api.UnimplementedPlaneServer
-	keeper *keeper
-	end    chan struct{} // closed to make the process exit
-	once   sync.Once     // closes end
+	reconciler *reconciler
+	end        chan struct{} // closed to make the process exit
+	once       sync.Once     // closes end
 }
 
-func newServer(k *keeper) *server { return &server{keeper: k, end: make(chan struct{})} }
+func newServer(rc *reconciler) *server { return &server{reconciler: rc, end: make(chan struct{})} }
 
 // endTime is the grace period for running calls when the process exits.
 const endTime = time.Second
 
-// serve handles calls until ctx ends, a call ends the process, or the keeper is idle and no daemon
-// is connected.
+// serve handles calls until ctx ends, a call ends the process, or the reconciler is idle and no
+// daemon is connected.
 func (s *server) serve(ctx context.Context, l net.Listener) error {
 	largest := warden.MessageMax
-	if s.keeper.guarded != nil {
+	if s.reconciler.guarded != nil {
 		largest = charterBytesMax
 	}
 	g := grpc.NewServer(grpc.MaxRecvMsgSize(largest), grpc.MaxSendMsgSize(warden.MessageMax))
@@ -60,7 +60,7 @@ func (s *server) serve(ctx context.Context, l net.Listener) error {
 		case err := <-served:
 			return err
 		}
-		if callers.open.Load() == 0 && s.keeper.idle() {
+		if callers.open.Load() == 0 && s.reconciler.idle() {
 			s.stop()
 		}
 	}
@@ -98,13 +98,13 @@ func (c *caller) Close() error {
 }
 
 func (s *server) Hello(context.Context, *api.PlaneHello) (*api.PlaneStatus, error) {
-	status, _ := s.keeper.status.since(&view{})
-	status.Have, status.Guarded, status.Lag = s.keeper.have(), s.keeper.guarded != nil, s.keeper.lag()
+	status, _ := s.reconciler.status.since(&view{})
+	status.Have, status.Guarded, status.Lag = s.reconciler.have(), s.reconciler.guarded != nil, s.reconciler.lag()
 	return status, nil
 }
 
 func (s *server) Update(stream grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
-	greeting, take := s.keeper.begin()
+	greeting, take := s.reconciler.begin()
 	if err := stream.Send(greeting); err != nil {
 		return err
 	}
@@ -126,27 +126,27 @@ func (s *server) Update(stream grpc.BidiStreamingServer[api.NetworkSet, api.Netw
 }
 
 func (s *server) Guard(ctx context.Context, c *api.PlaneCharter) (*api.DetachReply, error) {
-	return &api.DetachReply{}, api.Error(s.keeper.setCharter(ctx, c))
+	return &api.DetachReply{}, api.Error(s.reconciler.setCharter(ctx, c))
 }
 
 func (s *server) Attach(ctx context.Context, r *api.AttachRequest) (*api.AttachReply, error) {
-	return &api.AttachReply{}, api.Error(s.keeper.attach(ctx, r.GetTask(), r.GetNetns()))
+	return &api.AttachReply{}, api.Error(s.reconciler.attach(ctx, r.GetTask(), r.GetNetns()))
 }
 
 func (s *server) Detach(_ context.Context, r *api.DetachRequest) (*api.DetachReply, error) {
-	return &api.DetachReply{}, api.Error(s.keeper.detach(r.GetTaskId()))
+	return &api.DetachReply{}, api.Error(s.reconciler.detach(r.GetTaskId()))
 }
 
 func (s *server) Drain(ctx context.Context, r *api.DetachRequest) (*api.DetachReply, error) {
-	return &api.DetachReply{}, api.Error(s.keeper.drain(ctx, r.GetTaskId()))
+	return &api.DetachReply{}, api.Error(s.reconciler.drain(ctx, r.GetTaskId()))
 }
 
 func (s *server) Watch(_ *api.PlaneHello, stream grpc.ServerStreamingServer[api.PlaneStatus]) error {
 	var told view
 	for first := true; ; first = false {
-		status, changed := s.keeper.status.since(&told)
+		status, changed := s.reconciler.status.since(&told)
 		if first {
-			status.Have = s.keeper.have()
+			status.Have = s.reconciler.have()
 		}
 		if status != nil {
 			if err := stream.Send(status); err != nil {
@@ -164,15 +164,15 @@ func (s *server) Watch(_ *api.PlaneHello, stream grpc.ServerStreamingServer[api.
 }
 
 func (s *server) Check(ctx context.Context, r *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
-	reply := &api.CheckNetworkReply{Findings: s.keeper.check(ctx, r.GetTaskId(), r.GetAddress())}
+	reply := &api.CheckNetworkReply{Findings: s.reconciler.check(ctx, r.GetTaskId(), r.GetAddress())}
 	if r.GetTaskId() == "" && r.GetAddress() == "" {
-		reply.Notes = s.keeper.notes()
+		reply.Notes = s.reconciler.notes()
 	}
 	return reply, nil
 }
 
 func (s *server) State(_ *api.PlaneHello, stream grpc.ServerStreamingServer[api.NetworkSet]) error {
-	return s.keeper.tell(stream.Send)
+	return s.reconciler.tell(stream.Send)
 }
 
 func (s *server) End(context.Context, *api.PlaneHello) (*api.DetachReply, error) {
@@ -181,7 +181,7 @@ func (s *server) End(context.Context, *api.PlaneHello) (*api.DetachReply, error)
 }
 
 func (s *server) Remove(context.Context, *api.PlaneHello) (*api.DetachReply, error) {
-	if err := s.keeper.remove(); err != nil {
+	if err := s.reconciler.remove(); err != nil {
 		return nil, api.Error(err)
 	}
 	s.stop()

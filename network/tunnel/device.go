@@ -199,8 +199,8 @@ func (d *device) look() error {
 	return nil
 }
 
-// maker creates and finds devices on the host.
-type maker struct {
+// factory creates and finds devices on the host.
+type factory struct {
 	dir    string
 	logger *slog.Logger
 	died   func()
@@ -211,8 +211,8 @@ type maker struct {
 
 // make creates the device on the host or restarts its process, and sets its key. The caller must
 // configure the peers.
-func (m maker) make(d *device, mtu int) error {
-	e, err := m.engine(d, mtu)
+func (fac factory) make(d *device, mtu int) error {
+	e, err := fac.engine(d, mtu)
 	if err != nil {
 		return fmt.Errorf("creating the tunnel %s: %w", d.name(), err)
 	}
@@ -263,13 +263,13 @@ func explainPort(err error, port uint32) error {
 
 // engine creates the device, or reuses an existing one, and returns its engine. It uses the
 // kernel's WireGuard if available, and starts a wireguard-go process otherwise.
-func (m maker) engine(d *device, mtu int) (engine, error) {
+func (fac factory) engine(d *device, mtu int) (engine, error) {
 	name := d.name()
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = name, mtu
 	old, err := netlink.LinkByName(name)
 	if err != nil {
-		err = m.addLink(&netlink.Wireguard{LinkAttrs: attrs})
+		err = fac.addLink(&netlink.Wireguard{LinkAttrs: attrs})
 	} else if old.Type() != "wireguard" {
 		err = unix.EOPNOTSUPP // the kernel had no WireGuard when the device was created
 	}
@@ -277,7 +277,7 @@ func (m maker) engine(d *device, mtu int) (engine, error) {
 	case err == nil:
 		return newKernel(name)
 	case errors.Is(err, unix.EOPNOTSUPP):
-		return m.startUserspace(d, mtu)
+		return fac.startUserspace(d, mtu)
 	}
 	return nil, err
 }
@@ -285,7 +285,7 @@ func (m maker) engine(d *device, mtu int) (engine, error) {
 // find returns the device that an earlier process created in a slot, or nil if there is none. If
 // the device's engine has died, its key is lost, so the returned device has a new key and no
 // engine.
-func (m maker) find(slot int) (*device, error) {
+func (fac factory) find(slot int) (*device, error) {
 	rt, err := netlink.LinkByName(devices[slot])
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
 		return nil, nil
@@ -303,7 +303,7 @@ func (m maker) find(slot int) (*device, error) {
 	if rt.Type() == "wireguard" {
 		e, err = newKernel(d.name())
 	} else {
-		e, err = m.findUserspace(d.name())
+		e, err = fac.findUserspace(d.name())
 	}
 	if err != nil {
 		return d, nil
@@ -335,7 +335,7 @@ func (m maker) find(slot int) (*device, error) {
 
 // isThere reports whether the device exists on the host. It also brings the device up if it is
 // down.
-func (m maker) isThere(d *device) bool {
+func (fac factory) isThere(d *device) bool {
 	rt, err := netlink.LinkByName(d.name())
 	if err == nil && rt.Attrs().Flags&net.FlagUp == 0 {
 		err = netlink.LinkSetUp(rt)
@@ -344,7 +344,7 @@ func (m maker) isThere(d *device) bool {
 }
 
 // remove deletes the device. Its process ends with it.
-func (m maker) remove(d *device) error {
+func (fac factory) remove(d *device) error {
 	rt, err := netlink.LinkByName(d.name())
 	if err == nil {
 		err = netlink.LinkDel(rt)
@@ -357,7 +357,7 @@ func (m maker) remove(d *device) error {
 		<-u.bounded
 	}
 	if _, ok := d.engine.(*kernel); !ok {
-		if err := unbound(m.dir, d.name()); err != nil {
+		if err := unbound(fac.dir, d.name()); err != nil {
 			return fmt.Errorf("removing the cgroup of %s: %w", d.name(), err)
 		}
 	}

@@ -156,7 +156,7 @@ func (t *Tunnels) abandon() error {
 	}
 	next, err := newDevice(lost.slot, lost.epoch, t.portFor(lost.slot))
 	if err == nil {
-		err = t.maker.remove(lost)
+		err = t.factory.remove(lost)
 	}
 	if err != nil {
 		return err

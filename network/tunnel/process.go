@@ -179,8 +179,8 @@ type userspace struct {
 
 // findUserspace connects to the running process of a device. It returns an error, such as
 // fs.ErrNotExist, if the process is not running.
-func (m maker) findUserspace(name string) (*userspace, error) {
-	u := &userspace{name: name, socket: filepath.Join(m.dir, name), dead: make(chan struct{}), bounded: make(chan struct{})}
+func (fac factory) findUserspace(name string) (*userspace, error) {
+	u := &userspace{name: name, socket: filepath.Join(fac.dir, name), dead: make(chan struct{}), bounded: make(chan struct{})}
 	var err error
 	if u.held, err = u.dial(); err != nil {
 		return nil, err
@@ -188,7 +188,7 @@ func (m maker) findUserspace(name string) (*userspace, error) {
 	go func() { // ends with the process, or with close
 		_, _ = u.held.Read(make([]byte, 1))
 		close(u.dead)
-		m.died()
+		fac.died()
 	}()
 	process, args, err := processAt(u.held, name)
 	if err == nil {
@@ -198,10 +198,10 @@ func (m maker) findUserspace(name string) (*userspace, error) {
 	go func() { // short-lived; traffic need not wait for the cgroup
 		defer close(u.bounded)
 		if u.free = err; err == nil {
-			u.free = bound(m.dir, name, process)
+			u.free = bound(fac.dir, name, process)
 		}
 		if u.free != nil && !u.isDead() {
-			m.logger.Warn("a tunnel's process has no memory cgroup, so only its own limit applies", "device", name, "error", u.free)
+			fac.logger.Warn("a tunnel's process has no memory cgroup, so only its own limit applies", "device", name, "error", u.free)
 		}
 	}()
 	return u, nil
@@ -219,7 +219,7 @@ func hasten(process int) {
 }
 
 // startUserspace creates the TUN device if necessary, and starts its process.
-func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
+func (fac factory) startUserspace(d *device, mtu int) (*userspace, error) {
 	name := d.name()
 	if !canServe {
 		return nil, errors.New("this program does not call tunnel.Main")
@@ -245,12 +245,12 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 	if err := d.setUp(mtu); err != nil {
 		return nil, fmt.Errorf("bringing the device %s up: %w", name, err)
 	}
-	path := filepath.Join(m.dir, name)
+	path := filepath.Join(fac.dir, name)
 	// A process that was killed leaves its socket file behind.
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	l, err := unixsocket.ListenWithin("unix", m.dir, name)
+	l, err := unixsocket.ListenWithin("unix", fac.dir, name)
 	if err != nil {
 		return nil, err
 	}
@@ -286,7 +286,7 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 	if n, _ := r.Read(why); n > 0 {
 		return nil, errors.New(string(why[:n]))
 	}
-	return m.findUserspace(name)
+	return fac.findUserspace(name)
 }
 
 // openTUN opens a persistent TUN device. It retries while the device is busy, because a killed

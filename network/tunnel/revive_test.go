@@ -35,14 +35,14 @@ func TestNextProcessCalls(t *testing.T) {
 	for what, die := range map[string]func(a *host, hosts []*host){
 		"it starts late": func(a *host, _ []*host) {
 			a.kill()
-			a.maker.dir = os.DevNull // no socket can be made there
+			a.factory.dir = os.DevNull // no socket can be made there
 			a.in(func() error {
 				if a.Revive() == nil {
 					a.t.Error("Revive() without a folder = nil, want an error")
 				}
 				return nil
 			})
-			a.maker.dir = a.dir
+			a.factory.dir = a.dir
 			for _, p := range a.peers {
 				p.wake = p.wake.Add(-time.Minute)
 			}

@@ -82,8 +82,8 @@ var quietTime = 30 * time.Second
 
 // Tunnels manages the tunnels from this node to all its peers. It is safe for concurrent use.
 type Tunnels struct {
-	cfg   Config
-	maker maker
+	cfg     Config
+	factory factory
 
 	mu      sync.Mutex // guards the fields below
 	devices []*device  // one or two, the older first
@@ -114,9 +114,9 @@ type peer struct {
 // process, and changes nothing on the host.
 func New(cfg Config) (*Tunnels, error) {
 	t := &Tunnels{cfg: cfg, peers: map[string]*peer{}, mtu: UsualMTU, path: dataPath{DataPath: warden.TunnelPort}}
-	t.maker = maker{dir: cfg.Dir, logger: cfg.Logger, died: cfg.Died, addLink: netlink.LinkAdd}
+	t.factory = factory{dir: cfg.Dir, logger: cfg.Logger, died: cfg.Died, addLink: netlink.LinkAdd}
 	for slot := range devices {
-		d, err := t.maker.find(slot)
+		d, err := t.factory.find(slot)
 		if err != nil {
 			return nil, err
 		}
@@ -246,7 +246,7 @@ func (t *Tunnels) repair() error {
 	var failed error
 	for _, d := range t.devices {
 		if d.engine != nil {
-			if !d.engine.isDead() && t.maker.isThere(d) {
+			if !d.engine.isDead() && t.factory.isThere(d) {
 				failed = errors.Join(failed, t.prepare(d))
 				continue
 			}
@@ -260,7 +260,7 @@ func (t *Tunnels) repair() error {
 			}
 		}
 		t.settled = false
-		err := t.maker.make(d, t.mtu)
+		err := t.factory.make(d, t.mtu)
 		if err == nil {
 			err = errors.Join(t.prepare(d), t.set(d, nil, nil))
 		}
@@ -606,7 +606,7 @@ func (t *Tunnels) retire() error {
 			return nil
 		}
 	}
-	if err := t.maker.remove(old); err != nil {
+	if err := t.factory.remove(old); err != nil {
 		return err
 	}
 	t.cfg.Logger.Info("removed the old tunnel key", "epoch", old.epoch, "device", old.name())
@@ -706,7 +706,7 @@ func (t *Tunnels) Remove() error {
 	defer t.mu.Unlock()
 	var failed error
 	for _, d := range t.devices {
-		failed = errors.Join(failed, t.maker.remove(d))
+		failed = errors.Join(failed, t.factory.remove(d))
 	}
 	if failed = errors.Join(failed, Forget(t.cfg.Dir)); failed != nil {
 		return fmt.Errorf("removing the tunnels: %w", failed)

@@ -611,7 +611,7 @@ func TestEngine(t *testing.T) {
 	h := newHosts(t, 1)[0]
 	h.in(func() error {
 		var asked netlink.Link
-		has := maker{dir: h.dir, addLink: func(l netlink.Link) error { asked = l; return nil }}
+		has := factory{dir: h.dir, addLink: func(l netlink.Link) error { asked = l; return nil }}
 		e, err := has.engine(h.newest(), mtuMax)
 		if _, ok := e.(*kernel); !ok || asked.Type() != "wireguard" || asked.Attrs().Name != devices[0] {
 			return fmt.Errorf("engine of a kernel that made a device of type %s = %T, %v, want the kernel's", asked.Type(), e, err)

@@ -323,7 +323,7 @@ func (x *tx) store(kind api.Kind, old, next Record) uint64 {
 		x.rules = c.GetApplyVersion()
 	}
 	if kind == api.Kind_KIND_TASK {
-		x.s.specs.Share(as[*api.Task](old), next.(*api.Task))
+		x.s.specs.Intern(as[*api.Task](old), next.(*api.Task))
 		x.shift(as[*api.Task](old), next.(*api.Task))
 	}
 	x.txn.put(kind, next)

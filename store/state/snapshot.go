@@ -247,8 +247,8 @@ func (r *restorer) object(o *api.Object) error {
 		if max(len(t.NodeId), len(t.ServiceName)) > warden.NameMax || len(t.GetSpec().GetMounts()) > mountsReadMax {
 			return warden.Errorf(warden.CodeCorrupt, op, "task %s is too large", warden.Clip(t.Id))
 		}
-		r.s.specs.Share(nil, t)
-		r.moments.Share(t)
+		r.s.specs.Intern(nil, t)
+		r.moments.Intern(t)
 	}
 	r.s.counts[kind]++
 	r.txn.put(kind, rec)

@@ -70,7 +70,7 @@ func resetTime(x *tx) error {
 		}
 		if t, ok := next.(*api.Task); ok {
 			t.Spec = old.(*api.Task).GetSpec()
-			x.moments.Share(t)
+			x.moments.Intern(t)
 		}
 		x.amend(kind, next)
 	}

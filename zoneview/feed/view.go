@@ -18,9 +18,9 @@ type view struct {
 	lines   map[zoneview.Key]*api.Line
 	changed map[zoneview.Key]bool // since the last call of takeChanged
 
-	services map[string]*service       // the zone's services, by ID
-	shares   map[string]share          // by task ID
-	states   map[string]*api.NodeState // as shown, for each node of the zone
+	services      map[string]*service       // the zone's services, by ID
+	contributions map[string]contribution   // by task ID
+	states        map[string]*api.NodeState // as shown, for each node of the zone
 	// spec and shownSpec are the spec of the last task, as stored and as shown.
 	spec, shownSpec *api.TaskSpec
 }
@@ -30,19 +30,19 @@ type service struct {
 	shown    *api.Service
 	resolved *api.Service // with the versions of secrets and configs that a new task gets
 	behind   func(*api.Task) bool
-	// running, updated and done are the sums of the shares of the service's tasks.
+	// running, updated and done are the sums of the contributions of the service's tasks.
 	running, updated, done uint64
 }
 
-// share is what one task adds to the rollout of a service.
-type share struct {
+// contribution is what one task adds to the rollout of a service.
+type contribution struct {
 	of                     *service
 	running, updated, done uint64
 }
 
 func newView(zone string) *view {
 	return &view{zone: zone, lines: map[zoneview.Key]*api.Line{}, changed: map[zoneview.Key]bool{},
-		services: map[string]*service{}, shares: map[string]share{}, states: map[string]*api.NodeState{}}
+		services: map[string]*service{}, contributions: map[string]contribution{}, states: map[string]*api.NodeState{}}
 }
 
 func (w *view) takeChanged() map[zoneview.Key]bool {
@@ -199,11 +199,11 @@ func (w *view) service(v *store.View, id string) (judge bool) {
 	return judge
 }
 
-// task updates a task's line, and its share in the rollout of its service.
+// task updates a task's line, and its contribution to the rollout of its service.
 func (w *view) task(id string, t *api.Task) {
-	if old, counted := w.shares[id]; counted {
+	if old, counted := w.contributions[id]; counted {
 		old.of.running, old.of.updated, old.of.done = old.of.running-old.running, old.of.updated-old.updated, old.of.done-old.done
-		delete(w.shares, id)
+		delete(w.contributions, id)
 	}
 	if !w.has(t) {
 		w.set(api.Kind_KIND_TASK, id, nil)
@@ -214,7 +214,7 @@ func (w *view) task(id string, t *api.Task) {
 	if s != nil {
 		line.Current = new(!s.behind(t))
 		r := api.RolloutOf(s.resolved, slices.Values([]*api.Task{t}), func(string) uint64 { return 0 }, nil)
-		w.shares[id] = share{s, r.Running, r.Updated, r.Done}
+		w.contributions[id] = contribution{s, r.Running, r.Updated, r.Done}
 		s.running, s.updated, s.done = s.running+r.Running, s.updated+r.Updated, s.done+r.Done
 	}
 	w.set(api.Kind_KIND_TASK, id, line)

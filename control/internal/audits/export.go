@@ -177,7 +177,7 @@ func CheckAudit(ctx context.Context, s *core.Call, r *api.CheckAuditRequest) (*a
 	if err := needsAudit(s, op); err != nil {
 		return nil, err
 	}
-	done, err := s.Turn(ctx, op, &s.Shares.AuditChecks)
+	done, err := s.Turn(ctx, op, &s.Limits.AuditChecks)
 	if err != nil {
 		return nil, err
 	}

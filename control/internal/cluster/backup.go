@@ -24,9 +24,9 @@ const (
 // CreateBackup streams a backup from this manager, and records it when the client has stored it.
 func CreateBackup(s *core.Call, client api.Control_CreateBackupServer) error {
 	const op = "creating a backup"
-	share := &s.Shares.SocketBackups
+	share := &s.Limits.SocketBackups
 	if s.Actor.Kind == policy.KindOperator {
-		share = &s.Shares.Backups
+		share = &s.Limits.Backups
 	}
 	done, room := share.Try(s.Who(), 1)
 	if !room {

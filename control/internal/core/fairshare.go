@@ -8,39 +8,39 @@ import (
 	"warden/internal/fairshare"
 )
 
-// Shares divides the resources of one manager, so that one caller cannot lock the others out.
+// Limits divides the resources of one manager, so that one caller cannot lock the others out.
 // docs/reference/limits.md lists the numbers.
-type Shares struct {
-	Plans     fairshare.Share // calls of CheckPlan
-	Resolves  fairshare.Share // calls that contact a registry
-	Execs     fairshare.Share // commands in tasks
-	Backups   fairshare.Share // backups that go to operators; each one holds an old view in memory
-	Transfers fairshare.Share // backups, restores and moves of volumes
+type Limits struct {
+	Plans     fairshare.Limit // calls of CheckPlan
+	Resolves  fairshare.Limit // calls that contact a registry
+	Execs     fairshare.Limit // commands in tasks
+	Backups   fairshare.Limit // backups that go to operators; each one holds an old view in memory
+	Transfers fairshare.Limit // backups, restores and moves of volumes
 	// SocketBackups limits the backups that are requested over the local socket. It is separate
 	// from Backups, so that no operator can delay those backups.
-	SocketBackups fairshare.Share
-	Logs          fairshare.Share // logs of tasks that are being read
+	SocketBackups fairshare.Limit
+	Logs          fairshare.Limit // logs of tasks that are being read
 	// AuditChecks and Pushes are queues in front of work that a manager does for one call at a
 	// time.
-	AuditChecks, Pushes fairshare.Share
+	AuditChecks, Pushes fairshare.Limit
 	AuditBytes          fairshare.Pace  // bytes of the audit log that are parsed for a caller
-	UsageCalls          fairshare.Share // calls of Usage
+	UsageCalls          fairshare.Limit // calls of Usage
 	UsageTasks          fairshare.Pace  // tasks whose usage a caller gets
 }
 
-func newShares() *Shares {
-	return &Shares{
-		Plans:         fairshare.Share{Each: 1, Total: 2},
-		Resolves:      fairshare.Share{Each: 8, Total: 16},
-		Execs:         fairshare.Share{Each: 256, Total: 512},
-		Backups:       fairshare.Share{Each: 2, Total: 4},
-		Transfers:     fairshare.Share{Each: 8, Total: 32},
-		SocketBackups: fairshare.Share{Each: 2, Total: 2},
-		Logs:          fairshare.Share{Each: 2048},
-		AuditChecks:   fairshare.Share{Each: 1},
-		Pushes:        fairshare.Share{Each: 1},
+func newLimits() *Limits {
+	return &Limits{
+		Plans:         fairshare.Limit{Each: 1, Total: 2},
+		Resolves:      fairshare.Limit{Each: 8, Total: 16},
+		Execs:         fairshare.Limit{Each: 256, Total: 512},
+		Backups:       fairshare.Limit{Each: 2, Total: 4},
+		Transfers:     fairshare.Limit{Each: 8, Total: 32},
+		SocketBackups: fairshare.Limit{Each: 2, Total: 2},
+		Logs:          fairshare.Limit{Each: 2048},
+		AuditChecks:   fairshare.Limit{Each: 1},
+		Pushes:        fairshare.Limit{Each: 1},
 		AuditBytes:    fairshare.Pace{Burst: 64 << 20, PerSecond: 8 << 20},
-		UsageCalls:    fairshare.Share{Each: 256},
+		UsageCalls:    fairshare.Limit{Each: 256},
 		UsageTasks:    fairshare.Pace{Burst: 250_000, PerSecond: 50_000},
 	}
 }
@@ -49,9 +49,9 @@ func newShares() *Shares {
 // key.
 func (s *Call) Who() string { return s.Actor.Kind + ":" + cmp.Or(s.Actor.Id, s.Actor.Name) }
 
-// Turn waits for one unit of the share. Errors: CodeTimeout.
-func (s *Call) Turn(ctx context.Context, op string, share *fairshare.Share) (done func(), err error) {
-	done, err = share.Wait(ctx, s.Who(), 1)
+// Turn waits for one unit of the limit. Errors: CodeTimeout.
+func (s *Call) Turn(ctx context.Context, op string, limit *fairshare.Limit) (done func(), err error) {
+	done, err = limit.Wait(ctx, s.Who(), 1)
 	return done, warden.Recode(warden.CodeTimeout, op, err)
 }
 
@@ -70,9 +70,9 @@ func (s *Call) MayReadLog() (done func(), err error) {
 	if s.LogReader() == "" {
 		return func() {}, nil
 	}
-	done, room := s.Shares.Logs.Try(s.LogReader(), 1)
+	done, room := s.Limits.Logs.Try(s.LogReader(), 1)
 	if !room {
-		return nil, warden.Errorf(warden.CodeLimited, "", "all your calls together may read at most %d logs at a time", s.Shares.Logs.Each)
+		return nil, warden.Errorf(warden.CodeLimited, "", "all your calls together may read at most %d logs at a time", s.Limits.Logs.Each)
 	}
 	return done, nil
 }
@@ -94,7 +94,7 @@ func (s *Call) AuditMeter() func(ctx context.Context, bytes int) error {
 			if !s.Limited() {
 				continue
 			}
-			if err := s.Shares.AuditBytes.Spend(ctx, s.Who(), ScanStep); err != nil {
+			if err := s.Limits.AuditBytes.Spend(ctx, s.Who(), ScanStep); err != nil {
 				return err
 			}
 		}
@@ -105,7 +105,7 @@ func (s *Call) AuditMeter() func(ctx context.Context, bytes int) error {
 // MayAsk waits for a free slot for a registry request. The caller releases the slot with done.
 // Errors: CodeLimited.
 func (s *Call) MayAsk(ctx context.Context) (done func(), err error) {
-	if done, err = s.Shares.Resolves.Wait(ctx, s.Who(), 1); err != nil {
+	if done, err = s.Limits.Resolves.Wait(ctx, s.Who(), 1); err != nil {
 		return nil, warden.Errorf(warden.CodeLimited, "", "this manager asks too many registries at once")
 	}
 	return done, nil

@@ -18,7 +18,7 @@ import (
 // Server is what all calls of one manager share. Safe for concurrent use.
 type Server struct {
 	Config
-	Shares   *Shares
+	Limits   *Limits
 	notes    *notes
 	charters guarded.Charters
 	kept     sync.Map // by reflect.Type; see Kept
@@ -26,7 +26,7 @@ type Server struct {
 
 // New returns a Server.
 func New(cfg Config) *Server {
-	return &Server{Config: cfg, Shares: newShares(), notes: &notes{wake: make(chan struct{}, 1)}}
+	return &Server{Config: cfg, Limits: newLimits(), notes: &notes{wake: make(chan struct{}, 1)}}
 }
 
 // Kept returns this manager's only value of type T, which starts as the zero value. A package keeps

@@ -38,7 +38,7 @@ var (
 	Quotas      = Feature{warden.QuotasVersion, "quotas become available when all managers are upgraded"}
 	Rounds      = Feature{warden.RoundsVersion, "older managers would ignore a schedule, and would run a job that makes secrets as an ordinary one"}
 	Audiences   = Feature{warden.AudiencesVersion, "tokens for tasks become available when all managers are upgraded"}
-	Shares      = Feature{warden.NetworkSharesVersion, "network shares become available when all managers are upgraded"}
+	NetShares   = Feature{warden.NetworkSharesVersion, "network shares become available when all managers are upgraded"}
 	Protected   = Feature{warden.ProtectedVersion, "older managers would not protect a service"}
 	Owned       = Feature{warden.OwnedVersion, "older managers would let other zones take the names and ports"}
 	Egress      = Feature{warden.EgressVersion, "older managers would ignore the egress list"}

@@ -47,7 +47,7 @@ func CheckPlan(ctx context.Context, s *core.Call, r *api.CheckPlanRequest) (*api
 	case values > planValuesMax:
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "its secrets and configs have %d bytes; the limit is %d", values, planValuesMax)
 	}
-	done, err := s.Turn(ctx, op, &s.Shares.Plans)
+	done, err := s.Turn(ctx, op, &s.Limits.Plans)
 	if err != nil {
 		return nil, err
 	}

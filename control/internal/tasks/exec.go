@@ -22,7 +22,7 @@ func Exec(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 // audit record has the details. See relay for lostHint.
 func (e *execution) run(from core.ExecStream, lostHint string, check func(*store.View) error, details ...*api.AuditField) error {
 	s := e.call
-	done, room := s.Shares.Execs.Try(s.Who(), 1)
+	done, room := s.Limits.Execs.Try(s.Who(), 1)
 	if room {
 		defer done()
 	}
@@ -30,7 +30,7 @@ func (e *execution) run(from core.ExecStream, lostHint string, check func(*store
 		if !room {
 			return warden.Hint(warden.Errorf(warden.CodeLimited, "", "too many commands are running through this manager; "+
 				"the limit is %d for one caller, and %d for all",
-				s.Shares.Execs.Each, s.Shares.Execs.Total), "end one of these commands, or use another manager")
+				s.Limits.Execs.Each, s.Limits.Execs.Total), "end one of these commands, or use another manager")
 		}
 		if err := e.admit(ctx, check, details...); err != nil {
 			return err

@@ -229,14 +229,14 @@ func (l *logCall) readTasks(ctx context.Context) error {
 func (l *logCall) readTask(ctx context.Context, t *api.Task, log *taskLog, out *source) error {
 	var lost time.Time // when the node stopped answering
 	for retry := logRetryMin; ; retry = min(2*retry, logRetryMax/2) {
-		before := log.place.Lines()
+		before := log.cursor.Lines()
 		err := l.relay(ctx, ctx, t, log, out)
 		if code := warden.CodeOf(err); code != warden.CodeUnavailable && code != warden.CodeTimeout || ctx.Err() != nil {
 			return err
 		}
 		if lost.IsZero() {
 			lost = l.lastHeard(t.NodeId)
-		} else if log.place.Lines() > before {
+		} else if log.cursor.Lines() > before {
 			lost = time.Now()
 		}
 		if time.Since(lost) > logReconnectFor || !warden.Sleep(ctx, retry) {
@@ -513,7 +513,7 @@ func (l *logCall) followDuring(ctx, period context.Context, t *api.Task, log *ta
 	called := time.Now()
 	lost, retry := time.Time{}, logRetryMin // lost is when the node stopped answering
 	for {
-		begun, before := time.Now(), log.place.Lines()
+		begun, before := time.Now(), log.cursor.Lines()
 		err := l.relay(ctx, period, t, log, out)
 		if err == nil || period.Err() != nil {
 			return err == nil
@@ -534,7 +534,7 @@ func (l *logCall) followDuring(ctx, period context.Context, t *api.Task, log *ta
 				log.begins(called.UnixNano())
 			}
 			// In these cases the node was connected until now, so a new outage begins.
-			if lost.IsZero() || log.place.Lines() != before || time.Since(begun) > logAskFor {
+			if lost.IsZero() || log.cursor.Lines() != before || time.Since(begun) > logAskFor {
 				lost, retry = time.Now(), logRetryMin
 				l.back(t.NodeId)
 			} else if time.Since(lost) >= logLostFor {

@@ -18,7 +18,7 @@ type taskLog struct {
 	since  int64 // earlier lines are not wanted
 	until  int64 // if not 0, later lines are not wanted
 	drop   int64 // the number of lines after since that come before the tail
-	place  logcursor.Place
+	cursor logcursor.Cursor
 }
 
 // newTaskLog returns the part of a task's log that the request asks for at the time now.
@@ -41,7 +41,7 @@ func newTaskLog(id string, r *api.ControlLogsRequest, now time.Time) *taskLog {
 // begins drops the tail limit if no line has been read yet, so that all lines from sinceNs on are
 // read. It is for logs that start, or are followed, only from that time.
 func (l *taskLog) begins(sinceNs int64) {
-	if l.place.Lines() == 0 {
+	if l.cursor.Lines() == 0 {
 		l.tail, l.since = -1, max(l.since, sinceNs)
 	}
 }
@@ -51,17 +51,17 @@ type nodeLog func(r *api.LogsRequest, each func(*api.LogChunk) error) error
 
 // read passes the wanted lines that are still unread to put.
 func (l *taskLog) read(node nodeLog, put func(*api.LogChunk) error) error {
-	if l.tail > 0 && l.tailAt != 0 && l.place.Lines() == 0 {
+	if l.tail > 0 && l.tailAt != 0 && l.cursor.Lines() == 0 {
 		if err := l.findTail(node); err != nil {
 			return err
 		}
 	}
 	r := &api.LogsRequest{TaskId: l.id, Follow: l.follow, Tail: l.tail, SinceNs: l.since}
-	if from := l.place.Resume(l.tail); from != 0 {
+	if from := l.cursor.Resume(l.tail); from != 0 {
 		r.Tail, r.SinceNs = -1, from
 	}
 	return within(node, r, l.until, func(c *api.LogChunk) error {
-		if l.place.Passed(c) {
+		if l.cursor.Passed(c) {
 			return nil
 		}
 		if l.drop > 0 {

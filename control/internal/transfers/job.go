@@ -58,10 +58,10 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 	if s.Seen().ApplyVersion() < s.Rule.Since || s.OpenTransfer == nil {
 		return needs.Upgrade("", "older managers cannot copy volumes")
 	}
-	done, room := s.Shares.Transfers.Try(s.Who(), 1)
+	done, room := s.Limits.Transfers.Try(s.Who(), 1)
 	if !room {
 		return warden.Hint(warden.Errorf(warden.CodeLimited, "", "too many volumes are being copied through this manager; "+
-			"the limit is %d for one caller, and %d for all", s.Shares.Transfers.Each, s.Shares.Transfers.Total), "try again later")
+			"the limit is %d for one caller, and %d for all", s.Limits.Transfers.Each, s.Limits.Transfers.Total), "try again later")
 	}
 	defer done()
 	j := &job{Call: s, request: r, purpose: purpose, action: s.Rule.Action, out: make(chan *api.TransferOutput)}

@@ -25,7 +25,7 @@ const (
 	op = "reading the usage of tasks"
 
 	nodesAtOnce = 64 // the most nodes that one call asks at a time
-	nodeCost    = 20 // what a node counts in Shares.UsageTasks; a task counts 1
+	nodeCost    = 20 // what a node counts in Limits.UsageTasks; a task counts 1
 )
 
 // Usage streams one reply for each selected node. It answers from this manager's replica, and so
@@ -34,7 +34,7 @@ func Usage(ctx context.Context, s *core.Call, r *api.UsageRequest, send func(*ap
 	if len(r.GetReferences())+len(r.GetNodes()) > lookup.ReferencesMax {
 		return warden.Errorf(warden.CodeInvalid, op, "a request may name at most %d services, tasks and nodes", lookup.ReferencesMax)
 	}
-	done, err := s.Turn(ctx, op, &s.Shares.UsageCalls)
+	done, err := s.Turn(ctx, op, &s.Limits.UsageCalls)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func Usage(ctx context.Context, s *core.Call, r *api.UsageRequest, send func(*ap
 // selected tasks is not asked. fill fails only if ctx ends.
 func fill(ctx context.Context, s *core.Call, reply *api.NodeUsage) error {
 	if s.Limited() {
-		if err := s.Shares.UsageTasks.Spend(ctx, s.Who(), min(nodeCost+len(reply.Tasks), s.Shares.UsageTasks.Burst)); err != nil {
+		if err := s.Limits.UsageTasks.Spend(ctx, s.Who(), min(nodeCost+len(reply.Tasks), s.Limits.UsageTasks.Burst)); err != nil {
 			return err
 		}
 	}

@@ -37,7 +37,7 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 	if err := s.Require(policy.Deploy, r.Zone); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	turn, err := s.Turn(ctx, "pushing the charter", &s.Shares.Pushes)
+	turn, err := s.Turn(ctx, "pushing the charter", &s.Limits.Pushes)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 		if err := needs.HostMounts.CheckIf(zone.TaskPolicy.AllowsHostMounts(), op, v.ApplyVersion()); err != nil {
 			return nil, err
 		}
-		if err := needs.Shares.CheckIf(len(zone.TaskPolicy.GetShareServers()) > 0, op, v.ApplyVersion()); err != nil {
+		if err := needs.NetShares.CheckIf(len(zone.TaskPolicy.GetShareServers()) > 0, op, v.ApplyVersion()); err != nil {
 			return nil, err
 		}
 		if err := needs.Protected.CheckIf(len(zone.TaskPolicy.GetProtectedServices()) > 0, op, v.ApplyVersion()); err != nil {

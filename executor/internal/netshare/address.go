@@ -72,9 +72,9 @@ func noteCalls(dir string, calls []string) error {
 }
 
 // Calls returns what an egress list must allow for the shares of the task in dir, or nil if the
-// keeper has not noted that yet. It reads only a local file.
+// mounter has not noted that yet. It reads only a local file.
 func Calls(dir string) []egress.Rule {
 	text, _ := os.ReadFile(filepath.Join(dir, callsFile))
-	calls, _ := egress.ParseAll([]string{string(text)}) // Only the keeper writes the file.
+	calls, _ := egress.ParseAll([]string{string(text)}) // Only the mounter writes the file.
 	return calls
 }

@@ -18,12 +18,12 @@ import (
 	"warden/taskspec"
 )
 
-// mounted is a share that the keeper has mounted. Both mounts are detached.
+// mounted is a share that the mounter has mounted. Both mounts are detached.
 type mounted struct {
 	server string
 	target string
 	tree   *os.File // for the task
-	root   *os.File // for the keeper
+	root   *os.File // for the mounter
 }
 
 // attributes maps the options that belong to a mount, not to its file system.
@@ -182,7 +182,7 @@ func (m *mounted) sync() {
 }
 
 // abort makes all calls that wait for the share's server fail, until done is closed. The unmount
-// itself always fails, because the keeper has the mount open.
+// itself always fails, because the mounter has the mount open.
 func (m *mounted) abort(done <-chan struct{}) {
 	// without it, the task ends when the server is back
 	_ = privately(int(m.root.Fd()), func() error {

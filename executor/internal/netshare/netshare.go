@@ -1,17 +1,18 @@
 // Package netshare mounts the NFS and CIFS shares of a task. Package mounts attaches them.
 //
-// A process of its own, the keeper, mounts a task's shares and lives as long as the task. It makes
+// A process of its own, the mounter, mounts a task's shares and lives as long as the task. It makes
 // every call that waits for a server, including the last unmount, so the daemon can always walk
 // away from it. A killed process stays in the kernel until the server has taken its writes. If the
-// server is silent, the keeper cancels these writes, so that the task can end. While the task runs,
-// the keeper names silent servers in a file, which this daemon or the next one reads.
+// server is silent, the mounter cancels these writes, so that the task can end. While the task
+// runs, the mounter names silent servers in a file, which this daemon or the next one reads.
 //
 // Invariants:
 //   - A share has no path on the node. No cleanup can reach its files, and the kernel unmounts it
-//     when the task and its keeper have ended, whatever became of the daemon.
+//     when the task and its mounter have ended, whatever became of the daemon.
 //   - Each mount has its own cache, and with CIFS its own connection and session.
 //   - A share is mounted only from an address that the zone's egress list allows.
-//   - A password goes from the daemon through a socket to the keeper, and from there to the kernel.
+//   - A password goes from the daemon through a socket to the mounter, and from there to the
+//     kernel.
 //
 // References: fsopen(2), nfs(5), mount.cifs(8), and MNT_FORCE in umount2(2).
 package netshare
@@ -43,15 +44,15 @@ import (
 // mountTime is how long the mount of one share may take.
 const mountTime = 30 * time.Second
 
-// The daemon and the keeper exchange messages over a SOCK_SEQPACKET socket:
+// The daemon and the mounter exchange messages over a SOCK_SEQPACKET socket:
 //
-//	daemon: for each share a request and its password; the keeper answers each with a reply
+//	daemon: for each share a request and its password; the mounter answers each with a reply
 //	daemon: a request without a share, with the task's directory
-//	keeper: for each share, sorted by target, the target with the detached mount
+//	mounter: for each share, sorted by target, the target with the detached mount
 //	daemon or supervisor: the PID of the task's process 1, with its pidfd
 const messageMax = 64 << 10
 
-// request asks the keeper to mount a share.
+// request asks the mounter to mount a share.
 type request struct {
 	Share           *taskspec.Share
 	Addr            netip.Addr // the address of the share's server
@@ -62,10 +63,10 @@ type request struct {
 // reply says why a share could not be mounted, or is empty.
 type reply struct{ Error string }
 
-// Mount starts a keeper that mounts the task's shares, and returns the link to it, which the caller
-// must close. It returns nil if the task has no share. self is a program that calls Main. dir is
-// the task's directory, which must exist while the task runs. ids translates the options uid and
-// gid. Errors: CodeInvalid; CodeUnavailable if a mount fails; the error of ctx.
+// Mount starts a mounter that mounts the task's shares, and returns the link to it, which the
+// caller must close. It returns nil if the task has no share. self is a program that calls Main.
+// dir is the task's directory, which must exist while the task runs. ids translates the options uid
+// and gid. Errors: CodeInvalid; CodeUnavailable if a mount fails; the error of ctx.
 func Mount(ctx context.Context, self, dir string, spec executor.Spec, ids mounts.IDs) (link *os.File, err error) {
 	if !slices.ContainsFunc(spec.Mounts, taskspec.Mount.IsShare) {
 		return nil, nil
@@ -78,7 +79,7 @@ func Mount(ctx context.Context, self, dir string, spec executor.Spec, ids mounts
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
-	ours, theirs := os.NewFile(uintptr(pair[0]), "keeper"), os.NewFile(uintptr(pair[1]), "daemon")
+	ours, theirs := os.NewFile(uintptr(pair[0]), "mounter"), os.NewFile(uintptr(pair[1]), "daemon")
 	cmd := &exec.Cmd{Path: self, Args: []string{"warden", verb, spec.TaskID}, Dir: "/", Env: []string{"GOMAXPROCS=1"},
 		ExtraFiles: []*os.File{theirs}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	err = cmd.Start()
@@ -87,7 +88,7 @@ func Mount(ctx context.Context, self, dir string, spec executor.Spec, ids mounts
 		ours.Close()
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
-	go cmd.Wait() // ends with the keeper
+	go cmd.Wait() // ends with the mounter
 	defer func() {
 		if err != nil {
 			_ = cmd.Process.Kill()
@@ -107,7 +108,7 @@ func Mount(ctx context.Context, self, dir string, spec executor.Spec, ids mounts
 	return ours, nil
 }
 
-// ask has the keeper mount m, and waits for the result.
+// ask has the mounter mount m, and waits for the result.
 func ask(ctx context.Context, link *os.File, spec executor.Spec, m taskspec.Mount, ids mounts.IDs) error {
 	share, err := m.Share()
 	if err != nil {
@@ -123,7 +124,7 @@ func ask(ctx context.Context, link *os.File, spec executor.Spec, m taskspec.Moun
 	if err != nil {
 		return cmp.Or(ctx.Err(), warden.Recode(warden.CodeUnavailable, op, err))
 	}
-	// A shutdown wakes the read below, even if the keeper is stuck in the kernel.
+	// A shutdown wakes the read below, even if the mounter is stuck in the kernel.
 	fd := int(link.Fd())
 	woken := make(chan struct{})
 	stop := context.AfterFunc(bounded, func() { _ = unix.Shutdown(fd, unix.SHUT_RDWR); close(woken) })
@@ -187,7 +188,7 @@ func sendPassword(link *os.File, secret sensitive.Bytes) error {
 	})
 }
 
-// Tree returns the detached mount of a source. If that is a share, the mount comes from the keeper
+// Tree returns the detached mount of a source. If that is a share, the mount comes from the mounter
 // at link, and the calls must follow the order of mounts.Sources. The caller closes the mount, and
 // later link.
 func Tree(link *os.File, source *mounts.Source, ids mounts.IDs) (*os.File, error) {
@@ -202,8 +203,8 @@ func Tree(link *os.File, source *mounts.Source, ids mounts.IDs) (*os.File, error
 	return tree, warden.Recode(warden.CodeInternal, "mounting "+warden.Clip(source.Target), err)
 }
 
-// Follow tells the keeper at link that pid is the task's process 1. It does nothing if link is nil.
-// Errors: CodeInternal.
+// Follow tells the mounter at link that pid is the task's process 1. It does nothing if link is
+// nil. Errors: CodeInternal.
 func Follow(link *os.File, pid int) error {
 	if link == nil {
 		return nil

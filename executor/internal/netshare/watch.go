@@ -15,10 +15,10 @@ import (
 // exist until a server has been silent.
 const silentFile = "silent-servers"
 
-// askPause is how long the keeper waits before it checks again that a share's server answers.
+// askPause is how long the mounter waits before it checks again that a share's server answers.
 const askPause = 5 * time.Second
 
-// SilentServers returns the servers that have not answered the keeper of the task in dir for
+// SilentServers returns the servers that have not answered the mounter of the task in dir for
 // silenceMax, sorted. It reads only a local file.
 func SilentServers(dir string) []string {
 	text, _ := os.ReadFile(filepath.Join(dir, silentFile))

@@ -51,7 +51,7 @@ func TestWatchNamesSilentServersUntilTheyAnswer(t *testing.T) {
 	})
 }
 
-// A server that refuses the keeper, who is root, may still take the writes of the task's user.
+// A server that refuses the mounter, who is root, may still take the writes of the task's user.
 func TestOnlySilenceCancelsWrites(t *testing.T) {
 	for answer, want := range map[error]bool{nil: false, unix.EACCES: false, unix.EPERM: false, unix.ENOENT: false, unix.ESTALE: false,
 		unix.EIO: true, unix.EHOSTDOWN: true} {

@@ -2,7 +2,7 @@
 // rest after a break, and neither loses nor repeats a line. A manager uses it when a node
 // reconnects, and wardenctl when its manager goes away.
 //
-// Lines have no numbers, so a place is a time and the count of the lines with that time.
+// Lines have no numbers, so a cursor is a time and the count of the lines with that time.
 package logcursor
 
 import (
@@ -17,8 +17,8 @@ import (
 // silent, a resumed request goes back at most this far.
 const apartMax = time.Minute
 
-// Place is a place in one task's log. The zero value stands before the first line.
-type Place struct {
+// Cursor is a position in one task's log. The zero value stands before the first line.
+type Cursor struct {
 	at    [2]mark // in standard output and standard error; each is ordered by time
 	first int64   // the time of the first line that was read
 	from  int64   // the last result of Resume
@@ -26,41 +26,41 @@ type Place struct {
 }
 
 // Lines returns the number of lines that were read.
-func (p *Place) Lines() int64 { return p.lines }
+func (cur *Cursor) Lines() int64 { return cur.lines }
 
 // Resume returns the time from which the log must be requested again, or 0 if no line was read.
 // tail is the Tail of the request that delivered the first line, or -1.
-func (p *Place) Resume(tail int64) (sinceNs int64) {
-	if p.lines == 0 {
+func (cur *Cursor) Resume(tail int64) (sinceNs int64) {
+	if cur.lines == 0 {
 		return 0
 	}
-	for i := range p.at {
-		m := &p.at[i]
+	for i := range cur.at {
+		m := &cur.at[i]
 		m.skip = m.same
 		// Lines that were written together have the same time, and a tail can begin among them. The
 		// resumed request then also returns the lines before the tail. If the whole tail has been
 		// read, all lines with that time are skipped.
-		if m.timeNs == p.first && m.same <= tail && tail <= p.lines {
+		if m.timeNs == cur.first && m.same <= tail && tail <= cur.lines {
 			m.skip = math.MaxInt64
 		}
 	}
-	out, errs := cmp.Or(p.at[0].timeNs, p.first), cmp.Or(p.at[1].timeNs, p.first)
-	p.from = max(p.first, min(out, errs), max(out, errs)-int64(apartMax))
-	return p.from
+	out, errs := cmp.Or(cur.at[0].timeNs, cur.first), cmp.Or(cur.at[1].timeNs, cur.first)
+	cur.from = max(cur.first, min(out, errs), max(out, errs)-int64(apartMax))
+	return cur.from
 }
 
-// Passed reports whether the line lies before the place. Otherwise it moves the place past the
+// Passed reports whether the line lies before the cursor. Otherwise it moves the cursor past the
 // line. The sender may send lines from before the time that Resume returned.
-func (p *Place) Passed(c *api.LogChunk) bool {
-	at := &p.at[0]
+func (cur *Cursor) Passed(c *api.LogChunk) bool {
+	at := &cur.at[0]
 	if c.GetStderr() {
-		at = &p.at[1]
+		at = &cur.at[1]
 	}
-	if c.GetTimeNs() < p.from || at.passed(c.GetTimeNs()) {
+	if c.GetTimeNs() < cur.from || at.passed(c.GetTimeNs()) {
 		return true
 	}
-	p.first = cmp.Or(p.first, c.GetTimeNs())
-	p.lines++
+	cur.first = cmp.Or(cur.first, c.GetTimeNs())
+	cur.lines++
 	return false
 }
 

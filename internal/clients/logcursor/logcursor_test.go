@@ -21,12 +21,12 @@ func TestLogGoesOn(t *testing.T) {
 		"out of order":       {[]int64{1, 3}, []int64{1, 3, 2, 4}, []int64{1, 3, 2, 4}},
 		"nothing new":        {[]int64{1, 2}, []int64{1, 2}, []int64{1, 2}},
 	} {
-		var p Place
+		var cur Cursor
 		var got []int64
 		for _, part := range [][]int64{c.before, c.again} {
-			p.Resume(-1)
+			cur.Resume(-1)
 			for _, at := range part {
-				if !p.Passed(&api.LogChunk{TimeNs: at}) {
+				if !cur.Passed(&api.LogChunk{TimeNs: at}) {
 					got = append(got, at)
 				}
 			}
@@ -40,15 +40,15 @@ func TestLogGoesOn(t *testing.T) {
 // TestTailAmongEqualTimes: a resumed log does not deliver the lines before the tail, even if they
 // have the same time as the tail's first line.
 func TestTailAmongEqualTimes(t *testing.T) {
-	var p Place
+	var cur Cursor
 	for range 2 {
-		p.Passed(&api.LogChunk{TimeNs: 5})
+		cur.Passed(&api.LogChunk{TimeNs: 5})
 	}
-	if got := p.Resume(2); got != 5 {
+	if got := cur.Resume(2); got != 5 {
 		t.Errorf("Resume(2) = %d, want 5", got)
 	}
 	for _, at := range []int64{5, 5, 5, 5, 6} {
-		if got := p.Passed(&api.LogChunk{TimeNs: at}); got != (at == 5) {
+		if got := cur.Passed(&api.LogChunk{TimeNs: at}); got != (at == 5) {
 			t.Errorf("Passed(%d) = %t", at, got)
 		}
 	}

@@ -56,7 +56,7 @@ func Delete(node, volume string) string {
 	return command("wardenctl volume rm --force --node %s %s", node, volume)
 }
 
-// Pin binds a service to a host.
-func Pin(service, hostname string) string {
+// Constrain binds a service to a host.
+func Constrain(service, hostname string) string {
 	return command("wardenctl service update --constraint-add %s %s", "node.hostname=="+hostname, service)
 }

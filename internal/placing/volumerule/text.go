@@ -129,7 +129,7 @@ func (v *Verdict) share() string {
 	case v.Follows && x.needsOwnNode(v):
 		return "The replicas need a node each, so to share the data, run one replica or use a network share"
 	case v.data != "" && x.allows(v.data):
-		return "To share it, run " + volumehint.Pin(service, x.state.Node(v.data).GetHostname()) + v.later()
+		return "To share it, run " + volumehint.Constrain(service, x.state.Node(v.data).GetHostname()) + v.later()
 	case both < 0:
 		return "To share it, change the constraints so that both services run on one node"
 	case v.data != "" && len(x.hosts()) == 1:

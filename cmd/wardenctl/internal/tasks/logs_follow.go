@@ -34,15 +34,15 @@ type logReader struct {
 	each    func(*api.LogChunk) error
 	warn    func(text string) error
 
-	places map[string]*logcursor.Place // by task ID
-	lines  int                         // the number of lines passed to the function each
-	failed error                       // the last result of the function each
+	cursors map[string]*logcursor.Cursor // by task ID
+	lines   int                          // the number of lines passed to the function each
+	failed  error                        // the last result of the function each
 }
 
 // read passes each line and notice to r.each. In a context, a followed log goes on through another
 // manager if its manager goes away. Over the local socket, there is no other manager to try.
 func (r *logReader) read(ctx context.Context) error {
-	r.places = map[string]*logcursor.Place{}
+	r.cursors = map[string]*logcursor.Cursor{}
 	if !r.request.GetFollow() || r.d.Remote == nil {
 		return r.call(ctx, r.request)
 	}
@@ -87,11 +87,11 @@ func (r *logReader) call(ctx context.Context, request *api.ControlLogsRequest) e
 		}
 		if !chunk.GetNotice() {
 			id := chunk.GetTaskId()
-			if r.places[id] == nil {
-				r.places[id] = new(logcursor.Place)
+			if r.cursors[id] == nil {
+				r.cursors[id] = new(logcursor.Cursor)
 			}
 			// Older managers ignore SinceNs.
-			if chunk.GetTimeNs() < request.GetSinceNs() || r.places[id].Passed(chunk) {
+			if chunk.GetTimeNs() < request.GetSinceNs() || r.cursors[id].Passed(chunk) {
 				continue
 			}
 			r.lines++
@@ -105,8 +105,8 @@ func (r *logReader) call(ctx context.Context, request *api.ControlLogsRequest) e
 // rest returns the request for what is still unread. age is the time since the first call.
 func (r *logReader) rest(age time.Duration) *api.ControlLogsRequest {
 	since := map[string]int64{}
-	for id, place := range r.places {
-		if ns := place.Resume(r.request.GetTail()); ns != 0 {
+	for id, cursor := range r.cursors {
+		if ns := cursor.Resume(r.request.GetTail()); ns != 0 {
 			since[id] = ns
 		}
 	}

@@ -25,9 +25,9 @@ func (m Moments) At(state api.TaskState, ns int64) *api.StateTime {
 	return m[key]
 }
 
-// Share replaces the state times of a task with the shared messages. The task itself must not be
+// Intern replaces the state times of a task with the shared messages. The task itself must not be
 // shared yet.
-func (m Moments) Share(t *api.Task) {
+func (m Moments) Intern(t *api.Task) {
 	if len(t.GetStates()) == 0 || slices.ContainsFunc(t.GetStates(), func(s *api.StateTime) bool { return len(s.ProtoReflect().GetUnknown()) > 0 }) {
 		return // keep the fields that a newer version of Warden wrote
 	}

@@ -51,9 +51,9 @@ func (s *Specs) name(text string) string {
 // Forget drops the cached specs of a removed service. It may be called repeatedly.
 func (s *Specs) Forget(serviceID string) { delete(s.known, serviceID) }
 
-// Share replaces the spec, the service's ID and name, and the node ID of next with equal shared
+// Intern replaces the spec, the service's ID and name, and the node ID of next with equal shared
 // values, just before next is stored. old is the stored version of the task, or nil.
-func (s *Specs) Share(old, next *api.Task) {
+func (s *Specs) Intern(old, next *api.Task) {
 	next.ServiceId, next.ServiceName, next.NodeId = s.name(next.ServiceId), s.name(next.ServiceName), s.name(next.NodeId)
 	if next.GetSpec() == nil || next.Spec == old.GetSpec() {
 		return

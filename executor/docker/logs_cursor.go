@@ -6,9 +6,9 @@ import "time"
 // the log. The engine takes a line's time before it waits for its turn to write.
 const apartMax = time.Second
 
-// logPlace is how far a log has been read, so that a new stream neither loses nor repeats a line.
+// logCursor is how far a log has been read, so that a new stream neither loses nor repeats a line.
 // The zero value stands before the first line.
-type logPlace struct {
+type logCursor struct {
 	first   time.Time  // no older line is wanted from a new stream
 	outputs [2]logMark // stdout and stderr; each is ordered by time
 }
@@ -20,27 +20,27 @@ type logMark struct {
 	skip  int       // how many of those lines the current stream has yet to repeat
 }
 
-// begin sets the place to a time. No line must have been passed.
-func (p *logPlace) begin(at time.Time) { p.first = at }
+// begin sets the cursor to a time. No line must have been passed.
+func (c *logCursor) begin(at time.Time) { c.first = at }
 
-// newest returns the time of the place, or the zero time before the first line.
-func (p *logPlace) newest() time.Time {
-	return later(p.first, later(p.outputs[0].last, p.outputs[1].last))
+// newest returns the time of the cursor, or the zero time before the first line.
+func (c *logCursor) newest() time.Time {
+	return later(c.first, later(c.outputs[0].last, c.outputs[1].last))
 }
 
 // resume returns the time from which a new stream must repeat the log, or the zero time before the
 // first line.
-func (p *logPlace) resume() time.Time {
-	for i := range p.outputs {
-		p.outputs[i].skip = p.outputs[i].count
+func (c *logCursor) resume() time.Time {
+	for i := range c.outputs {
+		c.outputs[i].skip = c.outputs[i].count
 	}
-	return later(p.first, p.newest().Add(-apartMax))
+	return later(c.first, c.newest().Add(-apartMax))
 }
 
-// passed reports whether an earlier stream has had the line. Otherwise it moves the place behind
+// passed reports whether an earlier stream has had the line. Otherwise it moves the cursor behind
 // the line. output is 1 or 2.
-func (p *logPlace) passed(output byte, at time.Time) bool {
-	m := &p.outputs[output-1]
+func (c *logCursor) passed(output byte, at time.Time) bool {
+	m := &c.outputs[output-1]
 	switch {
 	case m.skip > 0 && at.Before(m.last):
 		return true
@@ -52,8 +52,8 @@ func (p *logPlace) passed(output byte, at time.Time) bool {
 	case at.After(m.last):
 		m.last, m.count, m.skip = at, 1, 0
 	}
-	if p.first.IsZero() {
-		p.first = at
+	if c.first.IsZero() {
+		c.first = at
 	}
 	return false
 }

@@ -12,7 +12,7 @@ import (
 // A caller with a long queue gets one turn, and then a later caller gets the next.
 func TestAQueueDelaysOnlyItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, served := &Share{Each: 1, Total: 2}, make(chan string, 99)
+		s, served := &Limit{Each: 1, Total: 2}, make(chan string, 99)
 		for _, caller := range []string{"a", "a", "a", "a", "b", "b", "b", "b", "late"} {
 			go func() {
 				release, _ := s.Wait(t.Context(), caller, 1)

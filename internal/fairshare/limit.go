@@ -12,10 +12,10 @@ import (
 	"warden"
 )
 
-// Share limits how many units of a resource each caller holds at a time. A caller that wants more
+// Limit bounds how many units of a resource each caller holds at a time. A caller that wants more
 // queues behind its own earlier requests, and not in front of other callers. Safe for concurrent
 // use.
-type Share struct {
+type Limit struct {
 	Each  int64 // the most that one caller holds
 	Total int64 // the most that all callers hold together, or 0 for no such limit
 
@@ -32,8 +32,8 @@ type account struct {
 
 // Wait acquires n units for the caller, and returns the function that releases them. That function
 // may be called more than once. Wait fails only if ctx ends. n must not exceed Each.
-func (s *Share) Wait(ctx context.Context, caller string, n int64) (release func(), err error) {
-	release, ok := s.acquire(caller, n, func(w *semaphore.Weighted) bool { return w.Acquire(ctx, n) == nil })
+func (l *Limit) Wait(ctx context.Context, caller string, n int64) (release func(), err error) {
+	release, ok := l.acquire(caller, n, func(w *semaphore.Weighted) bool { return w.Acquire(ctx, n) == nil })
 	if !ok {
 		return nil, ctx.Err()
 	}
@@ -41,12 +41,12 @@ func (s *Share) Wait(ctx context.Context, caller string, n int64) (release func(
 }
 
 // Try is like Wait, but reports false instead of waiting.
-func (s *Share) Try(caller string, n int64) (release func(), ok bool) {
-	return s.acquire(caller, n, func(w *semaphore.Weighted) bool { return w.TryAcquire(n) })
+func (l *Limit) Try(caller string, n int64) (release func(), ok bool) {
+	return l.acquire(caller, n, func(w *semaphore.Weighted) bool { return w.TryAcquire(n) })
 }
 
-func (s *Share) acquire(caller string, n int64, take func(*semaphore.Weighted) bool) (release func(), ok bool) {
-	own, all, leave := s.enter(caller)
+func (l *Limit) acquire(caller string, n int64, take func(*semaphore.Weighted) bool) (release func(), ok bool) {
+	own, all, leave := l.enter(caller)
 	if !take(own) {
 		leave()
 		return nil, false
@@ -66,25 +66,25 @@ func (s *Share) acquire(caller string, n int64, take func(*semaphore.Weighted) b
 }
 
 // enter keeps the caller's account until leave is called. all is nil if there is no total.
-func (s *Share) enter(caller string) (own, all *semaphore.Weighted, leave func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.callers == nil {
-		if s.callers = map[string]*account{}; s.Total > 0 {
-			s.all = semaphore.NewWeighted(s.Total)
+func (l *Limit) enter(caller string) (own, all *semaphore.Weighted, leave func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.callers == nil {
+		if l.callers = map[string]*account{}; l.Total > 0 {
+			l.all = semaphore.NewWeighted(l.Total)
 		}
 	}
-	a := s.callers[caller]
+	a := l.callers[caller]
 	if a == nil {
-		a = &account{own: semaphore.NewWeighted(s.Each)}
-		s.callers[caller] = a
+		a = &account{own: semaphore.NewWeighted(l.Each)}
+		l.callers[caller] = a
 	}
 	a.users++
-	return a.own, s.all, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+	return a.own, l.all, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
 		if a.users--; a.users == 0 {
-			delete(s.callers, caller)
+			delete(l.callers, caller)
 		}
 	}
 }

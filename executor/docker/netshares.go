@@ -15,11 +15,11 @@ import (
 	"warden/taskspec"
 )
 
-// mountShares mounts the task's network shares, and returns the link to their keeper, or nil. The
+// mountShares mounts the task's network shares, and returns the link to their mounter, or nil. The
 // caller calls done when it has set up the container.
 //
 // The daemon makes mount points in shares, and may then wait for a server. If ctx ends meanwhile,
-// the gate is killed, which makes the keeper cancel that wait.
+// the gate is killed, which makes the mounter cancel that wait.
 func (e *Executor) mountShares(ctx context.Context, g *gateConn, spec executor.Spec) (link *os.File, done func(), err error) {
 	if !slices.ContainsFunc(spec.Mounts, taskspec.Mount.IsShare) {
 		return nil, func() {}, nil

@@ -16,27 +16,28 @@ import (
 	"warden/internal/chans"
 )
 
-// verb is the argument that makes a program a keeper.
+// verb is the argument that makes a program a mounter.
 const verb = "internal-shares"
 
 // silenceMax is how long a server may be silent before the node gives up a mount, or the writes of
 // a task that is ending.
 const silenceMax = 10 * time.Second
 
-// Main runs the keeper and exits, if args ask for one.
+// Main runs the mounter and exits, if args ask for one.
 func Main(args []string) (handled bool) {
 	if len(args) < 2 || args[1] != verb {
 		return false
 	}
-	if keep(os.NewFile(3, "daemon")) != nil {
+	if runMounter(os.NewFile(3, "daemon")) != nil {
 		os.Exit(1)
 	}
 	os.Exit(0)
 	return true
 }
 
-// keep mounts the shares that the daemon asks for, and returns when the task has let go of them.
-func keep(link *os.File) error {
+// runMounter mounts the shares that the daemon asks for, and returns when the task has let go of
+// them.
+func runMounter(link *os.File) error {
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return err
 	}

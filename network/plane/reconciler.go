@@ -30,7 +30,7 @@ const (
 	// firstTry is the first retry interval while the process cannot work. It is short because the
 	// previous process may be about to exit.
 	firstTry = 20 * time.Millisecond
-	// After a check, the keeper rests for the check's duration multiplied by restPart. restMax
+	// After a check, the reconciler rests for the check's duration multiplied by restPart. restMax
 	// limits the rest, because repairs and key rotations wait for the next check.
 	restPart = 20
 	restMax  = 4 * time.Second
@@ -43,13 +43,13 @@ const (
 // it. It is a variable so that a test can raise it.
 var restTime = time.Second
 
-// restAfter returns how long the keeper ignores changes on the host after a check that took the
+// restAfter returns how long the reconciler ignores changes on the host after a check that took the
 // duration look.
 func restAfter(look time.Duration) time.Duration { return max(restTime, min(restPart*look, restMax)) }
 
-// keeper owns the node's network state, and keeps the host's rules, tunnels and DNS server in line
-// with it.
-type keeper struct {
+// reconciler owns the node's network state, and keeps the host's rules, tunnels and DNS server in
+// line with it.
+type reconciler struct {
 	logger *slog.Logger
 	status *status
 	one    *one          // the lock on the host's network, or nil if this process lacks it
@@ -98,81 +98,81 @@ const ownNetns = "/proc/thread-self/ns/net"
 
 func (a *attached) netns() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), a.ns.Fd()) }
 
-func newKeeper(version string, logger *slog.Logger) *keeper {
-	k := &keeper{logger: logger, status: newStatus(version), wake: make(chan struct{}, 1), died: make(chan struct{}, 1), end: make(chan struct{}),
+func newReconciler(version string, logger *slog.Logger) *reconciler {
+	rc := &reconciler{logger: logger, status: newStatus(version), wake: make(chan struct{}, 1), died: make(chan struct{}, 1), end: make(chan struct{}),
 		ended: make(chan struct{}), news: make(chan struct{}), attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
-	k.guarded, k.mended = findGuarded(), make(chan struct{}, 1)
-	if err := k.ports.programs.load(portsFile, time.Now()); err != nil {
+	rc.guarded, rc.mended = findGuarded(), make(chan struct{}, 1)
+	if err := rc.ports.programs.load(portsFile, time.Now()); err != nil {
 		logger.Warn("could not read which ports the programs of this host had", "error", err)
 	}
-	k.look()
-	go k.run()
-	go k.beat() // ends when k.end is closed
-	return k
+	rc.look()
+	go rc.run()
+	go rc.beat() // ends when rc.end is closed
+	return rc
 }
 
-// beat sends heartbeats to the daemon until the keeper is closed. It takes k.mu before each
+// beat sends heartbeats to the daemon until the reconciler is closed. It takes rc.mu before each
 // heartbeat, so the heartbeats stop if work on the host hangs.
-func (k *keeper) beat() {
+func (rc *reconciler) beat() {
 	tick := time.NewTicker(beatTime)
 	defer tick.Stop()
 	for {
 		select {
-		case <-k.end:
+		case <-rc.end:
 			return
 		case <-tick.C:
 		}
-		_ = k.opened()
-		k.status.beat()
+		_ = rc.opened()
+		rc.status.beat()
 	}
 }
 
 // call asks run to check the host soon.
-func (k *keeper) call() { chans.Notify(k.wake) }
+func (rc *reconciler) call() { chans.Notify(rc.wake) }
 
-// run checks and repairs the host's network until the keeper is closed.
-func (k *keeper) run() {
-	defer close(k.ended)
-	stop, err := watchHost(k.call)
+// run checks and repairs the host's network until the reconciler is closed.
+func (rc *reconciler) run() {
+	defer close(rc.ended)
+	stop, err := watchHost(rc.call)
 	if err != nil {
-		k.logger.Warn("cannot watch the network of this host, so repairs may take longer", "error", err)
+		rc.logger.Warn("cannot watch the network of this host, so repairs may take longer", "error", err)
 	}
 	defer stop()
 	ctx, cancel := context.WithCancel(context.Background())
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	defer cancel()
-	probing.Go(func() { k.probePaths(ctx) }) // ends with ctx
+	probing.Go(func() { rc.probePaths(ctx) }) // ends with ctx
 	pause, rest := firstTry, time.Duration(0)
 	var revive <-chan time.Time
 	var revived time.Time
-	// wait returns true after d or on a signal from wake, and false when the keeper is closed. It
-	// restarts dead tunnels while it waits, because connections stall without them.
+	// wait returns true after d or on a signal from wake, and false when the reconciler is closed.
+	// It restarts dead tunnels while it waits, because connections stall without them.
 	wait := func(d time.Duration, wake <-chan struct{}) bool {
 		for end := time.After(d); ; {
 			select {
-			case <-k.end:
+			case <-rc.end:
 				return false
 			case <-end:
 				return true
 			case <-wake:
 				return true
-			case <-k.died:
+			case <-rc.died:
 				revive = time.After(time.Until(revived.Add(lifeTime)))
 			case <-revive:
 				revive, revived = nil, time.Now()
-				k.revive()
+				rc.revive()
 			}
 		}
 	}
-	for wait(rest, nil) && wait(pause, k.wake) {
+	for wait(rest, nil) && wait(pause, rc.wake) {
 		began := time.Now()
-		k.look()
+		rc.look()
 		rest = 0
-		if k.opened() {
+		if rc.opened() {
 			rest = restAfter(time.Since(began))
 		}
-		if k.status.trouble() == "" {
+		if rc.status.trouble() == "" {
 			pause = mendTime
 		} else {
 			pause = min(2*pause, mendTime)
@@ -181,93 +181,93 @@ func (k *keeper) run() {
 }
 
 // revive restarts the tunnel processes that have exited.
-func (k *keeper) revive() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.made == nil {
+func (rc *reconciler) revive() {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	if rc.made == nil {
 		return
 	}
-	if k.made.tunnel.Revive() != nil { // the next call of look reports the error
-		chans.Notify(k.died)
-		k.call()
+	if rc.made.tunnel.Revive() != nil { // the next call of look reports the error
+		chans.Notify(rc.died)
+		rc.call()
 	}
 }
 
 // look claims the host's network if it can, repairs the network, and updates the status.
-func (k *keeper) look() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	err := k.claim()
-	if k.made != nil && !k.isRemoved {
-		k.watchPrograms()
+func (rc *reconciler) look() {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	err := rc.claim()
+	if rc.made != nil && !rc.isRemoved {
+		rc.watchPrograms()
 	}
-	if err == nil && k.isOpen {
-		err = errors.Join(k.mend(), k.made.rules.ShutIfUnfiltered())
+	if err == nil && rc.isOpen {
+		err = errors.Join(rc.mend(), rc.made.rules.ShutIfUnfiltered())
 	}
-	k.report(err)
+	rc.report(err)
 }
 
 // report publishes the node's network status. A node that cannot run a network reports no tunnel
 // key, and so gets no tasks that need one. With any other trouble, the keys are still reported and
 // the tunnels keep working.
-func (k *keeper) report(trouble error) {
-	r := &api.NetworkReport{Ips: rules.HostIPs(), Withheld: k.ports.report()}
-	if k.made != nil {
-		trouble = cmp.Or(k.made.tunnel.Conflict(), trouble, k.guarded.trouble())
-		r.Keys, r.Tunnel = k.made.tunnel.Keys(), k.made.tunnel.Kind()
+func (rc *reconciler) report(trouble error) {
+	r := &api.NetworkReport{Ips: rules.HostIPs(), Withheld: rc.ports.report()}
+	if rc.made != nil {
+		trouble = cmp.Or(rc.made.tunnel.Conflict(), trouble, rc.guarded.trouble())
+		r.Keys, r.Tunnel = rc.made.tunnel.Keys(), rc.made.tunnel.Kind()
 	}
 	if trouble != nil {
 		r.Trouble = trouble.Error()
 	}
-	if r.Trouble != k.status.trouble() {
-		k.logger.Info("the state of this node's network changed", "trouble", cmp.Or(r.Trouble, "none"))
+	if r.Trouble != rc.status.trouble() {
+		rc.logger.Info("the state of this node's network changed", "trouble", cmp.Or(r.Trouble, "none"))
 	}
-	k.status.report(r)
+	rc.status.report(r)
 }
 
-// claim takes charge of the host's network and creates k.made. Its error says why the process
+// claim takes charge of the host's network and creates rc.made. Its error says why the process
 // cannot work on this host.
-func (k *keeper) claim() error {
-	if k.isRemoved {
+func (rc *reconciler) claim() error {
+	if rc.isRemoved {
 		return nil
 	}
-	if k.made != nil {
-		k.one.takeName()
+	if rc.made != nil {
+		rc.one.takeName()
 		return nil
 	}
 	if err := able(); err != nil {
 		return err
 	}
-	if k.one == nil {
+	if rc.one == nil {
 		one, err := takeNetwork()
 		if err != nil {
 			return err
 		}
-		k.one = one
+		rc.one = one
 	}
-	if err := k.trial.able(); err != nil {
+	if err := rc.trial.able(); err != nil {
 		return err
 	}
-	m := &made{names: names.New(names.Config{Log: k.logger, Resolvers: "/etc/resolv.conf"}), ready: ready.New(k.status.setReady)}
+	m := &made{names: names.New(names.Config{Log: rc.logger, Resolvers: "/etc/resolv.conf"}), ready: ready.New(rc.status.setReady)}
 	dir, err := os.Getwd()
 	if err == nil {
-		m.rules, err = rules.New(rules.Config{Signed: k.guarded != nil})
+		m.rules, err = rules.New(rules.Config{Signed: rc.guarded != nil})
 	}
 	if err == nil {
-		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Prepare: m.rules.Tunnel, Died: func() { chans.Notify(k.died) }})
+		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: rc.logger, Prepare: m.rules.Tunnel, Died: func() { chans.Notify(rc.died) }})
 	}
-	if k.isStuck = err != nil; k.isStuck {
+	if rc.isStuck = err != nil; rc.isStuck {
 		m.close()
 		return warden.Wrap("opening the network of this host", err)
 	}
-	k.made = m
+	rc.made = m
 	// An earlier process may have made the network, or the host may have loaded a saved ruleset.
-	k.isOpen = len(m.rules.Tasks()) > 0 || m.tunnel.IsOpen() || m.rules.HasTable()
-	err = k.enforce()
-	if k.believed().Index == 0 {
+	rc.isOpen = len(m.rules.Tasks()) > 0 || m.tunnel.IsOpen() || m.rules.HasTable()
+	err = rc.enforce()
+	if rc.believed().Index == 0 {
 		return err
 	}
-	return errors.Join(err, k.follow(k.believed().Everything()))
+	return errors.Join(err, rc.follow(rc.believed().Everything()))
 }
 
 func hasCapability(pid, c int) bool {
@@ -276,23 +276,23 @@ func hasCapability(pid, c int) bool {
 	return unix.Capget(&header, &data[0]) == nil && data[c/32].Effective&(1<<(c%32)) != 0
 }
 
-// close stops the keeper. The host's devices, routes and rules stay in place.
-func (k *keeper) close() {
-	close(k.end)
-	<-k.ended
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.ports.close()
-	if k.made != nil {
-		k.made.close()
+// close stops the reconciler. The host's devices, routes and rules stay in place.
+func (rc *reconciler) close() {
+	close(rc.end)
+	<-rc.ended
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	rc.ports.close()
+	if rc.made != nil {
+		rc.made.close()
 	}
-	k.release()
+	rc.release()
 }
 
-func (k *keeper) release() {
-	if k.one != nil {
-		k.one.release()
-		k.one = nil
+func (rc *reconciler) release() {
+	if rc.one != nil {
+		rc.one.release()
+		rc.one = nil
 	}
 }
 
@@ -308,19 +308,19 @@ func (m *made) close() {
 }
 
 // have returns the index of each scope that the node knows.
-func (k *keeper) have() map[string]uint64 {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.state.Have()
+func (rc *reconciler) have() map[string]uint64 {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	return rc.state.Have()
 }
 
 // tell calls send with sets that hold the node's whole network state. It holds no lock while
 // sending, so a slow receiver blocks nothing.
-func (k *keeper) tell(send func(*api.NetworkSet) error) error {
-	k.mu.Lock()
+func (rc *reconciler) tell(send func(*api.NetworkSet) error) error {
+	rc.mu.Lock()
 	// The sets can be used without the lock, because their messages are immutable.
-	all := slices.Collect(sets(&k.state))
-	k.mu.Unlock()
+	all := slices.Collect(sets(&rc.state))
+	rc.mu.Unlock()
 	for _, set := range all {
 		if err := send(set); err != nil {
 			return err
@@ -331,46 +331,46 @@ func (k *keeper) tell(send func(*api.NetworkSet) error) error {
 
 // begin starts a new stream of sets and invalidates the previous stream. Otherwise a late set from
 // the old stream could change the state that the greeting describes.
-func (k *keeper) begin() (greeting *api.NetworkAck, take func(*api.NetworkSet) error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (rc *reconciler) begin() (greeting *api.NetworkAck, take func(*api.NetworkSet) error) {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
 	batch := &network.Batch{}
-	k.batch = batch
-	return k.state.Greeting(), func(set *api.NetworkSet) error {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if k.batch != batch {
+	rc.batch = batch
+	return rc.state.Greeting(), func(set *api.NetworkSet) error {
+		rc.mu.Lock()
+		defer rc.mu.Unlock()
+		if rc.batch != batch {
 			return warden.Errorf(warden.CodeUnavailable, "applying a network update", "a newer stream has replaced this one")
 		}
 		sets, err := batch.Add(set)
-		if removal := k.state.Ahead(set); removal != nil {
+		if removal := rc.state.Ahead(set); removal != nil {
 			sets = append(sets, removal)
 		}
 		for i := 0; err == nil && i < len(sets); i++ {
-			err = k.take(sets[i])
+			err = rc.take(sets[i])
 		}
 		return err
 	}
 }
 
 // take merges a set into the state. After the final set of an update, which has an index, it
-// applies the accumulated changes to the host. The caller holds k.mu.
-func (k *keeper) take(set *api.NetworkSet) error {
-	d, err := k.state.Take(set)
+// applies the accumulated changes to the host. The caller holds rc.mu.
+func (rc *reconciler) take(set *api.NetworkSet) error {
+	d, err := rc.state.Take(set)
 	if err != nil {
 		return err
 	}
-	k.delta = join(k.delta, d)
+	rc.delta = join(rc.delta, d)
 	if set.GetIndex() == 0 {
 		return nil
 	}
-	d, k.delta = k.delta, network.Delta{}
-	if err := k.believe(d); err != nil {
-		k.report(err)
-		k.call()
+	d, rc.delta = rc.delta, network.Delta{}
+	if err := rc.believe(d); err != nil {
+		rc.report(err)
+		rc.call()
 	}
-	close(k.news)
-	k.news = make(chan struct{})
+	close(rc.news)
+	rc.news = make(chan struct{})
 	return nil
 }
 
@@ -380,138 +380,138 @@ func join(a, b network.Delta) network.Delta {
 }
 
 // follow applies the changes that d lists to the host.
-func (k *keeper) follow(d network.Delta) error {
-	if k.made == nil || k.isRemoved {
+func (rc *reconciler) follow(d network.Delta) error {
+	if rc.made == nil || rc.isRemoved {
 		return nil
 	}
-	moved, err := k.made.tunnel.Apply(k.believed(), d)
+	moved, err := rc.made.tunnel.Apply(rc.believed(), d)
 	if d.Settings || len(d.Services) > 0 {
-		err = errors.Join(err, k.hold())
+		err = errors.Join(err, rc.hold())
 	}
-	k.made.names.Update(k.believed(), d)
+	rc.made.names.Update(rc.believed(), d)
 	var failed error
-	if k.hasRules {
-		failed = k.move(d, moved)
+	if rc.hasRules {
+		failed = rc.move(d, moved)
 	}
-	if failed == nil && (k.isOpen || len(k.believed().Ports().Services) > 0) {
-		failed = k.open()
+	if failed == nil && (rc.isOpen || len(rc.believed().Ports().Services) > 0) {
+		failed = rc.open()
 	}
 	err = errors.Join(err, failed)
-	k.watchReady(d)
+	rc.watchReady(d)
 	if err == nil && d.Settings { // new settings may have caused a new tunnel key
-		k.report(nil)
+		rc.report(nil)
 	}
 	return err
 }
 
 // hold reserves the published ports on the host. It must run before the rules forward these ports
 // to tasks.
-func (k *keeper) hold() error {
+func (rc *reconciler) hold() error {
 	local := map[string]bool{}
-	for _, a := range k.attached {
+	for _, a := range rc.attached {
 		local[a.task.GetServiceId()] = true
 	}
-	k.ports.tunnels = map[port]bool{}
-	for _, key := range k.made.tunnel.Keys() {
-		k.ports.tunnels[port{api.Protocol_PROTOCOL_UDP, key.GetPort()}] = true
+	rc.ports.tunnels = map[port]bool{}
+	for _, key := range rc.made.tunnel.Keys() {
+		rc.ports.tunnels[port{api.Protocol_PROTOCOL_UDP, key.GetPort()}] = true
 	}
-	if k.ports.hold(k.believed(), local) {
-		k.call() // the next look reports the change
+	if rc.ports.hold(rc.believed(), local) {
+		rc.call() // the next look reports the change
 	}
-	return k.made.rules.Withhold(k.ports.list())
+	return rc.made.rules.Withhold(rc.ports.list())
 }
 
 // move applies d to the rules. It also updates the routes to the nodes in moved, whose tunnel
 // device has changed.
-func (k *keeper) move(d network.Delta, moved []string) error {
-	scope := network.PeersScope(k.believed().Settings.GetZone())
+func (rc *reconciler) move(d network.Delta, moved []string) error {
+	scope := network.PeersScope(rc.believed().Settings.GetZone())
 	for _, id := range moved {
 		d.Peers = append(d.Peers, network.Entry{Scope: scope, ID: id})
 	}
-	return k.made.rules.Apply(k.believed(), d, k.made.tunnel.Way)
+	return rc.made.rules.Apply(rc.believed(), d, rc.made.tunnel.Way)
 }
 
 // open sets up the tunnels, routes and rules that every connected host needs. Until the first call,
 // Warden has set up no networking on the host.
-func (k *keeper) open() error {
-	if k.works {
+func (rc *reconciler) open() error {
+	if rc.works {
 		return nil
 	}
-	k.isOpen = true
-	err := k.made.tunnel.Open()
+	rc.isOpen = true
+	err := rc.made.tunnel.Open()
 	if err == nil {
-		k.hasRules, err = true, k.move(network.Delta{Settings: true}, nil)
+		rc.hasRules, err = true, rc.move(network.Delta{Settings: true}, nil)
 	}
-	k.works = err == nil
+	rc.works = err == nil
 	return err
 }
 
 // watchReady passes changed tasks to the readiness watcher. It also watches a local task again if
 // the published ports of its service have changed.
-func (k *keeper) watchReady(d network.Delta) {
+func (rc *reconciler) watchReady(d network.Delta) {
 	for _, e := range d.Tasks {
-		k.made.ready.Know(e.ID, k.believed().Ports().Tasks[e.ID])
+		rc.made.ready.Know(e.ID, rc.believed().Ports().Tasks[e.ID])
 	}
 	for _, e := range d.Services {
-		if e.Scope != network.PortsScope(k.believed().Settings.GetZone()) {
+		if e.Scope != network.PortsScope(rc.believed().Settings.GetZone()) {
 			continue
 		}
-		for _, a := range k.attached {
+		for _, a := range rc.attached {
 			if a.task.GetServiceId() == e.ID {
-				k.watch(a)
+				rc.watch(a)
 			}
 		}
 	}
 }
 
-func (k *keeper) watch(a *attached) {
-	ports := k.believed().Ports().Services[a.task.GetServiceId()].GetPorts()
-	if err := k.made.ready.Watch(a.task, ports, a.netns()); err != nil {
-		k.logger.Error("cannot find out when a task is ready", "task_id", a.task.GetId(), "error", err)
+func (rc *reconciler) watch(a *attached) {
+	ports := rc.believed().Ports().Services[a.task.GetServiceId()].GetPorts()
+	if err := rc.made.ready.Watch(a.task, ports, a.netns()); err != nil {
+		rc.logger.Error("cannot find out when a task is ready", "task_id", a.task.GetId(), "error", err)
 	}
 }
 
 // mend repairs the parts of the host's network that other programs or failures have changed.
-func (k *keeper) mend() error {
+func (rc *reconciler) mend() error {
 	// Keep the setup of an earlier process until a manager has sent the node's settings.
-	if k.believed().Settings.GetAddress() == "" && (k.guarded == nil || k.believed().Index == 0) {
+	if rc.believed().Settings.GetAddress() == "" && (rc.guarded == nil || rc.believed().Index == 0) {
 		return nil
 	}
-	if err := k.open(); err != nil {
+	if err := rc.open(); err != nil {
 		return err
 	}
-	held := k.hold()
-	moved, err := k.made.tunnel.Mend()
+	held := rc.hold()
+	moved, err := rc.made.tunnel.Mend()
 	if len(moved) > 0 {
-		err = errors.Join(err, k.move(network.Delta{}, moved))
+		err = errors.Join(err, rc.move(network.Delta{}, moved))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	for id, a := range k.attached { // A task may have started before its networks were known.
-		k.made.rules.SetTaskMTU(id, k.mtuOf(a))
+	for id, a := range rc.attached { // A task may have started before its networks were known.
+		rc.made.rules.SetTaskMTU(id, rc.mtuOf(a))
 	}
-	findings, merr := k.made.rules.Mend(ctx)
-	k.findings = findings
-	chans.Notify(k.mended)
+	findings, merr := rc.made.rules.Mend(ctx)
+	rc.findings = findings
+	chans.Notify(rc.mended)
 	return errors.Join(held, err, merr)
 }
 
 // await waits until the network state is at least as new as the task's record. It gives up without
 // an error after newsTime, because the last state stays in force while no manager is reachable.
-func (k *keeper) await(ctx context.Context, task *api.Task) error {
+func (rc *reconciler) await(ctx context.Context, task *api.Task) error {
 	late := time.NewTimer(newsTime)
 	defer late.Stop()
 	for {
-		k.mu.Lock()
-		knows, has, news := k.state.Knows(task), k.state.Index, k.news
-		k.mu.Unlock()
+		rc.mu.Lock()
+		knows, has, news := rc.state.Knows(task), rc.state.Index, rc.news
+		rc.mu.Unlock()
 		if knows {
 			return nil
 		}
 		select {
 		case <-news:
 		case <-late.C:
-			k.logger.Warn("a task starts although the network state of its manager has not arrived", "task_id", task.GetId(), "index", has, "wanted", task.GetMeta().GetIndex())
+			rc.logger.Warn("a task starts although the network state of its manager has not arrived", "task_id", task.GetId(), "index", has, "wanted", task.GetMeta().GetIndex())
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
@@ -519,7 +519,7 @@ func (k *keeper) await(ctx context.Context, task *api.Task) error {
 	}
 }
 
-func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error {
+func (rc *reconciler) attach(ctx context.Context, task *api.Task, netns string) error {
 	const op = "connecting the task to the network"
 	ns, err := os.Open(netns)
 	if err != nil {
@@ -532,55 +532,55 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 		return warden.Errorf(warden.CodeInvalid, op, "%s is the network namespace of the host", netns)
 	}
 	a := &attached{task: task, ns: ns}
-	if err := k.await(ctx, task); err != nil {
+	if err := rc.await(ctx, task); err != nil {
 		ns.Close()
 		return warden.Wrap(op, err)
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
 	if ctx.Err() != nil { // the daemon has given up, and may have detached the task already
 		ns.Close()
 		return warden.Wrap(op, ctx.Err())
 	}
-	if k.isRemoved {
+	if rc.isRemoved {
 		ns.Close()
 		return warden.Errorf(warden.CodeUnavailable, op, "the network process is ending")
 	}
-	if k.made == nil {
+	if rc.made == nil {
 		ns.Close()
-		return warden.Errorf(warden.CodeUnsupported, op, "%s", k.status.trouble())
+		return warden.Errorf(warden.CodeUnsupported, op, "%s", rc.status.trouble())
 	}
 	// After a move, the state of the node's earlier zone would give the task that zone's egress
 	// list.
-	if zone, own := task.GetSpec().GetZone(), k.believed().Settings.GetZone(); zone != "" && own != "" && zone != own {
+	if zone, own := task.GetSpec().GetZone(), rc.believed().Settings.GetZone(); zone != "" && own != "" && zone != own {
 		ns.Close()
 		return warden.Errorf(warden.CodeUnavailable, op, "the node does not have the network settings of zone %s yet", zone)
 	}
 	var signed []*api.PortConfig
-	if a.task, signed, err = k.guarded.vet(task); err != nil {
+	if a.task, signed, err = rc.guarded.vet(task); err != nil {
 		ns.Close()
 		return warden.Wrap(op, err)
 	}
-	if old := k.attached[task.GetId()]; old != nil {
+	if old := rc.attached[task.GetId()]; old != nil {
 		if same(old.ns, ns) {
 			ns.Close()
 			return nil
 		}
-		k.letGo(old)
+		rc.letGo(old)
 	}
-	k.attached[task.GetId()], a.networks = a, task.GetSpec().NetworkIDs()
-	if err := k.connect(a, signed); err != nil {
-		k.letGo(a)
-		return warden.Wrap(op, errors.Join(err, k.made.rules.Detach(task.GetId())))
+	rc.attached[task.GetId()], a.networks = a, task.GetSpec().NetworkIDs()
+	if err := rc.connect(a, signed); err != nil {
+		rc.letGo(a)
+		return warden.Wrap(op, errors.Join(err, rc.made.rules.Detach(task.GetId())))
 	}
 	return nil
 }
 
 // mtuOf returns the smallest MTU that one of the task's networks sets, or 0 if none does. A guarded
 // node obeys managers here, because only they know whether a network's option counts.
-func (k *keeper) mtuOf(a *attached) (least int) {
+func (rc *reconciler) mtuOf(a *attached) (least int) {
 	for _, id := range a.networks {
-		if scope := k.state.Scopes[id]; scope != nil && scope.Network.GetMtu() >= api.MinMTU {
+		if scope := rc.state.Scopes[id]; scope != nil && scope.Network.GetMtu() >= api.MinMTU {
 			mtu := int(scope.Network.GetMtu())
 			least = min(cmp.Or(least, mtu), mtu)
 		}
@@ -605,62 +605,62 @@ func same(a, b *os.File) bool {
 }
 
 // connect sets up the network of a task. signed has the task's ports on a guarded node.
-func (k *keeper) connect(a *attached, signed []*api.PortConfig) error {
-	if err := errors.Join(k.open(), k.hold()); err != nil {
+func (rc *reconciler) connect(a *attached, signed []*api.PortConfig) error {
+	if err := errors.Join(rc.open(), rc.hold()); err != nil {
 		return err
 	}
-	if err := k.ports.refusal(k.believed().Ports().Services[a.task.GetServiceId()].GetPorts()); err != nil {
+	if err := rc.ports.refusal(rc.believed().Ports().Services[a.task.GetServiceId()].GetPorts()); err != nil {
 		return err
 	}
 	local := rules.Local{TaskID: a.task.GetId(), Address: a.task.GetAddress(), Service: a.task.GetServiceId(), Ports: signed,
-		MTU: k.mtuOf(a), Sysctls: a.task.GetSpec().GetContainer().GetSysctls()}
+		MTU: rc.mtuOf(a), Sysctls: a.task.GetSpec().GetContainer().GetSysctls()}
 	for _, n := range a.task.GetSpec().GetNetwork().GetNetworks() {
 		local.Networks = append(local.Networks, n.GetNetworkId())
 	}
-	if err := k.made.rules.Attach(local, a.netns()); err != nil {
+	if err := rc.made.rules.Attach(local, a.netns()); err != nil {
 		return err
 	}
-	if err := k.made.names.Serve(a.task, a.netns()); err != nil {
+	if err := rc.made.names.Serve(a.task, a.netns()); err != nil {
 		return err
 	}
-	k.watch(a)
-	k.status.begin(&api.TaskReady{TaskId: a.task.GetId(), Ready: a.task.GetStatus().GetReady()})
+	rc.watch(a)
+	rc.status.begin(&api.TaskReady{TaskId: a.task.GetId(), Ready: a.task.GetStatus().GetReady()})
 	return nil
 }
 
 // letGo stops the DNS server and the readiness watcher for a task, and forgets the task.
-func (k *keeper) letGo(a *attached) {
+func (rc *reconciler) letGo(a *attached) {
 	id := a.task.GetId()
-	k.made.ready.Stop(id)
-	k.made.names.Stop(id)
-	k.status.forget(id)
+	rc.made.ready.Stop(id)
+	rc.made.names.Stop(id)
+	rc.status.forget(id)
 	a.ns.Close()
-	delete(k.attached, id)
+	delete(rc.attached, id)
 }
 
-func (k *keeper) detach(task string) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.made == nil {
+func (rc *reconciler) detach(task string) error {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	if rc.made == nil {
 		return nil
 	}
-	if a := k.attached[task]; a != nil {
-		k.letGo(a)
+	if a := rc.attached[task]; a != nil {
+		rc.letGo(a)
 	}
-	return k.made.rules.Detach(task)
+	return rc.made.rules.Detach(task)
 }
 
 // drain waits until the task receives no new connections. It returns at once if the task is not
 // attached.
-func (k *keeper) drain(ctx context.Context, task string) error {
-	k.mu.Lock()
-	a := k.attached[task]
+func (rc *reconciler) drain(ctx context.Context, task string) error {
+	rc.mu.Lock()
+	a := rc.attached[task]
 	if a == nil {
-		k.mu.Unlock()
+		rc.mu.Unlock()
 		return nil
 	}
 	ns, err := os.Open(a.netns()) // a second handle, because letGo may close a.ns
-	k.mu.Unlock()
+	rc.mu.Unlock()
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "", err)
 	}
@@ -670,11 +670,11 @@ func (k *keeper) drain(ctx context.Context, task string) error {
 
 // remove undoes the whole setup on this host, and then releases the lock on the host's network. The
 // process must exit afterwards.
-func (k *keeper) remove() error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.made != nil {
-		if err := k.undo(); err != nil {
+func (rc *reconciler) remove() error {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	if rc.made != nil {
+		if err := rc.undo(); err != nil {
 			return err
 		}
 	}
@@ -686,33 +686,33 @@ func (k *keeper) remove() error {
 	if err != nil {
 		return warden.Wrap("removing the tunnels", err)
 	}
-	k.isRemoved = true
-	k.release()
+	rc.isRemoved = true
+	rc.release()
 	return nil
 }
 
 // undo releases the tasks and the ports, and removes the rules and the tunnels.
-func (k *keeper) undo() error {
-	for _, a := range k.attached {
-		k.letGo(a)
+func (rc *reconciler) undo() error {
+	for _, a := range rc.attached {
+		rc.letGo(a)
 	}
-	k.ports.close()
-	k.ports.programs.reserve(nil)
-	k.ports.programs.save()
-	if !k.isOpen {
+	rc.ports.close()
+	rc.ports.programs.reserve(nil)
+	rc.ports.programs.save()
+	if !rc.isOpen {
 		return nil
 	}
-	err := errors.Join(k.made.rules.Remove(), k.made.tunnel.Remove())
-	k.isOpen, k.hasRules, k.works = err != nil, false, false
+	err := errors.Join(rc.made.rules.Remove(), rc.made.tunnel.Remove())
+	rc.isOpen, rc.hasRules, rc.works = err != nil, false, false
 	return err
 }
 
 // idle reports whether the process has set up nothing on this host, so that it can exit without any
 // effect.
-func (k *keeper) idle() bool { return !k.opened() }
+func (rc *reconciler) idle() bool { return !rc.opened() }
 
-func (k *keeper) opened() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.isOpen
+func (rc *reconciler) opened() bool {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	return rc.isOpen
 }

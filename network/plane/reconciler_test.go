@@ -21,48 +21,48 @@ import (
 	"warden/test/wire"
 )
 
-// known returns a keeper that has the state up to index 1, and has set up nothing on the host.
-func known(t *testing.T) *keeper {
-	k := &keeper{status: newStatus("1"), news: make(chan struct{}), attached: map[string]*attached{}}
-	if err := k.take(&api.NetworkSet{Index: 1, Settings: address}); err != nil {
+// known returns a reconciler that has the state up to index 1, and has set up nothing on the host.
+func known(t *testing.T) *reconciler {
+	rc := &reconciler{status: newStatus("1"), news: make(chan struct{}), attached: map[string]*attached{}}
+	if err := rc.take(&api.NetworkSet{Index: 1, Settings: address}); err != nil {
 		t.Fatal(err)
 	}
-	return k
+	return rc
 }
 
 // TestABrokenStreamChangesNothing breaks a stream in the middle of a scope. Neither the first part
 // nor a late final set may change the state.
 func TestABrokenStreamChangesNothing(t *testing.T) {
-	k := known(t)
-	_, take := k.begin()
+	rc := known(t)
+	_, take := rc.begin()
 	if err := take(&api.NetworkSet{Scopes: []*api.NetworkScope{{Id: network.PortsScope("default"), Whole: true}}}); err != nil {
 		t.Fatal(err)
 	}
-	_, next := k.begin()
+	_, next := rc.begin()
 	if err := take(&api.NetworkSet{Index: 2}); warden.CodeOf(err) != warden.CodeUnavailable {
 		t.Errorf("take() of the older stream = %v, want code %s", err, warden.CodeUnavailable)
 	}
-	if err := next(&api.NetworkSet{Index: 3}); err != nil || k.state.Index != 3 || len(k.state.Scopes) != 0 {
-		t.Errorf("take() of the newer stream = %v, with index %d and scopes %v; want index 3 and none", err, k.state.Index, k.have())
+	if err := next(&api.NetworkSet{Index: 3}); err != nil || rc.state.Index != 3 || len(rc.state.Scopes) != 0 {
+		t.Errorf("take() of the newer stream = %v, with index %d and scopes %v; want index 3 and none", err, rc.state.Index, rc.have())
 	}
 }
 
-// TestNamesAfterALateClaim checks that DNS works if the state arrives before the keeper can claim
-// the host, for example while the previous process is exiting.
+// TestNamesAfterALateClaim checks that DNS works if the state arrives before the reconciler can
+// claim the host, for example while the previous process is exiting.
 func TestNamesAfterALateClaim(t *testing.T) {
 	wire.NeedRoot(t)
 	t.Chdir(t.TempDir())
-	k := known(t)
-	k.logger = slog.New(slog.NewTextHandler(t.Output(), nil))
-	err := k.take(&api.NetworkSet{Index: 2, Scopes: []*api.NetworkScope{{Id: red, Index: 2, Whole: true, Network: &api.Network{Id: red, Name: "red", Internal: true},
+	rc := known(t)
+	rc.logger = slog.New(slog.NewTextHandler(t.Output(), nil))
+	err := rc.take(&api.NetworkSet{Index: 2, Scopes: []*api.NetworkScope{{Id: red, Index: 2, Whole: true, Network: &api.Network{Id: red, Name: "red", Internal: true},
 		PutServices: []*api.ServiceEndpoint{{ServiceId: web, Name: "web", VirtualIp: "10.200.0.5"}}}}})
-	defer k.release()
-	if err := errors.Join(err, k.claim()); err != nil {
+	defer rc.release()
+	if err := errors.Join(err, rc.claim()); err != nil {
 		t.Fatal(err)
 	}
-	defer k.made.close()
+	defer rc.made.close()
 	ns := wire.Space(t)
-	if err := k.made.names.Serve(&api.Task{Id: "t1", Spec: &api.TaskSpec{Network: &api.TaskNetwork{Networks: []*api.NetworkAttachment{{NetworkId: red}}}}}, ns); err != nil {
+	if err := rc.made.names.Serve(&api.Task{Id: "t1", Spec: &api.TaskSpec{Network: &api.TaskNetwork{Networks: []*api.NetworkAttachment{{NetworkId: red}}}}}, ns); err != nil {
 		t.Fatal(err)
 	}
 	testcluster.Until(t, "the task finds web", func() bool { return strings.Contains(lookup(ns, "web"), "10.200.0.5") })
@@ -90,12 +90,12 @@ func TestAttachTheHost(t *testing.T) {
 // TestTellHoldsUpNothing checks that tell sends without holding the lock, so that a stalled daemon
 // does not block repairs.
 func TestTellHoldsUpNothing(t *testing.T) {
-	k, sent := known(t), 0
-	if err := k.tell(func(*api.NetworkSet) error {
-		if sent++; !k.mu.TryLock() {
+	rc, sent := known(t), 0
+	if err := rc.tell(func(*api.NetworkSet) error {
+		if sent++; !rc.mu.TryLock() {
 			t.Fatal("tell() holds the lock of the state while it sends")
 		}
-		k.mu.Unlock()
+		rc.mu.Unlock()
 		return nil
 	}); err != nil || sent == 0 {
 		t.Errorf("tell() = %v after %d sets", err, sent)
@@ -103,32 +103,32 @@ func TestTellHoldsUpNothing(t *testing.T) {
 }
 
 // TestTunnelsDoNotWait checks that a dead tunnel process is restarted at once, even while the
-// keeper rests between checks of the host.
+// reconciler rests between checks of the host.
 func TestTunnelsDoNotWait(t *testing.T) {
 	wire.NeedRoot(t)
 	defer func(d time.Duration) { restTime = d }(restTime)
 	restTime = time.Hour
 	t.Chdir(t.TempDir())
-	k := newKeeper("1", slog.New(slog.NewTextHandler(t.Output(), nil)))
-	defer k.close()
-	if trouble := k.status.trouble(); trouble != "" {
-		t.Fatalf("the keeper cannot work: %s", trouble)
+	rc := newReconciler("1", slog.New(slog.NewTextHandler(t.Output(), nil)))
+	defer rc.close()
+	if trouble := rc.status.trouble(); trouble != "" {
+		t.Fatalf("the reconciler cannot work: %s", trouble)
 	}
-	_, take := k.begin()
+	_, take := rc.begin()
 	err := take(&api.NetworkSet{Index: 1, Settings: address})
 	if err == nil {
-		k.mu.Lock()
-		err = k.open()
-		k.mu.Unlock()
+		rc.mu.Lock()
+		err = rc.open()
+		rc.mu.Unlock()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := &node{Host: wire.Host{Netns: ownNetns}, c: &cluster{t: t}}
-	for range 2 { // kill twice, because the keeper's first check may cause the first restart
+	for range 2 { // kill twice, because the reconciler's first check may cause the first restart
 		n.kill("internal-tunnel")
 	}
-	if err := k.remove(); err != nil {
+	if err := rc.remove(); err != nil {
 		t.Error(err)
 	}
 }
@@ -138,27 +138,27 @@ func TestTunnelsDoNotWait(t *testing.T) {
 func TestRemoveAfterAnotherDaemonTookOver(t *testing.T) {
 	wire.NeedRoot(t)
 	first, second := t.TempDir(), t.TempDir()
-	open := func(dir string) *keeper {
+	open := func(dir string) *reconciler {
 		t.Chdir(dir)
-		k := unattended(t)
-		give(t, k, func(*api.NetworkSettings) {})
-		testcluster.Await(t, time.Minute, k.open) // The other tunnel may still have the UDP port.
-		return k
+		rc := unattended(t)
+		give(t, rc, func(*api.NetworkSettings) {})
+		testcluster.Await(t, time.Minute, rc.open) // The other tunnel may still have the UDP port.
+		return rc
 	}
-	k := open(first)
-	if k.made.tunnel.Kind() != "userspace" {
+	rc := open(first)
+	if rc.made.tunnel.Kind() != "userspace" {
 		t.Skip("needs a kernel without WireGuard, where a tunnel has a process")
 	}
-	k.made.close()
-	k.made, k.isOpen = nil, false // as in the daemon's next process
-	k.release()
+	rc.made.close()
+	rc.made, rc.isOpen = nil, false // as in the daemon's next process
+	rc.release()
 	other := open(second)
 
 	t.Chdir(first)
-	if k.look(); k.made != nil {
-		t.Fatal("both keepers have the host's network")
+	if rc.look(); rc.made != nil {
+		t.Fatal("both reconcilers have the host's network")
 	}
-	if err := k.remove(); err != nil {
+	if err := rc.remove(); err != nil {
 		t.Fatal(err)
 	}
 	for dir, want := range map[string]bool{first: false, second: true} {
@@ -171,30 +171,30 @@ func TestRemoveAfterAnotherDaemonTookOver(t *testing.T) {
 	if err := other.remove(); err != nil {
 		t.Fatal(err)
 	}
-	if k.look(); k.made != nil {
-		t.Error("after remove, the keeper has claimed the host's network again")
+	if rc.look(); rc.made != nil {
+		t.Error("after remove, the reconciler has claimed the host's network again")
 	}
 }
 
 func TestALateTaskSetsUpNothing(t *testing.T) {
 	wire.NeedRoot(t)
 	t.Chdir(t.TempDir())
-	k := unattended(t)
-	give(t, k, func(*api.NetworkSettings) {})
-	if err := k.remove(); err != nil {
+	rc := unattended(t)
+	give(t, rc, func(*api.NetworkSettings) {})
+	if err := rc.remove(); err != nil {
 		t.Fatal(err)
 	}
-	err := k.attach(t.Context(), &api.Task{Id: "t1", Address: "10.192.1.2"}, wire.Space(t))
-	if warden.CodeOf(err) != warden.CodeUnavailable || k.opened() {
-		t.Errorf("attach() after remove = %v, opened() = %t; want code %s and false", err, k.opened(), warden.CodeUnavailable)
+	err := rc.attach(t.Context(), &api.Task{Id: "t1", Address: "10.192.1.2"}, wire.Space(t))
+	if warden.CodeOf(err) != warden.CodeUnavailable || rc.opened() {
+		t.Errorf("attach() after remove = %v, opened() = %t; want code %s and false", err, rc.opened(), warden.CodeUnavailable)
 	}
 }
 
 // A node that has just moved may still have the egress list of its earlier zone.
 func TestAttachWithTheSettingsOfAnotherZone(t *testing.T) {
-	k := known(t)
-	k.made = &made{}
-	err := k.attach(t.Context(), &api.Task{Id: "t1", Spec: &api.TaskSpec{Zone: "pci"}}, wire.Space(t))
+	rc := known(t)
+	rc.made = &made{}
+	err := rc.attach(t.Context(), &api.Task{Id: "t1", Spec: &api.TaskSpec{Zone: "pci"}}, wire.Space(t))
 	if warden.CodeOf(err) != warden.CodeUnavailable || !strings.Contains(err.Error(), "settings of zone pci") {
 		t.Errorf("attach(a task of another zone) = %v, want code %s", err, warden.CodeUnavailable)
 	}
@@ -206,16 +206,16 @@ func TestTheHintForABarredResolverOpensIt(t *testing.T) {
 		if err := os.WriteFile(file, []byte("nameserver "+resolver+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		k := &keeper{made: &made{names: names.New(names.Config{Resolvers: file})}}
+		rc := &reconciler{made: &made{names: names.New(names.Config{Resolvers: file})}}
 		notesWith := func(entries ...string) []*api.NetworkFinding {
 			t.Helper()
 			list, err := egress.Change(nil, nil, entries)
 			if err != nil {
 				t.Fatal(err)
 			}
-			k.state.Settings = &api.NetworkSettings{Zone: "pci", EgressListed: true, EgressAllowed: list}
-			k.made.names.Update(&k.state, network.Delta{Settings: true})
-			return k.resolverNotes()
+			rc.state.Settings = &api.NetworkSettings{Zone: "pci", EgressListed: true, EgressAllowed: list}
+			rc.made.names.Update(&rc.state, network.Delta{Settings: true})
+			return rc.resolverNotes()
 		}
 		notes := notesWith("0.0.0.0/0:443")
 		hint := regexp.MustCompile(`--egress-add '?([^' ]+)'? pci`).FindStringSubmatch(fmt.Sprint(notes))
@@ -230,8 +230,8 @@ func TestTheHintForABarredResolverOpensIt(t *testing.T) {
 
 // TestRemovalOvertakesABatch removes a peer between the sets of an update.
 func TestRemovalOvertakesABatch(t *testing.T) {
-	k, peers := known(t), network.PeersScope(address.Zone)
-	_, take := k.begin()
+	rc, peers := known(t), network.PeersScope(address.Zone)
+	_, take := rc.begin()
 	for _, set := range []*api.NetworkSet{
 		{Index: 2, Scopes: []*api.NetworkScope{{Id: peers, Index: 2, PutPeers: []*api.NetworkPeer{{NodeId: "removed"}}}}},
 		{Scopes: []*api.NetworkScope{{Id: peers, PutPeers: []*api.NetworkPeer{{NodeId: "new"}}}}},
@@ -241,7 +241,7 @@ func TestRemovalOvertakesABatch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := k.state.Peers().Peers; len(got) != 0 || k.state.Index != 2 || len(k.delta.Peers) > 0 {
-		t.Errorf("the node has the peers %v at index %d, and has not applied %v; want only the removal", got, k.state.Index, k.delta)
+	if got := rc.state.Peers().Peers; len(got) != 0 || rc.state.Index != 2 || len(rc.delta.Peers) > 0 {
+		t.Errorf("the node has the peers %v at index %d, and has not applied %v; want only the removal", got, rc.state.Index, rc.delta)
 	}
 }

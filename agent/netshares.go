@@ -13,11 +13,11 @@ import (
 	"warden/internal/network/egress"
 )
 
-// sharesPause is the time between two looks at the shares of a running task.
-const sharesPause = time.Second
+// netSharesPause is the time between two looks at the shares of a running task.
+const netSharesPause = time.Second
 
-// shares is the state of a task's network shares. Agent.mu guards it.
-type shares struct {
+// netShares is the state of a task's network shares. Agent.mu guards it.
+type netShares struct {
 	silent    []string        // the servers that do not answer
 	allowedBy *api.TaskPolicy // the latest policy that the shares were checked against
 	// the task's error, if it was stopped for a share that the list forbids
@@ -25,13 +25,13 @@ type shares struct {
 }
 
 // problem names the silent servers for the task's status.
-func (s *shares) problem() string {
+func (s *netShares) problem() string {
 	return reportable("the share server " + strings.Join(s.silent, ", ") + " does not answer")
 }
 
 // follow keeps s and the status of its task up to date until ctx ends. It returns early for a task
 // without network shares.
-func (s *shares) follow(ctx context.Context, t *task) {
+func (s *netShares) follow(ctx context.Context, t *task) {
 	user, able := t.exec.(executor.ShareUser)
 	if !able {
 		return
@@ -54,7 +54,7 @@ func (s *shares) follow(ctx context.Context, t *task) {
 		hasShares = len(record.GetSpec().ShareServers()) > 0
 		return record != nil
 	})
-	for hasShares && warden.Sleep(ctx, sharesPause) {
+	for hasShares && warden.Sleep(ctx, netSharesPause) {
 		look()
 		s.obeyEgress(t, user)
 	}
@@ -62,7 +62,7 @@ func (s *shares) follow(ctx context.Context, t *task) {
 
 // obeyEgress stops the task if the zone's egress list forbids a share that the task has mounted.
 // Nothing else ends the connection of a mount. The task fails, and its error names the entry.
-func (s *shares) obeyEgress(t *task, user executor.ShareUser) {
+func (s *netShares) obeyEgress(t *task, user executor.ShareUser) {
 	t.a.mu.Lock()
 	policy := t.a.taskPolicy
 	isDue := policy.GetEgressListed() && policy != s.allowedBy && !t.stopping

@@ -26,8 +26,8 @@ func recentUrgent(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r
 	return recent
 }
 
-// withinShare reports whether the removal of a compromised node may start an urgent rotation.
-func withinShare(t *api.Tombstone, recent []*api.Tombstone) bool {
+// mayStartUrgent reports whether the removal of a compromised node may start an urgent rotation.
+func mayStartUrgent(t *api.Tombstone, recent []*api.Tombstone) bool {
 	used := 0
 	for _, r := range recent {
 		if r.Maintainer == t.Maintainer {
@@ -42,7 +42,7 @@ func withinShare(t *api.Tombstone, recent []*api.Tombstone) bool {
 func chargeUrgent(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) {
 	recent, charged := recentUrgent(w, removed, now), map[string]bool{"": true}
 	for _, t := range removed {
-		if t.GetMeta().GetIndex() > w.RemovalsIndex && Exposes(t) && !charged[t.Maintainer] && withinShare(t, recent) {
+		if t.GetMeta().GetIndex() > w.RemovalsIndex && Exposes(t) && !charged[t.Maintainer] && mayStartUrgent(t, recent) {
 			recent, charged[t.Maintainer] = append(recent, t), true
 		}
 	}
