@@ -20,9 +20,12 @@ func Open(dir string) *View { return nil }
 func Close() {}
 func helper() {}`,
 	"control/control.go": `package control
-import "warden/store"
-func Read(v *store.View) {}`,
+import ("warden/internal/tally"; "warden/store")
+func Read(v *store.View) {}
+func Calls() *tally.Sum { return nil }`,
 	"internal/tally/tally.go": `package tally
+type Sum int
+type Rate int
 func Count() {}`,
 	"api/objects.proto": `syntax = "proto3";
 package v1;
@@ -77,6 +80,11 @@ func (v *View) Write(w io.Writer) {}`,
 		"cmd/wardenctl/internal/zones/zone.go": strings.NewReplacer("package main", "package zones", "zoneListing", "ZoneListing",
 			"listing", "ui.Listing", "fields", "Fields", "shown", "Shown").Replace(released["cmd/wardenctl/zone.go"]),
 	}
+	inWing := map[string]string{
+		"internal/tally/tally.go":       "",
+		"internal/state/tally/tally.go": released["internal/tally/tally.go"],
+		"control/control.go":            strings.Replace(released["control/control.go"], "internal/", "internal/state/", 1),
+	}
 	deps := newDependencies()
 	old, err := edited(t, deps, "", "", nil)
 	if err != nil {
@@ -91,6 +99,7 @@ func (v *View) Write(w io.Writer) {}`,
 		{name: "new function", from: "func helper", to: "func Helper"},
 		{name: "internal package", from: "func Count", to: "func count"},
 		{name: "moved type", files: moved},
+		{name: "internal package in another wing", files: inWing},
 		{name: "moved tables", files: cut},
 		{name: "last column", from: `{"ID", "Name"}}`, to: `{"ID", "Name"}}; l.shown = append(l.shown, "Age")`},
 		{name: "renamed table", from: "func zoneListing", to: "func zones"},
@@ -100,6 +109,8 @@ func (v *View) Write(w io.Writer) {}`,
 		{"changed signature", "dir string", "dir []byte", nil, "go warden/store Open: changed from func(string) *View to func([]byte) *View"},
 		{"changed constant", "Limit = 4", "Limit = 5", nil, "go warden/store Limit: value changed from 4 to 5"},
 		{"removed package", "", "", map[string]string{"control/control.go": ""}, "package warden/control: removed"},
+		{"other internal type", "tally.Sum", "tally.Rate", inWing,
+			"go warden/control Calls: changed from func() *warden/internal/tally.Sum to func() *warden/internal/tally.Rate"},
 		{"moved type loses a method", ") Write", ") write", moved, "go warden/store (*View).Write: removed"},
 		{"moved type loses a field", "Index int", "", moved, "go warden/store View.Index: removed"},
 

@@ -64,9 +64,19 @@ func (l *loader) Import(name string) (*types.Package, error) {
 				l.err = cmp.Or(l.err, err)
 			}
 		}}
-		l.loaded[name], _ = config.Check(name, l.src.fset, l.src.files[dir], nil)
+		l.loaded[name], _ = config.Check(withoutWing(name), l.src.fset, l.src.files[dir], nil)
 	}
 	return l.loaded[name], nil
+}
+
+// withoutWing turns the import path of internal/WING/NAME into that of internal/NAME. Released
+// signatures use types of such packages. No caller can spell their paths, so a move between wings
+// breaks nothing.
+func withoutWing(name string) string {
+	if inWing, _ := path.Match(module+"/internal/*/*", name); inWing {
+		return path.Join(module, "internal", path.Base(name))
+	}
+	return name
 }
 
 // folderOf returns the folder of an import path, and whether the path belongs to the module.
