@@ -170,7 +170,8 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 	}
 	for _, v := range img.volumes {
 		if v = filepath.Clean(v); v == warden.SecretsDir || v == filepath.Dir(gate.Path) {
-			return client.ContainerCreateOptions{}, warden.Errorf(warden.CodeInvalid, op, "image %s has a volume at %s, which Warden uses itself", spec.Image, v)
+			err := warden.Errorf(warden.CodeInvalid, op, "image %s has a volume at %s, which Warden uses itself", spec.Image, v)
+			return client.ContainerCreateOptions{}, warden.Hint(err, "build the image without that VOLUME")
 		}
 	}
 	cfg := &container.Config{

@@ -273,27 +273,36 @@ func TestRefusals(t *testing.T) {
 	e := l.executor(t, tasksDir(t))
 	sleep := []string{"sleep", "60"}
 	file, _ := password()
-	for name, spec := range map[string]executor.Spec{
-		"image host":         {Program: taskspec.Program{Image: "host", Command: sleep}},
-		"no image":           {Program: taskspec.Program{Image: "", Command: sleep}},
-		"path as image":      {Program: taskspec.Program{Image: "../containers/x", Command: sleep}},
-		"query as image":     {Program: taskspec.Program{Image: "a?b=c", Command: sleep}},
-		"neither command":    {Program: taskspec.Program{Image: l.base}},
-		"link to secrets":    {Program: taskspec.Program{Image: l.image(t, `RUN ["/usr/bin/perl","-e","mkdir('/elsewhere') && symlink('/elsewhere','/run') or die $!"]`), Command: sleep}, Secrets: []executor.SecretFile{file}},
-		"volume for secrets": {Program: taskspec.Program{Image: l.image(t, "VOLUME /run/secrets"), Command: sleep}},
-	} {
-		spec.TaskID = warden.NewID()
-		_, err := e.Start(t.Context(), spec)
-		if warden.CodeOf(err) != warden.CodeInvalid {
-			t.Errorf("Start(%s) = %v, want code %s", name, err, warden.CodeInvalid)
+	wantRefusal := func(call string, err error, hint string) {
+		t.Helper()
+		if code, got := warden.CodeOf(err), warden.HintOf(err); code != warden.CodeInvalid || !strings.Contains(got, hint) {
+			t.Errorf("%s = %v [%s] with the hint %q, want [invalid] and %q", call, err, code, got, hint)
 		}
+	}
+	linked := l.image(t, `RUN ["/usr/bin/perl","-e","mkdir('/elsewhere') && symlink('/elsewhere','/run') or die $!"]`)
+	for name, c := range map[string]struct {
+		image   string
+		command []string
+		secrets []executor.SecretFile
+		hint    string
+	}{
+		"image host":         {"host", sleep, nil, "a node with the process executor"},
+		"no image":           {"", sleep, nil, "name:tag"},
+		"path as image":      {"../containers/x", sleep, nil, "name:tag"},
+		"query as image":     {"a?b=c", sleep, nil, "name:tag"},
+		"no command":         {l.base, nil, nil, "give a command"},
+		"link to secrets":    {linked, sleep, []executor.SecretFile{file}, "build the image without that link"},
+		"volume for secrets": {l.image(t, "VOLUME /run/secrets"), sleep, nil, "build the image without that VOLUME"},
+	} {
+		spec := executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: c.image, Command: c.command}, Secrets: c.secrets}
+		_, err := e.Start(t.Context(), spec)
+		wantRefusal("Start("+name+")", err, c.hint)
 		if left := l.residue(t, e.dir, spec.TaskID); len(left) > 0 {
 			t.Errorf("Start(%s) left %q", name, left)
 		}
 	}
-	if _, err := docker.New(tasksDir(t), self, "tcp://127.0.0.1:2375", nil); warden.CodeOf(err) != warden.CodeInvalid {
-		t.Errorf("New(tcp) = %v", err)
-	}
+	_, err := docker.New(tasksDir(t), self, "tcp://127.0.0.1:2375", nil)
+	wantRefusal("New(tcp)", err, "unix://")
 }
 
 // TestStopSignal checks that Stop sends the image's STOPSIGNAL to the task.

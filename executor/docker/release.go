@@ -246,7 +246,8 @@ func (p plan) inject(g *gateConn) error {
 	}
 	replaced := g.withPidfd(func(fd int) error { return tmpfsmount.Replace(fd, warden.SecretsDir, files) })
 	if errors.Is(replaced, unix.ELOOP) {
-		return warden.Errorf(warden.CodeInvalid, op, "%s in the image is a symbolic link, or is below one", warden.SecretsDir)
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%s in the image is a symbolic link, or is below one", warden.SecretsDir),
+			"build the image without that link")
 	}
 	return warden.Wrap(op, replaced)
 }
