@@ -15,8 +15,7 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// TestMoveCountsForOneRecord: what a node confirmed while it was to leave its zone does not move it
-// once its record has changed.
+// A node's confirmation of a move counts only for the version of its record that it has confirmed.
 func TestMoveCountsForOneRecord(t *testing.T) {
 	node := &api.Node{Id: warden.NewID(), Hostname: "n", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, Zone: "default", LeafZone: "default", NextZone: "pci",
 		KeyHash: storetest.Hash(), Availability: api.Availability_AVAILABILITY_ACTIVE}

@@ -28,7 +28,7 @@ var (
 	veth    = card("veth1", advertise.Pair, "10.22.0.1")
 )
 
-// TestAddress is all that a user can give, on hosts of all kinds.
+// TestAddress tries each form of an advertised address on each kind of host.
 func TestAddress(t *testing.T) {
 	on := func(all ...advertise.Interface) advertise.Host {
 		return advertise.Host{Port: "2377", Interfaces: append([]advertise.Interface{lo}, all...)}
@@ -93,7 +93,8 @@ func TestAddress(t *testing.T) {
 	}
 }
 
-// TestOpen: a joiner leaves to the manager what the manager sees better.
+// Without a given host, a joining node sends only its port, and the manager adds the address that
+// it sees. A node that listens at one address sends that address.
 func TestOpen(t *testing.T) {
 	h := advertise.Host{Port: "2377", Interfaces: []advertise.Interface{lo, eth0, eth1}}
 	for given, want := range map[string]string{"": ":2377", ":4000": ":4000", "eth1": "192.0.2.5:2377", "m1.example": "m1.example:2377"} {
@@ -107,8 +108,8 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-// TestFollow: what others are told to dial after a restart, or after the host's addresses have
-// changed.
+// TestFollow checks which address a manager advertises after a restart, or after the host's
+// addresses have changed.
 func TestFollow(t *testing.T) {
 	const all = "0.0.0.0:2377"
 	own := func(address string) advertise.Kept { return advertise.Kept{Listen: all, Own: address} }

@@ -267,8 +267,8 @@ func (b *logBuffer) Write(p []byte) (int, error) {
 	return b.text.Write(p)
 }
 
-// The node refuses by itself what a manager should have refused. It logs each use and refusal, even
-// if the daemon logs only errors.
+// The node refuses a forbidden command even if a manager has allowed it. It logs each use and
+// refusal, even if the daemon logs only errors.
 func TestNodeChecksExec(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, log := newHost(t), &logBuffer{}

@@ -109,7 +109,7 @@ func join(all []*pem.Block) []byte {
 	return redigest(out.Bytes())
 }
 
-// I8: blocks of two nodes, two clusters or two times never make one file.
+// A key file is refused if it mixes the blocks of two nodes, two clusters or two writes.
 func TestI8MixedFilesAreRefused(t *testing.T) {
 	unlock := newUnlockKey(t)
 	to := unlock.Recipient()
@@ -243,8 +243,8 @@ func TestStrictBlocks(t *testing.T) {
 	}
 }
 
-// What decides before the unlock key is there: a file that no key could make good is refused when
-// it is read.
+// A sealed file that no unlock key could open is refused when it is parsed, before anybody is asked
+// for the key.
 func TestUnopenableSealedFilesAreRefusedWhenRead(t *testing.T) {
 	to := newUnlockKey(t).Recipient()
 	_, sealed := write(t, newNode(t, testCluster, "manager"), &to)
@@ -261,8 +261,8 @@ func TestUnopenableSealedFilesAreRefusedWhenRead(t *testing.T) {
 	}
 }
 
-// Anybody can make an anonymous box: one that opens is still refused unless it says exactly what
-// the clear part says, and holds the leaf's key.
+// Anybody can seal an anonymous box. A box that opens is therefore still refused unless it agrees
+// with the file's clear part and holds the leaf's key.
 func TestForgedBoxesAreRefused(t *testing.T) {
 	unlock := newUnlockKey(t)
 	to := unlock.Recipient()

@@ -216,7 +216,7 @@ func TestWrongUnlockKeyNamesTheKeyThatIsNeeded(t *testing.T) {
 	}
 }
 
-// I9: a sealed file is useless without the unlock key: it contains neither key, in no spelling.
+// A sealed file contains neither of its keys in any encoding.
 func TestI9SealedFileHoldsNothingSecret(t *testing.T) {
 	to := newUnlockKey(t).Recipient()
 	n := newNode(t, testCluster, "manager")

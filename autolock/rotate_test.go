@@ -38,8 +38,8 @@ func TestGenerationsAreKept(t *testing.T) {
 	}
 }
 
-// A rotation in the middle has two keys, and the file keeps both; one that is finished opens
-// nothing of before.
+// During a rotation, the keyring and its file have two keys. After the rotation, data under the old
+// key does not open.
 func TestKeyringRotates(t *testing.T) {
 	n := newNode(t, testCluster, "manager")
 	old := n.id.Keyring

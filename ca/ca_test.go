@@ -148,7 +148,7 @@ func TestIssueAndVerify(t *testing.T) {
 	}
 }
 
-// TestI1CSRNames: whatever a CSR asks for, the leaf says what the request to the authority said.
+// The names in a leaf come from the request to the authority, never from the CSR.
 func TestI1CSRNames(t *testing.T) {
 	c := newCluster(t, now)
 	key, _ := ca.NewKey()

@@ -163,8 +163,8 @@ func withLongKey(t *testing.T, key crypto.Signer) []byte {
 	}{asn1.RawValue{FullBytes: tbs}, pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}}, asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}})
 }
 
-// TestRSAOfAnySize: the kind of key is judged before its signature, which would be costly for a
-// huge one.
+// An RSA key is refused before its signature is verified, because verifying with a huge key is
+// costly.
 func TestRSAOfAnySize(t *testing.T) {
 	for _, bits := range []uint{512, 16_384} {
 		var csr struct {

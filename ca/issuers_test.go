@@ -36,8 +36,7 @@ func caUnder(t *testing.T, template, parent *x509.Certificate, parentKey crypto.
 	return cert, key
 }
 
-// TestVerdictsAreNotRemembered: that an issuing CA is known changes no verdict, whatever is wrong
-// with the rest.
+// The cache of known issuing CAs changes no verdict about a faulty chain.
 func TestVerdictsAreNotRemembered(t *testing.T) {
 	id, other := warden.NewID(), newCluster(t, now)
 	root := func(change func(*x509.Certificate)) *x509.Certificate {
@@ -126,7 +125,8 @@ func TestVerdictsAreNotRemembered(t *testing.T) {
 	}
 }
 
-// TestKnownIssuersAreBounded: a process that sees many clusters forgets, and judges as before.
+// The cache of known issuing CAs stays bounded in a process that sees many clusters, and the
+// verdicts stay the same.
 func TestKnownIssuersAreBounded(t *testing.T) {
 	ca.ForgetIssuers()
 	c := newCluster(t, now)
@@ -173,8 +173,8 @@ func (l liar) Sign(r io.Reader, digest []byte, o crypto.SignerOpts) ([]byte, err
 	return sig, err
 }
 
-// TestIssueChecksItsSignature: a token that signs badly, or by another key than it said at first,
-// issues nothing.
+// Issue fails if the signer returns a bad signature, or signs with another key than it has
+// announced.
 func TestIssueChecksItsSignature(t *testing.T) {
 	c := newCluster(t, now)
 	another, _ := ca.NewKey()
@@ -207,8 +207,7 @@ func (s swapped) Sign(r io.Reader, digest []byte, o crypto.SignerOpts) ([]byte, 
 	return s.signs.Sign(r, digest, o)
 }
 
-// TestVetTakesParsedCSRs: one that ParseCSR made is as good as its bytes; one that somebody else
-// made is not.
+// Vet accepts a parsed CSR only from ParseCSR, which has checked the signature.
 func TestVetTakesParsedCSRs(t *testing.T) {
 	c := newCluster(t, now)
 	der, key := newCSR(t)

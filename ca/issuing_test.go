@@ -55,7 +55,8 @@ func TestRootKeys(t *testing.T) {
 	}
 }
 
-// TestCheckIssuing: what an organisation's CA may return, and what it may not.
+// TestCheckIssuing checks which certificates from an organisation's CA are accepted as the issuing
+// CA.
 func TestCheckIssuing(t *testing.T) {
 	type cert = *x509.Certificate
 	id, rootKey, key, now := warden.NewID(), got(ca.NewKey()), got(ca.NewKey()), time.Now()
@@ -87,8 +88,8 @@ func TestCheckIssuing(t *testing.T) {
 	}
 }
 
-// TestOthersUnderTheRoot: neither an organisation's CA nor its other CAs make a node by signing a
-// certificate that looks like one.
+// A certificate that looks like a node's is refused if the organisation's CA or one of its other
+// CAs has signed it.
 func TestOthersUnderTheRoot(t *testing.T) {
 	id, rootKey := warden.NewID(), got(ca.NewKey())
 	e := eraUnder(id, orgRoot(rootKey, nil), rootKey)

@@ -80,7 +80,7 @@ func twin(c *x509.Certificate) []byte {
 	return got(asn1.Marshal(cert))
 }
 
-// TestTrust: which chains count for a node, by the roots that it has seen.
+// The roots that a node has seen decide which chains it accepts.
 func TestTrust(t *testing.T) {
 	id, other := warden.NewID(), warden.NewID()
 	a, b, c, stranger := newEra(id), newEra(id), newEra(id), newEra(id)

@@ -102,7 +102,7 @@ func TestVerifyRefuses(t *testing.T) {
 	wantCode(t, "a leaf as root", err, warden.CodeUnauthentic)
 }
 
-// TestVerifyTrustsNoNodeAsIssuer: a node's key signs no certificates, however the forged one looks.
+// A certificate that a node's key has signed is refused, whatever it contains.
 func TestVerifyTrustsNoNodeAsIssuer(t *testing.T) {
 	c := newCluster(t, now)
 	csr, key := newCSR(t)
@@ -199,8 +199,8 @@ func TestVerifyWantsTheProfile(t *testing.T) {
 	}
 }
 
-// TestI2FindPinned: the pin is found wherever it stands in the chain, and only a CA with exactly
-// these bytes is it.
+// FindPinned finds the root at any position in the chain, and accepts only a CA certificate with
+// exactly the pinned hash.
 func TestI2FindPinned(t *testing.T) {
 	c, other := newCluster(t, now), newCluster(t, now)
 	chain := c.issue(t, ca.RoleManager, "default", warden.LeafTTLDefault, now)

@@ -13,8 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// The issuing CA revokes what removed nodes had from it, the root the issuing CAs that were
-// replaced. What has expired is in neither list.
+// The issuing CA's list has the leaves of removed nodes, and the root's list has the replaced
+// issuing CAs. Neither list has expired certificates.
 func TestRevocationLists(t *testing.T) {
 	serial := func(n int) []byte { return fmt.Appendf(nil, "%016d", n) }
 	issued := func(n int, left time.Duration, generation uint64) *api.IssuedCertificate {

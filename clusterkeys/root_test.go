@@ -35,8 +35,8 @@ func (c *cluster) change(f func(*api.Cluster) error) {
 
 func (c *cluster) end() { storetest.Propose(c.t, c.store, EndRotation(c.store.View(), time.Now())...) }
 
-// TestRotationsNeverRunOut: a full list of distrusted issuers leaves with its root, but not an
-// issuer of the new root.
+// When a root is dropped, its distrusted issuers leave the full list. A distrusted issuer of the
+// new root stays.
 func TestRotationsNeverRunOut(t *testing.T) {
 	c := newCluster(t)
 	c.change(func(r *api.Cluster) error { r.DistrustedIssuers = make([]byte, 32*issuersMax); return nil })
@@ -51,8 +51,8 @@ func TestRotationsNeverRunOut(t *testing.T) {
 	}
 }
 
-// TestSuperseded: all roots of rotations that took each other's place are trusted until the last
-// one ends, and leave together.
+// If one root rotation replaces another, all their roots stay trusted until the last rotation ends.
+// The old roots are then dropped together.
 func TestSuperseded(t *testing.T) {
 	c := newCluster(t)
 	for range warden.HandoversMax {
@@ -74,8 +74,8 @@ func TestSuperseded(t *testing.T) {
 	}
 }
 
-// TestOldIssuersStayOut: an issuing CA is forgotten only with the key that signed it, and that key
-// never comes back.
+// A distrusted issuing CA is forgotten only when the root key that signed it is dropped. That key
+// cannot become a root again.
 func TestOldIssuersStayOut(t *testing.T) {
 	c := newCluster(t)
 	key := must[crypto.Signer](t)(rootKey(t.Context(), c.record()))
@@ -93,8 +93,8 @@ func TestOldIssuersStayOut(t *testing.T) {
 	}
 }
 
-// TestEvictionWithoutTheRoot: the record says that the issuing CA is exposed until it is replaced,
-// and not by a key that the removed manager knew.
+// After an eviction without the root key, the issuing CA counts as exposed until it gets a key that
+// the removed manager never knew.
 func TestEvictionWithoutTheRoot(t *testing.T) {
 	c := newCluster(t)
 	key := must[crypto.Signer](t)(ca.NewKey())

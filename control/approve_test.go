@@ -9,7 +9,7 @@ import (
 	"warden/store/storetest"
 )
 
-// TestApproveNode: only a node that waits is approved; others are told why they need no approval,
+// Only a waiting node can be approved. For any other node, the error says why it needs no approval,
 // or what to do first.
 func TestApproveNode(t *testing.T) {
 	const day = 24 * time.Hour

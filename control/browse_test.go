@@ -43,8 +43,7 @@ func TestBrowseRefuses(t *testing.T) {
 	}
 }
 
-// TestBrowseTasks: a line says what a list needs and no more, and the filters see what it no longer
-// has.
+// A listed task has only the fields that lists show, but the filters also work on the other fields.
 func TestBrowseTasks(t *testing.T) {
 	box := worker("box")
 	web := storetest.Service("web", "default")
@@ -83,8 +82,8 @@ func TestBrowseTasks(t *testing.T) {
 	}
 }
 
-// TestBrowseOnFollower: a follower answers once it has what the leader had, with what the leader
-// sees of the nodes.
+// A follower catches up with the leader before it answers, and reports the states of nodes as the
+// leader sees them.
 func TestBrowseOnFollower(t *testing.T) {
 	box := worker("box")
 	leader := newWorld(t, box)
@@ -126,8 +125,8 @@ func TestBrowseOnFollower(t *testing.T) {
 	}
 }
 
-// TestStatusOfManyNodes: a follower's status has what the leader sees of every node, also where
-// their records are more than one message holds.
+// A follower's status has the leader's view of every node, even if the nodes' records do not fit
+// into one message.
 func TestStatusOfManyNodes(t *testing.T) {
 	const nodes = 2100
 	var records []store.Record

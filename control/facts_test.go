@@ -15,7 +15,7 @@ import (
 	"warden/store/storetest"
 )
 
-// What a view says of certificates, nodes and tasks is counted; what it names is not in the facts.
+// The facts count certificates, nodes and tasks, but contain none of their names.
 func TestClusterFacts(t *testing.T) {
 	now := time.Unix(2e9, 0)
 	id := warden.NewID()

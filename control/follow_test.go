@@ -82,9 +82,9 @@ func (n *nodes) relay(ctx context.Context, _ string, r *api.LogsRequest, send fu
 	}
 }
 
-// TestFollowService: who follows a service hears of why nothing runs, then each task that it gets,
-// also later ones, each line once over a time in which the node was away, which is told; and the
-// end, once the service is removed.
+// A client that follows a service's logs learns why no task runs, and then gets the output of all
+// present and later tasks. It is told when a node is away, and still gets each line once. The
+// stream ends when the service is removed.
 func TestFollowService(t *testing.T) {
 	box, web := worker("box"), storetest.Service("web", "default")
 	first, second := storetest.Task(web, 1), storetest.Task(web, 2)

@@ -107,7 +107,7 @@ func TestSilentRegistryIsAskedOnce(t *testing.T) {
 	})
 }
 
-// What a service of the node's zone runs, or may go back to, stays on the node.
+// A node keeps the images that the services of its zone run or may roll back to.
 func TestPruneKeepsWhatServicesNeed(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

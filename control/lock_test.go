@@ -29,8 +29,9 @@ func (w *world) lock(t *testing.T, autolock bool, to []byte, generation, dek uin
 	}
 }
 
-// Autolock on, rotated, off and on again: the generations rise, a fresh DEK is asked for wherever
-// another key seals it, and what a caller's fresh key would not be the cluster's for is refused.
+// TestLockOfALiveCluster turns autolock on, rotates the key, and turns autolock off and on again.
+// Each step raises the lock's generation, and each new unlock key asks for a new DEK. A call is
+// refused if the cluster would not use the key that it brings.
 func TestLockOfALiveCluster(t *testing.T) {
 	w := newWorld(t)
 	at := w.store.View().Cluster()

@@ -114,7 +114,7 @@ func TestUpdateZone(t *testing.T) {
 	}
 }
 
-// What a zone allows its tasks is changed in parts, and stored in one spelling.
+// Each part of a zone's task policy can be changed alone, and is stored in a canonical spelling.
 func TestUpdateTaskPolicy(t *testing.T) {
 	w := newWorld(t, storetest.Service("shares", "pci"))
 	update := func(r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
@@ -293,7 +293,8 @@ func describe(id, hostname string) *api.Operation {
 		Hostname: hostname, Os: "linux", Version: "1", ApplyVersion: warden.ApplyVersion, Network: linked(hostname, 1).Description.Network}}}}
 }
 
-// TestDiagnoseStartingNetwork: a node that has just joined is no problem, unless it stays as it is.
+// A starting network is no problem on a node that has just joined, but becomes one if it never gets
+// ready.
 func TestDiagnoseStartingNetwork(t *testing.T) {
 	for _, comes := range []bool{true, false} {
 		w := newWorld(t)
@@ -307,8 +308,8 @@ func TestDiagnoseStartingNetwork(t *testing.T) {
 	}
 }
 
-// TestDiagnoseWays: what several nodes say of one another becomes the one thing that is wrong, and
-// healthy nodes are not named for it.
+// The nodes' complaints about each other are reduced to their one cause, which names no healthy
+// node.
 func TestDiagnoseWays(t *testing.T) {
 	const silent, oneWay, large = api.FindingSilent, api.FindingOneWay, api.FindingLarge
 	for name, c := range map[string]struct {

@@ -13,8 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A zone gets an offline limit, another one and none. Who sets it learns which nodes are too old to
-// know it.
+// A zone's offline limit can be set, changed and removed. The reply names the nodes that are too
+// old to obey it.
 func TestOfflineLimit(t *testing.T) {
 	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "CreateZone", &api.CreateZoneRequest{Name: "shops", OfflineLimitNs: int64(time.Hour)})

@@ -12,8 +12,7 @@ import (
 	"warden/store/storetest"
 )
 
-// A paused update goes on with any update of the service, also one that changes nothing, and with
-// nothing else.
+// Only an update of the service resumes a paused rollout. An update that changes nothing is enough.
 func TestPausedUpdate(t *testing.T) {
 	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "CreateService", task(func(*api.TaskSpec) {}))

@@ -66,7 +66,7 @@ func TestRebalanceService(t *testing.T) {
 	wantError(t, "beside older managers", err, warden.CodeUnsupported, "older managers")
 }
 
-// What contradicts itself, or what older managers would ignore, is refused.
+// An update policy is refused if it contradicts itself, or if older managers would ignore it.
 func TestUpdatePolicies(t *testing.T) {
 	first := &api.UpdatePolicy{Parallelism: 1, Order: api.UpdateOrder_UPDATE_ORDER_START_FIRST}
 	for _, c := range []struct {

@@ -221,7 +221,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// A manager that does not lead asks the leader who is up, and without one says what it has.
+// A follower asks the leader which nodes are up. Without a leader, it answers from its own state.
 func TestStatusElsewhere(t *testing.T) {
 	box := worker("box")
 	w := newWorld(t, box)
@@ -498,7 +498,7 @@ func TestListTooLarge(t *testing.T) {
 	do[*api.ListReply](t, w.Server, "List", &api.ListRequest{Kind: api.Kind_KIND_SECRET, References: []string{"small"}})
 }
 
-// I10: nothing that a caller can read has a secret in it, nor has the log.
+// Neither a reply nor the log contains a secret.
 func TestI10NothingSecretLeaves(t *testing.T) {
 	w := newWorld(t)
 	var out strings.Builder
@@ -565,7 +565,8 @@ func TestI10NothingSecretLeaves(t *testing.T) {
 	}
 }
 
-// What a service has already, from a release that took it, stands in no other change's way.
+// A service keeps an invalid setting that an earlier release has accepted, and can still be
+// updated. A new invalid value is refused.
 func TestUpdateKeepsWhatNothingCanRun(t *testing.T) {
 	db := storetest.Secret("db")
 	web := storetest.Service("web", "default", storetest.Reference(db))

@@ -361,8 +361,8 @@ type untouched struct {
 func (s untouched) Context() context.Context { return s.ctx }
 func (untouched) RecvMsg(any) error          { return nil }
 
-// The package offers no call but through As and Run, and there is one place that makes what a call
-// needs to run.
+// No call can skip authorisation: requests enter only through As and Run, and only one function
+// creates a Call.
 func TestOnlyDecidedCalls(t *testing.T) {
 	var exported []string
 	for m := range reflect.TypeFor[*control.Server]().Methods() {
@@ -407,7 +407,8 @@ func TestOnlyDecidedCalls(t *testing.T) {
 	}
 }
 
-// Without an actor, or with one that policy does not know, nothing runs: no method, no stream.
+// Every method and stream is refused if the call has no actor, or an actor that the policy does not
+// know.
 func TestDenied(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range []struct {

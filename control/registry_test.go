@@ -14,7 +14,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A login replaces the one before, is used for the digests of images, and is for nobody else.
+// A registry login replaces the previous one, and serves to resolve the digests of images. It
+// cannot be used as an ordinary secret.
 func TestLogIn(t *testing.T) {
 	t.Parallel()
 	const password = "canary-of-the-registry"
@@ -87,8 +88,8 @@ func TestLogIn(t *testing.T) {
 	}
 }
 
-// What a compromised node knew is said at its removal, and at each later login for the registry:
-// also after a logout, when nobody can compare passwords.
+// The removal of a compromised node names the registry password that the node had. Each later login
+// for that registry warns too, even after a logout, when the passwords cannot be compared.
 func TestLogInAfterACompromise(t *testing.T) {
 	t.Parallel()
 	node := worker("w9")

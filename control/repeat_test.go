@@ -132,9 +132,9 @@ func TestLostReply(t *testing.T) {
 	wantError(t, "RemoveNode as a new call", err, warden.CodeNotFound, "was removed at")
 }
 
-// A call whose reply is lost is made again, and meanwhile somebody else has removed what it made or
-// changed, or made another of the name: nobody is told that it was wrong, or that nothing was
-// there, though it had its effect.
+// A call takes effect, but its reply is lost. Before the call is repeated, another caller removes
+// or replaces the object. The repeated call must not be reported as invalid, or its object as
+// missing.
 func TestLostReplyAndChangedSince(t *testing.T) {
 	db := storetest.Secret("db")
 	w := newWorld(t, db, storetest.SecretVersion(db, 1), storetest.Service("web", "default"))
@@ -218,8 +218,8 @@ func TestLostReplyNamesItsVersion(t *testing.T) {
 	}
 }
 
-// Each of many changes of one object at once is told the version that it made, not one of the
-// others': who updates from that would overwrite what it never saw.
+// Each of many concurrent changes returns the version that it has made. With a later version, the
+// caller's next update would overwrite a change that it has never seen.
 func TestChangesAtOnceKnowTheirVersions(t *testing.T) {
 	w := newWorld(t, storetest.Service("web", "default"))
 	var wg sync.WaitGroup
@@ -373,8 +373,7 @@ func TestConcurrentCreatesOfOneName(t *testing.T) {
 	}
 }
 
-// What others change between the plan and the commit makes a conflict; the plan is made again on
-// the fresh state.
+// If the state changes between the plan and the commit, the call plans again from the new state.
 func TestConflictIsTriedAgain(t *testing.T) {
 	box := worker("box")
 	w := newWorld(t, box)
@@ -437,7 +436,7 @@ func TestCreateSecretSeals(t *testing.T) {
 	}
 }
 
-// Whoever took the call keeps no copy of the value, forwarded or not.
+// A manager wipes a secret's value from the request, whether or not it forwards the call.
 func TestValuesAreWiped(t *testing.T) {
 	w := newWorld(t)
 	var forwarded []byte

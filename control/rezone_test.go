@@ -8,8 +8,8 @@ import (
 	"warden/api"
 )
 
-// TestNodeChangesZone: the last command counts, and one that is repeated changes nothing. Before
-// apply version 4 a node changes its zone at once.
+// The latest command decides to which zone a node moves, and a repeated command changes nothing.
+// Before apply version 4, a node changes its zone at once.
 func TestNodeChangesZone(t *testing.T) {
 	box := worker("box")
 	box.LeafZone = "default"

@@ -75,7 +75,7 @@ func TestRotateSecret(t *testing.T) {
 	}
 }
 
-// Whoever rotates at once makes a version each; none is lost, none has another's value.
+// Each of several concurrent rotations makes a version of its own, with its own value.
 func TestConcurrentRotations(t *testing.T) {
 	w := newWorld(t)
 	id := do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "db", Data: []byte("0")}).Id
@@ -405,8 +405,8 @@ func TestConcurrentUpdates(t *testing.T) {
 	}
 }
 
-// A placement that was decided before a version went is refused by the apply; one that was
-// committed keeps the version.
+// If the removal of a secret's version is committed first, the apply refuses a placement that needs
+// it. If the placement comes first, the version stays.
 func TestRemovalRacesWithPlacement(t *testing.T) {
 	db := storetest.Secret("db")
 	web := storetest.Service("web", "default", following(db))

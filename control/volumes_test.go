@@ -101,7 +101,7 @@ func TestVolumes(t *testing.T) {
 	}
 }
 
-// Who removes a node is told that its data stays on the host.
+// The reply to a node's removal says that its volumes stay on the host.
 func TestRemovedNodeHadVolumes(t *testing.T) {
 	a := worker("a")
 	w := newWorld(t, a, &api.Volume{Id: store.VolumeID(a.Id, "data"), Name: "data", NodeId: a.Id})
@@ -122,7 +122,7 @@ func TestVolumeOfWaitingTask(t *testing.T) {
 	do[*api.ChangeReply](t, w.Server, "RemoveVolume", &api.RemoveVolumeRequest{Reference: "data", Force: true})
 }
 
-// A list of volumes that nobody uses has none that a service comes back to when it is scaled up.
+// A volume is not listed as unused if its service will use it again after scaling up.
 func TestVolumeOfScaledDownService(t *testing.T) {
 	a := worker("a")
 	db := storetest.Mount(storetest.Service("db", "default"), "data")

@@ -170,7 +170,7 @@ func TestPatience(t *testing.T) {
 	}
 }
 
-// The mode of a service and its update policy decide what is waited for.
+// A service's mode and update policy decide when it has converged.
 func TestLookByMode(t *testing.T) {
 	look := func(s *api.Service, statuses ...*api.TaskStatus) convergence.Progress {
 		s.Id, s.Spec.Name, s.Spec.Task = "svc", "web", &api.TaskSpec{Image: "host"}

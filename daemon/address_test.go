@@ -7,8 +7,8 @@ import (
 	"warden/api"
 )
 
-// TestReconnect: a worker whose only manager has moved is told where it is, and takes nobody else
-// for it.
+// A worker reconnects when it is given the new address of its only manager, and refuses any other
+// server.
 func TestReconnect(t *testing.T) {
 	first, worker, foreign := newPlace(t), newPlace(t), newPlace(t)
 	call := func(p *place, address string) error {

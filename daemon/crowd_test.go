@@ -18,8 +18,8 @@ import (
 	"warden/tokens"
 )
 
-// TestJoinOutlastsACrowd: a manager that has too many attempts at hand is asked again, with the
-// same key, until it has room.
+// If the manager is busy with too many joins, the daemon repeats its join with the same key until
+// it succeeds.
 func TestJoinOutlastsACrowd(t *testing.T) {
 	p := newPKI(t, warden.NewID())
 	token := must[tokens.Token](t)(tokens.Mint(p.authority.RootHash()))

@@ -233,7 +233,7 @@ func TestSecondDaemonIsRefused(t *testing.T) {
 	}
 }
 
-// A socket that nobody answers at is replaced; a file that is no socket is not ours to remove.
+// The daemon replaces a socket without a listener, but never removes another kind of file.
 func TestStaleSocket(t *testing.T) {
 	p := newPlace(t)
 	l := must[*net.UnixListener](t)(net.ListenUnix("unix", &net.UnixAddr{Name: p.cfg.Socket, Net: "unix"}))
@@ -324,8 +324,8 @@ func TestMissingKeyFileLosesNothing(t *testing.T) {
 	}
 }
 
-// Tasks of either executor are such: without their daemon's identity nobody ends them, and wiping
-// loses their records.
+// Without its key file, the daemon refuses to start if either executor has a task. A wipe would
+// lose the task's record, and the task would run for ever.
 func TestMissingKeyFileLosesNoTasks(t *testing.T) {
 	for _, dir := range []string{"tasks", "tasks/docker"} {
 		p := newPlace(t)

@@ -258,7 +258,7 @@ func TestAdviceToOtherNodes(t *testing.T) {
 	second.wantZones("kept")
 }
 
-// TestLockedManagerWithoutALog: the daemon does not wait for the unlock key before it says so.
+// A locked manager reports the loss of its log without waiting for the unlock key.
 func TestLockedManagerWithoutALog(t *testing.T) {
 	t.Parallel()
 	p := newPlace(t)
@@ -281,8 +281,8 @@ func TestStaleMarkExcusesNothing(t *testing.T) {
 	p.lose(keyFile)
 }
 
-// TestNewManagerAfterACrash: a promotion has written its key file, and the state of an earlier time
-// as a manager is still there or already gone. Neither is damage, but a later loss is.
+// A promotion crashes after writing the key file. The daemon starts whether or not the state of its
+// earlier time as a manager is still there. A later loss of the state counts as damage.
 func TestNewManagerAfterACrash(t *testing.T) {
 	t.Parallel()
 	for _, earlier := range []bool{true, false} {

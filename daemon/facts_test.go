@@ -25,8 +25,8 @@ func (p *place) scrape() string {
 	return string(must[[]byte](p.t)(io.ReadAll(resp.Body)))
 }
 
-// A manager serves its revocation lists to whoever asks, a daemon without a cluster says why it has
-// none.
+// A manager serves its revocation lists without authentication. A daemon outside a cluster says why
+// it has none.
 func TestRevocationListsOverHTTP(t *testing.T) {
 	p := newPlace(t)
 	p.cfg.CRL = testcluster.Address(2379)

@@ -81,7 +81,8 @@ func TestInstallRefuses(t *testing.T) {
 	}
 }
 
-// Whatever step of a join a crash follows, the node is nobody, or somebody who knows where to dial.
+// After a crash at any step of a join, the node is either outside the cluster, or a member that
+// knows its managers.
 func TestCrashDuringAJoin(t *testing.T) {
 	p := newPKI(t, warden.NewID())
 	id := p.node(t, warden.NewID(), ca.RoleWorker)
@@ -127,8 +128,8 @@ func TestWorkerKeepsNoReplicatedState(t *testing.T) {
 	}
 }
 
-// A renewal and a rotation cross: what a leaf comes with is followed where it is newer, never where
-// it is older, and never into the clear.
+// A renewal races with a rotation of the unlock key. The lock settings that come with the leaf
+// apply only if they are newer, and never put the key file in clear.
 func TestInstallFollowsNewerLocksOnly(t *testing.T) {
 	p := newPKI(t, warden.NewID())
 	dir := t.TempDir()
@@ -180,8 +181,8 @@ func TestInstallFollowsNewerLocksOnly(t *testing.T) {
 	}
 }
 
-// What a peer or an earlier lie left in the key file is put right by the replica's own record,
-// whatever generation it claimed, with a DEK that was never sealed to anybody else.
+// A key file that differs from the cluster's record must be rewritten, even if it claims a later
+// generation. If it was sealed to another key, it also needs a new DEK.
 func TestLockMisses(t *testing.T) {
 	a, b := autolock.Recipient{1}, autolock.Recipient{2}
 	for _, c := range []struct {

@@ -102,8 +102,8 @@ func TestJoinWithAFullDisk(t *testing.T) {
 	}
 }
 
-// A joiner that could not finish takes its join back. One that had a session cannot: what it was
-// sent is on record.
+// A node that cannot finish its join withdraws it. After its first session it cannot withdraw,
+// because the record of the secrets that it got must stay.
 func TestWithdrawnJoin(t *testing.T) {
 	first, other := newPlace(t), newPlace(t)
 	first.start()

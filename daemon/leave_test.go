@@ -36,7 +36,7 @@ func TestLeaveIsAGoodbye(t *testing.T) {
 	}
 }
 
-// Without a manager a node leaves all the same, and says what the cluster does not know.
+// A node can leave without reaching a manager, and warns that the cluster has not been told.
 func TestLeaveWithoutAManager(t *testing.T) {
 	first, worker := newPlace(t), newPlace(t)
 	first.start()

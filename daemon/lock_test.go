@@ -221,9 +221,8 @@ func newAutolocked(t testing.TB) (*place, autolock.UnlockKey, string) {
 	return p, key, made.UnlockKeyId
 }
 
-// I9: killed at any point of a rotation, the key file opens with the old key or the new, and the
-// next start goes on to where nothing is sealed under older keys and the old unlock key opens
-// nothing.
+// After a kill at any point of a rotation, the key file opens with the old or the new unlock key.
+// The next start finishes the rotation, after which the old keys open nothing.
 func TestI9KilledInARotation(t *testing.T) {
 	var points []string
 	for n := 0; n == 0 || n <= len(points); n++ {
@@ -330,8 +329,8 @@ func (p *place) closedTo(t *testing.T, old autolock.UnlockKey, before autolock.I
 	log.Close()
 }
 
-// Autolock on, off and on again on a running manager, and many rotations at once: what the file is
-// sealed under is what the cluster says last.
+// A running manager's key file follows the cluster's latest setting when autolock is turned on, off
+// and on again, and after many concurrent rotations.
 func TestLockFollowsALiveCluster(t *testing.T) {
 	p := newPlace(t)
 	p.start()
@@ -388,9 +387,8 @@ func TestRotationOnAFullDisk(t *testing.T) {
 	await(t, "the trouble is over", func() bool { return p.info().Message == "" })
 }
 
-// A renewal may bring a newer lock than the replica's record has as yet: what it sealed is not
-// sealed back, here even into the clear, unless the replica has caught up since and still says
-// otherwise.
+// A renewal can bring newer lock settings than the replica has. The key file returns to the
+// replica's settings only if the replica has caught up and still differs.
 func TestRenewalAheadOfTheReplica(t *testing.T) {
 	p := newPlace(t)
 	p.start()

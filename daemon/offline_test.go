@@ -62,8 +62,8 @@ func ends(t *testing.T, what string, got <-chan *agent.Cut) *agent.Cut {
 	}
 }
 
-// TestOffline: the time without a manager counts by a clock that nobody sets and that goes on while
-// the host sleeps, over restarts of the daemon.
+// The time without a manager is measured by the boot clock, which cannot be set and runs while the
+// host sleeps. The count survives restarts of the daemon.
 func TestOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "offline.json")
@@ -120,7 +120,8 @@ func TestOffline(t *testing.T) {
 	})
 }
 
-// TestOfflineKeepsUp: what a daemon that is killed had heard counts, but for a tenth of the limit.
+// The last contact with a manager is saved so often that a killed daemon loses at most a tenth of
+// the offline limit.
 func TestOfflineKeepsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "offline.json")
@@ -141,7 +142,8 @@ func TestOfflineKeepsUp(t *testing.T) {
 	})
 }
 
-// TestOfflineOverABoot: the kernel's clock starts anew, and the wall clock may be wrong.
+// TestOfflineOverABoot counts the time without a manager across a reboot, after which the boot
+// clock starts from zero and the wall clock may be wrong.
 func TestOfflineOverABoot(t *testing.T) {
 	day := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
 	then := instant{"a", 100 * time.Hour, day}
@@ -159,8 +161,7 @@ func TestOfflineOverABoot(t *testing.T) {
 	}
 }
 
-// TestHostClock: it is the clock that goes on while the host sleeps, which is never behind the one
-// that does not.
+// The host's clock includes the time of sleep, so it is never behind the monotonic clock.
 func TestHostClock(t *testing.T) {
 	var awake unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &awake); err != nil {

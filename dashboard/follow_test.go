@@ -14,7 +14,7 @@ import (
 	"warden/store/storetest"
 )
 
-// After each change, a page that has only had updates shows what a new page shows.
+// After each change, a page that has applied all updates equals a newly loaded page.
 func TestUpdatesAddUpToThePicture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := worker("a", "default"), worker("b", "default")

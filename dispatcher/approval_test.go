@@ -14,7 +14,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestNeedsApproval: by the end of the leaf, and by what was approved when.
+// A node needs an approval if its leaf expired more than ExpiredKept ago. An approval counts for
+// ApprovalTTL, and only for the recorded key.
 func TestNeedsApproval(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	key, other := [32]byte{1}, [32]byte{2}

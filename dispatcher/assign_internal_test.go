@@ -77,9 +77,8 @@ func same(a holding, b assignment) bool {
 		slices.Equal(slices.SortedFunc(maps.Keys(a.secrets), version.compare), slices.SortedFunc(maps.Keys(b.secrets), version.compare))
 }
 
-// TestDiff: from any assignment to any other, in messages of any size, have + add − drop == want; a
-// message leaves no task that is to run without its secrets, is within its bound but for the last
-// item, and nothing is sent twice.
+// The messages of a diff turn any assignment into any other. No message leaves a wanted task
+// without its secrets, only its last item may exceed the size limit, and no item is sent twice.
 func TestDiff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		before, _ := wantedIn(drawView(t), nil)
@@ -147,9 +146,9 @@ func wantedIn(v *fakeView, broken map[version]string) (assignment, []refusal) {
 	return wanted(v, "n", v.nodes["n"].GetZone(), broken)
 }
 
-// TestI6Wanted: whatever the state says, a node should have only its own tasks of its own, declared
-// zone, ended ones as ones to stop, and only the secrets that those of them that are to run refer
-// to and that may enter that zone.
+// In any state, a node gets only its own tasks, and only if they are for its declared zone. Ended
+// tasks come as tasks to stop. It gets only the secrets that its wanted tasks use and that may
+// enter the zone.
 func TestI6Wanted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)
@@ -202,8 +201,7 @@ func TestI6Wanted(t *testing.T) {
 	})
 }
 
-// TestEndedTasksAsRoomAllows: they never push the assignment over what a node takes, and the newest
-// stay.
+// Ended tasks never make an assignment larger than a node accepts. The oldest are left out first.
 func TestEndedTasksAsRoomAllows(t *testing.T) {
 	v := &fakeView{nodes: map[string]*api.Node{"n": {Id: "n", Zone: "a"}}, zones: map[string]bool{"a": true}}
 	for i := range warden.AssignTasksMax + 10 {
@@ -220,8 +218,8 @@ func TestEndedTasksAsRoomAllows(t *testing.T) {
 	}
 }
 
-// TestLeavingNodeKeepsNothing: a node that is to move to another zone has what it had while a task
-// of its own has not ended, and nothing after.
+// A node that is moving to another zone keeps its assignment until its last task has ended, and
+// then gets an empty one.
 func TestLeavingNodeKeepsNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t)

@@ -27,7 +27,8 @@ func wantEnd(t *testing.T, err error, took time.Duration, code warden.Code, afte
 	}
 }
 
-// TestGarbage: a node that speaks no HTTP/2, or nothing at all.
+// A session ends at once if the node does not speak HTTP/2, and after HeartbeatMissed if the node
+// is silent.
 func TestGarbage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)
@@ -56,7 +57,7 @@ func TestGarbage(t *testing.T) {
 	})
 }
 
-// TestAcknowledgements: one that does not come, one of another set, and one of no set.
+// A missing, wrong or unrequested acknowledgement ends the session.
 func TestAcknowledgements(t *testing.T) {
 	stay := func(s grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
 		<-s.Context().Done()
@@ -109,8 +110,8 @@ func TestAcknowledgements(t *testing.T) {
 	}
 }
 
-// TestReportsOfOthers: a node reports on tasks of another, on none, in states that are not its to
-// report, and backwards.
+// A manager drops a node's reports about foreign or unknown tasks, about states that only managers
+// set, and about earlier states.
 func TestReportsOfOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine, other := task('a', strings.Repeat("n", warden.IDLength)), task('b', strings.Repeat("o", warden.IDLength))
@@ -148,8 +149,8 @@ func TestReportsOfOthers(t *testing.T) {
 	})
 }
 
-// TestReportsAreMadeAgain while the store does not show them: the leader may have lost one that it
-// took.
+// Reports are repeated until the store shows them, because the leader may lose a report that it has
+// accepted.
 func TestReportsAreMadeAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine := task('a', strings.Repeat("n", warden.IDLength))
@@ -169,8 +170,7 @@ func TestReportsAreMadeAgain(t *testing.T) {
 	})
 }
 
-// TestToldBefore: what the store shows already is not reported again with each session; what is new
-// is.
+// A new session passes on only the reports that the store does not show yet.
 func TestToldBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine := task('a', strings.Repeat("n", warden.IDLength))
@@ -221,8 +221,7 @@ func TestFlood(t *testing.T) {
 	})
 }
 
-// TestDescriptions: a clock that is out and a description out of bounds are each warned of once;
-// the session goes on.
+// A wrong clock and an invalid description each cause one warning. The session goes on.
 func TestDescriptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)
@@ -259,8 +258,8 @@ func TestHugeDescription(t *testing.T) {
 	})
 }
 
-// TestEvictedNodeThatIgnoresIt: with a tombstone there is exactly one call, which may take
-// evictTimeout; the same at the end of a live session.
+// An evicted node gets one call of Evict, in a live session or in a new one. The session ends after
+// evictTimeout even if the node does not answer.
 func TestEvictedNodeThatIgnoresIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)
@@ -290,8 +289,8 @@ func TestEvictedNodeThatIgnoresIt(t *testing.T) {
 	})
 }
 
-// TestRenewOnly: a node with an expired leaf is asked for a CSR and nothing else, again and again;
-// one that installs and then stays is cut off.
+// A node with an expired leaf is only asked for a CSR, repeatedly. If it installs the new leaf but
+// does not reconnect, it is cut off.
 func TestRenewOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t, store.Wrap(task('a', strings.Repeat("n", warden.IDLength), "secret")))
@@ -330,8 +329,8 @@ func TestRenewOnly(t *testing.T) {
 	})
 }
 
-// TestI6NothingUnneeded: the node is sent the secret of its own task and neither that of another
-// node's nor of its ended one; no value is logged.
+// A node gets the secret of its own task, but not that of an ended task or of another node's task.
+// No value is logged.
 func TestI6NothingUnneeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id := func(c string) string { return strings.Repeat(c, warden.IDLength) }
@@ -374,8 +373,8 @@ func TestI6NothingUnneeded(t *testing.T) {
 	})
 }
 
-// TestI6LoginIsTakenBack: a node has the login for a registry no longer than it gets the image,
-// though nothing else changes for it.
+// A registry login is withdrawn once the node has the image, even if its assignment does not change
+// otherwise.
 func TestI6LoginIsTakenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		login := strings.Repeat("1", warden.IDLength)
@@ -408,8 +407,8 @@ func TestI6LoginIsTakenBack(t *testing.T) {
 	})
 }
 
-// TestLease: without it neither sets nor renewals are sent, the heartbeat goes on; with it they
-// follow.
+// A manager without its lease sends heartbeats, but neither assignments nor renewals. It sends
+// these once it has the lease again.
 func TestLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t, store.Wrap(task('a', strings.Repeat("n", warden.IDLength))))
@@ -447,8 +446,8 @@ func TestLease(t *testing.T) {
 	})
 }
 
-// TestLogOfADyingSession: a log that is asked for when the node takes no more calls ends with the
-// session, however long the caller would wait.
+// A request for a log that the node no longer accepts ends with the session, whatever the caller's
+// deadline.
 func TestLogOfADyingSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)
@@ -485,7 +484,8 @@ func TestLogOfADyingSession(t *testing.T) {
 	})
 }
 
-// TestCodesOfNodes: the codes of a node's errors decide nothing here, and are no labels of metrics.
+// A node cannot steer the manager with the code of an error, or turn that code into a metric's
+// label.
 func TestCodesOfNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)

@@ -15,8 +15,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestMove: a node that is to leave its zone does so when its last task has ended and it has
-// answered that it is wiped, if that is still wanted then.
+// A node changes its zone once its last task has ended and it has confirmed the wipe, unless the
+// move was cancelled meanwhile.
 func TestMove(t *testing.T) {
 	const wiping = 5 * time.Second
 	slow := func(int) error { time.Sleep(wiping); return nil }

@@ -56,8 +56,8 @@ func TestNetworkIsFed(t *testing.T) {
 	})
 }
 
-// TestNetworkTroubleIsItsOwn: what a node does with its stream of the network does not end its
-// session. It is tried again, less and less often; a node that knows no networks is asked once.
+// A failure of the network stream does not end the session. The manager reopens the stream with a
+// growing delay, unless the node does not support networks.
 func TestNetworkTroubleIsItsOwn(t *testing.T) {
 	for _, c := range []struct {
 		name        string

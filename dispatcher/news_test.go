@@ -6,8 +6,8 @@ import (
 	"warden/api"
 )
 
-// TestNews: of a running task a report says anew whether it takes connections, and why not, and
-// that it has newer secrets. Nothing else of the same state is news.
+// A further report about a running task counts as news only if the task's readiness, the reason for
+// it, or the versions of its secrets have changed.
 func TestNews(t *testing.T) {
 	last := &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Message: "running"}
 	for _, c := range []struct {

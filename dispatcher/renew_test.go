@@ -12,7 +12,7 @@ import (
 	"warden/dispatcher"
 )
 
-// TestRenewAt: the reasons, and when.
+// TestRenewAt checks the time of a renewal for each reason to renew.
 func TestRenewAt(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	day := 24 * time.Hour
@@ -70,8 +70,7 @@ func TestRenewAt(t *testing.T) {
 	}
 }
 
-// TestRenewAtLaws: the same leaf gets the same time whenever it is asked; it is never past the
-// leaf's end; nodes spread.
+// The time of a renewal lies within the leaf's life, and does not depend on when it is computed.
 func TestRenewAtLaws(t *testing.T) {
 	spread := map[time.Time]bool{}
 	rapid.Check(t, func(t *rapid.T) {

@@ -330,8 +330,7 @@ func TestSilentNode(t *testing.T) {
 	}
 }
 
-// TestNewerSession: the session of a node that dials again goes on until the next one is up, and
-// ends then.
+// If a node dials again, its old session lasts until the new one is up.
 func TestNewerSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManager(t)

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// TestRenewalsTakeTurns: a renewal waits until another is through, but no longer than a turn for
-// nodes that never finish.
+// A renewal waits for another one to finish, but only for a limited time.
 func TestRenewalsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, began := &Dispatcher{renewals: newTurns(renewalsAtOnce, renewalTurn)}, time.Now()

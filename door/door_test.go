@@ -250,8 +250,8 @@ func TestRejudgeDoesNotWarnOfARenewal(t *testing.T) {
 	}
 }
 
-// A live connection whose key no record vouches for ends when its issuing CA is distrusted: what an
-// evicted manager may have issued for itself does not outlast the rotation.
+// Distrusting an issuing CA cuts the connections with its leaves, unless their keys are on record.
+// So a certificate that an evicted manager has issued to itself stops working.
 func TestDistrustCutsLiveConnections(t *testing.T) {
 	w := onLoopback(t, nil)
 	minted, _ := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
@@ -379,8 +379,8 @@ func TestFloodOfHandshakesIsBounded(t *testing.T) {
 	}
 }
 
-// Whoever shows the chain of another, which is no secret, and does not prove its key, takes no
-// place of the other's, and raises no alarm.
+// Certificates are public. A client that presents a node's chain without its key neither displaces
+// that node's connections nor raises an alarm.
 func TestAChainWithoutItsKeyIsNobody(t *testing.T) {
 	w := onLoopback(t, nil)
 	cert, id := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
@@ -553,7 +553,8 @@ func TestBrokenHandshakeIsReported(t *testing.T) {
 	}
 }
 
-// Who has a certificate to show and goes away instead has failed no proof.
+// A client that hangs up before sending its certificate is reported as unavailable, and not as a
+// failed proof.
 func TestWhoGoesAwayHasNotFailed(t *testing.T) {
 	w := onLoopback(t, nil)
 	cert, id := w.leaf(t, ca.RoleWorker, warden.NewID(), warden.LeafTTLDefault, time.Now())
@@ -572,7 +573,8 @@ func TestWhoGoesAwayHasNotFailed(t *testing.T) {
 	}
 }
 
-// What is no hello is told of, too, at no door; who only looks whether the port is open is not.
+// Bytes that are no TLS hello are reported without a door. A client that only connects and hangs up
+// is not reported.
 func TestNoHelloIsReported(t *testing.T) {
 	w := onLoopback(t, nil)
 	looks, err := net.Dial("tcp", w.addr())
@@ -614,8 +616,8 @@ func TestHandshakesAreBoundedInBytes(t *testing.T) {
 	}
 }
 
-// Who lost its place to a newcomer has not failed: a fleet behind one address that comes at once is
-// not counted as guessing.
+// A handshake that is dropped for a newer one does not count as failed. Otherwise many nodes behind
+// one address would look like an attacker who guesses.
 func TestWhoGivesWayHasNotFailed(t *testing.T) {
 	w := onLoopback(t, nil)
 	a, b := net.Pipe()

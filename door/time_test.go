@@ -145,8 +145,8 @@ type deaf struct {
 
 func (d deaf) Read([]byte) (int, error) { <-d.until; return 0, io.EOF }
 
-// TestHandshakesTakeTurns: no more handshakes use the processors at once than there are, and none
-// keeps its turn while it waits: for its client, which may take nothing, or for Judge.
+// At most one handshake for each processor computes at a time. A handshake gives up its turn while
+// it waits for its client or for Judge.
 func TestHandshakesTakeTurns(t *testing.T) {
 	n := int32(4 * runtime.GOMAXPROCS(0))
 	for _, c := range []struct {

@@ -51,7 +51,7 @@ func merged(t *testing.T, layers []string) map[string]string {
 	return seen
 }
 
-// What a task sees of an image is what its layers say together.
+// A task sees the files that result from applying all layers of its image in order.
 func TestLayersTogether(t *testing.T) {
 	t.Parallel()
 	// cap_net_bind_service=ep
@@ -106,7 +106,8 @@ func TestLayersTogether(t *testing.T) {
 	}
 }
 
-// overlayfs takes a folder once, and does not see that a root hides what is below it.
+// Two kinds of image need special care: overlayfs refuses the same layer twice, and ignores an
+// opaque mark on a layer's root.
 func TestLayersThatOverlayfsCannotTake(t *testing.T) {
 	t.Parallel()
 	a, b := layer(t, pack(t, file("a", "a"), file("x", "a"))), layer(t, pack(t, file("b", "b"), file("x", "b"), file(".wh.a", "")))

@@ -52,7 +52,8 @@ func with(h tar.Header, mode int64, uid, gid int) tar.Header {
 	return h
 }
 
-// An owner that tasks do not have becomes one that no account has, and lends no rights.
+// A file's owner beyond the ids of tasks is replaced by an id that no account has, and the file
+// grants no rights of that owner.
 func TestHighOwners(t *testing.T) {
 	t.Parallel()
 	img := get(t, open(t), save(t, simple(t, with(file("user", ""), 0o6755, 65536, 7), with(file("group", ""), 0o6750, 7, 1<<31), with(file("last", ""), 0o4755, 65535, 0),
@@ -60,7 +61,7 @@ func TestHighOwners(t *testing.T) {
 	checkRights(t, "high owners", img, map[string]string{"user": "2755 65535:7", "group": "4750 7:65535", "last": "4755 65535:0", "npm": "775 65535:65535", "link": "777 65535:65535"})
 }
 
-// A symlink may have too many "..". What the layer writes through it stays in the layer.
+// A symlink may have too many "..". Files that the layer writes through it stay in the layer.
 func TestLinksAboveTheRoot(t *testing.T) {
 	t.Parallel()
 	outside := t.TempDir()
@@ -162,7 +163,8 @@ func TestLevelsOfAMD64(t *testing.T) {
 	}
 }
 
-// An implied folder keeps what the lower layers of each image say, although images share layers.
+// A folder that a layer only implies keeps its attributes from the lower layers of each image,
+// although images share layers.
 func TestImpliedFolders(t *testing.T) {
 	t.Parallel()
 	private := func(name string) tar.Header { return with(folder(name), 0o700, 5, 6) }

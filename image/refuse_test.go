@@ -93,7 +93,7 @@ func TestLinksStayInside(t *testing.T) {
 	}
 }
 
-// What is not what its digest says is refused, wherever it is.
+// Each part of an image is refused if it does not match its digest.
 func TestWrongDigests(t *testing.T) {
 	t.Parallel()
 	good, evil := pack(t, file("app", "good")), pack(t, file("app", "evil"))
@@ -181,7 +181,7 @@ func TestRefusedImages(t *testing.T) {
 	}
 }
 
-// What is wrong with an image is said alike wherever it comes from.
+// A faulty image gives the same error from every kind of source.
 func TestRefusedFromAnywhere(t *testing.T) {
 	t.Parallel()
 	srv := serve(t)

@@ -206,8 +206,7 @@ func (s *server) count() *atomic.Int64 {
 	return &n
 }
 
-// Calls at the same time download a layer once, whatever image it belongs to, and one that is given
-// up does not take others with it.
+// Concurrent calls download a layer once, even if they ask for different images.
 func TestCallsShareADownload(t *testing.T) {
 	t.Parallel()
 	srv, s := serve(t), open(t)
@@ -273,8 +272,7 @@ func (c *cutter) Write(b []byte) (int, error) {
 	return c.ResponseWriter.Write(b)
 }
 
-// A download that breaks off goes on where it was; one that never gets further ends with the
-// reason.
+// An interrupted download resumes at its offset. A download without progress fails with the reason.
 func TestDownloadsGoOn(t *testing.T) {
 	defer image.SetPatience(time.Minute, time.Millisecond)()
 	content, err := random.Layer(3<<20, "application/vnd.docker.image.rootfs.diff.tar.gzip")
@@ -398,7 +396,7 @@ func TestCompressions(t *testing.T) {
 	}
 }
 
-// Where the registry cannot be reached, a task starts from what the node has.
+// If the registry is unreachable, a task starts from the node's copy of the image.
 func TestRegistryIsGone(t *testing.T) {
 	t.Parallel()
 	srv, s := serve(t), open(t)
@@ -498,7 +496,8 @@ func TestLogIn(t *testing.T) {
 	}
 }
 
-// What a registry refers to may be nothing that Warden asks. That says nothing of the password.
+// Warden does not follow a registry to plain HTTP or to a private address. Such a refusal is not
+// reported as a wrong password.
 func TestReferredElsewhere(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -182,7 +182,7 @@ func TestPowerLoss(t *testing.T) {
 	get(t, s, ref)
 }
 
-// What a process holds stays, whether the daemon restarts or not, until that process is gone.
+// Prune keeps an image as long as a process uses it, also after a restart of the daemon.
 func TestPrune(t *testing.T) {
 	srv := serve(t)
 	base := layer(t, pack(t, file("base", "12345")))
@@ -251,7 +251,7 @@ func TestPrune(t *testing.T) {
 	}
 }
 
-// A caller that gives up leaves nothing behind, and what is whole stays for the next one.
+// A cancelled pull leaves no partial files. Complete layers stay for the next pull.
 func TestCancel(t *testing.T) {
 	t.Parallel()
 	srv := serve(t)
@@ -308,7 +308,7 @@ func childFull() {
 	}
 }
 
-// A disk that is too small is not filled up: the image is refused, and what was written is gone.
+// An image that does not fit on the disk is refused, and its partial files are removed.
 func TestFullDisk(t *testing.T) {
 	needRoot(t)
 	var large, many []fileHeader

@@ -8,7 +8,8 @@ import (
 	"warden"
 )
 
-// TestProvenAttemptsAreBounded: in total, whatever their addresses; one that ends makes room.
+// The number of attempts that have proven their token is limited in total. An attempt that ends
+// makes room for another.
 func TestProvenAttemptsAreBounded(t *testing.T) {
 	l, ip, now := NewLimiter(), netip.MustParseAddr("192.0.2.1"), time.Now()
 	attempt := func() error {

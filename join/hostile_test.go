@@ -24,8 +24,8 @@ import (
 	"warden/tokens"
 )
 
-// TestI2TrustIsDecidedInTheHandshake: whoever does not prove to be a manager under the pinned root
-// gets no byte from the joiner.
+// A joining node sends no request until the server has proven to be a manager under the pinned
+// root.
 func TestI2TrustIsDecidedInTheHandshake(t *testing.T) {
 	c, other := newCluster(t), newCluster(t)
 	now, day := time.Now(), 24*time.Hour
@@ -77,7 +77,7 @@ func selfSigned(t testing.TB, c *cluster) *tls.Certificate {
 	return &tls.Certificate{Certificate: [][]byte{der, c.rootDER}, PrivateKey: key}
 }
 
-// TestOtherServers: what listens is no join door at all.
+// A join at a server without a join door fails with a fitting code and a hint.
 func TestOtherServers(t *testing.T) {
 	c := newCluster(t)
 	cert := c.manager(t)
@@ -110,8 +110,8 @@ func TestOtherServers(t *testing.T) {
 	wantCode(t, "nobody listens", err, warden.CodeUnavailable)
 }
 
-// TestRelayInTheMiddle: an evicted manager still has a leaf and its key. It answers the joiner and
-// relays to a real manager.
+// An evicted manager still has a leaf and its key. It gains nothing by relaying a node's join to a
+// real manager.
 func TestRelayInTheMiddle(t *testing.T) {
 	c := newCluster(t)
 	realManager := c.serve(t, c.manager(t))
@@ -138,7 +138,7 @@ func TestRelayInTheMiddle(t *testing.T) {
 	}
 }
 
-// TestReplayOnAnotherConnection: the bytes of a request that was granted prove nothing elsewhere.
+// A granted request is refused if it is replayed on another connection.
 func TestReplayOnAnotherConnection(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))
@@ -158,7 +158,7 @@ func TestReplayOnAnotherConnection(t *testing.T) {
 	}
 }
 
-// TestOneRequestPerConnection: what follows the first request is never read.
+// The server reads only the first request of a connection.
 func TestOneRequestPerConnection(t *testing.T) {
 	c := newCluster(t)
 	r := dialRaw(t, c.serve(t, c.manager(t)))
@@ -172,7 +172,8 @@ func TestOneRequestPerConnection(t *testing.T) {
 	}
 }
 
-// TestServerWantsItsDoor: Go lets a client in that offers no ALPN protocol.
+// Go's TLS server accepts a client that offers no ALPN protocol, so the join server must refuse
+// that client itself.
 func TestServerWantsItsDoor(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))
@@ -246,8 +247,8 @@ func TestHostileFrames(t *testing.T) {
 	}
 }
 
-// TestHostileReplies: a manager under the pinned root that does not hold the token, or holds it and
-// lies.
+// A joining node refuses the replies of a manager under the pinned root that does not know the
+// token, or that lies.
 func TestHostileReplies(t *testing.T) {
 	c := newCluster(t)
 	cert := c.manager(t)
@@ -300,7 +301,7 @@ func TestHostileReplies(t *testing.T) {
 	}
 }
 
-// TestGrantsThatDoNotHold: the manager holds the token, and grants something else than it should.
+// A joining node refuses a wrong grant, even from a manager that knows the token.
 func TestGrantsThatDoNotHold(t *testing.T) {
 	c, other := newCluster(t), newCluster(t)
 	addr := c.serve(t, c.manager(t))

@@ -48,8 +48,8 @@ func TestI1RoleAndZoneComeFromTheToken(t *testing.T) {
 	}
 }
 
-// A host that is about to become a manager answers at its port already. Who takes it for one is
-// told to try again, not that it presents a wrong root.
+// A host that is joining as a manager already answers at its port. A node that tries to join
+// through it is told to try again, and not that the root is wrong.
 func TestJoinThroughAJoiner(t *testing.T) {
 	c := newCluster(t)
 	l := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
@@ -66,7 +66,7 @@ func TestJoinThroughAJoiner(t *testing.T) {
 	}
 }
 
-// TestRefusalsReachTheJoiner: each with its code and a hint, and nothing is admitted.
+// Each refusal reaches the joining node with its code and a hint, and no node is admitted.
 func TestRefusalsReachTheJoiner(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))
@@ -128,7 +128,7 @@ func TestClocksThatDiffer(t *testing.T) {
 	}
 }
 
-// TestRepeatAfterALostReply: a used-up token still reaches Admit, which alone can tell a repeat.
+// A used-up token still reaches Admit, because only Admit can recognise a repeated join.
 func TestRepeatAfterALostReply(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))
@@ -169,7 +169,7 @@ func TestConcurrentJoins(t *testing.T) {
 	}
 }
 
-// TestInternalErrorsStayInside: their text goes to the manager's log alone.
+// The text of an internal error goes to the manager's log, and not to the joining node.
 func TestInternalErrorsStayInside(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))

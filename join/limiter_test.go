@@ -75,8 +75,8 @@ func TestLimiterInTotal(t *testing.T) {
 	wantCode(t, "a second later", l.Allow(netip.MustParseAddr("192.0.2.1"), start.Add(time.Second)), "")
 }
 
-// TestLimiterForgetsTheOldest: 4096 addresses are remembered; in 30 seconds each gets 60 attempts
-// back, one forgotten all 128.
+// The limiter remembers 4096 addresses. After 30 seconds, a remembered address has regained 60
+// attempts, while a forgotten one has all 128.
 func TestLimiterForgetsTheOldest(t *testing.T) {
 	l, ip := join.NewLimiter(), netip.MustParseAddr("192.0.2.1")
 	exhaust(l, ip, start)
@@ -91,8 +91,7 @@ func TestLimiterForgetsTheOldest(t *testing.T) {
 	}
 }
 
-// TestServeCountsAttempts: unfinished ones while they last, failed ones afterwards, granted ones
-// not at all.
+// An attempt counts against the limit while it runs, and afterwards only if it has failed.
 func TestServeCountsAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -127,8 +126,8 @@ func TestServeCountsAttempts(t *testing.T) {
 	})
 }
 
-// TestProvenAttemptsWaitTogether: a rack behind one address joins at once; what has proven its
-// token counts for nobody's address.
+// Many hosts behind one address can join at once, because an attempt stops counting against its
+// address once it has proven its token.
 func TestProvenAttemptsWaitTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)

@@ -15,8 +15,8 @@ func newClocks(self string) *Clocks {
 	return NewClocks(self, OwnClock(), slog.New(slog.DiscardHandler))
 }
 
-// TestAgreement: a majority of the voters has the leader's time, or another, or too few have told
-// theirs.
+// The leader's clock is accepted if a majority of the voters agrees with it. Otherwise the error
+// says whether the voters disagree or too few were heard.
 func TestAgreement(t *testing.T) {
 	const ahead, behind, near = 3 * time.Hour, -3 * time.Hour, 9 * time.Second
 	now := Reading{Wall: 1e18, Mono: time.Hour}
@@ -70,7 +70,7 @@ func TestAgreement(t *testing.T) {
 	}
 }
 
-// TestClocksRunOn: what was heard once runs on with this manager's clock.
+// Another manager's reported time advances with this manager's clock.
 func TestClocksRunOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClocks("a")
@@ -92,9 +92,9 @@ func TestClocksRunOn(t *testing.T) {
 	})
 }
 
-// TestSkewThroughSessions: a manager that refuses to tell its time, since the certificates of the
-// others are not valid by it, has a session with one whose clock is known, and so is its own; and
-// those of the nodes that have theirs with it are not taken for wrong.
+// A manager whose clock is far off rejects its peers' certificates, and so cannot report its time.
+// The leader derives that time from the manager's session with another manager, and does not blame
+// the workers that are connected to the wrong clock.
 func TestSkewThroughSessions(t *testing.T) {
 	clocks := newClocks("leader")
 	m := NewLeader(LeaderConfig{NodeID: "leader", Clocks: clocks})

@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// TestFlight: who comes while a run is under way gets the next one, together with all others, and
-// its error.
+// All callers that arrive during a run share the next run and its error.
 func TestFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fl flight

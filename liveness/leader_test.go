@@ -13,9 +13,9 @@ import (
 	"warden/store/storetest"
 )
 
-// A node that opens one session after the other, at one manager and then another, each with
-// something else to say of itself, makes a few entries in the log. The newest is stored when it may
-// be, and what is stored costs nothing more.
+// A node that keeps reconnecting to different managers with new descriptions causes only a few log
+// entries. Its newest description is stored when the allowance permits, and an unchanged one costs
+// nothing.
 func TestDescriptionsCostTheLogLittle(t *testing.T) {
 	worker := &api.Node{Id: warden.NewID(), Hostname: "worker", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, Zone: warden.DefaultZone}
 	s := storetest.New(t, store.Wrap(&api.Cluster{Id: warden.NewID(), ApplyVersion: warden.ApplyVersion}), store.Wrap(worker))

@@ -239,8 +239,8 @@ func TestBatchesFitACommand(t *testing.T) {
 	}
 }
 
-// TestI4AlarmReachesTheLeader: what one manager saw shows for the node, the newest of several,
-// until it is old.
+// The leader shows the newest alarm that any manager has raised about a node, until the alarm
+// expires.
 func TestI4AlarmReachesTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var seen Alarms
@@ -274,8 +274,8 @@ func TestI4AlarmReachesTheLeader(t *testing.T) {
 	})
 }
 
-// TestWaitsForApproval: a node is known to wait between two of its short sessions, and until it has
-// a session that counts, or is gone.
+// A node counts as waiting for approval also between its short sessions, until it has a full
+// session or stays away.
 func TestWaitsForApproval(t *testing.T) {
 	l, now := newTable(), time.Now()
 	l.Begin(now)

@@ -14,8 +14,8 @@ import (
 	"warden/store/auditlog"
 )
 
-// A manager fetches what it has lost. Until it can, the status of every manager says so, and the
-// manager with the only copy cannot be demoted.
+// A manager fetches lost audit records from its peers. Until it can, the status of every manager
+// reports the gap, and the manager with the only copy cannot be demoted.
 func TestAuditCopyIsMended(t *testing.T) {
 	c := newCluster(t)
 	second := c.join(api.Role_ROLE_MANAGER, "second")

@@ -18,9 +18,9 @@ import (
 // skew puts a manager's clock out.
 func (h *host) skew(d time.Duration) { h.ahead.Store(int64(d)) }
 
-// TestClocksOfManagers: a leader whose clock differs from that of the others changes nothing and
-// hands leadership over, and nobody refuses anything when it is right again; two managers both have
-// to agree; one alone goes by its own clock.
+// A leader whose clock differs from the others' commits nothing and hands over. Changes succeed
+// again once its clock is right. Two managers must agree, and a single manager trusts its own
+// clock.
 func TestClocksOfManagers(t *testing.T) {
 	c := newCluster(t)
 	n := 0
@@ -104,8 +104,8 @@ func TestClocksOfManagers(t *testing.T) {
 	}
 }
 
-// TestLeadershipGoesToOneThatCanLead: a voter that tells its time and cannot take over does not
-// keep a leader whose clock is out.
+// A leader with a wrong clock tries the next voter if the first one reports its time but cannot
+// take over.
 func TestLeadershipGoesToOneThatCanLead(t *testing.T) {
 	c := newCluster(t)
 	hosts := []*host{c.first, c.join(api.Role_ROLE_MANAGER, "b"), c.join(api.Role_ROLE_MANAGER, "d")}
@@ -120,8 +120,8 @@ func TestLeadershipGoesToOneThatCanLead(t *testing.T) {
 	})
 }
 
-// TestVoteWaitsForTheClock: a manager whose clock is out follows without a vote, and it is said
-// why; with its clock right it gets one.
+// A new manager with a wrong clock gets no vote, and the reason is reported. It gets its vote once
+// the clock is right.
 func TestVoteWaitsForTheClock(t *testing.T) {
 	c := newCluster(t)
 	c.first.skew(time.Minute) // who is alone goes by its own clock
@@ -139,8 +139,7 @@ func TestVoteWaitsForTheClock(t *testing.T) {
 	await(t, "it gets its vote", func() bool { return state().Raft == "voter" })
 }
 
-// TestReportsWhileChangesAreRefused: a manager keeps its lease, and with it its sessions, where
-// what a node says of itself cannot be stored.
+// A manager keeps its lease and its sessions even if a node's description cannot be stored.
 func TestReportsWhileChangesAreRefused(t *testing.T) {
 	c := newCluster(t)
 	b := c.join(api.Role_ROLE_MANAGER, "b")

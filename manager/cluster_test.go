@@ -101,8 +101,8 @@ func TestThreeManagers(t *testing.T) {
 	await(t, "the demotion is done", func() bool { return c.record(demoted).Role == api.Role_ROLE_WORKER })
 }
 
-// An evicted manager is cut off on commit, gets no key that is made afterwards, and what it issued
-// itself opens nothing.
+// An evicted manager is cut off when the eviction is committed. It gets no later key, and the
+// certificates that it has issued to itself open no door.
 func TestEvictedManager(t *testing.T) {
 	c := newCluster(t)
 	evil := c.join(api.Role_ROLE_MANAGER, "evil")
@@ -185,8 +185,8 @@ func TestEvictedManager(t *testing.T) {
 	}
 }
 
-// What this manager has open to another ends with the other's role, as what it has open here does:
-// its logs would still be believed.
+// Outgoing connections to a manager end when it is evicted or demoted. Otherwise its answers, such
+// as the logs of tasks, would still be trusted.
 func TestI4NothingIsAskedOfAnEvictedManager(t *testing.T) {
 	for what, end := range map[string]func(*cluster, *host){
 		"evicted": (*cluster).evict,
@@ -289,8 +289,8 @@ func TestRenewalIsTiedToTheKeyItReplaces(t *testing.T) {
 	conn.Close()
 }
 
-// TestReportToALeaderOfNobody: what a report is answered with extends a lease, so a leader that has
-// no majority any more, and does not know it yet, answers none.
+// The answer to a report extends a lease. A leader that has lost its majority must therefore not
+// answer, even before it notices the loss.
 func TestReportToALeaderOfNobody(t *testing.T) {
 	c := newCluster(t)
 	b := c.join(api.Role_ROLE_MANAGER, "b")
@@ -314,7 +314,7 @@ func TestReportToALeaderOfNobody(t *testing.T) {
 	}
 }
 
-// TestReportsOfTasksEnd: a leader that hangs does not keep a manager from telling the next one.
+// If the leader hangs, a manager gives up its report and sends it to the next leader.
 func TestReportsOfTasksEnd(t *testing.T) {
 	c := newCluster(t)
 	b := c.join(api.Role_ROLE_MANAGER, "b")

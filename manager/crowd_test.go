@@ -13,9 +13,8 @@ import (
 	"warden/join"
 )
 
-// TestCrowdJoinsByOneToken: more hosts than a token has uses join at once from one address. As many
-// nodes come to be as it has uses, each once, and each of the others is told why not; who repeats
-// its join is the same node, also then.
+// More hosts than a token has uses join at once from one address. Each use makes exactly one node,
+// and the other hosts get the reason. A repeated join returns the same node.
 func TestCrowdJoinsByOneToken(t *testing.T) {
 	c := newCluster(t)
 	const hosts, uses = 150, 100

@@ -33,7 +33,8 @@ func BenchmarkScrape(b *testing.B) {
 	}
 }
 
-// Refusals count under the door's word, whatever the name; what is no refusal does not.
+// Refusals are counted by door and code. An unknown protocol counts under "none", and a success is
+// not counted.
 func TestRefusalsAreCounted(t *testing.T) {
 	var c counts
 	c.refusal(warden.DoorJoin, warden.Errorf(warden.CodeLimited, "", "too many"))

@@ -6,8 +6,8 @@ import (
 	"warden/api"
 )
 
-// TestNobodyStaysConnectedToAnEvictedManager: what others had dialled to a manager ends with its
-// eviction, also what raft keeps idle.
+// An eviction ends all connections that other managers have dialled to the evicted one, including
+// raft's idle connections.
 func TestNobodyStaysConnectedToAnEvictedManager(t *testing.T) {
 	c := newCluster(t)
 	evil := c.join(api.Role_ROLE_MANAGER, "evil")

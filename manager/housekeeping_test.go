@@ -38,8 +38,8 @@ func TestConnectNodes(t *testing.T) {
 	connects(true)
 }
 
-// TestNoteCertificates: the certificate of a node whose record is from before they were noted can
-// be revoked, too.
+// A node's certificate can be revoked even if its record comes from a release that did not note
+// certificates.
 func TestNoteCertificates(t *testing.T) {
 	c := newCluster(t)
 	m, w := c.first.m, c.join(api.Role_ROLE_WORKER, "w")

@@ -13,8 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestTidyImages: a node removes what nothing needs and no task has used for a week, and is asked
-// for nothing where there is no such image.
+// A node removes the images that no service needs and no task has used for a week. A node without
+// such images gets no request.
 func TestTidyImages(t *testing.T) {
 	c := newCluster(t)
 	m, now := c.first.m, time.Now()

@@ -83,8 +83,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// TestLeaseIsLostInAHandshake: who came to the node door while this manager had its lease, and is
-// done shaking hands when it has cut its sessions, gets none.
+// A node gets no session if the manager loses its lease during the node's handshake.
 func TestLeaseIsLostInAHandshake(t *testing.T) {
 	c := newCluster(t)
 	w := c.join(api.Role_ROLE_WORKER, "w")

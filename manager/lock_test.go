@@ -10,8 +10,8 @@ import (
 	"warden/store"
 )
 
-// A manager that starts is told by its peers how to seal its key file; nobody there costs little,
-// and what no manager of the list says counts for nothing.
+// A starting manager asks its peers for the lock settings. It ignores a server whose key is not in
+// its list of managers.
 func TestAskPeers(t *testing.T) {
 	c := newCluster(t)
 	record := api.Clone(c.first.m.store.View().Cluster())

@@ -17,8 +17,7 @@ import (
 	"warden/door"
 )
 
-// TestWhatComesThroughADoorIsCounted: who passed a door and then does not speak as it should counts
-// as refused there, too.
+// A client that passes a door and then breaks its protocol counts as refused at that door.
 func TestWhatComesThroughADoorIsCounted(t *testing.T) {
 	c := newCluster(t)
 	peer, worker, gone := c.join(api.Role_ROLE_MANAGER, "peer"), c.join(api.Role_ROLE_WORKER, "worker"), c.join(api.Role_ROLE_WORKER, "gone")

@@ -14,8 +14,8 @@ import (
 	"warden/join"
 )
 
-// TestRulesRise: a cluster of the first release gets the newer rules, and from then on no manager
-// that does not know them.
+// A cluster of the first release rises to the newer apply version, and then admits no manager that
+// lacks this version.
 func TestRulesRise(t *testing.T) {
 	c := newCluster(t, func(r *api.Cluster) { r.ApplyVersion, r.SealedAuditKey, r.AuditKeys = 1, nil, nil })
 	m := c.first.m

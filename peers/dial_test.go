@@ -44,7 +44,8 @@ func TestPlaces(t *testing.T) {
 	look("known on a loopback address", moved, "192.0.2.1:2377", "192.0.2.3:2377", "192.0.2.5:2377")
 }
 
-// What a node is asked ends with its role; where the replica is empty, nothing is known against it.
+// There is no client for a worker or a removed manager. An unknown node gets one, because the
+// replica may still be empty.
 func TestOnlyManagersAreAsked(t *testing.T) {
 	manager, worker := storetest.Manager(warden.NewID()), storetest.Node("worker", storetest.Token(api.Role_ROLE_WORKER))
 	gone := &api.Tombstone{Id: warden.NewID(), Role: api.Role_ROLE_MANAGER}

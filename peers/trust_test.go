@@ -7,8 +7,8 @@ import (
 	"warden/api"
 )
 
-// TestTrustAfterARestart: whatever the snapshot of a manager says, a root stays out that its node
-// has seen leave.
+// A manager does not trust a root that its node has seen removed, even if its snapshot still has
+// that root.
 func TestTrustAfterARestart(t *testing.T) {
 	old, own := &x509.Certificate{Raw: []byte("old")}, &x509.Certificate{Raw: []byte("own")}
 	known := &api.ManagerList{RootCert: own.Raw, OldRoots: []*api.OldRoot{{Cert: old.Raw, LeftNs: 1}}}

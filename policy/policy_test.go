@@ -76,7 +76,7 @@ func TestI5NodesHaveNothingToCall(t *testing.T) {
 
 func known(zone string) bool { return slices.Contains([]string{"default", "pci", "lab"}, zone) }
 
-// TestI6SecretMayEnter: only declared zones, and only those that the secret names.
+// A secret may enter a zone only if the zone is declared and the secret names it.
 func TestI6SecretMayEnter(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -40,7 +40,8 @@ func reveal(t testing.TB, b sensitive.Bytes) (s string) {
 	return s
 }
 
-// I8: what is sealed for one purpose opens for that one alone, however the words are cut.
+// Sealed data opens only for its own purpose, and not for one that splits the same text into other
+// words.
 func TestI8PurposeBinds(t *testing.T) {
 	ks := newKeyset(t)
 	word := rapid.StringN(0, 3, -1)

@@ -60,8 +60,8 @@ func TestSignals(t *testing.T) {
 	}
 }
 
-// What a task's container may be: refused by the rules of each replica and node, refused when it is
-// asked for, or taken.
+// Each setting of a container has one of three results: every replica and node refuses it, only a
+// new request is refused, or it is accepted.
 func TestContainer(t *testing.T) {
 	const refused, notAsked, taken = "refused", "not to be asked for", "taken"
 	many := func(n int) []string { return slices.Repeat([]string{"x"}, n) }

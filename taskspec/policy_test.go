@@ -11,7 +11,7 @@ import (
 
 const digest = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 
-// A pattern allows what it names, in each spelling, and nothing that looks like it.
+// A pattern allows its images in every spelling, and no image with a merely similar name.
 func TestImagePatterns(t *testing.T) {
 	other := strings.Replace(digest, "0", "1", 1)
 	for _, c := range []struct {
@@ -62,7 +62,8 @@ func TestImagePatterns(t *testing.T) {
 	}
 }
 
-// What a zone refuses names the command that allows it; what a service had may stay.
+// A zone's refusal names the command that allows the setting. A service may keep a setting that it
+// already had.
 func TestPolicy(t *testing.T) {
 	ordinary := func(add, drop string) taskspec.Program {
 		return taskspec.Program{Image: "web", Container: taskspec.Container{Confinement: "ordinary", CapabilityAdd: strings.Fields(add), CapabilityDrop: strings.Fields(drop)}}

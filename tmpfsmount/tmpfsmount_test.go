@@ -85,7 +85,8 @@ func plan(t *testing.T, files ...tmpfsmount.File) tmpfsmount.Plan {
 	return p
 }
 
-// A task reads its secrets whoever is to own them; an owner that does not keep it out stays.
+// For makes a secret readable for the task's user. It keeps the requested owner if the user can
+// read the file anyway.
 func TestFor(t *testing.T) {
 	type access struct{ uid, gid, mode uint32 }
 	for asked, want := range map[access]access{
@@ -221,7 +222,8 @@ func TestBuildHasNoPath(t *testing.T) {
 	check(t, fmt.Sprintf("/proc/self/fd/%d", m.Fd()), "value")
 }
 
-// TestReplace: one process sees the mount, before and after its replacement; this one never does.
+// The target process sees the mount before and after its replacement. The test's own process never
+// sees it.
 func TestReplace(t *testing.T) {
 	needsRoot(t)
 	if tmpfsmount.Probe() != tmpfsmount.Detached {

@@ -35,8 +35,8 @@ func TestWithoutImages(t *testing.T) {
 	}
 }
 
-// TestImagesAreTriedWhereTheyRun: a node whose Docker Engine runs all images does not try at its
-// start whether it could do without.
+// A node whose Docker Engine runs all images does not test at its start whether it could run images
+// without the engine.
 func TestImagesAreTriedWhereTheyRun(t *testing.T) {
 	testcluster.Root(t)
 	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none"))

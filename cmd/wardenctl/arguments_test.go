@@ -39,7 +39,7 @@ func TestEnvironmentIsTakenAsDockerDoes(t *testing.T) {
 	}
 }
 
-// What cannot be sent is named, and values and keys in it are not shown.
+// The error names the text that is not UTF-8, but shows no value or key in it.
 func TestTextThatIsNotUTF8IsNamed(t *testing.T) {
 	t.Setenv("LATIN", "CANARY-caf\xe9")
 	ctl := served(t, newFakeManager(clitest.Now))

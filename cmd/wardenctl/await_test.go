@@ -39,8 +39,8 @@ func screenOf(t *testing.T, ctx context.Context, saw func(soFar string), args ..
 	return exit, screen
 }
 
-// TestServiceCreateAtATerminal: there the command waits, shows what it waits for, and ends where
-// that will not come.
+// At a terminal, `service create` waits for the tasks and shows their progress. It gives up if they
+// cannot start.
 func TestServiceCreateAtATerminal(t *testing.T) {
 	os.Unsetenv("TERM")
 	f := newFakeManager(clitest.Now)

@@ -216,7 +216,7 @@ func benchmarkList(b *testing.B, host, args string) {
 	b.ReportMetric(float64(w.most-w.first)/(1<<20), "MiB-held")
 }
 
-// TestOldManagersList: what a released manager lists looks the same.
+// Lists look the same if they come from a manager of an earlier release.
 func TestOldManagersList(t *testing.T) {
 	now, old := real(t, crowd(30, 4))
 	for _, args := range []string{

@@ -11,8 +11,8 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 )
 
-// A new unlock key that could not be written, as nobody reads it or the disk is full, is said to be
-// lost: a broken pipe does not end the program without a word, and what the cluster took is named.
+// If a new unlock key cannot be written, because the pipe is broken or the disk is full, the
+// command fails and names the ID of the lost key.
 func TestNewKeyThatNobodyReads(t *testing.T) {
 	f := newFakeManager(clitest.Now)
 	f.lock("key0000001")

@@ -11,7 +11,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 )
 
-// TestNodeMovesAtATerminal: there the command shows each step, and ends with the last, or where the
+// At a terminal, the command shows each step of a move. It ends after the last step, or when the
 // node is down.
 func TestNodeMovesAtATerminal(t *testing.T) {
 	os.Unsetenv("TERM")

@@ -87,8 +87,8 @@ func TestInterruptedPromptGivesTheEchoBack(t *testing.T) {
 	}
 }
 
-// A shell reads what a command leaves on the terminal: of a paste, nothing may be left, and no part
-// of it may be stored.
+// The shell reads any input that a command leaves on the terminal. The command must therefore
+// consume a whole paste, and must not store a part of it.
 func TestPasteReachesTheShellNever(t *testing.T) {
 	f := newFakeManager(clitest.Now)
 	dir := t.TempDir()

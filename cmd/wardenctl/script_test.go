@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 	testscript.Main(checked{m}, map[string]func(){"wardenctl": main})
 }
 
-// TestScript tells what a user types and sees. Each story starts with "daemon STATE", which puts a
-// daemon in that state behind WARDEN_HOST; a daemon of another state afterwards replaces it.
+// TestScript runs the stories of commands and their output. Each story starts with "daemon STATE",
+// which puts a daemon in that state behind WARDEN_HOST. A further such line replaces the daemon.
 func TestScript(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",

@@ -29,7 +29,8 @@ func served(t *testing.T, f *fake) func(stdin io.Reader, args ...string) (exit i
 	}
 }
 
-// An update that somebody else's overtook is made again from what the service is now, a few times.
+// If another update comes first, the command reads the service again and repeats its change, up to
+// a few times.
 func TestUpdateIsMadeAgainAfterAConflict(t *testing.T) {
 	f := newFakeManager(clitest.Now)
 	ctl := served(t, f)
@@ -96,7 +97,7 @@ func TestNodeRotateAsks(t *testing.T) {
 	}
 }
 
-// Where there is nobody to ask, nothing happens: neither the eviction nor a rotation.
+// Without a terminal to ask at, the command neither evicts the node nor rotates a secret.
 func TestNodeRotateWithoutATerminalDoesNothing(t *testing.T) {
 	f := newFakeManager(clitest.Now)
 	ctl := served(t, f)

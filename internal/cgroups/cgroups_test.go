@@ -9,7 +9,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// TestSettings holds what is written where, also on a hierarchy that this machine does not have.
+// TestSettings checks which value goes into which cgroup file, also for the hierarchy that this
+// machine lacks.
 func TestSettings(t *testing.T) {
 	l := Limits{NanoCPUs: 250_000_000, MemoryBytes: 64 << 20}
 	for _, c := range []struct {

@@ -46,8 +46,8 @@ func groupWithProcess(t *testing.T) (dir string, process *exec.Cmd) {
 	return dir, process
 }
 
-// TestHandDown: whatever is in a cgroup and was enabled in it before, its children get every
-// controller and can have processes.
+// The children of a cgroup get every controller and accept processes, whichever processes and
+// controllers the parent had before.
 func TestHandDown(t *testing.T) {
 	for name, before := range map[string][]string{"fresh": nil, "domain of threads": {"+pids", "+cpu"}, "one of threads": {"+pids"}} {
 		t.Run(name, func(t *testing.T) {

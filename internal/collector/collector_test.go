@@ -20,7 +20,8 @@ func TestPercent(t *testing.T) {
 	}
 }
 
-// What the operator has set stays; what Tune sets follows the heap, and stops when it is told to.
+// Tune leaves an operator's GOGC alone. Otherwise it adjusts the collector to the heap until it is
+// stopped.
 func TestTune(t *testing.T) {
 	before := debug.SetGCPercent(100)
 	defer debug.SetGCPercent(before)

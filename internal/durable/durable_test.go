@@ -119,8 +119,8 @@ func TestModeIsExactWhateverTheUmask(t *testing.T) {
 	}
 }
 
-// The temporary file holds what the file will: it is never wider than 0600 before the mode that was
-// asked for is set.
+// The temporary file has the final content, so its mode is at most 0600 until the requested mode is
+// set.
 func TestTemporaryFileIsPrivate(t *testing.T) {
 	dir := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0))

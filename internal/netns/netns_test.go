@@ -14,8 +14,7 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m)
 }
 
-// TestProcessStays: /proc/self shows the namespace of the main thread, which never ends. It stays
-// where it is, however often others are entered.
+// Entering other namespaces never moves the main thread, whose namespace /proc/self shows.
 func TestProcessStays(t *testing.T) {
 	const own = "/proc/self/ns/net"
 	before, err := os.Readlink(own)

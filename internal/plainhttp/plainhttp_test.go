@@ -68,7 +68,7 @@ func TestListenWarns(t *testing.T) {
 	}
 }
 
-// Serve answers until its context ends, whoever holds connections open, and closes them then.
+// Serve returns when its context ends, and closes the connections that clients still hold open.
 func TestServe(t *testing.T) {
 	l, err := purpose.Listen("0", slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -207,7 +207,7 @@ func TestPastesAreAskedForAndConfirmed(t *testing.T) {
 	}
 }
 
-// What is typed or pasted between two questions answers neither.
+// Input that is typed or pasted between two questions answers neither.
 func TestInputBeforeALaterQuestionIsNoAnswer(t *testing.T) {
 	user, program := ptytest.Open(t)
 	k := &keyboard{user: user, keys: []string{"first\r", "third\r"}, typed: make(chan error, 2)}

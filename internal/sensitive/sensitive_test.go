@@ -44,7 +44,7 @@ func newHolder() holder {
 	return holder{Exported: b, unexported: b, ptr: &b, list: []sensitive.Bytes{b}, byName: map[string]sensitive.Bytes{"k": b}, any: b}
 }
 
-// I10: bytes that are sensitive do not print, however deep they are and whatever the verb.
+// No formatting verb prints sensitive bytes, however deeply they are nested.
 func TestI10NoVerbPrintsTheBytes(t *testing.T) {
 	h := newHolder()
 	for _, v := range []any{h.Exported, &h.Exported, h, &h, []any{h}, map[string]holder{"h": h}} {

@@ -208,8 +208,8 @@ func (a *arena) taskAgainstTask(t *testing.T, command func(...string) []string) 
 	}
 }
 
-// TestContainerAgainstContainer: the same with the docker executor, and what the engine keeps of
-// the victim.
+// TestContainerAgainstContainer lets one container attack another, and searches the engine's own
+// data for the victim's secret.
 func TestContainerAgainstContainer(t *testing.T) {
 	testcluster.Root(t)
 	if out, err := exec.Command("docker", "version", "--format", "{{.Server.Version}}").CombinedOutput(); err != nil {

@@ -26,8 +26,8 @@ func ip(t *testing.T, h *bed.Host, lines ...string) {
 // everywhere has the daemon listen at all addresses of its host, as it does by default.
 var everywhere = bed.WithArgs("--listen", "0.0.0.0:2377")
 
-// TestAddressAtInit: what others are told to dial is where they reach the manager, on a host that
-// has a container's bridge beside its card, and on one that has IPv6 only.
+// A new manager advertises an address that other hosts can reach, also if its host has a container
+// bridge or only IPv6.
 func TestAddressAtInit(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -81,8 +81,8 @@ func awaitAt(t *testing.T, b *bed.Bed, h *bed.Host, n int, managers ...*bed.Host
 	})
 }
 
-// TestManagerMoves: a manager takes over its new address by itself, alone or beside others, and all
-// that others are told says so.
+// A manager adopts its host's new address without a command, with or without other managers, and
+// advertises it from then on.
 func TestManagerMoves(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -114,8 +114,8 @@ func TestManagerMoves(t *testing.T) {
 	_ = w
 }
 
-// TestAllManagersMove: with IP addresses, one command on a node names one manager, and the rest
-// follows.
+// If all managers change their IP addresses, each node needs only `swarm reconnect` with the new
+// address of one manager.
 func TestAllManagersMove(t *testing.T) {
 	t.Parallel()
 	for _, managers := range []int{1, 3} {

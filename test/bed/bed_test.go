@@ -221,8 +221,8 @@ func TestSlowPath(t *testing.T) {
 	}
 }
 
-// TestPauseAndKill: a paused daemon answers nobody and goes on where it was; a killed one starts
-// again from its disk, and finds its task.
+// A paused daemon answers no call, and continues when it is resumed. A killed daemon restarts from
+// its disk and finds its task.
 func TestPauseAndKill(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

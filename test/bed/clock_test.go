@@ -19,8 +19,8 @@ import (
 
 const day = 24 * time.Hour
 
-// TestSkew: a daemon goes by its host's clock, from its start on and when that is changed, and no
-// other host does.
+// A daemon follows the skew of its host's clock, at its start and after a change. Other hosts keep
+// their time.
 func TestSkew(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -62,10 +62,9 @@ func TestSkew(t *testing.T) {
 
 var seenAt = regexp.MustCompile(`"SeenAt": "([^"]+)"`)
 
-// TestClocks: the clock of a follower or a worker is hours or months out, ahead and behind; then
-// that of the leader, whom another relieves, and changes go on, also when it is right again. No
-// change that was confirmed is lost, no task ends, no node needs to join again, and with the clock
-// right all is as before.
+// TestClocks sets the clocks of a follower and a worker ahead and back by hours and months, and
+// then that of the leader, which must hand over. No confirmed change is lost, no task ends, and no
+// node must join again. The cluster recovers once the clocks are right.
 func TestClocks(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -10,9 +10,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestReadAfterCut: a manager that was cut off for a while can be read through again within
-// seconds. TCP alone waits about as long again as the cut took before it tries the old connections
-// once more.
+// A manager serves reads within seconds after a network cut has healed. TCP alone would wait about
+// as long as the cut has lasted before it retries the old connections.
 func TestReadAfterCut(t *testing.T) {
 	t.Parallel()
 	// TCP retransmits about 26 s and 52 s after the cut begins. A read that relied on TCP alone
@@ -50,8 +49,8 @@ func TestReadAfterCut(t *testing.T) {
 	}
 }
 
-// TestReadWhileLeaderHangs: a call that a leader has taken and never answers, while its host does,
-// is answered by the next one.
+// If the leader's daemon hangs with an open call while its host still answers, the next leader
+// answers the call.
 func TestReadWhileLeaderHangs(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

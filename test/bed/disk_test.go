@@ -66,8 +66,8 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// TestFullDiskOfTheLeader: a cluster goes on though its leader's disk is full, and with room that
-// one has it all.
+// A cluster keeps working while its leader's disk is full. That manager catches up once it has
+// room.
 func TestFullDiskOfTheLeader(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

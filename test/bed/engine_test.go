@@ -45,9 +45,8 @@ func containers(c *client.Client) (ids []string, ended int, err error) {
 	return ids, ended, err
 }
 
-// TestEngines: two workers with a Docker Engine each run a service with a secret in containers; an
-// engine is killed, a worker cut off, and of the service nothing is left when it is removed, of the
-// bed when it ends.
+// Two workers with a Docker Engine each run a service with a secret, while an engine is killed and
+// a worker is cut off. Neither the removed service nor the bed leaves anything behind.
 func TestEngines(t *testing.T) {
 	t.Parallel()
 	bed.NeedEngine(t)

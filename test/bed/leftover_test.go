@@ -171,8 +171,8 @@ func TestNothingOutlivesAKill(t *testing.T) {
 // failVar makes TestFailureIsKept the process whose test fails.
 const failVar = "WARDEN_BED_FAIL"
 
-// TestFailureIsKept: logs, state and what was done are there after a test that failed, also for the
-// next bed.
+// A failed test leaves its logs, its state and the list of its steps, and the next bed does not
+// remove them.
 func TestFailureIsKept(t *testing.T) {
 	t.Parallel()
 	if os.Getenv(failVar) != "" {

@@ -9,8 +9,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestClient: a client outside reaches hosts by IPv4 and IPv6 and is seen as itself, and hosts
-// reach it; their faults concern both families, and outlive a flush of the rules.
+// An outside client and the hosts reach each other over IPv4 and IPv6, and the client keeps its
+// address. Injected faults affect both families, and survive a flush of the rules.
 func TestClient(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

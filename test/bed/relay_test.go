@@ -92,8 +92,8 @@ func roundTrips(t *testing.T, from, to *bed.Host) (shortest, longest time.Durati
 	return shortest * time.Microsecond, longest * time.Microsecond
 }
 
-// TestDelay: a path takes as much longer as it was told to, one way, and carries all; the others
-// take no longer, and neither does it when healed.
+// A delay slows one direction of one path by the given time and loses no packet. Healing removes
+// the delay.
 func TestDelay(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -102,8 +102,8 @@ func TestPartitionedCluster(t *testing.T) {
 	})
 }
 
-// TestEvictedWhileCutOff: a manager that is evicted while it is cut off hears of it once it is not
-// any more, though the others have keys by then that its own replica does not show.
+// A manager that is evicted while it is cut off learns of the eviction when the network heals,
+// although the others then have keys that its replica lacks.
 func TestEvictedWhileCutOff(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -30,9 +30,8 @@ func pass(total time.Duration, off []*bed.Host, on ...*bed.Host) {
 	}
 }
 
-// TestNodeBackAfterAYear: a worker whose certificate ended more than 90 days ago waits with nothing
-// in hand until it is approved, and is the node then that it was. One that was removed meanwhile
-// stays out.
+// A worker whose certificate expired more than 90 days ago gets no work until it is approved, and
+// then keeps its identity. A worker that was removed meanwhile stays out.
 func TestNodeBackAfterAYear(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -98,7 +97,8 @@ func TestNodeBackAfterAYear(t *testing.T) {
 	}
 }
 
-// TestClusterBackAfterHalfAYear: locked managers need their key, and the workers one command.
+// After half a year without power, the cluster needs only the managers' unlock key and one command
+// for the workers.
 func TestClusterBackAfterHalfAYear(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

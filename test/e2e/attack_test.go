@@ -41,9 +41,9 @@ func intruder(t *testing.T, at *testcluster.Host, token string) thief.Member {
 	return m
 }
 
-// TestFloodOfSessions: whoever has a worker's key opens sessions as fast as it can, and fills each
-// with frames that no node sends. Others are still told what to run, and the manager keeps no more
-// of it than of one node.
+// An attacker with a worker's key opens sessions as fast as possible, and fills them with invalid
+// frames. Other nodes still get their tasks, and the attacker costs the manager no more than one
+// node.
 func TestFloodOfSessions(t *testing.T) {
 	_, m, _ := newPair(t)
 	flooder := intruder(t, m, m.Token("worker"))
@@ -116,8 +116,8 @@ func TestFloodOfSessions(t *testing.T) {
 	}
 }
 
-// TestFloodWithoutACertificate: from many addresses someone begins handshakes, and joins, and says
-// no more. Meanwhile nodes join, and those that are there are told what to run.
+// An attacker begins handshakes and joins from many addresses, and never finishes them. New nodes
+// still join, and existing nodes still get their tasks.
 func TestFloodWithoutACertificate(t *testing.T) {
 	c, m, _ := newPair(t)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -20,9 +20,9 @@ func run(t *testing.T, h *bed.Host, script string) {
 	}
 }
 
-// TestHostsChange: published ports and tunnels follow a node whose address or clock changes, while
-// it runs and while it is down; a port of nodes that a service gets later moves its tasks apart;
-// and tasks are refused a further address of a node once an operator has added it.
+// Published ports and tunnels keep working if a node's address or clock changes, while the node
+// runs or while it is down. A new host port moves a service's tasks apart. Tasks cannot call a
+// node's further address once an operator has added it.
 func TestHostsChange(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -96,9 +96,9 @@ func TestHostsChange(t *testing.T) {
 	}
 }
 
-// TestHostsDiffer: a task that is bound to a node which cannot connect it names a command that
-// helps, and two nodes without a common family of addresses are named, while each of them reaches a
-// third one that has both.
+// A task is bound to a node that cannot set up networks, and `service ps` names a command that
+// makes it run. An IPv4-only and an IPv6-only node each reach a node with both families, and
+// `network check` reports that they cannot reach each other.
 func TestHostsDiffer(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

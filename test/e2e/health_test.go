@@ -7,8 +7,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestHealthUnderLoad: an update to a version that takes seconds to become healthy fails no
-// request, and one that never does pauses.
+// An update to a version that takes seconds to become healthy fails no request. An update to a
+// version that never becomes healthy pauses.
 func TestHealthUnderLoad(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)

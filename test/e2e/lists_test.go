@@ -8,8 +8,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestListsAreNew: what a command did on one manager, the next list shows, whichever manager is
-// asked.
+// After a change on one manager, the next list on any manager shows that change.
 func TestListsAreNew(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

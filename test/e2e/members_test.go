@@ -97,7 +97,7 @@ func TestLeaderDemotesItself(t *testing.T) {
 	c.awaitReady(t, c.m[1], 3)
 }
 
-// TestEvictedManager: what a manager knew is replaced, and its certificate opens nothing.
+// An eviction replaces the keys that the manager knew, and its certificate opens no door.
 func TestEvictedManager(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
@@ -145,8 +145,8 @@ func TestEvictedManager(t *testing.T) {
 	testcluster.AwaitRunning(t, m, "app", 1)
 }
 
-// TestEvictionReachesAFollowerThatWasDown: it comes back by a snapshot, whose restore fires no
-// watch, and cuts the node all the same; and a lagging follower does catch up by snapshot.
+// A follower that was down catches up from a snapshot. It must cut off the evicted node, although
+// restoring a snapshot fires no watch.
 func TestEvictionReachesAFollowerThatWasDown(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)

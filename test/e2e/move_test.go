@@ -12,9 +12,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestMoveInSteps moves a node whose task is slow to stop. The steps come in their order, and no
-// file of the task's secret is left on the node when a task of the next zone has its own. What an
-// operator said of the node's availability stays.
+// TestMoveInSteps moves a node whose task is slow to stop. The steps come in order, and the task's
+// secret is gone before a task of the next zone gets one. The node keeps its availability.
 func TestMoveInSteps(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -188,8 +188,8 @@ func TestRollingUpdateUnderLoad(t *testing.T) {
 	}
 }
 
-// TestEvictedNodeIsCutOff: a node that is removed by force and keeps running with all that it knows
-// reaches no task of the others, and they not its own.
+// A node is removed by force, but keeps running with its keys. Its tasks and those of the other
+// nodes cannot reach each other.
 func TestEvictedNodeIsCutOff(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -234,9 +234,8 @@ func TestEvictedNodeIsCutOff(t *testing.T) {
 	victim.Resume()
 }
 
-// TestNetworkOutlivesItsKeepers: containers answer on every node beside the rules of dockerd, and
-// neither the crash of a daemon, nor the restart of a Docker Engine, nor a firewall that is loaded
-// anew breaks a connection or loses a request for good.
+// Containers answer on every node beside the rules of dockerd. Connections survive the crash of a
+// daemon, the restart of a Docker Engine and the reload of a firewall.
 func TestNetworkOutlivesItsKeepers(t *testing.T) {
 	t.Parallel()
 	bed.NeedEngine(t)
@@ -307,9 +306,8 @@ func TestNetworkOutlivesItsKeepers(t *testing.T) {
 	}
 }
 
-// TestNetworkBesideTheHost: a task with a network of its own reaches the outside, and neither what
-// its host serves nor what is on another one, and the tasks of an internal network reach the
-// outside neither.
+// A task with its own network reaches the outside, but no program of any node's host. A task of an
+// internal network does not reach the outside.
 func TestNetworkBesideTheHost(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)
@@ -362,9 +360,8 @@ func TestNetworkBesideTheHost(t *testing.T) {
 	})
 }
 
-// TestNetworkUnderFaults: tunnels come back when their process is killed, the process that keeps
-// the network is replaced, a path is cut in one direction only for a while, and packets have to be
-// smaller than they are by default.
+// Tunnels recover from four faults: their process is killed, the network process is replaced, a
+// path is cut in one direction, and the path's MTU shrinks.
 func TestNetworkUnderFaults(t *testing.T) {
 	t.Parallel()
 	b, hosts, client := networkBed(t)
@@ -407,8 +404,8 @@ func TestNetworkUnderFaults(t *testing.T) {
 	all("with smaller packets")
 }
 
-// TestZones: services of one zone do not reach those of another, but over a network that was made
-// for both; and nodes answer the ports of their own zone.
+// Services of different zones reach each other only over a network that was made for both. Nodes
+// answer at the published ports of their own zone.
 func TestZones(t *testing.T) {
 	t.Parallel()
 	_, hosts, client := networkBed(t)

@@ -8,7 +8,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestNetworkCheck: the command names what is wrong, and nothing else.
+// `network check` reports each injected fault, and no other problem.
 func TestNetworkCheck(t *testing.T) {
 	t.Parallel()
 	b, hosts, _ := networkBed(t)

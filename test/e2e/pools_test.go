@@ -10,8 +10,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestAddressPoolsUsedUp: nodes that still have addresses get the tasks, the others are named with
-// the command that helps, and after it what waited runs and is reached on all nodes.
+// If the address pools are used up, tasks go to the nodes that still have addresses. The other
+// nodes are reported with a command, after which the waiting tasks run and are reachable on all
+// nodes.
 func TestAddressPoolsUsedUp(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -10,9 +10,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestRefreshBesideEngines: whatever a Docker Engine does while a secret is rotated, each task ends
-// with the newest version. With live-restore it is the task of before; an engine without it takes
-// its tasks along, and the next ones start with that version.
+// Each task gets the newest version of a secret that is rotated while a Docker Engine is disturbed.
+// With live-restore, the same task gets it. Otherwise the engine ends its tasks, and their
+// replacements start with that version.
 func TestRefreshBesideEngines(t *testing.T) {
 	t.Parallel()
 	bed.NeedEngine(t)

@@ -86,8 +86,8 @@ func (p *private) push(tag, command string) string {
 	return ref.String()
 }
 
-// TestPrivateRegistry: with a login, both executors run what a tag named when the service was
-// created, whatever it names later. Nobody sees the password (searchCanary).
+// With a login, both executors run the image that a tag named when the service was created, even if
+// the tag has moved. searchCanary checks that no output has the password.
 func TestPrivateRegistry(t *testing.T) {
 	testcluster.Root(t)
 	p := newPrivate(t)

@@ -113,9 +113,9 @@ func TestRenewalUnderLoad(t *testing.T) {
 	c.awaitReady(t, m, 6)
 }
 
-// TestExpiredWhileOff turns everything off until all certificates have ended, and on again: nothing
-// is lost. By then managers have other keys than in their last snapshots, and what came after those
-// is applied only once there is a leader.
+// TestExpiredWhileOff turns the cluster off until all certificates have expired, and wants it back
+// without a loss. The managers' keys are newer than their snapshots, and the later log entries are
+// applied only once there is a leader.
 func TestExpiredWhileOff(t *testing.T) {
 	t.Parallel()
 	// of which a third is left for a renewal, on a loaded machine
@@ -190,8 +190,8 @@ func TestLockedAtRest(t *testing.T) {
 	c.awaitReady(t, c.m[0], 6)
 }
 
-// TestForeignAndBrokenState wants a state directory that was tampered with to stop the start, with
-// the name of the file and what can be done, and to be left as it is.
+// A daemon refuses to start from a state directory that was tampered with. It names the file and a
+// remedy, and changes nothing.
 func TestForeignAndBrokenState(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

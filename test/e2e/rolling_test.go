@@ -85,10 +85,9 @@ func awaitSays(t testing.TB, at *testcluster.Host, service, line string, n int) 
 	})
 }
 
-// TestRolling is the story of change: a secret gets a new value and a service a new environment,
-// task by task, through the death of a leader; what pins a version keeps it; what the operator
-// can't want is refused; a version in use stays; a compromised node takes its secrets' values with
-// it.
+// TestRolling rotates a secret and updates a service task by task, while the leader dies. A service
+// that pins a version keeps it. Harmful changes are refused, such as removing a version that is in
+// use. The secrets of a compromised node are rotated.
 func TestRolling(t *testing.T) {
 	t.Parallel()
 	c := newSix(t)

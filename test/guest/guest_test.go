@@ -146,8 +146,8 @@ const elsewhere = `^TestConformance$|^TestClaimIDs$|^TestCopySplits$|^TestConfor
 	`^TestPrograms$/^(postgres|mariadb|rabbitmq)$`
 
 // TestAll runs the tests of the process executor on cgroup v2, with systemd and without: `make
-// guest`. It takes long, so both guests run at once. Where no systemd makes the cgroup of the
-// process that encrypts, it tries that as well.
+// guest`. It takes long, so both guests run at once. The guest without systemd also tests the
+// cgroup of the tunnel process.
 func TestAll(t *testing.T) {
 	pattern := os.Getenv("WARDEN_GUEST_RUN")
 	if pattern == "" {

@@ -9,8 +9,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestImage: a container of the image that lacks rights names them and how to give them, and one
-// that has these rights runs tasks.
+// If Warden's own container lacks privileges, the daemon names them and says how to grant them.
+// With these privileges, it runs tasks.
 func TestImage(t *testing.T) {
 	if out, err := exec.Command("docker", "version").CombinedOutput(); err != nil {
 		t.Skipf("no Docker Engine answers: %v %s", err, out)

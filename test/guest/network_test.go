@@ -15,9 +15,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestNetworks: on a host with systemd, tasks stay connected while the unit is restarted and
-// stopped and while the package is upgraded, and what is left on the host goes with `warden
-// disconnect` or with the package. A host that cannot connect tasks says what it lacks.
+// On a host with systemd, tasks stay connected while the unit is restarted or stopped, and while
+// the package is upgraded. `warden disconnect` or the package's removal cleans the host's network
+// up. A host that cannot connect tasks gives the reason.
 func TestNetworks(t *testing.T) {
 	testcluster.Root(t)
 	dir, next := t.TempDir(), t.TempDir()
@@ -138,8 +138,7 @@ func TestConnected(t *testing.T) {
 	command(t, "ip", "netns", "del", "client")
 }
 
-// TestLacking: a node that may not set up networks says so, runs what needs no network, and gets
-// nothing else.
+// A node that may not set up networks reports this, and gets only tasks that need no network.
 func TestLacking(t *testing.T) {
 	inGuest(t)
 	const settings, says = "/run/systemd/system/warden.service.d/lacks.conf", "the daemon lacks the capability NET_ADMIN"

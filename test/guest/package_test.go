@@ -45,7 +45,7 @@ func stubPrograms(t *testing.T) string {
 	return bin
 }
 
-// TestPackageBytes: whoever packs the same programs of the same commit gets the same bytes.
+// Packing the same programs of the same commit always gives the same bytes.
 func TestPackageBytes(t *testing.T) {
 	bin := stubPrograms(t)
 	var packages [2][]byte
@@ -112,8 +112,7 @@ func TestInstall(t *testing.T) {
 	await(t, "the tasks have ended", func() bool { return len(supervisors(t)) == 0 })
 }
 
-// TestRemove: a package that is removed leaves nothing that runs, and one that is purged leaves the
-// node's keys.
+// Removing the package ends all of Warden's processes. Even a purge leaves the node's keys.
 func TestRemove(t *testing.T) {
 	inGuest(t)
 	command(t, "systemctl", "stop", "warden")

@@ -149,7 +149,7 @@ func TestChecker(t *testing.T) {
 	}
 }
 
-// TestNeedles finds each value wherever it is, and nothing else.
+// The search finds each planted value at any position, and has no false hits.
 func TestNeedles(t *testing.T) {
 	n := newNeedles(map[string]string{"abcdef": "one", "abcxyz": "two", "\x00\x01\x02": "three"})
 	for in, want := range map[string][]string{

@@ -19,7 +19,7 @@ type runner func()
 
 func (r runner) Run() int { r(); return 0 }
 
-// TestLeaks: what is left is seen, and what ends late is not held against anybody.
+// A leak is reported, but a resource that is only released late is not.
 func TestLeaks(t *testing.T) {
 	open, err := files()
 	if err != nil {
@@ -53,7 +53,7 @@ func TestLeaks(t *testing.T) {
 	<-ended
 }
 
-// TestRun: tests that pass and leave something fail.
+// Run fails if the tests pass but leak.
 func TestRun(t *testing.T) {
 	if code := run(runner(func() {}), patience, nil); code != 0 {
 		t.Errorf("a run that leaves nothing = %d", code)

@@ -133,8 +133,8 @@ func checkAudited(base string, notes []string) (err error) {
 	return nil
 }
 
-// TestAuditedChanges: wherever a manager is cut as it makes changes, takes snapshots, starts again,
-// changes its DEK and is recovered, no committed change is without its record.
+// A manager crashes at any point while it makes changes, takes snapshots, restarts, changes its DEK
+// or is recovered. Every committed change still has its audit record.
 func TestAuditedChanges(t *testing.T) {
 	attack{sequence: "audited", prepare: func(t *testing.T, base string) {
 		prepareKeyFile(t, base)
@@ -241,8 +241,8 @@ func checkSegments(base string, notes []string) error {
 	return errors.Join(log.Check(ctx), private(base))
 }
 
-// TestAuditSegments: wherever the audit log is cut as it starts new segments, fetches a gap and
-// deletes old segments, it keeps what it has synced, and can be completed.
+// The audit log crashes at any point while it starts segments, fetches a gap or deletes old
+// segments. It keeps all synced records, and can be completed.
 func TestAuditSegments(t *testing.T) {
 	attack{sequence: "segments", prepare: prepareKeyFile, check: checkSegments, kills: 15, losses: 150}.run(t)
 }

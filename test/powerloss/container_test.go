@@ -135,9 +135,9 @@ func prepareContainers(t *testing.T, base string) {
 	}
 }
 
-// TestContainers: wherever a daemon is killed or loses power as it starts, stops and removes a
-// container, the next one starts, no container runs without a record, what was started and runs is
-// found, and no secret is on the disk.
+// A daemon is killed or loses power at any point while it starts, stops or removes a container. The
+// next daemon starts and finds each running container. No container runs without a record, and no
+// secret is on the disk.
 func TestContainers(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "containers", prepare: prepareContainers, check: func(base string, _ []string) error { return hidden(base) },

@@ -597,21 +597,21 @@ func needRoot(t *testing.T) {
 	}
 }
 
-// TestInit: wherever the making of a cluster is cut, there is none, or all of it.
+// After a crash at any point of `swarm init`, the host has either a complete cluster or none.
 func TestInit(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "init", check: checkManager, live: liveBy("live"), kills: 6, lives: 4, isOwnNetwork: true}.run(t)
 }
 
-// TestRotations: wherever autolock is cut as it is turned on, as its key is rotated with the DEK
-// and the node's leaf, and as it is turned off, the manager opens its state with the unlock key of
-// before or the one after, goes on, and loses nothing.
+// A manager crashes at any point while autolock is turned on, rotated or turned off. It then opens
+// its state with the old or the new unlock key, and has lost nothing.
 func TestRotations(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "rotations", prepare: prepareBy("init"), check: checkManager, live: liveBy("live"), kills: 8, losses: 200, lives: 6, isOwnNetwork: true}.run(t)
 }
 
-// TestLeave: wherever leaving is cut, the node is a manager that works, or nobody.
+// After a crash at any point of leaving, the node is either a working manager or outside the
+// cluster.
 func TestLeave(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "leave", prepare: prepareBy("init"), check: checkManager, live: liveBy("live"), kills: 6, lives: 4, isOwnNetwork: true}.run(t)

@@ -48,8 +48,8 @@ func init() {
 	}
 }
 
-// TestModel: a file that is replaced in the right way is the old one or the new, and each step that
-// is left out shows in its own way.
+// In the model of the disk, a correctly replaced file has the old or the new content. Leaving out
+// any step of the replacement causes a distinct kind of damage.
 func TestModel(t *testing.T) {
 	for step, want := range map[string]string{"nothing": "", "fsync": "neither", "fsync of the directory": "lost", "rename": "neither"} {
 		s := &scene{t: t, dir: scratch(t)}

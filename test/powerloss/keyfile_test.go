@@ -233,8 +233,7 @@ func writeUnlockKey(t *testing.T, path string, key autolock.UnlockKey) {
 	}
 }
 
-// TestKeyFile: wherever the making and replacing of a key file is cut, there is the old one or the
-// new.
+// After a crash at any point of writing a key file, the disk has the old file or the new one.
 func TestKeyFile(t *testing.T) {
 	attack{sequence: "key file", prepare: prepareKeyFile, check: checkKeyFile, kills: 15, again: "key file"}.run(t)
 }

@@ -266,8 +266,8 @@ func checkLog(base string, notes []string) error {
 	return again.Close()
 }
 
-// TestLog: wherever a log is cut, what was acknowledged is there, and what was not is there whole
-// or not at all.
+// After a crash at any point, the log has every acknowledged entry. Any other entry is either
+// complete or absent.
 func TestLog(t *testing.T) {
 	attack{sequence: "log", prepare: prepareKeyFile, check: checkLog, kills: 25, losses: 200, again: "log"}.run(t)
 }

@@ -80,9 +80,8 @@ func init() {
 	}
 }
 
-// TestManagersFindEachOther: power is lost in a cluster of two managers before the list of managers
-// got to the one that has more in its log, as in the moment of a promotion or a demotion. They
-// elect a leader all the same.
+// Two managers lose power during a promotion or demotion, before the one with the longer log has
+// stored the list of managers. They still elect a leader.
 func TestManagersFindEachOther(t *testing.T) {
 	needRoot(t)
 	t.Parallel()

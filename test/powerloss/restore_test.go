@@ -120,7 +120,7 @@ func checkRestoredFiles(base string, notes []string) error {
 	return private(base)
 }
 
-// TestRestore: wherever a restore is cut, the host is empty or is the restored manager.
+// After a crash at any point of a restore, the host is either empty or the restored manager.
 func TestRestore(t *testing.T) {
 	needRoot(t)
 	prepare := func(t *testing.T, base string) {

@@ -162,8 +162,8 @@ func checkSnapshots(base string, notes []string) error {
 	return nil
 }
 
-// TestSnapshots: wherever the taking, keeping and resealing of snapshots is cut, the newest one
-// that was acknowledged is there, and whole.
+// After a crash at any point of taking, pruning or resealing snapshots, the newest acknowledged
+// snapshot is intact.
 func TestSnapshots(t *testing.T) {
 	attack{sequence: "snapshots", prepare: prepareKeyFile, check: checkSnapshots, kills: 20, losses: 100, again: "snapshots"}.run(t)
 }

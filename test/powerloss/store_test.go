@@ -166,8 +166,8 @@ func checkFollower(base string, notes []string) error {
 	return c.follower().Close(gone)
 }
 
-// TestFollower: wherever a follower is cut, as it appends, compacts its log and installs a snapshot
-// from the leader, it has what it said it has.
+// A follower crashes at any point while it appends, compacts its log or installs a snapshot. It
+// keeps every entry that it has acknowledged.
 func TestFollower(t *testing.T) {
 	attack{sequence: "follower", prepare: func(t *testing.T, base string) {
 		prepareKeyFile(t, base)

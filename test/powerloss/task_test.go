@@ -199,16 +199,16 @@ func checkLostTasks(base string, _ []string) error {
 	return noTasks(base)
 }
 
-// TestTasks: wherever a daemon is killed as it starts, stops and removes a task, the next one finds
-// the task, or nothing of it.
+// A daemon is killed at any point while it starts, stops or removes a task. The next daemon finds
+// either the task or no trace of it.
 func TestTasks(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "tasks", prepare: prepareTasks, check: checkTasks, kills: 10, isShared: true}.run(t)
 }
 
-// TestLostTasks: wherever power is lost, or a supervisor is killed, as a task is started, stopped
-// and removed, the next daemon starts, finds tasks that have ended or nothing of them, and no
-// secret is on the disk. What is recorded is the daemon's and the supervisors'.
+// Power is lost, or a supervisor is killed, at any point while a task is started, stopped or
+// removed. The next daemon finds either an ended task or no trace of it, and no secret is on the
+// disk. The trace covers the writes of the daemon and the supervisors.
 func TestLostTasks(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "tasks and supervisors", prepare: prepareTasks, check: checkLostTasks, kills: 10, losses: 60, isFollowed: true}.run(t)

@@ -113,7 +113,7 @@ func init() {
 	sequences["fails"] = func(string, func(string, ...any)) error { return errors.New("it fails") }
 }
 
-// TestTrace: the record of a process, killed or not, tells what is on the disk, to the byte.
+// The trace of a process reproduces its files byte for byte, even if the process was killed.
 func TestTrace(t *testing.T) {
 	s := &scene{t: t, dir: scratch(t)}
 	s.base = s.folder()
@@ -150,7 +150,7 @@ func TestTrace(t *testing.T) {
 	})
 }
 
-// TestTraceRefuses: what the model does not know is an error, and so is a process that fails.
+// Tracing fails if the process fails, or makes a system call that the model does not know.
 func TestTraceRefuses(t *testing.T) {
 	s := &scene{t: t, dir: scratch(t)}
 	for sequence, want := range map[string]string{"mapped": "mmap for writing", "fails": "it fails"} {

@@ -293,8 +293,8 @@ func leafOf(id autolock.Identity) (ca.Identity, error) {
 	return ca.Read(cert)
 }
 
-// TestNode: wherever a node is cut, as it joins, gets other certificates, becomes a manager and a
-// worker again, and is evicted, it comes back as what its record says.
+// A node crashes at any point while it joins, renews, is promoted, is demoted or is evicted. It
+// comes back in the role that its record has.
 func TestNode(t *testing.T) {
 	needRoot(t)
 	attack{sequence: "node", prepare: prepareBy("manager"), check: checkNode, live: liveBy("live node"), lives: 8, kills: 10, isOwnNetwork: true, beside: "manager"}.run(t)

@@ -13,7 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestFitting: however many versions a node had, the answer to its removal names each secret.
+// If the exposures of a removed node do not fit into the reply, the reply keeps the newest version
+// of each secret.
 func TestFitting(t *testing.T) {
 	var all []*api.Exposure
 	for s := range warden.SecretsMax {

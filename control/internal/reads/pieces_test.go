@@ -13,8 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
-// TestPieces: a list whose every piece is made from another state has each record that stays
-// exactly once, no record twice, and all in order, whatever came, went and changed meanwhile.
+// The state changes between the pieces of a list. The list is still sorted, has no record twice,
+// and has each record that existed throughout.
 func TestPieces(t *testing.T) {
 	const seed = 26
 	random := rand.New(rand.NewPCG(seed, seed))

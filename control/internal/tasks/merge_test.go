@@ -25,8 +25,8 @@ type step struct {
 
 func line(at time.Duration, text string) step { return step{written: at, text: text} }
 
-// TestMerge: lines come by their times, each log's own order stays, long lines stay whole, and a
-// quiet log holds up no one for long.
+// Merged lines are sorted by time, and each log keeps its own order. Long lines stay whole, and a
+// quiet log delays the others only briefly.
 func TestMerge(t *testing.T) {
 	const ms, s = time.Millisecond, time.Second
 	for _, c := range []struct {
@@ -100,8 +100,8 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestMergeEndlessLine: a task that never ends its line silences no other, and what nobody reads is
-// not held in memory.
+// A task that never ends its line does not block the other logs, and unread output does not pile up
+// in memory.
 func TestMergeEndlessLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// TestSkewIsOneLine: package time of this Go differs in what Now asks, and in nothing else.
+// The patched package time differs from Go's in one line, with which Now reads the clock.
 func TestSkewIsOneLine(t *testing.T) {
 	_, source, err := packageTime()
 	if err != nil {
@@ -53,7 +53,7 @@ func TestSkewOfAnotherGo(t *testing.T) {
 	}
 }
 
-// TestAdd: what the overlay has already stays.
+// add keeps the existing entries of an overlay, and refuses a malformed one.
 func TestAdd(t *testing.T) {
 	dir := t.TempDir()
 	overlay := filepath.Join(dir, "overlay.json")
@@ -85,7 +85,7 @@ func TestOffsetIsFormatted(t *testing.T) {
 	}
 }
 
-// TestNothingElseKnowsIt: no source of the product names the variable.
+// No source file of the product names the variable that skews the clock.
 func TestNothingElseKnowsIt(t *testing.T) {
 	out, err := exec.Command("git", "-C", "../../..", "grep", "-l", "WARDEN_TEST"+"_CLOCK", "--", "*.go", "*.txt", "Makefile").Output()
 	if err != nil {

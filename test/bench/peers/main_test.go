@@ -34,8 +34,8 @@ func others(shares ...float64) func() func() float64 {
 	}
 }
 
-// TestMeasureAgain: a measurement that others disturbed counts only where there are no tries left,
-// and then is told.
+// A measurement that other processes have disturbed is repeated. The last try counts in any case,
+// and the report notes the disturbance.
 func TestMeasureAgain(t *testing.T) {
 	for _, c := range []struct {
 		shares []float64
@@ -56,7 +56,7 @@ func TestMeasureAgain(t *testing.T) {
 	}
 }
 
-// TestMeasureTurns: each run has one value of each, and who was first is second the next time.
+// Each run measures each contestant once, and the contestants take turns in going first.
 func TestMeasureTurns(t *testing.T) {
 	var r report
 	if err := (options{log: t.Output(), watch: others(0), runs: 2, timeout: time.Minute}).measure(t.Context(), steps(func(_ string, k int) (float64, error) { return float64(k), nil }), &r); err != nil {
@@ -67,7 +67,7 @@ func TestMeasureTurns(t *testing.T) {
 	}
 }
 
-// TestMeasureFailureGoesOn: what fails is told and misses in its row, and nothing else does.
+// A failed measurement is reported and leaves a gap in its row. The other measurements go on.
 func TestMeasureFailureGoesOn(t *testing.T) {
 	var r report
 	err := (options{log: t.Output(), watch: others(0), runs: 3, timeout: time.Minute}).measure(t.Context(), steps(func(_ string, k int) (float64, error) {

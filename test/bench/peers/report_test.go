@@ -114,8 +114,7 @@ func TestNumber(t *testing.T) {
 	}
 }
 
-// TestTurn: in as many runs as there are contestants, twice, each is first as often as any other,
-// and all take part in each run.
+// Every contestant takes part in each run, and each goes first equally often.
 func TestTurn(t *testing.T) {
 	by := []string{"a", "b", "c", "d"}
 	for n := 2; n <= len(by); n++ {

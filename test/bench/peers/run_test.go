@@ -130,8 +130,8 @@ func needEngine(t *testing.T) {
 	}
 }
 
-// TestQuick runs a little of everything but what takes longest, and wants all figures and nothing
-// left.
+// TestQuick runs a short form of all but the slowest measurements. It wants all figures, and no
+// leftovers.
 func TestQuick(t *testing.T) {
 	works := []string{"join", "create1k", "secret", "write1", "restart"}
 	if os.Geteuid() == 0 {
@@ -210,8 +210,7 @@ func TestInterruptLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestKilledEndsChildren: what the program started ends with it even if it is killed, an engine and
-// its containers included.
+// If the program is killed, its child processes end too, including an engine and its containers.
 func TestKilledEndsChildren(t *testing.T) {
 	for work, moment := range map[string]func(p *program) error{
 		"write3":   func(p *program) error { return want(p.processes(), 4) },

@@ -10,7 +10,7 @@ import (
 	"warden/clusterhealth"
 )
 
-// TestManagerStatus: who is shown as reachable counts towards a majority.
+// A manager is shown as reachable only if it also has a vote.
 func TestManagerStatus(t *testing.T) {
 	manager := &api.Node{Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER}
 	for want, st := range map[string]*api.NodeState{

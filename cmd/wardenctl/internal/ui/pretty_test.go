@@ -11,8 +11,8 @@ import (
 	"warden/dockerview"
 )
 
-// TestPretty shows each kind as inspect --pretty does: once with all that can be set, and once with
-// as little as there can be.
+// TestPretty prints each kind of object as `inspect --pretty` does, once with all fields set and
+// once with as few as possible.
 func TestPretty(t *testing.T) {
 	policy := &api.UpdatePolicy{Parallelism: 2, DelayNs: int64(10 * time.Second), MonitorNs: int64(time.Minute), MaxFailureRatio: 0.25,
 		FailureAction: api.FailureAction_FAILURE_ACTION_CONTINUE,

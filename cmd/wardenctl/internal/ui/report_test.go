@@ -57,7 +57,7 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// What a command waits for is said after a while, and not when it has come.
+// The note appears only if the wait lasts longer than the given time.
 func TestNoteAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
