@@ -62,8 +62,8 @@ func (u *unlocker) startAutoUnlock() (stop func()) {
 	}
 	return background(u.trying, func(ctx context.Context) {
 		p := program.New(ctx, u.cfg.UnlockProgram)
-		for pause := keeperBackoffMin; u.tryAutoUnlock(ctx, p) && warden.Sleep(ctx, pause); {
-			pause = min(2*pause, keeperBackoffMax)
+		for pause := lockBackoffMin; u.tryAutoUnlock(ctx, p) && warden.Sleep(ctx, pause); {
+			pause = min(2*pause, lockBackoffMax)
 		}
 	})
 }

@@ -384,9 +384,9 @@ func (d *Daemon) startManager() error {
 	if err != nil {
 		return err
 	}
-	k := newLockKeeper(d.env, &d.unlocker.program, m, i, d.sealer)
-	d.node.set(func(s *snapshot) { s.manager, s.keeper = m, k })
-	go k.run()
+	loop := newLockLoop(d.env, &d.unlocker.program, m, i, d.sealer)
+	d.node.set(func(s *snapshot) { s.manager, s.lockLoop = m, loop })
+	go loop.run()
 	go func() {
 		<-m.Done()
 		if err := m.Err(); err != nil {
@@ -410,12 +410,12 @@ func (d *Daemon) fail(err error) {
 // stopManager stops the manager, if one runs. A leader first hands its leadership over.
 func (d *Daemon) stopManager() {
 	now := d.node.now()
-	m, k := now.manager, now.keeper
-	d.node.set(func(s *snapshot) { s.manager, s.keeper = nil, nil })
+	m, loop := now.manager, now.lockLoop
+	d.node.set(func(s *snapshot) { s.manager, s.lockLoop = nil, nil })
 	if m == nil {
 		return
 	}
-	defer k.end() // The keeper may be writing the key file, which the caller may delete next.
+	defer loop.end() // The loop may be writing the key file, which the caller may delete next.
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
 	if err := m.Stop(ctx); err != nil {
@@ -482,8 +482,8 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 		}
 		return err
 	}
-	if k := d.node.now().keeper; k != nil {
-		k.kick() // the leaf may have come with a newer lock state
+	if loop := d.node.now().lockLoop; loop != nil {
+		loop.kick() // the leaf may have come with a newer lock state
 	}
 	if err := i.setManagers(r.Managers); err != nil {
 		return err

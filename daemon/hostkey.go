@@ -17,32 +17,32 @@ import (
 //     another manager can only remove one.
 //   - Each new DEK gets a new host key, and removing a host key that was in use also replaces the
 //     DEK. An old disk image and the program therefore open nothing that is written later.
-//   - Only hostKeeper runs the program, and it holds no lock meanwhile. Renewals and rotations
+//   - Only hostKeyLoop runs the program, and it holds no lock meanwhile. Renewals and rotations
 //     never wait for the program.
 //
 // A rotation takes its new host key from a spare in memory. Without the spare, a loss of power
 // before the program answers would leave the manager locked. The program may have changed its own
-// key since it wrapped the spare, so hostKeeper replaces a used spare (the bridge) at once.
+// key since it wrapped the spare, so hostKeyLoop replaces a used spare (the bridge) at once.
 
-// hostKeeper maintains the host key of one running manager.
-type hostKeeper struct {
-	*lockKeeper
+// hostKeyLoop maintains the host key of one running manager.
+type hostKeyLoop struct {
+	*lockLoop
 	program *program.Program
 	proven  *autolock.HostKey // the last host key of the key file that the program has unwrapped
 	trials  trials
 }
 
-// keepHostKey runs a hostKeeper until the lockKeeper ends. Each value from wake starts a check,
+// keepHostKey runs a hostKeyLoop until the lockLoop ends. Each value from wake starts a check,
 // which runs the program only if the host key is new or a trial is due.
-func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
-	h := &hostKeeper{lockKeeper: k, program: program.New(k.ctx, k.cfg.UnlockProgram)}
-	pause := keeperBackoffMin
+func (l *lockLoop) keepHostKey(wake <-chan struct{}) {
+	h := &hostKeyLoop{lockLoop: l, program: program.New(l.ctx, l.cfg.UnlockProgram)}
+	pause := lockBackoffMin
 	var retry <-chan time.Time
 	ticker := time.NewTicker(trialEvery)
 	defer ticker.Stop()
 	for {
 		select {
-		case <-k.ctx.Done():
+		case <-l.ctx.Done():
 			return
 		case <-retry:
 			retry = nil
@@ -51,35 +51,35 @@ func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
 		case <-wake:
 		}
 		want, known := h.settled()
-		if _, err := k.health.get(); program.Final(err) && want.auto || !known || retry != nil && want.auto {
+		if _, err := l.health.get(); program.Final(err) && want.auto || !known || retry != nil && want.auto {
 			continue
 		}
 		if !want.auto {
-			k.health.set("", nil)
-			retry, pause = nil, keeperBackoffMin
+			l.health.set("", nil)
+			retry, pause = nil, lockBackoffMin
 			continue
 		}
 		var failedTrial error
 		err := h.mend(want)
 		if err == nil {
-			pause, failedTrial = keeperBackoffMin, h.try()
+			pause, failedTrial = lockBackoffMin, h.try()
 		}
-		if k.ctx.Err() != nil {
+		if l.ctx.Err() != nil {
 			return
 		}
 		if err != nil {
 			err = withRemedy(err)
-			k.logger.Warn("failed to prepare automatic unlock", "error", err, "hint", warden.HintOf(err))
-			retry, pause = time.After(pause), min(2*pause, keeperBackoffMax)
+			l.logger.Warn("failed to prepare automatic unlock", "error", err, "hint", warden.HintOf(err))
+			retry, pause = time.After(pause), min(2*pause, lockBackoffMax)
 		}
-		k.health.set(h.program.Warning(), cmp.Or(err, failedTrial))
-		k.m.LockChanged()
+		l.health.set(h.program.Warning(), cmp.Or(err, failedTrial))
+		l.m.LockChanged()
 	}
 }
 
 // settled returns the lock settings of the cluster's record. known is false until the replica has
 // caught up and the key file agrees with it.
-func (h *hostKeeper) settled() (want lock, known bool) {
+func (h *hostKeyLoop) settled() (want lock, known bool) {
 	ready, c := h.m.Ready(), h.m.Store().View().Cluster()
 	want, err := lockOf(clusterkeys.LockStateOf(c))
 	h.i.mu.Lock()
@@ -89,14 +89,14 @@ func (h *hostKeeper) settled() (want lock, known bool) {
 
 // agrees reports whether the key file still belongs to this manager and follows want. h.i.mu is
 // held.
-func (h *hostKeeper) agrees(want lock) bool {
+func (h *hostKeyLoop) agrees(want lock) bool {
 	file, _ := want.misses(h.i.id, h.i.recipient)
 	return !file && h.i.sealer == h.sealer
 }
 
 // mend gives the key file a host key that the program can unwrap, and the identity a spare. If the
 // program fails, the present host key stays, because the program may work again by the next start.
-func (h *hostKeeper) mend(want lock) error {
+func (h *hostKeyLoop) mend(want lock) error {
 	h.i.mu.Lock()
 	present, spare := h.i.id.HostKey, h.i.spare
 	inUse := present != nil && present != h.i.bridge
@@ -129,7 +129,7 @@ func (h *hostKeeper) mend(want lock) error {
 
 // store replaces the host key old by next; either may be nil. It does nothing if the key file has
 // changed its lock or its host key meanwhile, because such a change leads to another check.
-func (h *hostKeeper) store(want lock, old, next, spare *autolock.HostKey) error {
+func (h *hostKeyLoop) store(want lock, old, next, spare *autolock.HostKey) error {
 	i := h.i
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -152,7 +152,7 @@ func (h *hostKeeper) store(want lock, old, next, spare *autolock.HostKey) error 
 			h.health.noteSuccess()
 		}
 		h.logger.Info("changed the host key", "auto_unlock", next != nil)
-		h.kick() // The lockKeeper reseals the state if the DEK is new.
+		h.kick() // The lockLoop reseals the state if the DEK is new.
 	}
 	h.proven, i.spare = next, spare
 	return nil

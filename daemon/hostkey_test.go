@@ -108,7 +108,7 @@ func TestFailedTrialsBackOff(t *testing.T) {
 			for ; w.unwraps == n && got[n] <= trialTicksMax; got[n]++ {
 				schedule.tick()
 				schedule.run(key, w)
-				schedule.run(key, w) // The keeper also wakes between ticks.
+				schedule.run(key, w) // The loop also wakes between ticks.
 			}
 		}
 		if !slices.Equal(got, want) || !errors.Is(schedule.failure, failure) {

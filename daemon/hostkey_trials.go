@@ -9,7 +9,7 @@ import (
 	"warden/autolock/program"
 )
 
-// trialEvery is how often a hostKeeper has the program unwrap the host key, so that a broken
+// trialEvery is how often a hostKeyLoop has the program unwrap the host key, so that a broken
 // program shows before a restart needs it. Tests shorten it.
 var trialEvery = 10 * time.Minute
 
@@ -57,7 +57,7 @@ func (t *trials) run(key *autolock.HostKey, w autolock.Wrapper) (ran bool) {
 }
 
 // try runs a trial of the proven host key if one is due. It returns the failure of the last trial.
-func (h *hostKeeper) try() error {
+func (h *hostKeyLoop) try() error {
 	switch {
 	case !h.trials.run(h.proven, h.program) || h.ctx.Err() != nil:
 	case h.trials.failure == nil:

@@ -72,7 +72,7 @@ type identity struct {
 	// encrypted.
 	recipient *autolock.Recipient
 	// spare is the host key for the next DEK, and bridge is the last spare that was used. Both are
-	// nil while the key file has no host key. See hostKeeper.
+	// nil while the key file has no host key. See hostKeyLoop.
 	spare, bridge *autolock.HostKey
 	// sealer encrypts the replicated state with id's keyring. Each promotion creates a new sealer.
 	// It is nil on workers.

@@ -52,7 +52,7 @@ func (l lock) ahead(id autolock.Identity, to *autolock.Recipient) bool {
 // misses compares a key file with l. file reports whether the file must be rewritten, and dek
 // whether the file also needs a new DEK. A new recipient always requires a new DEK, because the old
 // DEK was unencrypted or readable with another unlock key. So does a host key that is not allowed.
-// A missing host key is left to hostKeeper. Pure.
+// A missing host key is left to hostKeyLoop. Pure.
 func (l lock) misses(id autolock.Identity, to *autolock.Recipient) (file, dek bool) {
 	same := (l.to == nil) == (to == nil) && (to == nil || *l.to == *to)
 	dek = id.DEKGeneration != l.dek || l.to != nil && (!same || id.HostKey != nil && !l.auto)
@@ -234,16 +234,16 @@ func (n *nodeState) lockStatus(i *identity) *api.ManagerLock {
 	return s
 }
 
-// Intervals of a lockKeeper.
+// Intervals of a lockLoop.
 const (
-	// keeperLook is the polling interval until the replica is at least as new as the key file.
-	keeperLook       = 200 * time.Millisecond
-	keeperBackoffMin = time.Second
-	keeperBackoffMax = time.Minute
+	// lockPoll is the polling interval until the replica is at least as new as the key file.
+	lockPoll       = 200 * time.Millisecond
+	lockBackoffMin = time.Second
+	lockBackoffMax = time.Minute
 )
 
-// lockKeeper applies the lock settings in the cluster's record to the keys of one running manager.
-type lockKeeper struct {
+// lockLoop applies the lock settings in the cluster's record to the keys of one running manager.
+type lockLoop struct {
 	env
 	health *programHealth
 	m      *manager.Manager
@@ -259,25 +259,25 @@ type lockKeeper struct {
 	last outcome       // of the last attempt
 }
 
-func newLockKeeper(e env, health *programHealth, m *manager.Manager, i *identity, s *autolock.Sealer) *lockKeeper {
-	k := &lockKeeper{env: e, health: health, m: m, i: i, sealer: s,
+func newLockLoop(e env, health *programHealth, m *manager.Manager, i *identity, s *autolock.Sealer) *lockLoop {
+	loop := &lockLoop{env: e, health: health, m: m, i: i, sealer: s,
 		wake: make(chan struct{}, 1), done: make(chan struct{}), caughtUp: m.CaughtUpSince}
-	k.ctx, k.cancel = context.WithCancel(context.Background())
-	return k
+	loop.ctx, loop.cancel = context.WithCancel(context.Background())
+	return loop
 }
 
 // kick wakes run, which then checks the lock settings again.
-func (k *lockKeeper) kick() { chans.Notify(k.wake) }
+func (l *lockLoop) kick() { chans.Notify(l.wake) }
 
 // end stops run and waits until it has returned.
-func (k *lockKeeper) end() {
-	k.cancel()
-	<-k.done
+func (l *lockLoop) end() {
+	l.cancel()
+	<-l.done
 }
 
 // trouble returns why the last attempt to apply the lock settings failed, or "" if it succeeded.
-func (k *lockKeeper) trouble() string {
-	err := k.last.get()
+func (l *lockLoop) trouble() string {
+	err := l.last.get()
 	if err == nil {
 		return ""
 	}
@@ -286,52 +286,52 @@ func (k *lockKeeper) trouble() string {
 
 // run applies every change of the cluster's record until end is called or the manager stops. A
 // failed attempt leaves the keys as they are, and is retried with backoff.
-func (k *lockKeeper) run() {
-	defer close(k.done)
-	w := k.m.Store().Watch(api.Kind_KIND_CLUSTER)
+func (l *lockLoop) run() {
+	defer close(l.done)
+	w := l.m.Store().Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	defer k.cancel()
+	defer l.cancel()
 	watching.Go(func() {
 		for {
-			if _, err := w.Next(k.ctx); err != nil {
+			if _, err := w.Next(l.ctx); err != nil {
 				return
 			}
-			k.kick()
+			l.kick()
 		}
 	})
 	followed := make(chan struct{}, 1)
-	watching.Go(func() { k.keepHostKey(followed) })
-	backoff := keeperBackoffMin
+	watching.Go(func() { l.keepHostKey(followed) })
+	backoff := lockBackoffMin
 	for {
-		before := k.node.lockStatus(k.i)
-		ready := k.m.Ready()
-		err := k.follow(ready)
-		if errors.Is(err, errReplaced) || k.ctx.Err() != nil {
+		before := l.node.lockStatus(l.i)
+		ready := l.m.Ready()
+		err := l.follow(ready)
+		if errors.Is(err, errReplaced) || l.ctx.Err() != nil {
 			return
 		}
-		k.last.set(err)
-		if !proto.Equal(k.node.lockStatus(k.i), before) {
-			k.m.LockChanged()
+		l.last.set(err)
+		if !proto.Equal(l.node.lockStatus(l.i), before) {
+			l.m.LockChanged()
 		}
 		chans.Notify(followed)
 		var again <-chan time.Time
 		switch {
 		case err != nil:
-			k.logger.Warn("failed to apply the cluster's lock settings", "error", err, "retry_within", backoff)
-			again, backoff = time.After(backoff), min(2*backoff, keeperBackoffMax)
-		case !ready || !k.caughtUp(k.i.changed()):
-			again = time.After(keeperLook)
+			l.logger.Warn("failed to apply the cluster's lock settings", "error", err, "retry_within", backoff)
+			again, backoff = time.After(backoff), min(2*backoff, lockBackoffMax)
+		case !ready || !l.caughtUp(l.i.changed()):
+			again = time.After(lockPoll)
 		default:
-			backoff = keeperBackoffMin
+			backoff = lockBackoffMin
 		}
 		select {
-		case <-k.ctx.Done():
+		case <-l.ctx.Done():
 			return
-		case <-k.m.Done():
+		case <-l.m.Done():
 			return
-		case <-k.wake:
+		case <-l.wake:
 		case <-again:
 		}
 	}
@@ -344,32 +344,32 @@ func (k *lockKeeper) run() {
 // since it started. The record may look older than the key file, because a renewal can deliver a
 // lock state before the replica has it. Such a record is applied only if the replica has caught up
 // since the key file last changed.
-func (k *lockKeeper) follow(ready bool) error {
-	for again := true; again && k.ctx.Err() == nil; {
+func (l *lockLoop) follow(ready bool) error {
+	for again := true; again && l.ctx.Err() == nil; {
 		again = false
-		id, _ := k.i.sealed()
+		id, _ := l.i.sealed()
 		var asOf time.Time
-		if since := k.i.changed(); k.caughtUp(since) { // Check this before reading the record.
+		if since := l.i.changed(); l.caughtUp(since) { // Check this before reading the record.
 			asOf = since
 		}
-		if c := k.m.Store().View().Cluster(); ready && c != nil && (id.Keyring == nil || id.Keyring.Keys() < keysMax) {
+		if c := l.m.Store().View().Cluster(); ready && c != nil && (id.Keyring == nil || id.Keyring.Keys() < keysMax) {
 			want, err := lockOf(clusterkeys.LockStateOf(c))
 			if err != nil {
 				return err
 			}
-			changed, err := k.i.relock(k.sealer, want, asOf)
+			changed, err := l.i.relock(l.sealer, want, asOf)
 			if err != nil {
 				return err
 			}
-			k.dir.keepShares(c.UnlockShares)
+			l.dir.keepShares(c.UnlockShares)
 			if changed {
-				k.logger.Info("applied the cluster's lock settings", "autolock", c.Autolock, "unlock_key_id", c.UnlockKeyId,
+				l.logger.Info("applied the cluster's lock settings", "autolock", c.Autolock, "unlock_key_id", c.UnlockKeyId,
 					"lock_generation", c.LockGeneration, "dek_generation", c.DekGeneration)
-				k.m.LockChanged()
+				l.m.LockChanged()
 			}
 		}
-		id, sealer := k.i.sealed()
-		if sealer != k.sealer {
+		id, sealer := l.i.sealed()
+		if sealer != l.sealer {
 			return errReplaced
 		}
 		if id.Keyring.Keys() == 1 {
@@ -377,8 +377,8 @@ func (k *lockKeeper) follow(ready bool) error {
 		}
 		start := time.Now()
 		at("before the state is resealed")
-		if err := k.m.Store().Reseal(k.ctx); err != nil {
-			if now, _ := k.i.sealed(); now.Keyring != id.Keyring && warden.CodeOf(err) == warden.CodeConflict {
+		if err := l.m.Store().Reseal(l.ctx); err != nil {
+			if now, _ := l.i.sealed(); now.Keyring != id.Keyring && warden.CodeOf(err) == warden.CodeConflict {
 				again = true // A renewal with a newer lock state has rotated the DEK meanwhile.
 				continue
 			}
@@ -386,15 +386,15 @@ func (k *lockKeeper) follow(ready bool) error {
 		}
 		at("after the state is resealed")
 		// Reseal normally scans the disk itself. This check covers stores where it cannot.
-		if n, err := k.m.Store().Stale(); err != nil || n > 0 {
+		if n, err := l.m.Store().Stale(); err != nil || n > 0 {
 			return warden.Recode(warden.CodeConflict, "resealing the state", errors.Join(err, warden.Errorf(warden.CodeConflict, "", "%d records are still encrypted with an older data key", n)))
 		}
 		var err error
-		if again, err = k.i.dropKeys(k.sealer, id.Keyring); err != nil {
+		if again, err = l.i.dropKeys(l.sealer, id.Keyring); err != nil {
 			return err
 		}
 		if !again {
-			k.logger.Info("encrypted the state with the new data key", "dek_generation", id.DEKGeneration, "took", time.Since(start))
+			l.logger.Info("encrypted the state with the new data key", "dek_generation", id.DEKGeneration, "took", time.Since(start))
 			again = ready // The record may have changed meanwhile.
 		}
 	}

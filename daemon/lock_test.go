@@ -402,7 +402,7 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 	}
 	defer d.halt()
 	await(t, "the manager is ready", d.node.now().manager.Ready)
-	d.node.now().keeper.end()
+	d.node.now().lockLoop.end()
 	i, sealer := d.node.now().identity, d.sealer
 	key, _ := p.newKey()
 	to := key.Recipient()
@@ -410,9 +410,9 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 	if _, err := i.relock(sealer, lock{&to, 2, 2, false}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	k := newLockKeeper(d.env, &d.unlocker.program, d.node.now().manager, i, sealer)
-	k.caughtUp = func(time.Time) bool { return false }
-	if err := k.follow(true); err != nil {
+	loop := newLockLoop(d.env, &d.unlocker.program, d.node.now().manager, i, sealer)
+	loop.caughtUp = func(time.Time) bool { return false }
+	if err := loop.follow(true); err != nil {
 		t.Fatal(err)
 	}
 	kf := must[*autolock.KeyFile](t)(autolock.ReadKeyFile(p.path(keyFile)))
@@ -425,9 +425,9 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 	if d.node.now().manager.CaughtUpSince(time.Now().Add(time.Hour)) {
 		t.Error("the replica has caught up with what is to come")
 	}
-	k.caughtUp = d.node.now().manager.CaughtUpSince
+	loop.caughtUp = d.node.now().manager.CaughtUpSince
 	await(t, "the record counts", func() bool {
-		if err := k.follow(true); err != nil {
+		if err := loop.follow(true); err != nil {
 			t.Fatal(err)
 		}
 		id, _ := p.read(key)

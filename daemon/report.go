@@ -97,8 +97,8 @@ func (rep *reporter) info() *api.InfoReply {
 		}
 		if now.manager != nil && !now.manager.Ready() {
 			r.Message = "this manager has not caught up with a leader yet"
-		} else if now.keeper != nil {
-			r.Message = now.keeper.trouble()
+		} else if now.lockLoop != nil {
+			r.Message = now.lockLoop.trouble()
 		}
 	}
 	return r

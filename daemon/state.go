@@ -27,7 +27,7 @@ type snapshot struct {
 	inbox    *courier.Inbox    // receives the unlock key while the node is locked
 	identity *identity
 	manager  *manager.Manager
-	keeper   *lockKeeper // set while manager is set
+	lockLoop *lockLoop // set while manager is set
 	agent    *agent.Agent
 }
 

@@ -24,7 +24,7 @@ func (rep *reporter) troubles() []error {
 		}
 	}
 	now := rep.node.now()
-	i, m, a, k := now.identity, now.manager, now.agent, now.keeper
+	i, m, a, loop := now.identity, now.manager, now.agent, now.lockLoop
 	if i == nil || a == nil {
 		if err := rep.autoJoin.last.get(); err != nil && rep.autoJoin.allowed() {
 			return []error{err}
@@ -56,8 +56,8 @@ func (rep *reporter) troubles() []error {
 			connection = rep.finder.attempts.unreached()
 		}
 	}
-	if k != nil && k.trouble() != "" {
-		lock = warden.Hint(warden.Errorf(warden.CodeInternal, "", "%s", k.trouble()), "remove the cause: the manager then continues by itself")
+	if loop != nil && loop.trouble() != "" {
+		lock = warden.Hint(warden.Errorf(warden.CodeInternal, "", "%s", loop.trouble()), "remove the cause: the manager then continues by itself")
 	}
 	// A worker that is cut off or waits for an approval cannot know whether the CA has been
 	// replaced.
