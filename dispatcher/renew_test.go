@@ -1,6 +1,7 @@
 package dispatcher_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -72,7 +73,6 @@ func TestRenewAt(t *testing.T) {
 
 // The time of a renewal lies within the leaf's life, and does not depend on when it is computed.
 func TestRenewAtLaws(t *testing.T) {
-	spread := map[time.Time]bool{}
 	rapid.Check(t, func(t *rapid.T) {
 		issued := time.Unix(rapid.Int64Range(1e9, 3e9).Draw(t, "issued"), 0)
 		life := time.Duration(rapid.Int64Range(5, 397*24*3600).Draw(t, "life")) * time.Second
@@ -85,9 +85,20 @@ func TestRenewAtLaws(t *testing.T) {
 		if !at.Equal(again) || !at.After(issued) || !at.Before(peer.NotAfter) {
 			t.Fatalf("RenewAt = %v and %v for a leaf from %v to %v", at, again, issued, peer.NotAfter)
 		}
-		spread[at] = true
 	})
-	if len(spread) < 10 {
-		t.Errorf("only %d different times", len(spread))
+}
+
+func TestNodesThatJoinedTogetherRenewApart(t *testing.T) {
+	const nodes, life = 100, 100 * time.Hour
+	issued := time.Unix(2e9, 0)
+	hours := map[time.Time]bool{}
+	for i := range nodes {
+		node := &api.Node{Id: fmt.Sprintf("%025d", i), Role: api.Role_ROLE_WORKER, LeafRole: api.Role_ROLE_WORKER}
+		peer := dispatcher.Peer{NodeID: node.Id, NotBefore: issued.Add(-warden.LeafBackdate), NotAfter: issued.Add(life)}
+		at, _ := dispatcher.RenewAt(node, &api.Cluster{}, peer, issued)
+		hours[at.Truncate(time.Hour)] = true
+	}
+	if len(hours) < 10 {
+		t.Errorf("%d nodes renew in %d different hours, want them spread over a tenth of %s", nodes, len(hours), life)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -206,15 +207,44 @@ func (s *server) count() *atomic.Int64 {
 	return &n
 }
 
-// Concurrent calls download a layer once, even if they ask for different images.
-func TestCallsShareADownload(t *testing.T) {
-	t.Parallel()
-	srv, s := serve(t), open(t)
+// pushTwins pushes two images with the same layer. The server calls onLayer before it answers a
+// request for that layer. secondConfig is closed once it has sent two configurations.
+func (s *server) pushTwins(t *testing.T, onLayer func(*http.Request)) (refs []string, secondConfig <-chan struct{}) {
+	t.Helper()
 	shared, err := random.Layer(1<<20, "application/vnd.docker.image.rootfs.diff.tar.gzip")
 	if err != nil {
 		t.Fatal(err)
 	}
-	refs := []string{srv.push("a", build(t, v1.Config{User: "a"}, shared)), srv.push("b", build(t, v1.Config{User: "b"}, shared))}
+	digest, err := shared.Digest()
+	if err != nil {
+		t.Fatal(err)
+	}
+	refs = []string{s.push("a", build(t, v1.Config{User: "a"}, shared)), s.push("b", build(t, v1.Config{User: "b"}, shared))}
+	var configs atomic.Int64
+	inner, second := s.http, make(chan struct{})
+	s.http = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method != http.MethodGet || !strings.Contains(r.URL.Path, "/blobs/"):
+		case strings.HasSuffix(r.URL.Path, digest.Hex):
+			onLayer(r)
+		case configs.Add(1) == 2:
+			defer close(second)
+		}
+		inner.ServeHTTP(w, r)
+	})
+	return refs, second
+}
+
+// Concurrent calls download a layer once, even if they ask for different images.
+func TestCallsShareADownload(t *testing.T) {
+	t.Parallel()
+	srv, s := serve(t), open(t)
+	var downloads atomic.Int64
+	release := make(chan struct{})
+	refs, secondConfig := srv.pushTwins(t, func(*http.Request) {
+		downloads.Add(1)
+		<-release
+	})
 	sent := srv.count()
 	var all sync.WaitGroup
 	for i := range 8 {
@@ -227,16 +257,48 @@ func TestCallsShareADownload(t *testing.T) {
 			img.Close()
 		})
 	}
+	<-secondConfig
+	close(release)
 	all.Wait()
-	// the layer; the configuration for each call that came before the first was done
-	if n := sent.Load(); n > 1+8 {
-		t.Errorf("%d blobs were sent for 8 calls, want the layer once", n)
+	if n := downloads.Load(); n != 1 {
+		t.Errorf("8 calls downloaded the layer %d times, want once", n)
 	}
 	before := sent.Load()
 	get(t, s, refs[0])
 	if n := sent.Load() - before; n > 1 {
 		t.Errorf("an image that the node has: %d blobs were sent", n)
 	}
+}
+
+func TestACancelledDownloadFailsNoOtherCall(t *testing.T) {
+	t.Parallel()
+	srv, s := serve(t), open(t)
+	var downloads atomic.Int64
+	begun := make(chan struct{})
+	refs, secondConfig := srv.pushTwins(t, func(r *http.Request) {
+		if downloads.Add(1) == 1 {
+			close(begun)
+			<-r.Context().Done()
+		}
+	})
+	var calls sync.WaitGroup
+	ctx, cancel := context.WithCancel(t.Context())
+	calls.Go(func() {
+		if _, err := s.Get(ctx, refs[0], login()); err == nil {
+			t.Error("the cancelled Get = nil, want an error")
+		}
+	})
+	<-begun
+	calls.Go(func() {
+		if img, err := s.Get(t.Context(), refs[1], login()); err != nil {
+			t.Errorf("Get(another image with that layer) = %v", err)
+		} else {
+			img.Close()
+		}
+	})
+	<-secondConfig
+	cancel()
+	calls.Wait()
 }
 
 // cut has the server break each answer off after so many bytes, n times, with or without ranges.
