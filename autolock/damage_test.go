@@ -166,6 +166,7 @@ func TestI8MixedFilesAreRefused(t *testing.T) {
 	})
 }
 
+// A key file is refused unless it has exactly the expected PEM blocks, in their order and spelling.
 func TestStrictBlocks(t *testing.T) {
 	unlock := newUnlockKey(t)
 	to := unlock.Recipient()

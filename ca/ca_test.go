@@ -265,7 +265,7 @@ func TestGenerationsHaveOwnSubjectsAndKeyIDs(t *testing.T) {
 	}
 }
 
-func TestNewRefusesWhatDoesNotBelongTogether(t *testing.T) {
+func TestNewRefusesMismatchedKeysAndCertificates(t *testing.T) {
 	c, other := newCluster(t, now), newCluster(t, now)
 	_, err := ca.New(c.id, c.rootDER, c.issuingDER, other.issuingKey)
 	wantCode(t, "another key", err, warden.CodeCorrupt)

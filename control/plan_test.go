@@ -40,8 +40,8 @@ func drawPlan(t *rapid.T) *api.CheckPlanRequest {
 	return r
 }
 
-// Checking a plan changes nothing, and predicts the results of the real calls up to the first
-// refusal. After a refusal, the check goes on with the acceptable parts of the service.
+// Checking a plan changes no service, and predicts which of the real calls are refused, and with
+// which error.
 func TestAPlanIsJudgedAsItsCalls(t *testing.T) {
 	t.Parallel()
 	plans, accepted, refused := rapid.Custom(drawPlan), 0, 0

@@ -124,6 +124,8 @@ func TestListShowsNoUnknownBytes(t *testing.T) {
 	}
 }
 
+// A new service gets its defaults, resolved secrets and normalised constraints. Removals leave no
+// record behind, and an empty update of the cluster changes nothing.
 func TestServiceDefaults(t *testing.T) {
 	db, card := storetest.Secret("db"), storetest.Secret("card", "pci")
 	db.CurrentVersion = 2
@@ -567,7 +569,7 @@ func TestI10NothingSecretLeaves(t *testing.T) {
 
 // A service keeps an invalid setting that an earlier release has accepted, and can still be
 // updated. A new invalid value is refused.
-func TestUpdateKeepsWhatNothingCanRun(t *testing.T) {
+func TestUpdateKeepsAnOldInvalidSetting(t *testing.T) {
 	db := storetest.Secret("db")
 	web := storetest.Service("web", "default", storetest.Reference(db))
 	web.Spec.Task.Secrets[0].Uid = 1 << 20

@@ -245,6 +245,8 @@ func TestRotationThatAServiceCannotBear(t *testing.T) {
 	}
 }
 
+// The list of secrets names the services and counts the tasks that use each version. Only an unused
+// version can be removed.
 func TestSecretUses(t *testing.T) {
 	db, key := storetest.Secret("db"), storetest.Secret("key")
 	db.CurrentVersion = 3

@@ -78,6 +78,7 @@ func (w *metered) usage(who *api.Actor, r *api.UsageRequest) (map[string]*api.No
 	return replies, api.FromError(err)
 }
 
+// Usage answers for the requested services, tasks and nodes, within the caller's zones.
 func TestUsageSelects(t *testing.T) {
 	t.Parallel()
 	inMetered(t, func(t *testing.T, w *metered) {

@@ -329,8 +329,8 @@ func (p *place) closedTo(t *testing.T, old autolock.UnlockKey, before autolock.I
 	log.Close()
 }
 
-// A running manager's key file follows the cluster's latest setting when autolock is turned on, off
-// and on again, and after many concurrent rotations.
+// A running manager's key file follows the cluster's latest setting when autolock is turned on and
+// off, and after many changes in quick succession.
 func TestLockFollowsALiveCluster(t *testing.T) {
 	p := newPlace(t)
 	p.start()

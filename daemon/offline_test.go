@@ -122,7 +122,7 @@ func TestOffline(t *testing.T) {
 
 // The last contact with a manager is saved so often that a killed daemon loses at most a tenth of
 // the offline limit.
-func TestOfflineKeepsUp(t *testing.T) {
+func TestTheLastContactSurvivesAKill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "offline.json")
 		host := &sleeper{boot: "a", up: time.Now()}

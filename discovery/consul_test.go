@@ -148,7 +148,8 @@ func TestConsul(t *testing.T) {
 	})
 }
 
-// The headers are those of Consul's page "HTTP API Structure".
+// Consul answers 404 both if it has no entries and if its ACLs hide them. Find tells these cases
+// apart. The headers are those of Consul's page "HTTP API Structure".
 func TestConsulWithoutEntries(t *testing.T) {
 	t.Parallel()
 	serve := func(status int, body string, header ...string) string {

@@ -171,7 +171,7 @@ func TestReportsAreMadeAgain(t *testing.T) {
 }
 
 // A new session passes on only the reports that the store does not show yet.
-func TestToldBefore(t *testing.T) {
+func TestStoredReportsAreNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine := task('a', strings.Repeat("n", warden.IDLength))
 		mine.Status.State = api.TaskState_TASK_RUNNING

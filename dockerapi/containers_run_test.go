@@ -132,6 +132,7 @@ func (c runClient) wait(name, condition string) func(want int64) {
 	}
 }
 
+// TestContainerLife takes containers from their creation to their removal through Docker's API.
 func TestContainerLife(t *testing.T) {
 	w := newRunWorld(t)
 	service := func(name string) *api.Service { return w.store.View().ServiceByName(name) }

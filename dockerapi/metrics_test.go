@@ -65,6 +65,7 @@ func (c *client) series(query string) []string {
 	return slices.DeleteFunc(slices.Sorted(strings.Lines(string(page))), func(line string) bool { return line[0] == '#' })
 }
 
+// A viewer gets the metrics of the viewer's own zone only, with hostile label values escaped.
 func TestMetrics(t *testing.T) {
 	node, other := workerIn("pci", `w"1`), workerIn(warden.DefaultZone, "hidden")
 	cert, key, plain := storetest.Secret("tls", "pci"), storetest.Secret("key", "pci"), storetest.Secret("plain", "pci")

@@ -13,6 +13,7 @@ import (
 	"warden/dockerspec"
 )
 
+// TestNetworks creates, inspects and filters networks through Docker's API.
 func TestNetworks(t *testing.T) {
 	w := newWorld(t)
 	const front = `{"Name":"front","CheckDuplicate":true,"Driver":"overlay","Attachable":true,"Labels":{"a":"b"},

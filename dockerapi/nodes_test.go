@@ -77,6 +77,8 @@ func TestNodeFilters(t *testing.T) {
 	}
 }
 
+// An update through Docker's API changes a node's labels, availability and zone, if the caller may
+// do so. Posting an inspected spec back changes nothing.
 func TestNodeUpdate(t *testing.T) {
 	web := workerIn("default", "web")
 	web.Labels = map[string]string{"old": "1", "kept": "2"}

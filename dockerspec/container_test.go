@@ -144,6 +144,7 @@ func TestNoFieldOfAContainerIsDropped(t *testing.T) {
 	}
 }
 
+// Each row has settings of a Docker container, and the fields of the service spec that they become.
 func TestContainerSettings(t *testing.T) {
 	for members, want := range map[string]string{
 		`"OpenStdin":true,"StdinOnce":true`:                                          `task{container{stdin:STDIN_ONCE}}`,

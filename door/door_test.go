@@ -381,7 +381,7 @@ func TestFloodOfHandshakesIsBounded(t *testing.T) {
 
 // Certificates are public. A client that presents a node's chain without its key neither displaces
 // that node's connections nor raises an alarm.
-func TestAChainWithoutItsKeyIsNobody(t *testing.T) {
+func TestAChainWithoutItsKeyProvesNothing(t *testing.T) {
 	w := onLoopback(t, nil)
 	cert, id := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
 	w.record(id)
@@ -555,7 +555,7 @@ func TestBrokenHandshakeIsReported(t *testing.T) {
 
 // A client that hangs up before sending its certificate is reported as unavailable, and not as a
 // failed proof.
-func TestWhoGoesAwayHasNotFailed(t *testing.T) {
+func TestAHangUpIsNoFailedProof(t *testing.T) {
 	w := onLoopback(t, nil)
 	cert, id := w.leaf(t, ca.RoleWorker, warden.NewID(), warden.LeafTTLDefault, time.Now())
 	w.record(id)
@@ -575,7 +575,7 @@ func TestWhoGoesAwayHasNotFailed(t *testing.T) {
 
 // Bytes that are no TLS hello are reported without a door. A client that only connects and hangs up
 // is not reported.
-func TestNoHelloIsReported(t *testing.T) {
+func TestAMalformedHelloIsReported(t *testing.T) {
 	w := onLoopback(t, nil)
 	looks, err := net.Dial("tcp", w.addr())
 	if err != nil {
@@ -618,7 +618,7 @@ func TestHandshakesAreBoundedInBytes(t *testing.T) {
 
 // A handshake that is dropped for a newer one does not count as failed. Otherwise many nodes behind
 // one address would look like an attacker who guesses.
-func TestWhoGivesWayHasNotFailed(t *testing.T) {
+func TestADisplacedHandshakeIsNoFailure(t *testing.T) {
 	w := onLoopback(t, nil)
 	a, b := net.Pipe()
 	// ends with the pipe

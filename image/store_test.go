@@ -251,7 +251,7 @@ func TestPrune(t *testing.T) {
 	}
 }
 
-// A cancelled pull leaves no partial files. Complete layers stay for the next pull.
+// A cancelled pull leaves no files, and the next pull succeeds.
 func TestCancel(t *testing.T) {
 	t.Parallel()
 	srv := serve(t)

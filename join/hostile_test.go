@@ -302,7 +302,7 @@ func TestHostileReplies(t *testing.T) {
 }
 
 // A joining node refuses a wrong grant, even from a manager that knows the token.
-func TestGrantsThatDoNotHold(t *testing.T) {
+func TestWrongGrantsAreRefused(t *testing.T) {
 	c, other := newCluster(t), newCluster(t)
 	addr := c.serve(t, c.manager(t))
 	elsewhere := other.manager(t).Certificate

@@ -169,7 +169,7 @@ func TestConcurrentJoins(t *testing.T) {
 	}
 }
 
-// The text of an internal error goes to the manager's log, and not to the joining node.
+// The joining node gets the code of an internal error, but no details.
 func TestInternalErrorsStayInside(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))

@@ -141,7 +141,7 @@ func TestNodeThatLeavesIsDownAtOnce(t *testing.T) {
 	}
 }
 
-// A claim that an answer from the future supports is as fresh as now, not more.
+// If a report dates a node's last answer in the future, the node counts as seen now.
 func TestClaimFromTheFuture(t *testing.T) {
 	l := newTable()
 	now := time.Now()

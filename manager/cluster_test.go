@@ -291,7 +291,7 @@ func TestRenewalIsTiedToTheKeyItReplaces(t *testing.T) {
 
 // The answer to a report extends a lease. A leader that has lost its majority must therefore not
 // answer, even before it notices the loss.
-func TestReportToALeaderOfNobody(t *testing.T) {
+func TestALeaderWithoutAMajorityRefusesReports(t *testing.T) {
 	c := newCluster(t)
 	b := c.join(api.Role_ROLE_MANAGER, "b")
 	leader, other := c.roles(c.first, b)

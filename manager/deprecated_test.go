@@ -36,6 +36,7 @@ func TestDeprecatedFunctions(t *testing.T) {
 	}
 }
 
+// Each deprecated method of Manager still does its job.
 func TestDeprecatedMethods(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -18,7 +18,7 @@ import (
 )
 
 // A client that passes a door and then breaks its protocol counts as refused at that door.
-func TestWhatComesThroughADoorIsCounted(t *testing.T) {
+func TestProtocolErrorsCountAsRefusals(t *testing.T) {
 	c := newCluster(t)
 	peer, worker, gone := c.join(api.Role_ROLE_MANAGER, "peer"), c.join(api.Role_ROLE_WORKER, "worker"), c.join(api.Role_ROLE_WORKER, "gone")
 	c.evict(gone)

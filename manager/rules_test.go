@@ -16,7 +16,7 @@ import (
 
 // A cluster of the first release rises to the newer apply version, and then admits no manager that
 // lacks this version.
-func TestRulesRise(t *testing.T) {
+func TestTheApplyVersionRises(t *testing.T) {
 	c := newCluster(t, func(r *api.Cluster) { r.ApplyVersion, r.SealedAuditKey, r.AuditKeys = 1, nil, nil })
 	m := c.first.m
 	await(t, "the apply version rises", func() bool { return m.store.View().ApplyVersion() == warden.ApplyVersion })

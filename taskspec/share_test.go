@@ -44,6 +44,8 @@ func TestSharesAsUsersWriteThem(t *testing.T) {
 	}
 }
 
+// Each row has a part of an error, and the network shares that must get it. No error may quote the
+// password hunter2.
 func TestRefusedShares(t *testing.T) {
 	nfs := func(o string) taskspec.Mount { return driven("nfs", "nas:/a", o) }
 	cifs := func(o string, more ...string) taskspec.Mount { return driven("cifs", "//nas/a", o, more...) }

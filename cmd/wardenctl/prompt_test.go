@@ -89,7 +89,7 @@ func TestInterruptedPromptGivesTheEchoBack(t *testing.T) {
 
 // The shell reads any input that a command leaves on the terminal. The command must therefore
 // consume a whole paste, and must not store a part of it.
-func TestPasteReachesTheShellNever(t *testing.T) {
+func TestAPasteNeverReachesTheShell(t *testing.T) {
 	f := newFakeManager(clitest.Now)
 	dir := t.TempDir()
 	stop, err := f.serve(dir + "/s")

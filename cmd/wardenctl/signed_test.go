@@ -265,6 +265,8 @@ func TestSignedProposalsChangeNothing(t *testing.T) {
 	}
 }
 
+// TestSignedStack deploys, changes and removes a stack in a guarded zone, and checks which of these
+// steps need a signature.
 func TestSignedStack(t *testing.T) {
 	k := newShopDesk(t)
 	k.passes(deployShop+" --zone pci --dry-run", "would create secret shop_key")

@@ -26,6 +26,8 @@ func shop(t *testing.T) (g *guardtest.Zone, older, newest *guard.Order) {
 	return g, order("old", 0), order("new", 1)
 }
 
+// An honest node is well. Each fault in a node's statement, and each mismatch with the list of
+// hosts, has its own verdict.
 func TestVerdicts(t *testing.T) {
 	g, older, newest := shop(t)
 	nonce := bytes.Repeat([]byte{1}, guard.NonceBytes)

@@ -30,6 +30,7 @@ func program() *cobra.Command {
 	return root
 }
 
+// `man` writes an escaped roff page for each visible command, into a folder or to its output.
 func TestPages(t *testing.T) {
 	dir := t.TempDir()
 	root := program()

@@ -6,6 +6,8 @@ import (
 	"time"
 )
 
+// Hosts that require a preshared key exchange packets only if both have the same one. A restart
+// with that key keeps their session.
 func TestPresharedKey(t *testing.T) {
 	hosts := connected(t, 2)
 	a, b := hosts[0], hosts[1]

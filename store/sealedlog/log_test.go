@@ -18,7 +18,7 @@ import (
 	"warden/store/storetest"
 )
 
-func TestWhatWasStoredComesBackAfterReopening(t *testing.T) {
+func TestStoredDataSurvivesReopening(t *testing.T) {
 	dir, s := filepath.Join(t.TempDir(), "raft"), newSealer(t)
 	l := openLog(t, dir, s)
 	wantRange(t, l, 0, 0)

@@ -76,7 +76,7 @@ func TestSnapshotsAreOrderedByTermThenIndexAndOldOnesGo(t *testing.T) {
 	}
 }
 
-func TestWhatAnInterruptedSnapshotLeftIsRemoved(t *testing.T) {
+func TestAnInterruptedSnapshotIsCleanedUp(t *testing.T) {
 	dir, s := t.TempDir(), newSealer(t)
 	sn := openSnapshots(t, dir, s)
 	sink, err := sn.Create(1, 5, 1, configuration(), 1, nil)
@@ -196,7 +196,7 @@ func TestI8DamagedOrMovedSnapshotsAreRefused(t *testing.T) {
 	})
 }
 
-func TestOpeningWhatIsNoSnapshot(t *testing.T) {
+func TestOpeningAnInvalidSnapshot(t *testing.T) {
 	sn := openSnapshots(t, t.TempDir(), newSealer(t))
 	for _, id := range []string{"", "1-2-3", "../snapshots", "1-2-3/../1-2-3", "1-2-3.tmp"} {
 		if _, _, err := sn.Open(id); warden.CodeOf(err) != warden.CodeNotFound {

@@ -23,6 +23,8 @@ func killOf(t *api.Task) *api.Operation {
 	return report
 }
 
+// A service counts its restarts after failures and its memory kills. Counting neither raises its
+// version nor wakes watchers, and an update cannot overwrite the counts.
 func TestCounts(t *testing.T) {
 	w := newWorld(t)
 	web := func() *api.Service { return w.s.View().Service(w.web.Id) }

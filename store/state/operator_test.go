@@ -65,6 +65,8 @@ func wantOutcome(t *testing.T, what string, r *api.Result, code warden.Code, tex
 	}
 }
 
+// The apply refuses malformed operators. An operator's key survives a snapshot, and its keys and
+// invitations are removed with it.
 func TestOperatorRecords(t *testing.T) {
 	w := newWorld(t)
 	alice := newInvitee(w, "alice", grantOf("viewer", "pci"))

@@ -81,8 +81,8 @@ func awaitAt(t *testing.T, b *bed.Bed, h *bed.Host, n int, managers ...*bed.Host
 	})
 }
 
-// A manager adopts its host's new address without a command, with or without other managers, and
-// advertises it from then on.
+// A manager adopts its host's new address without a command, while it runs or at its next start.
+// All managers then advertise that address.
 func TestManagerMoves(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

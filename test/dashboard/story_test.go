@@ -33,6 +33,7 @@ type story struct {
 	dashboard       *command
 }
 
+// TestDashboard drives the page in Chromium, against a cluster with hostile names and labels.
 func TestDashboard(t *testing.T) {
 	testcluster.Root(t)
 	needChromium(t)

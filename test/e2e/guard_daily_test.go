@@ -124,6 +124,8 @@ func TestGuardedRotations(t *testing.T) {
 	}
 }
 
+// TestGuardedStack deploys a stack to a guarded zone, and changes its files, once through a
+// proposal. Each change takes one signature, and no output has the secret.
 func TestGuardedStack(t *testing.T) {
 	w := newWorkday(t)
 	w.file("key", canary)

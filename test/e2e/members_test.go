@@ -145,7 +145,7 @@ func TestEvictedManager(t *testing.T) {
 	testcluster.AwaitRunning(t, m, "app", 1)
 }
 
-// A follower that was down catches up from a snapshot. It must cut off the evicted node, although
+// A follower that was down catches up from a snapshot. It must know of the eviction, although
 // restoring a snapshot fires no watch.
 func TestEvictionReachesAFollowerThatWasDown(t *testing.T) {
 	t.Parallel()

@@ -236,7 +236,7 @@ func TestEvictedNodeIsCutOff(t *testing.T) {
 
 // Containers answer on every node beside the rules of dockerd. Connections survive the crash of a
 // daemon, the restart of a Docker Engine and the reload of a firewall.
-func TestNetworkOutlivesItsKeepers(t *testing.T) {
+func TestNetworkSurvivesRestarts(t *testing.T) {
 	t.Parallel()
 	bed.NeedEngine(t)
 	b := bed.New(t)

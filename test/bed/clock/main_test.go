@@ -86,7 +86,7 @@ func TestOffsetIsFormatted(t *testing.T) {
 }
 
 // No source file of the product names the variable that skews the clock.
-func TestNothingElseKnowsIt(t *testing.T) {
+func TestTheProductHasNoClockVariable(t *testing.T) {
 	out, err := exec.Command("git", "-C", "../../..", "grep", "-l", "WARDEN_TEST"+"_CLOCK", "--", "*.go", "*.txt", "Makefile").Output()
 	if err != nil {
 		t.Skipf("needs git and its folder: %v", err)

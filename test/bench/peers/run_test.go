@@ -130,8 +130,8 @@ func needEngine(t *testing.T) {
 	}
 }
 
-// TestQuick runs a short form of all but the slowest measurements. It wants all figures, and no
-// leftovers.
+// TestQuick runs a short form of all but the slowest measurements. None may fail or leave anything
+// behind.
 func TestQuick(t *testing.T) {
 	works := []string{"join", "create1k", "secret", "write1", "restart"}
 	if os.Geteuid() == 0 {

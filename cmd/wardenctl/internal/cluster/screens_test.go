@@ -16,6 +16,7 @@ import (
 	"warden/internal/sensitive"
 )
 
+// TestScreens checks the full output of `status` and of other reports for nodes in various states.
 func TestScreens(t *testing.T) {
 	hosts, states := clitest.Nodes()
 	var out bytes.Buffer
