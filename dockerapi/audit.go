@@ -40,7 +40,7 @@ func (r *request) isOperator() bool { return r.Control != nil && r.Local == nil 
 // reportContainer looks up a container, so that the manager can record an attempt on a hidden one.
 func (r *request) reportContainer(ref string) {
 	if r.isOperator() {
-		_, _ = (engineRequest{r}).containerOf(ref)
+		_, _ = r.containerOf(ref)
 	}
 }
 

@@ -13,27 +13,19 @@ import (
 	"warden/dockerspec"
 )
 
-// engineRequest is a request that takes the cluster for one engine: it is about containers or
-// images, which Swarm's API does not have.
-type engineRequest struct{ *request }
-
-func onEngine(handle func(engineRequest) error) func(*request) error {
-	return func(r *request) error { return handle(engineRequest{r}) }
-}
-
 var containerRoutes = []route{
-	{pattern: "GET /containers/json", handle: onEngine(listContainers)},
-	{pattern: "GET /containers/{id}/json", handle: onEngine(inspectContainer)},
-	{pattern: "GET /containers/{id}/logs", handle: onEngine(containerLogs), call: api.Control_Logs_FullMethodName},
-	{pattern: "GET /containers/{id}/stats", handle: onEngine(containerStats), call: api.Control_Usage_FullMethodName},
-	{pattern: "GET /containers/{id}/top", handle: onEngine(containerTop), call: api.Control_Top_FullMethodName},
+	{pattern: "GET /containers/json", handle: listContainers},
+	{pattern: "GET /containers/{id}/json", handle: inspectContainer},
+	{pattern: "GET /containers/{id}/logs", handle: containerLogs, call: api.Control_Logs_FullMethodName},
+	{pattern: "GET /containers/{id}/stats", handle: containerStats, call: api.Control_Usage_FullMethodName},
+	{pattern: "GET /containers/{id}/top", handle: containerTop, call: api.Control_Top_FullMethodName},
 	// This route also serves HEAD.
-	{pattern: "GET /containers/{id}/archive", handle: onEngine(copyOut), call: api.Control_Copy_FullMethodName},
-	{pattern: "PUT /containers/{id}/archive", handle: onEngine(copyIn), call: api.Control_Copy_FullMethodName},
-	{pattern: "GET /images/json", handle: onEngine(listImages)},
-	{pattern: "GET /images/{id}/json", handle: onEngine(inspectImage)},
-	{pattern: "POST /images/create", handle: onEngine(pullImage)},
-	{pattern: "DELETE /images/{id}", handle: onEngine(unpinImage)},
+	{pattern: "GET /containers/{id}/archive", handle: copyOut, call: api.Control_Copy_FullMethodName},
+	{pattern: "PUT /containers/{id}/archive", handle: copyIn, call: api.Control_Copy_FullMethodName},
+	{pattern: "GET /images/json", handle: listImages},
+	{pattern: "GET /images/{id}/json", handle: inspectImage},
+	{pattern: "POST /images/create", handle: pullImage},
+	{pattern: "DELETE /images/{id}", handle: unpinImage},
 	{pattern: "POST /session", handle: refuseSession},
 	{pattern: "GET /volumes", handle: listVolumes},
 	{pattern: "GET /volumes/{id}", handle: inspectVolume},
@@ -41,7 +33,7 @@ var containerRoutes = []route{
 	{pattern: "DELETE /volumes/{id}", handle: removeVolume, call: api.Control_RemoveVolume_FullMethodName},
 }
 
-func listContainers(r engineRequest) error {
+func listContainers(r *request) error {
 	limit, err := strconv.Atoi(cmp.Or(r.query("limit"), "0"))
 	if err != nil {
 		return dockerError(http.StatusBadRequest, "invalid limit '%s'", warden.Clip(r.query("limit")))
@@ -57,7 +49,7 @@ func listContainers(r engineRequest) error {
 	all = slices.DeleteFunc(all, func(c dockerspec.Container) bool { return !filter.admits(c) })
 	slices.SortFunc(all, newestFirst)
 	list, now, listed, plainNames := r.list(), time.Now(), 0, needsPlainNames(r.http.UserAgent())
-	hide := newZoneHider(r.request)
+	hide := newZoneHider(r)
 	for _, c := range all {
 		shown := c.Summary(now)
 		if !filter.matches(&shown) {
@@ -94,7 +86,7 @@ func newestFirst(a, b dockerspec.Container) int {
 }
 
 // allContainers returns the containers that the caller can see, in any order.
-func (r engineRequest) allContainers() (all []dockerspec.Container, err error) {
+func (r *request) allContainers() (all []dockerspec.Container, err error) {
 	lines, err := r.all(api.Kind_KIND_SERVICE)
 	if err != nil {
 		return nil, err
@@ -139,7 +131,7 @@ func (r engineRequest) allContainers() (all []dockerspec.Container, err error) {
 	return all, nil
 }
 
-func inspectContainer(r engineRequest) error {
+func inspectContainer(r *request) error {
 	c, err := r.container()
 	if err != nil {
 		return err
@@ -161,7 +153,7 @@ func inspectContainer(r engineRequest) error {
 		}
 	}
 	shown := view.Inspect()
-	newZoneHider(r.request).inContainer(shown.Config.Labels, view)
+	newZoneHider(r).inContainer(shown.Config.Labels, view)
 	if c.run() == nil {
 		line, service, err := r.findTask(c.task.GetId())
 		if err != nil {
@@ -173,7 +165,7 @@ func inspectContainer(r engineRequest) error {
 }
 
 // tasksOf returns the tasks that a container has had, with the newest one first.
-func (r engineRequest) tasksOf(c *container) ([]*api.Task, error) {
+func (r *request) tasksOf(c *container) ([]*api.Task, error) {
 	if c.run() == nil {
 		return []*api.Task{c.task}, nil
 	}

@@ -16,17 +16,17 @@ import (
 const detachAfter = time.Second
 
 var streamRoutes = []route{
-	{pattern: "POST /containers/{id}/attach", handle: onEngine(engineRequest.attach), call: api.Control_Attach_FullMethodName},
-	{pattern: "POST /containers/{id}/resize", handle: onEngine(engineRequest.resizeContainer), call: api.Control_Attach_FullMethodName},
-	{pattern: "POST /containers/{id}/exec", handle: onEngine(engineRequest.createExec), call: api.Control_Exec_FullMethodName},
-	{pattern: "POST /exec/{id}/start", handle: onEngine(engineRequest.startExec)},
-	{pattern: "POST /exec/{id}/resize", handle: onEngine(engineRequest.resizeExec)},
-	{pattern: "GET /exec/{id}/json", handle: onEngine(engineRequest.inspectExec)},
+	{pattern: "POST /containers/{id}/attach", handle: (*request).attach, call: api.Control_Attach_FullMethodName},
+	{pattern: "POST /containers/{id}/resize", handle: (*request).resizeContainer, call: api.Control_Attach_FullMethodName},
+	{pattern: "POST /containers/{id}/exec", handle: (*request).createExec, call: api.Control_Exec_FullMethodName},
+	{pattern: "POST /exec/{id}/start", handle: (*request).startExec},
+	{pattern: "POST /exec/{id}/resize", handle: (*request).resizeExec},
+	{pattern: "GET /exec/{id}/json", handle: (*request).inspectExec},
 }
 
 // attach connects the client to a container's program. If the container does not run, the client
 // waits for the next start: `docker run` attaches first, so that it misses no output.
-func (r engineRequest) attach() error {
+func (r *request) attach() error {
 	c, err := r.container()
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func (r engineRequest) attach() error {
 
 // serveAttachment sends the log if the client asks for it, and then relays between the client and
 // the program until one of them ends. The client learns the exit code from a request of its own.
-func (r engineRequest) serveAttachment(to *console, c *container, a *attachment) (err error) {
+func (r *request) serveAttachment(to *console, c *container, a *attachment) (err error) {
 	early := a.early
 	if r.flag("logs") && c.task != nil {
 		err = r.replayLog(to, c.task)
@@ -88,7 +88,7 @@ func (r engineRequest) serveAttachment(to *console, c *container, a *attachment)
 }
 
 // replayLog sends the output that a task has written so far.
-func (r engineRequest) replayLog(to *console, task *api.Task) error {
+func (r *request) replayLog(to *console, task *api.Task) error {
 	for chunk, err := range replies(r.ctx, r.Control.Logs, &api.ControlLogsRequest{References: []string{task.Id}, Tail: -1}) {
 		if err == nil {
 			err = to.send(r.appendChunk(nil, to.format, chunk))
@@ -101,7 +101,7 @@ func (r engineRequest) replayLog(to *console, task *api.Task) error {
 }
 
 // replayMissed sends the log of a task that has ended before its waiting client could attach.
-func (r engineRequest) replayMissed(to *console, old *container, task *api.Task) error {
+func (r *request) replayMissed(to *console, old *container, task *api.Task) error {
 	for h, err := range r.watchHistory(r.ctx, old) {
 		i := slices.IndexFunc(h.tasks, func(t *api.Task) bool { return t.Id == task.GetId() })
 		switch {
@@ -117,7 +117,7 @@ func (r engineRequest) replayMissed(to *console, old *container, task *api.Task)
 }
 
 // nextTask returns the container once it has a newer task, or nil if the container is removed.
-func (r engineRequest) nextTask(old *container) (*container, error) {
+func (r *request) nextTask(old *container) (*container, error) {
 	for h, err := range r.watchHistory(r.ctx, old) {
 		if err != nil || h.task != nil && h.task.Id != old.task.GetId() {
 			return h.container, err
@@ -128,7 +128,7 @@ func (r engineRequest) nextTask(old *container) (*container, error) {
 
 // attachTo relays between the client and a task's program, and reports whether the node has
 // accepted the client. CodeConflict means that the task has ended before the client got any output.
-func (r engineRequest) attachTo(to *console, task *api.Task, size *terminal) (accepted bool, err error) {
+func (r *request) attachTo(to *console, task *api.Task, size *terminal) (accepted bool, err error) {
 	settings := task.GetSpec().GetContainer()
 	start := &api.ExecStart{Reference: task.Id, Stdin: r.flag("stdin") && settings.GetStdin() != api.Stdin_STDIN_UNSPECIFIED}
 	if settings.GetTty() {
@@ -154,7 +154,7 @@ func (r engineRequest) attachTo(to *console, task *api.Task, size *terminal) (ac
 }
 
 // resizeContainer sets the size of a container's terminal through the caller's attachments.
-func (r engineRequest) resizeContainer() error {
+func (r *request) resizeContainer() error {
 	size, err := r.terminalSize()
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func (c *container) hasProgram() bool {
 
 // openTask makes a call about the running task of c. The caller must close the call. The request
 // counts as a stream from here on, because a node or a task can keep it waiting.
-func (r engineRequest) openTask(c *container, method taskMethod, start *api.ExecStart) (*taskCall, error) {
+func (r *request) openTask(c *container, method taskMethod, start *api.ExecStart) (*taskCall, error) {
 	if !c.hasProgram() {
 		return nil, dockerError(http.StatusConflict, "container %s is not running", c.id())
 	}

@@ -23,7 +23,7 @@ import (
 const pathStatMax = 32 << 10
 
 // openCopy starts a copy of the path in the query.
-func (r engineRequest) openCopy(direction api.FileCopy_Direction) (*container, *api.FileCopy, *taskCall, error) {
+func (r *request) openCopy(direction api.FileCopy_Direction) (*container, *api.FileCopy, *taskCall, error) {
 	c, err := r.container()
 	if err != nil {
 		return nil, nil, nil, err
@@ -61,7 +61,7 @@ func copyPath(asked string) string {
 }
 
 // copyFailure gives Docker's words to the error for a missing file.
-func (r engineRequest) copyFailure(c *container, err error) error {
+func (r *request) copyFailure(c *container, err error) error {
 	if warden.CodeOf(err) == warden.CodeNotFound {
 		return dockerError(http.StatusNotFound, "Could not find the file %s in container %s", warden.Clip(r.query("path")), c.name())
 	}
@@ -70,7 +70,7 @@ func (r engineRequest) copyFailure(c *container, err error) error {
 
 // copyOut describes a file of a container. Unless the method is HEAD, it also sends the file or
 // folder as an archive.
-func copyOut(r engineRequest) error {
+func copyOut(r *request) error {
 	direction := api.FileCopy_OUT
 	if r.http.Method == http.MethodHead {
 		direction = api.FileCopy_STAT
@@ -170,7 +170,7 @@ func vetArchive(to io.Writer, from io.Reader, root string) error {
 
 // copyIn unpacks the request's body in a folder of a container. The body may have any size. The
 // files belong to the container's user, whatever copyUIDGID says.
-func copyIn(r engineRequest) error {
+func copyIn(r *request) error {
 	c, _, call, err := r.openCopy(api.FileCopy_IN)
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ var errExecDetached = dockerError(http.StatusBadRequest, "a detached exec is not
 
 // createExec checks a command and keeps it for startExec. Nothing reaches the cluster yet, so
 // permissions and the zone's policy are checked at the start.
-func (r engineRequest) createExec() error {
+func (r *request) createExec() error {
 	var asked struct {
 		engine.ExecCreateRequest
 		Detach    bool   // sent by the docker command before version 28
@@ -71,7 +71,7 @@ func consoleSize(size *[2]uint) *api.TerminalSize {
 
 // startExec runs a command. The docker command hides the text of an HTTP error here, so a refusal
 // goes to the user's standard error, as Docker's own failures do.
-func (r engineRequest) startExec() error {
+func (r *request) startExec() error {
 	var asked struct {
 		engine.ExecStartRequest
 		// Older versions of the docker command repeat the request of createExec.
@@ -108,7 +108,7 @@ func (r engineRequest) startExec() error {
 	return err
 }
 
-func (r engineRequest) runExec(to *console, e *exec, size *api.TerminalSize) (*api.ExecExit, error) {
+func (r *request) runExec(to *console, e *exec, size *api.TerminalSize) (*api.ExecExit, error) {
 	start := api.Shallow(e.start)
 	if e.terminal {
 		start.Terminal = cmp.Or(size, e.size.get(), &api.TerminalSize{Rows: 24, Columns: 80})
@@ -125,7 +125,7 @@ func (r engineRequest) runExec(to *console, e *exec, size *api.TerminalSize) (*a
 	return to.relay(call, e.size, inputEnded)
 }
 
-func (r engineRequest) resizeExec() error {
+func (r *request) resizeExec() error {
 	size, err := r.terminalSize()
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (r engineRequest) resizeExec() error {
 	return r.reply(http.StatusOK, nil)
 }
 
-func (r engineRequest) inspectExec() error {
+func (r *request) inspectExec() error {
 	e, progress, err := r.server.execs.find(r.ID, r.id())
 	if err != nil {
 		return err

@@ -32,7 +32,7 @@ var containerWords = map[string][]string{
 	"health": {"starting", "healthy", "unhealthy", "none"},
 }
 
-func (r engineRequest) containerFilter(all bool) (*containerFilter, error) {
+func (r *request) containerFilter(all bool) (*containerFilter, error) {
 	wanted, err := r.filters("id", "name", "label", "status", "exited", "health", "is-task", "ancestor", "before", "since", "network", "volume", "publish", "expose", "node")
 	if err != nil {
 		return nil, err

@@ -19,7 +19,7 @@ const untilGrace = 10 * time.Second
 
 // containerLogs sends the output of all tasks that a container has had, oldest first. Following
 // ends with the newest task, as it ends on an engine when the container stops.
-func containerLogs(r engineRequest) error {
+func containerLogs(r *request) error {
 	c, err := r.container()
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func containerLogs(r engineRequest) error {
 
 // logRequests returns a request for each task that has lines to show, oldest first. The tasks come
 // newest first. Managers apply a tail to each task, so the lines of the newer tasks are counted.
-func (r engineRequest) logRequests(ctx context.Context, asked *api.ControlLogsRequest, tasks []*api.Task) (all []*api.ControlLogsRequest) {
+func (r *request) logRequests(ctx context.Context, asked *api.ControlLogsRequest, tasks []*api.Task) (all []*api.ControlLogsRequest) {
 	tail := asked.Tail
 	for i, t := range tasks {
 		one := &api.ControlLogsRequest{References: []string{t.GetId()}, Tail: tail, SinceNs: asked.SinceNs, UntilNs: asked.UntilNs}

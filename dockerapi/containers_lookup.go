@@ -43,12 +43,12 @@ func (c *container) view() dockerspec.Container {
 func (c *container) name() string { return dockerspec.ContainerName(c.service, c.task) }
 
 // container returns the container that the route's {id} names.
-func (r engineRequest) container() (*container, error) { return r.containerOf(r.id()) }
+func (r *request) container() (*container, error) { return r.containerOf(r.id()) }
 
 // containerOf returns the container that ref names: by ID, by name, or by a unique prefix of its
 // ID. A name may begin with a slash and with NODE/. SERVICE.SLOT names the newest task of a slot.
 // The errors have Docker's words.
-func (r engineRequest) containerOf(ref string) (*container, error) {
+func (r *request) containerOf(ref string) (*container, error) {
 	name := strings.ToValidUTF8(strings.TrimPrefix(ref, "/"), "?")
 	node, rest, hasNode := strings.Cut(name, "/")
 	if hasNode {
@@ -67,7 +67,7 @@ func (r engineRequest) containerOf(ref string) (*container, error) {
 }
 
 // containersOf returns the containers that a name without a node may mean. It stops at the second.
-func (r engineRequest) containersOf(name string) (found []*container, err error) {
+func (r *request) containersOf(name string) (found []*container, err error) {
 	if name == "" {
 		return nil, nil
 	}
@@ -130,7 +130,7 @@ func listOf(c *container, err error) ([]*container, error) {
 }
 
 // runContainer returns the container of a service that has an api.Run. It reads this replica.
-func (r engineRequest) runContainer(s *api.Service) (*container, error) {
+func (r *request) runContainer(s *api.Service) (*container, error) {
 	c := &container{service: s}
 	for line, err := range r.replica(r.ctx, api.Kind_KIND_TASK, s.GetId()) {
 		// The newest task comes first. While it waits for a node, the container keeps its name.
@@ -145,7 +145,7 @@ func (r engineRequest) runContainer(s *api.Service) (*container, error) {
 
 // taskContainer returns the container that a task belongs to. It returns nil for an ended task of a
 // removed service.
-func (r engineRequest) taskContainer(line *api.Line) (*container, error) {
+func (r *request) taskContainer(line *api.Line) (*container, error) {
 	t := line.GetObject().GetTask()
 	s, err := r.serviceOf(t)
 	switch {
@@ -159,7 +159,7 @@ func (r engineRequest) taskContainer(line *api.Line) (*container, error) {
 
 // slotContainer finds the task with the name SERVICE.SLOT.ID, or the newest task of SERVICE.SLOT.
 // For a global service, a node's ID takes the place of the slot.
-func (r engineRequest) slotContainer(name string) ([]*container, error) {
+func (r *request) slotContainer(name string) ([]*container, error) {
 	dot := strings.LastIndexByte(name, '.')
 	if dot <= 0 {
 		return nil, nil

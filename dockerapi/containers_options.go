@@ -9,7 +9,7 @@ import (
 )
 
 // containerOptions returns what dockerspec needs to parse the create request of a container.
-func (r engineRequest) containerOptions() (dockerspec.ContainerOptions, error) {
+func (r *request) containerOptions() (dockerspec.ContainerOptions, error) {
 	opt, err := r.options()
 	return dockerspec.ContainerOptions{Options: opt, Platform: r.query("platform"), Find: r.neighbour, Nodes: func() (nodes []*api.Node, err error) {
 		lines, err := r.all(api.Kind_KIND_NODE)
@@ -22,7 +22,7 @@ func (r engineRequest) containerOptions() (dockerspec.ContainerOptions, error) {
 
 // neighbour finds the container that an affinity names. The name of a service stands for all its
 // tasks.
-func (r engineRequest) neighbour(ref string) (*api.Service, *api.Task, error) {
+func (r *request) neighbour(ref string) (*api.Service, *api.Task, error) {
 	c, err := r.containerOf(ref)
 	if err == nil {
 		return c.service, c.task, nil

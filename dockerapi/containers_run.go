@@ -10,23 +10,23 @@ import (
 )
 
 var runRoutes = []route{
-	{pattern: "POST /containers/create", handle: onEngine(createContainer), call: api.Control_CreateService_FullMethodName},
-	{pattern: "POST /containers/prune", handle: onEngine(pruneContainers)},
-	{pattern: "POST /containers/{id}/start", handle: onEngine(startContainer), call: api.Control_UpdateService_FullMethodName},
-	{pattern: "POST /containers/{id}/stop", handle: onEngine(outlasting(stopContainer)), call: api.Control_UpdateService_FullMethodName},
-	{pattern: "POST /containers/{id}/restart", handle: onEngine(outlasting(restartContainer)),
+	{pattern: "POST /containers/create", handle: createContainer, call: api.Control_CreateService_FullMethodName},
+	{pattern: "POST /containers/prune", handle: pruneContainers},
+	{pattern: "POST /containers/{id}/start", handle: startContainer, call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /containers/{id}/stop", handle: outlasting(stopContainer), call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /containers/{id}/restart", handle: outlasting(restartContainer),
 		call: api.Control_UpdateService_FullMethodName},
-	{pattern: "POST /containers/{id}/kill", handle: onEngine(outlasting(killContainer)), call: api.Control_SignalTask_FullMethodName},
-	{pattern: "POST /containers/{id}/wait", handle: onEngine(waitContainer)},
-	{pattern: "POST /containers/{id}/rename", handle: onEngine(renameContainer), call: api.Control_UpdateService_FullMethodName},
-	{pattern: "DELETE /containers/{id}", handle: onEngine(outlasting(removeContainer)), call: api.Control_RemoveService_FullMethodName},
+	{pattern: "POST /containers/{id}/kill", handle: outlasting(killContainer), call: api.Control_SignalTask_FullMethodName},
+	{pattern: "POST /containers/{id}/wait", handle: waitContainer},
+	{pattern: "POST /containers/{id}/rename", handle: renameContainer, call: api.Control_UpdateService_FullMethodName},
+	{pattern: "DELETE /containers/{id}", handle: outlasting(removeContainer), call: api.Control_RemoveService_FullMethodName},
 }
 
 // outlasting returns a handler that finishes its work even if the client hangs up, as an engine
 // does. The docker command posts a signal and exits without waiting for the answer. The work still
 // ends when the caller loses its access or the server stops.
-func outlasting(handle func(engineRequest) error) func(engineRequest) error {
-	return func(r engineRequest) error {
+func outlasting(handle func(*request) error) func(*request) error {
+	return func(r *request) error {
 		r.ctx = r.access
 		return handle(r)
 	}
@@ -50,7 +50,7 @@ func (c *container) atRest() bool {
 // changeContainer updates the service of a container. edit changes a copy of the spec, and returns
 // false if there is nothing to do. After a conflict, edit is called again with the newer container.
 // The result is the version of the service after the update, or 0 if there was no update.
-func (r engineRequest) changeContainer(ctx context.Context, c *container, edit func(*container, *api.ServiceSpec) bool) (version uint64, err error) {
+func (r *request) changeContainer(ctx context.Context, c *container, edit func(*container, *api.ServiceSpec) bool) (version uint64, err error) {
 	for range changeAttemptsMax {
 		spec := api.Clone(c.service.Spec)
 		if !edit(c, spec) {
@@ -76,7 +76,7 @@ func (r engineRequest) changeContainer(ctx context.Context, c *container, edit f
 }
 
 // deleteContainer removes the service of a container. It succeeds if the service is already gone.
-func (r engineRequest) deleteContainer(ctx context.Context, c *container) error {
+func (r *request) deleteContainer(ctx context.Context, c *container) error {
 	_, err := r.Control.RemoveService(ctx, &api.ReferenceRequest{Reference: c.id()})
 	return unlessGone(namedError(err, c.id(), c.name()))
 }
@@ -94,7 +94,7 @@ func errServiceTask(c *container, verb, advice string) error {
 	return dockerError(http.StatusConflict, "cannot %s container %s: it is a task of service %s; %s", verb, c.name(), c.task.GetServiceName(), advice)
 }
 
-func renameContainer(r engineRequest) error {
+func renameContainer(r *request) error {
 	c, err := r.container()
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 
 // createContainer makes the stopped service of a new container. It never answers 404, because the
 // docker command would then try to pull the image.
-func createContainer(r engineRequest) error {
+func createContainer(r *request) error {
 	var posted dockercontainer.CreateRequest
 	if err := r.decode(&posted); err != nil {
 		return err
@@ -37,7 +37,7 @@ func createContainer(r engineRequest) error {
 }
 
 // containerSpec returns the complete spec of a new container, and warnings.
-func (r engineRequest) containerSpec(op, name string, posted *dockercontainer.CreateRequest) (*api.ServiceSpec, []string, error) {
+func (r *request) containerSpec(op, name string, posted *dockercontainer.CreateRequest) (*api.ServiceSpec, []string, error) {
 	opt, err := r.containerOptions()
 	if err != nil {
 		return nil, nil, err
@@ -53,7 +53,7 @@ func (r engineRequest) containerSpec(op, name string, posted *dockercontainer.Cr
 	if spec.Name == "" {
 		spec.Name = servicespec.ChooseName(spec.Task, warden.NewID())
 	}
-	cluster := clusterOf{r.request}
+	cluster := clusterOf{r}
 	spec, reasons, err := servicespec.Complete(r.ctx, spec,
 		servicespec.Options{ApplyVersion: opt.ApplyVersion, Images: pulledFirst{cluster}, Nodes: cluster})
 	if err != nil {
@@ -70,7 +70,7 @@ func (r engineRequest) containerSpec(op, name string, posted *dockercontainer.Cr
 }
 
 // errNameInUse returns Docker's error for a name that a container or a service has.
-func (r engineRequest) errNameInUse(name string) error {
+func (r *request) errNameInUse(name string) error {
 	line, _ := r.peek(api.Kind_KIND_SERVICE, name)
 	other := line.GetObject().GetService()
 	if other.GetSpec().GetRun() == nil {

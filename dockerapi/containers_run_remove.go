@@ -16,7 +16,7 @@ import (
 const successorPatience = 5 * time.Second
 
 // removeContainer ignores the parameter v, because anonymous volumes always go with their task.
-func removeContainer(r engineRequest) error {
+func removeContainer(r *request) error {
 	if r.flag("link") {
 		return dockerError(http.StatusBadRequest, "Warden has no links between containers; put the containers into one network")
 	}
@@ -44,7 +44,7 @@ func removeContainer(r engineRequest) error {
 
 // killForRemoval kills the container's task and waits for its end, so that its ports and volumes
 // are free when the removal returns.
-func (r engineRequest) killForRemoval(c *container) error {
+func (r *request) killForRemoval(c *container) error {
 	if err := r.becomeStream(); err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (r engineRequest) killForRemoval(c *container) error {
 }
 
 // discard removes the record of a container.
-func (r engineRequest) discard(c *container) error {
+func (r *request) discard(c *container) error {
 	if c.run() != nil {
 		return r.deleteContainer(r.ctx, c)
 	}
@@ -79,7 +79,7 @@ func (r engineRequest) discard(c *container) error {
 
 // pruneContainers removes the matching containers that do not run. It skips the containers that the
 // caller may not remove, and the ended tasks that their services still need.
-func pruneContainers(r engineRequest) error {
+func pruneContainers(r *request) error {
 	selects, err := r.pruneFilter()
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func pruneContainers(r engineRequest) error {
 }
 
 // restingContainers returns the containers that do not run.
-func (r engineRequest) restingContainers() (resting []*container, err error) {
+func (r *request) restingContainers() (resting []*container, err error) {
 	lines, err := r.all(api.Kind_KIND_SERVICE)
 	if err != nil {
 		return nil, err

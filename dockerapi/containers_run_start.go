@@ -24,7 +24,7 @@ const (
 
 var errNoNode = errors.New("no node fits")
 
-func startContainer(r engineRequest) error {
+func startContainer(r *request) error {
 	c, err := r.container()
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func startContainer(r engineRequest) error {
 
 // beginStart asks for a new task of the container, and returns the new version of the service.
 // Unless again is set, it leaves a running container alone and returns 0.
-func (r engineRequest) beginStart(c *container, again bool) (version uint64, err error) {
+func (r *request) beginStart(c *container, again bool) (version uint64, err error) {
 	version, err = r.changeContainer(r.ctx, c, func(c *container, spec *api.ServiceSpec) bool {
 		starts := again || spec.Run.Stopped || c.atRest()
 		spec.Run.Stopped, spec.Run.AwaitClient = false, r.server.attached.waiting(r.ID, c.id())
@@ -69,7 +69,7 @@ func (r engineRequest) beginStart(c *container, again bool) (version uint64, err
 
 // finishStart waits for the start that gave the service this version, and publishes the ports that
 // the image exposes. It undoes a start that has failed, so that no task runs later by surprise.
-func (r engineRequest) finishStart(c *container, version uint64) error {
+func (r *request) finishStart(c *container, version uint64) error {
 	now, task, err := r.awaitStart(c, version)
 	if err == nil {
 		return r.publishExposed(now, task)
@@ -83,7 +83,7 @@ func (r engineRequest) finishStart(c *container, version uint64) error {
 
 // awaitStart waits until the program of a start runs or has run. It returns the last state of the
 // container and the first task of the start, even with an error. Both may be nil.
-func (r engineRequest) awaitStart(c *container, version uint64) (now *container, task *api.Task, err error) {
+func (r *request) awaitStart(c *container, version uint64) (now *container, task *api.Task, err error) {
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
 	var unplaced *time.Timer
@@ -132,7 +132,7 @@ func programBegan(t *api.Task) bool {
 }
 
 // placementPatience returns how long a start waits for a node of the zone.
-func (r engineRequest) placementPatience(zone string) time.Duration {
+func (r *request) placementPatience(zone string) time.Duration {
 	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE}) {
 		if err != nil || line.GetObject().GetNode().GetZone() == zone && line.GetNode().GetLiveness() == api.Liveness_LIVENESS_UNKNOWN {
 			return sessionPatience
@@ -164,7 +164,7 @@ func startError(c *container, why string, exitCode int32) error {
 // undoStart removes a container that has auto_remove. It stops any other container, unless a later
 // start has raised TaskSpec.Force above force. The client gets the error of the start, so a failure
 // here only goes to the log.
-func (r engineRequest) undoStart(c *container, force uint64) {
+func (r *request) undoStart(c *container, force uint64) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), undoTimeout)
 	defer cancel()
 	var err error
@@ -183,7 +183,7 @@ func (r engineRequest) undoStart(c *container, force uint64) {
 
 // publishExposed gives each port that the task's image declares a port on the task's node, for
 // `docker run -P`. A change of ports does not replace the task.
-func (r engineRequest) publishExposed(c *container, task *api.Task) error {
+func (r *request) publishExposed(c *container, task *api.Task) error {
 	if !task.Holds() || !task.Spec.OwnNetwork() {
 		return nil
 	}

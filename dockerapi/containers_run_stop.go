@@ -20,7 +20,7 @@ const signalKill = "SIGKILL"
 
 // stopRequest returns the signal and the grace period that a stop or restart asks for. It returns
 // nil if the request leaves both to the container.
-func (r engineRequest) stopRequest() (*api.SignalRequest, error) {
+func (r *request) stopRequest() (*api.SignalRequest, error) {
 	if r.query("t") == "" && r.query("signal") == "" {
 		return nil, nil
 	}
@@ -40,7 +40,7 @@ func (r engineRequest) stopRequest() (*api.SignalRequest, error) {
 }
 
 // signalName returns the usual name of the signal in the query, or else the fallback.
-func (r engineRequest) signalName(fallback string) (string, error) {
+func (r *request) signalName(fallback string) (string, error) {
 	text := r.query("signal")
 	if text == "" {
 		return fallback, nil
@@ -51,7 +51,7 @@ func (r engineRequest) signalName(fallback string) (string, error) {
 	return "", dockerError(http.StatusBadRequest, "invalid signal: %s", warden.Clip(text))
 }
 
-func stopContainer(r engineRequest) error {
+func stopContainer(r *request) error {
 	how, err := r.stopRequest()
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func stopContainer(r engineRequest) error {
 	return r.reply(http.StatusNoContent, nil)
 }
 
-func killContainer(r engineRequest) error {
+func killContainer(r *request) error {
 	signal, err := r.signalName(signalKill)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func killContainer(r engineRequest) error {
 	return r.reply(http.StatusNoContent, nil)
 }
 
-func restartContainer(r engineRequest) error {
+func restartContainer(r *request) error {
 	how, err := r.stopRequest()
 	if err != nil {
 		return err
@@ -137,7 +137,7 @@ func errNotRunning(c *container) error {
 }
 
 // signal sends a signal to the container's task. It does not change how.
-func (r engineRequest) signal(c *container, how *api.SignalRequest) error {
+func (r *request) signal(c *container, how *api.SignalRequest) error {
 	if !c.task.Holds() {
 		return errNotRunning(c)
 	}
@@ -151,7 +151,7 @@ func (r engineRequest) signal(c *container, how *api.SignalRequest) error {
 // endContainer ends the container's task, with the given signal or, if how is nil, as the spec
 // says. It returns when the task has ended. A container of `docker run` is then stopped, or removed
 // if it has auto_remove. An ordinary service replaces the task.
-func (r engineRequest) endContainer(c *container, how *api.SignalRequest) error {
+func (r *request) endContainer(c *container, how *api.SignalRequest) error {
 	if err := r.becomeStream(); err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (r engineRequest) endContainer(c *container, how *api.SignalRequest) error 
 // awaitEnd waits until the container's task has ended, and returns the container's state at that
 // time, or c with an error. If version is not 0, the service was stopped in that version, and
 // awaitEnd waits for all its tasks, unless somebody starts the container again.
-func (r engineRequest) awaitEnd(c *container, version uint64) (*container, error) {
+func (r *request) awaitEnd(c *container, version uint64) (*container, error) {
 	ctx, cancel := context.WithTimeoutCause(r.ctx, endTimeout, dockerError(http.StatusInternalServerError, "container %s has not ended after %v", c.name(), endTimeout))
 	defer cancel()
 	now := c

@@ -15,7 +15,7 @@ import (
 // waitContainer sends its headers at once, because `docker run` starts the container only after
 // that. The body with the exit code follows when the condition holds. An error breaks the
 // connection, because `docker wait` would print the code of a body that has an error.
-func waitContainer(r engineRequest) error {
+func waitContainer(r *request) error {
 	condition := dockercontainer.WaitCondition(r.query("condition"))
 	switch condition {
 	case "":
@@ -51,7 +51,7 @@ func waitContainer(r engineRequest) error {
 
 // awaitExit waits for the condition or for the container's removal, and returns the task whose exit
 // code counts, or nil.
-func (r engineRequest) awaitExit(c *container, condition dockercontainer.WaitCondition) (last *api.Task, err error) {
+func (r *request) awaitExit(c *container, condition dockercontainer.WaitCondition) (last *api.Task, err error) {
 	// isNews reports whether a task has ended since the request began.
 	isNews := func(t *api.Task) bool {
 		return t.GetStatus().GetState().Ended() &&

@@ -20,7 +20,7 @@ type history struct {
 // value. The sequence ends without an error when the container was removed and no task of it runs;
 // the end of its last task is yielded before that. All reads are local, so a watch survives a
 // change of leader.
-func (r engineRequest) watchHistory(ctx context.Context, c *container) iter.Seq2[history, error] {
+func (r *request) watchHistory(ctx context.Context, c *container) iter.Seq2[history, error] {
 	return func(yield func(history, error) bool) {
 		h := history{container: c}
 		for _, err := range r.Source.Events(ctx, &api.EventsRequest{OnlyId: c.id(), Detailed: true}) {
@@ -45,7 +45,7 @@ func (r engineRequest) watchHistory(ctx context.Context, c *container) iter.Seq2
 
 // readHistory reads a container again from this replica. It repeats the reads until the service is
 // the same before and after its tasks were read, so that the two belong together.
-func (r engineRequest) readHistory(ctx context.Context, last history) (history, error) {
+func (r *request) readHistory(ctx context.Context, last history) (history, error) {
 	for {
 		h, err := r.readRecords(ctx, last.container)
 		if err != nil || h.removed == last.removed && h.service.GetMeta().GetVersion() == last.service.GetMeta().GetVersion() {
@@ -56,7 +56,7 @@ func (r engineRequest) readHistory(ctx context.Context, last history) (history, 
 }
 
 // readRecords reads the tasks of a container, and then its service.
-func (r engineRequest) readRecords(ctx context.Context, last *container) (history, error) {
+func (r *request) readRecords(ctx context.Context, last *container) (history, error) {
 	h := history{container: &container{service: last.service}}
 	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: last.id(), Local: true, Purpose: incidental}
 	if last.run() != nil {

@@ -22,7 +22,7 @@ const (
 
 // statsWatch holds the last two samples of a container's running task.
 type statsWatch struct {
-	r           engineRequest
+	r           *request
 	c           *container
 	runs        bool
 	now, before *api.NodeUsage // nil if there is none; each has only this task
@@ -30,7 +30,7 @@ type statsWatch struct {
 
 // containerStats sends what a container uses. As on an engine, a single answer waits for two
 // samples unless it is one-shot, and a stream lasts until the container is removed.
-func containerStats(r engineRequest) error {
+func containerStats(r *request) error {
 	c, err := r.container()
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ const processListMax = 2 << 20
 
 // containerTop lists the processes of a container with the columns of `ps -ef`. No ps runs, so
 // other options are refused.
-func containerTop(r engineRequest) error {
+func containerTop(r *request) error {
 	c, err := r.container()
 	if err != nil {
 		return err

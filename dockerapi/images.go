@@ -31,7 +31,7 @@ const (
 // clusterImages returns the pinned images, and those of the ready nodes that the caller can see. It
 // fails only if no node answers. If some do not answer in time, missing is a sentence that names
 // them.
-func (r engineRequest) clusterImages(pins []string) (all []*clusterImage, missing string, err error) {
+func (r *request) clusterImages(pins []string) (all []*clusterImage, missing string, err error) {
 	lines, err := r.all(api.Kind_KIND_NODE)
 	if err != nil {
 		return nil, "", err
@@ -100,7 +100,7 @@ func oneWord(text string) string { return blankEscapes.Replace(dockerspec.PlainT
 
 var blankEscapes = strings.NewReplacer("\n", `\n`, " ", `\x20`)
 
-func listImages(r engineRequest) error {
+func listImages(r *request) error {
 	wanted, err := r.filters("reference", "dangling", "node", "label")
 	if err != nil {
 		return err
@@ -157,7 +157,7 @@ func listImages(r engineRequest) error {
 
 // lookUpImage returns the image that ref names. If the nodes do not list the image, the error has
 // the status 404.
-func (r engineRequest) lookUpImage(ref string) (*clusterImage, error) {
+func (r *request) lookUpImage(ref string) (*clusterImage, error) {
 	pins, err := r.pins()
 	if err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (r engineRequest) lookUpImage(ref string) (*clusterImage, error) {
 	return nil, dockerError(http.StatusNotFound, "No such image: %s", warden.Clip(ref))
 }
 
-func inspectImage(r engineRequest) error {
+func inspectImage(r *request) error {
 	ref := r.id()
 	if noun := r.swarmObject(ref); noun != "" {
 		return dockerError(http.StatusNotFound, "No such image: %s; a %s has this name, so name the image with its tag", warden.Clip(ref), noun)

@@ -69,7 +69,7 @@ func (p *pulls) list(caller string) []pull {
 	return slices.DeleteFunc(slices.Clone(p.byCaller[caller]), pull.expired)
 }
 
-func pullImage(r engineRequest) error {
+func pullImage(r *request) error {
 	name, tag := r.query("fromImage"), r.query("tag")
 	switch {
 	case name == "": // `docker import`
@@ -104,7 +104,7 @@ func pullImage(r engineRequest) error {
 // unpinImage forgets the caller's pull of a name, or its pulls of the image with an ID. It removes
 // no image from a node. It answers 409 (in use) for any other image of the cluster, and 404 for an
 // unknown image. Compose continues after both answers.
-func unpinImage(r engineRequest) error {
+func unpinImage(r *request) error {
 	name := dockerspec.FamiliarImage(r.id())
 	if r.server.pulls.set(r.ID, name, nil) {
 		return r.reply(http.StatusOK, []image.DeleteResponse{{Untagged: name}})
@@ -129,7 +129,7 @@ func unpinImage(r engineRequest) error {
 
 // pins returns the pinned images that the caller knows: first those that it has pulled, then those
 // of the services that it can see. Newer ones come first.
-func (r engineRequest) pins() (pins []string, err error) {
+func (r *request) pins() (pins []string, err error) {
 	for _, p := range r.server.pulls.list(r.ID) {
 		pins = append(pins, p.Image)
 	}

@@ -22,8 +22,8 @@ var networkRoutes = []route{
 	{pattern: "POST /networks/create", handle: createNetwork},
 	{pattern: "DELETE /networks/{id}", handle: removeNetwork, call: api.Control_RemoveNetwork_FullMethodName},
 	{pattern: "POST /networks/prune", handle: pruneNetworks},
-	{pattern: "POST /networks/{id}/connect", handle: onEngine(connectContainer), call: api.Control_UpdateService_FullMethodName},
-	{pattern: "POST /networks/{id}/disconnect", handle: onEngine(disconnectContainer), call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /networks/{id}/connect", handle: connectContainer, call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /networks/{id}/disconnect", handle: disconnectContainer, call: api.Control_UpdateService_FullMethodName},
 }
 
 func listNetworks(r *request) error {

@@ -11,7 +11,7 @@ import (
 	"warden/dockerspec"
 )
 
-func connectContainer(r engineRequest) error {
+func connectContainer(r *request) error {
 	var posted struct {
 		Container      string
 		EndpointConfig *network.EndpointSettings
@@ -29,7 +29,7 @@ func connectContainer(r engineRequest) error {
 	})
 }
 
-func disconnectContainer(r engineRequest) error {
+func disconnectContainer(r *request) error {
 	var posted struct {
 		Container string
 		Force     bool // It has no effect, because only a container that does not run can leave.
@@ -48,9 +48,9 @@ func disconnectContainer(r engineRequest) error {
 
 // changeNetworks changes the networks of a container that does not run, and answers the request.
 // edit gets the network of the request's path, and the index of that network in net, or -1.
-func (r engineRequest) changeNetworks(ref string, edit func(c *container, n shownNetwork, net *api.TaskNetwork, at int) error) error {
+func (r *request) changeNetworks(ref string, edit func(c *container, n shownNetwork, net *api.TaskNetwork, at int) error) error {
 	// Both are looked up, so that the audit log records an attempt on either.
-	n, networkErr := findNetwork(r.request)
+	n, networkErr := findNetwork(r)
 	c, err := r.containerOf(ref)
 	if err = cmp.Or(networkErr, err); err != nil {
 		return err
