@@ -10,7 +10,6 @@ import (
 	"warden/api"
 	"warden/audit"
 	"warden/policy"
-	"warden/store/state/internal/check"
 	"warden/store/state/internal/describe"
 )
 
@@ -30,7 +29,7 @@ func readAuditLog(h *api.SnapshotHeader) (auditLog, error) {
 	if err != nil {
 		return auditLog{}, err
 	}
-	return auditLog{audit.Share(tree), h.GetAuditAge()}, check.Age(h.GetAuditAge(), tree.Size())
+	return auditLog{audit.Share(tree), h.GetAuditAge()}, checkAuditAge(h.GetAuditAge(), tree.Size())
 }
 
 // AuditTree returns the tree over all records of the audit log, including the pruned ones.

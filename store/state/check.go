@@ -1,17 +1,21 @@
 package state
 
 import (
+	"cmp"
+
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
 // Limits that only the checks of records use.
 const (
-	actorNameMax  = 255     // bytes
-	statusTextMax = 1 << 10 // bytes; longer text is cut
-	usersShown    = 5       // users that an in-use error lists by name
+	actorNameMax    = 255     // bytes
+	statusTextMax   = 1 << 10 // bytes; longer text is cut
+	usersShown      = 5       // users that an in-use error lists by name
+	hashBytes       = 32
+	wrappedKeyMax   = 4 << 10 // bytes of a sealed data key
+	sealOverheadMax = 4 << 10 // bytes that sealing adds to a value
 )
 
 // CheckCommand checks the parts that every command needs: a request ID, an actor, and no more than
@@ -43,7 +47,21 @@ func checkSecretVersion(v *api.SecretVersion) error {
 	if v.GetVersion() == 0 || v.GetId() != SecretVersionID(v.GetSecretId(), v.GetVersion()) {
 		return invalid("its ID does not match its secret and version")
 	}
-	return check.Value(v)
+	if v.GetConfig() {
+		if v.GetSizeBytes() != uint64(len(v.GetData())) || len(v.GetCiphertext())+len(v.GetWrappedKey()) > 0 || v.GetKeysetGeneration() != 0 {
+			return invalid("a config must have an unsealed value and a size that matches the value")
+		}
+		return checkBytes("the value", v.GetData(), warden.ConfigBytesMax)
+	}
+	if v.GetSizeBytes() > warden.SecretBytesMax {
+		return warden.Errorf(warden.CodeTooLarge, "", "the value has %d bytes; the limit is %d", v.GetSizeBytes(), warden.SecretBytesMax)
+	}
+	if v.GetKeysetGeneration() == 0 {
+		return invalid("generations start at 1")
+	}
+	return cmp.Or(
+		checkBytes("the sealed value", v.GetCiphertext(), warden.SecretBytesMax+sealOverheadMax),
+		checkBytes("the sealed data key", v.GetWrappedKey(), wrappedKeyMax))
 }
 
 // checkTaskSpec checks the task spec of a service or task. It does not check that the referenced
@@ -57,9 +75,42 @@ func checkTaskSpec(x *tx, s *api.TaskSpec) error {
 		refs = s.Files()
 	}
 	for _, r := range refs {
-		if err := check.ID("the ID of a referenced secret or config", r.GetSecretId()); err != nil {
+		if err := checkID("the ID of a referenced secret or config", r.GetSecretId()); err != nil {
 			return err
 		}
 	}
 	return checkTemplates(x, s)
+}
+
+// checkID returns an error if id is not a valid ID. The argument what names the field in the
+// message.
+func checkID(what, id string) error {
+	if !warden.ValidID(id) {
+		return invalid("%s is not an ID of %d characters", what, warden.IDLength)
+	}
+	return nil
+}
+
+// checkHash returns an error unless h has the length of a SHA-256 sum. If optional is true, h may
+// also be empty.
+func checkHash(what string, h []byte, optional bool) error {
+	if len(h) != hashBytes && !(optional && len(h) == 0) {
+		return invalid("%s has %d bytes, want %d", what, len(h), hashBytes)
+	}
+	return nil
+}
+
+// checkBytes refuses byte strings that are empty or too long.
+func checkBytes(what string, b []byte, bytesMax int) error {
+	if len(b) == 0 || len(b) > bytesMax {
+		return invalid("%s has %d bytes, want 1 to %d", what, len(b), bytesMax)
+	}
+	return nil
+}
+
+func checkRole(what string, r api.Role) error {
+	if r != api.Role_ROLE_WORKER && r != api.Role_ROLE_MANAGER {
+		return invalid("%s is neither worker nor manager", what)
+	}
+	return nil
 }

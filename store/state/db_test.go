@@ -12,7 +12,6 @@ import (
 	"pgregory.net/rapid"
 
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // Every committed version of the tables agrees with a map, whatever later versions do.
@@ -89,8 +88,8 @@ func TestFoldedIsEqualFold(t *testing.T) {
 	names := []string{"k", "K", "\u212a", "s", "ſ", "ß", "ẞ", "ss", "σ", "ς", "Σ", "i", "İ", "ı", "\xff", "\xfe", "\ufffd", ""}
 	for _, a := range names {
 		for _, b := range names {
-			if got, want := indexkey.Folded(a) == indexkey.Folded(b), strings.EqualFold(a, b); got != want {
-				t.Errorf("indexkey.Folded(%q) == indexkey.Folded(%q) is %v, want %v", a, b, got, want)
+			if got, want := foldedKey(a) == foldedKey(b), strings.EqualFold(a, b); got != want {
+				t.Errorf("foldedKey(%q) == foldedKey(%q) is %v, want %v", a, b, got, want)
 			}
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // Operator returns the operator with the ID.
@@ -45,5 +44,5 @@ func operatorKeys(o *api.Operator) []string {
 	for _, k := range o.GetKeys() {
 		hashes = append(hashes, k.Hashes()...)
 	}
-	return indexkey.Hashes(hashes...)
+	return hashKeys(hashes...)
 }

@@ -88,3 +88,24 @@ func prunedTo(age *api.AuditAge, first uint64) *api.AuditAge {
 	return &api.AuditAge{Pruned: first - 1, WitnessedNs: age.GetWitnessedNs(),
 		Marks: slices.DeleteFunc(slices.Clone(age.GetMarks()), func(m *api.AuditMark) bool { return m.GetSize() < first })}
 }
+
+// checkRetention checks a changed retention. 0 stands for the default.
+func checkRetention(old, next *api.Cluster) error {
+	if next.GetApplyVersion() < warden.AuditVersion || next.GetAuditRetentionNs() == old.GetAuditRetentionNs() && old.GetApplyVersion() >= warden.AuditVersion {
+		return nil
+	}
+	return api.CheckAuditRetention(next.AuditRetention())
+}
+
+// checkAuditAge returns CodeCorrupt unless the marks of a snapshot ascend within a log of size
+// records.
+func checkAuditAge(age *api.AuditAge, size uint64) error {
+	last := &api.AuditMark{Size: age.GetPruned()}
+	for _, m := range append(slices.Clip(age.GetMarks()), &api.AuditMark{WitnessedNs: age.GetWitnessedNs(), Size: size}) {
+		if m.GetSize() < last.GetSize() || m.GetWitnessedNs() < last.GetWitnessedNs() {
+			return warden.Errorf(warden.CodeCorrupt, "", "the ages of the audit records are out of order")
+		}
+		last = m
+	}
+	return nil
+}

@@ -11,7 +11,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
@@ -139,7 +138,7 @@ func someUsers(users []string) string {
 }
 
 func ruleCluster(x *tx, old, next *api.Cluster) error {
-	if err := check.Cluster(next); err != nil {
+	if err := checkCluster(next); err != nil {
 		return err
 	}
 	if next.GetApplyVersion() >= warden.ContainersVersion && !next.GetPlacementStrategy().Known() {
@@ -161,8 +160,8 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	if err := ruleShares(x, old, next); err != nil {
 		return err
 	}
-	if err := cmp.Or(check.AutoUnlock(old, next), ruleDataPath(x, old, next), check.Retention(old, next), check.AuditKey(old, next),
-		check.APICA(next), check.BackupRecipients(next), check.WorkloadCA(next), ruleTrustDomain(x, old, next),
+	if err := cmp.Or(checkAutoUnlock(old, next), ruleDataPath(x, old, next), checkRetention(old, next), checkAuditKey(old, next),
+		checkAPICA(next), checkBackupRecipients(next), checkWorkloadCA(next), ruleTrustDomain(x, old, next),
 		ruleIssuers(x, old, next)); err != nil {
 		return err
 	}
@@ -197,7 +196,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 		x.after = append(x.after, markEarlierThefts)
 	}
 	if old.GetApplyVersion() >= warden.RootsVersion {
-		if err := check.Root(old, next); err != nil {
+		if err := checkRoot(old, next); err != nil {
 			return err
 		}
 	}
@@ -255,7 +254,7 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 	if err := ruleGuard(x, old, next); err != nil {
 		return err
 	}
-	if err := cmp.Or(next.GetTaskPolicy().CheckProtected(), check.Owned(next, x.owners())); err != nil && x.version() >= warden.OwnedVersion {
+	if err := cmp.Or(next.GetTaskPolicy().CheckProtected(), checkOwned(next, x.owners())); err != nil && x.version() >= warden.OwnedVersion {
 		return err
 	}
 	ruleProtected(x, next, nil)
@@ -288,7 +287,7 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 		revokeTokensOfZone(x, next.GetName())
 	}
 	return cmp.Or(
-		check.ID("the zone's ID", next.GetId()),
+		checkID("the zone's ID", next.GetId()),
 		x.unique(api.Kind_KIND_ZONE, next.GetName()),
 		x.room(api.Kind_KIND_ZONE, warden.ZonesMax))
 }
@@ -380,8 +379,8 @@ func ruleToken(x *tx, old, next *api.Token) error {
 	return cmp.Or(
 		checkPurpose(x, next),
 		warden.CheckText("the host name", next.GetHostname(), warden.HostnameMax),
-		check.Hash("its key", next.GetKey(), false),
-		check.Hash("the hash of the root", next.GetRootHash(), false))
+		checkHash("its key", next.GetKey(), false),
+		checkHash("the hash of the root", next.GetRootHash(), false))
 }
 
 // useToken counts one use of a join token, or returns an error if the token cannot be used.

@@ -3,7 +3,6 @@ package state
 import (
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // dataPath returns the UDP ports of the tunnels between nodes.
@@ -33,7 +32,7 @@ func ruleDataPath(x *tx, old, next *api.Cluster) error {
 		return invalid("changing the data path port needs a new tunnel epoch")
 	}
 	for _, port := range path.Ports() {
-		if s := first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, indexkey.Port(api.Protocol_PROTOCOL_UDP, port)); s != nil {
+		if s := first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(api.Protocol_PROTOCOL_UDP, port)); s != nil {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the data path would use UDP ports %s, but service %s publishes port %d/udp", path, s.GetSpec().GetName(), port),
 				"choose another port")
 		}

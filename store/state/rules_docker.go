@@ -10,7 +10,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/policy"
-	"warden/store/state/internal/check"
 )
 
 // The rules in this file concern what Docker's clients need: the API CA, the subjects that are
@@ -84,7 +83,7 @@ func exportKey(x *tx, e *api.ExportKey) error {
 	case old.Key(e.GetId()) != nil:
 		return warden.Errorf(warden.CodeExists, op, "the operator has a key with this ID")
 	}
-	if err := cmp.Or(check.ID("the key's ID", e.GetId()), checkKeyUnused(x, e.GetHash())); err != nil {
+	if err := cmp.Or(checkID("the key's ID", e.GetId()), checkKeyUnused(x, e.GetHash())); err != nil {
 		return warden.Wrap(op, err)
 	}
 	next := api.Clone(old)

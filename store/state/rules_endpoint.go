@@ -7,7 +7,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/state/portchoice"
-	"warden/store/state/internal/indexkey"
 	"warden/taskspec"
 )
 
@@ -109,7 +108,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 		if p.GetPublished() == 0 {
 			continue
 		}
-		own[indexkey.Port(p.GetProtocol(), p.GetPublished())] = true
+		own[portKey(p.GetProtocol(), p.GetPublished())] = true
 		if err := portFree(x, old, next, c); err != nil {
 			return err
 		}
@@ -118,7 +117,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 	var tried uint32 // the last of the zone's own ports that was tried
 	for _, p := range portchoice.Order(old.GetPorts(), next.GetPorts()) {
 		for _, had := range old.GetPorts() {
-			if portchoice.MayKeep(p, had) && !own[indexkey.Port(p.GetProtocol(), had.GetPublished())] {
+			if portchoice.MayKeep(p, had) && !own[portKey(p.GetProtocol(), had.GetPublished())] {
 				if p.Published = had.GetPublished(); portFree(x, old, next, p) == nil {
 					break
 				}
@@ -126,7 +125,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			}
 		}
 		take := func(port uint32) {
-			if p.Published = port; own[indexkey.Port(p.GetProtocol(), port)] || portFree(x, old, next, p) != nil || sharesPort(x, next, p) {
+			if p.Published = port; own[portKey(p.GetProtocol(), port)] || portFree(x, old, next, p) != nil || sharesPort(x, next, p) {
 				p.Published = 0
 			}
 		}
@@ -160,7 +159,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 		if p.GetPublished() == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "none of the ports %d to %d is free", warden.ChosenPortMin, warden.ChosenPortMax), "choose a port with published=")
 		}
-		own[indexkey.Port(p.GetProtocol(), p.GetPublished())] = true
+		own[portKey(p.GetProtocol(), p.GetPublished())] = true
 	}
 	return nil
 }
@@ -173,7 +172,7 @@ func portFree(x *tx, old, next *api.Service, p *api.PortConfig) error {
 		return err
 	}
 	zones := next.Answers(p)
-	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, indexkey.Port(p.GetProtocol(), p.GetPublished())) {
+	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) {
 		if s.GetId() == next.GetId() {
 			continue
 		}

@@ -10,7 +10,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // The rules in this file keep services and networks from taking the ports and the routes of a
@@ -79,7 +78,7 @@ func ruleManagerEnters(x *tx, old, next *api.Node) error {
 
 func portsUnpublished(x *tx, manager *api.Node, zone string) error {
 	for _, port := range managerPorts(x, manager) {
-		for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, indexkey.Port(api.Protocol_PROTOCOL_TCP, port)) {
+		for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(api.Protocol_PROTOCOL_TCP, port)) {
 			if publishes(s, port, zone) {
 				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "a manager needs port %d/tcp, but %s publishes it in zone %s",
 					port, x.mention(s, s.GetSpec().GetName()), zone),

@@ -9,8 +9,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/state/netrule"
-	"warden/store/state/internal/check"
-	"warden/store/state/internal/indexkey"
 )
 
 // This file has the rules for networks. They apply from warden.NetworksVersion on.
@@ -21,7 +19,7 @@ var ReservedNetworks = netrule.Reserved
 
 func ruleNetwork(x *tx, old, next *api.Network) error {
 	if err := cmp.Or(
-		check.ID("the network's ID", next.GetId()),
+		checkID("the network's ID", next.GetId()),
 		warden.CheckLabels("labels", next.GetLabels()),
 		zonesExist(x, next.GetZones())); err != nil {
 		return err
@@ -152,7 +150,7 @@ func checkHostPorts(ports []*api.HostPort) error {
 	}
 	seen := map[string]bool{}
 	for _, p := range ports {
-		key := indexkey.Port(p.GetProtocol(), p.GetPort())
+		key := portKey(p.GetProtocol(), p.GetPort())
 		switch {
 		case p.GetProtocol().Word() == "" || p.GetPort() == 0 || p.GetPort() > portMax:
 			return invalid("a host port is out of range, or its protocol is neither tcp nor udp")

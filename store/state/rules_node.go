@@ -10,13 +10,11 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
-	"warden/store/state/internal/indexkey"
 	"warden/taskspec"
 )
 
 func ruleNode(x *tx, old, next *api.Node) error {
-	if err := check.Node(next); err != nil {
+	if err := checkNode(next); err != nil {
 		return err
 	}
 	cutGeneric(x, next)
@@ -111,7 +109,7 @@ func mayHaveManagerData(x *tx, n *api.Node) bool {
 // checkKeysUnused refuses a node if one of its keys belongs to another node or belonged to a
 // removed node.
 func checkKeysUnused(x *tx, n *api.Node) error {
-	for _, k := range indexkey.NodeKeys(n) {
+	for _, k := range nodeKeys(n) {
 		if first[*api.Tombstone](x.txn, api.Kind_KIND_TOMBSTONE, byKey, k) != nil {
 			return warden.Errorf(warden.CodeEvicted, "", "its key belongs to a node that was removed")
 		}
@@ -204,7 +202,7 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 		}
 		return frozen(old, next, func(c *api.Tombstone) { c.Compromised = old.GetCompromised() })
 	}
-	if err := check.Tombstone(next); err != nil {
+	if err := checkTombstone(next); err != nil {
 		return err
 	}
 	node := x.node(next.GetId())
@@ -216,9 +214,9 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 	if node == nil {
 		return warden.Errorf(warden.CodeNotFound, "", "there is no such node")
 	}
-	hashes := indexkey.Hashes(append(next.GetKeyHashes(), node.GetKeyHash(), node.GetNextKeyHash(), node.GetJoinKeyHash())...)
+	hashes := hashKeys(append(next.GetKeyHashes(), node.GetKeyHash(), node.GetNextKeyHash(), node.GetJoinKeyHash())...)
 	if x.version() >= warden.NetworksVersion {
-		hashes = append(hashes, indexkey.TunnelKeys(node.GetNetwork().GetKeys())...)
+		hashes = append(hashes, tunnelKeyHashes(node.GetNetwork().GetKeys())...)
 	}
 	next.KeyHashes = nil
 	for _, text := range hashes {
@@ -277,7 +275,7 @@ func withdrawJoin(x *tx, id string) error {
 func describeNode(x *tx, d *api.DescribeNode) {
 	old := x.node(d.GetNodeId())
 	if old == nil || x.find(api.Kind_KIND_TOMBSTONE, d.GetNodeId()) != nil ||
-		check.Description(d.GetDescription()) != nil || warden.CheckText("", d.GetIp(), check.IPMax) != nil {
+		checkDescription(d.GetDescription()) != nil || warden.CheckText("", d.GetIp(), ipMax) != nil {
 		return
 	}
 	next := api.Shallow(old)
@@ -313,7 +311,7 @@ func cutGeneric(x *tx, next *api.Node) {
 // not take over the name of another node, because it would then get the tasks that are constrained
 // to that name.
 func hostnameTaken(txn source, id, name string) bool {
-	for n := range each[*api.Node](txn, api.Kind_KIND_NODE, byFolded, indexkey.Folded(name)) {
+	for n := range each[*api.Node](txn, api.Kind_KIND_NODE, byFolded, foldedKey(name)) {
 		if n.GetId() != id {
 			return true
 		}
@@ -326,4 +324,68 @@ func hostnameTaken(txn source, id, name string) bool {
 func (v *View) Described(n *api.Node, d *api.NodeDescription, ip string) bool {
 	return n.Shows(d, ip) || n.GetIp() == ip && proto.Equal(n.GetDescription(), d) &&
 		(v.ApplyVersion() < warden.HostnamesVersion || hostnameTaken(v.db, n.GetId(), d.GetHostname()))
+}
+
+const (
+	ipMax              = 64  // bytes of a node's IP address
+	addressMax         = 300 // bytes of host:port
+	tombstoneHashesMax = 16
+	resourceMax        = 1 << 50 // nano CPUs or bytes, so that sums over a node can't overflow
+)
+
+func checkNode(n *api.Node) error {
+	if n.GetAvailability() < api.Availability_AVAILABILITY_ACTIVE || n.GetAvailability() > api.Availability_AVAILABILITY_DRAIN {
+		return invalid("its availability is not active, pause or drain")
+	}
+	if n.GetLeafRole() != api.Role_ROLE_UNSPECIFIED {
+		if err := checkRole("the role of its leaf", n.GetLeafRole()); err != nil {
+			return err
+		}
+	}
+	if len(n.GetLeaf()) > warden.CertBytesMax {
+		return invalid("its leaf has %d bytes; the limit is %d", len(n.GetLeaf()), warden.CertBytesMax)
+	}
+	return cmp.Or(
+		checkID("the node's ID", n.GetId()),
+		warden.CheckText("the host name", n.GetHostname(), warden.HostnameMax),
+		checkRole("its role", n.GetRole()),
+		checkRole("its desired role", n.GetDesiredRole()),
+		warden.CheckLabels("labels", n.GetLabels()),
+		warden.CheckText("the address", n.GetAddress(), addressMax),
+		warden.CheckText("the IP address", n.GetIp(), ipMax),
+		checkHash("the hash of its key", n.GetKeyHash(), false),
+		checkHash("the hash of its next key", n.GetNextKeyHash(), true),
+		checkHash("the hash of its first key", n.GetJoinKeyHash(), true),
+		warden.CheckText("the zone of its leaf", n.GetLeafZone(), warden.NameMax),
+		checkDescription(n.GetDescription()))
+}
+
+func checkDescription(d *api.NodeDescription) error {
+	if d.GetNanoCpus() < 0 || d.GetNanoCpus() > resourceMax || d.GetMemoryBytes() < 0 || d.GetMemoryBytes() > resourceMax {
+		return invalid("the resources that the node reports are out of range")
+	}
+	return cmp.Or(
+		warden.CheckText("the described host name", d.GetHostname(), warden.HostnameMax),
+		warden.CheckText("the operating system", d.GetOs(), warden.NameMax),
+		warden.CheckText("the architecture", d.GetArch(), warden.NameMax),
+		warden.CheckText("the version", d.GetVersion(), warden.LabelKeyMax),
+		warden.CheckText("the executor", d.GetExecutor(), warden.NameMax),
+		warden.CheckText("the kind of secret mounts", d.GetSecretMounts(), warden.NameMax),
+		warden.CheckLabels("engine labels", d.GetEngineLabels()))
+}
+
+func checkTombstone(t *api.Tombstone) error {
+	if len(t.GetKeyHashes()) > tombstoneHashesMax {
+		return invalid("%d hashes of keys; the limit is %d", len(t.GetKeyHashes()), tombstoneHashesMax)
+	}
+	for _, h := range t.GetKeyHashes() {
+		if err := checkHash("the hash of a key", h, false); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(
+		checkID("the node's ID", t.GetId()),
+		warden.CheckText("the host name", t.GetHostname(), warden.HostnameMax),
+		checkRole("its role", t.GetRole()),
+		warden.CheckText("the zone", t.GetZone(), warden.NameMax))
 }

@@ -13,7 +13,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/policy"
-	"warden/store/state/internal/check"
 )
 
 // A key remembers replacedKept replaced hashes, and its renewals are at least renewalInterval
@@ -58,7 +57,7 @@ func ruleOperator(x *tx, old, next *api.Operator) error {
 		})
 	}
 	return cmp.Or(
-		check.ID("the operator's ID", next.GetId()),
+		checkID("the operator's ID", next.GetId()),
 		x.unique(api.Kind_KIND_OPERATOR, next.GetName()),
 		x.room(api.Kind_KIND_OPERATOR, warden.OperatorsMax))
 }
@@ -103,7 +102,7 @@ func ruleDeleteOperator(x *tx, old *api.Operator) error {
 // checkPurpose requires that a new token is either a join token or an invitation.
 func checkPurpose(x *tx, t *api.Token) error {
 	if t.GetOperatorId() == "" || x.version() < warden.OperatorsVersion {
-		return check.Role("its role", t.GetRole())
+		return checkRole("its role", t.GetRole())
 	}
 	switch {
 	case x.find(api.Kind_KIND_OPERATOR, t.GetOperatorId()) == nil:
@@ -195,7 +194,7 @@ func renewKey(x *tx, r *api.RenewKey) error {
 // checkKeyUnused refuses a key that an operator has or recently had, so that a key identifies one
 // login.
 func checkKeyUnused(x *tx, hash []byte) error {
-	if err := check.Hash("the hash of the key", hash, false); err != nil {
+	if err := checkHash("the hash of the key", hash, false); err != nil {
 		return err
 	}
 	if first[*api.Operator](x.txn, api.Kind_KIND_OPERATOR, byKey, hex.EncodeToString(hash)) != nil {

@@ -5,7 +5,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // This file keeps each zone out of the names and ports that another zone owns. A record keeps what
@@ -69,8 +68,19 @@ func portOwned(x *tx, old, next *api.Service, p *api.PortConfig) error {
 	for _, z := range x.owners() {
 		had := func(h *api.PortConfig) bool { return h.GetPublished() == p.GetPublished() && old.TakesFrom(z, h) }
 		if next.TakesFrom(z, p) && !slices.ContainsFunc(old.GetPorts(), had) && !slices.ContainsFunc(old.GetSpec().GetPorts(), had) {
-			return x.errOwned(z, "port "+indexkey.Port(p.GetProtocol(), p.GetPublished()), "choose another port, or publish only the target port")
+			return x.errOwned(z, "port "+portKey(p.GetProtocol(), p.GetPublished()), "choose another port, or publish only the target port")
 		}
 	}
 	return nil
+}
+
+// checkOwned refuses prefixes and ranges that are malformed, or that overlap with another zone's.
+func checkOwned(next *api.Zone, zones []*api.Zone) error {
+	for _, z := range zones {
+		if what := next.GetOwned().Overlap(z.GetOwned()); what != "" && z.GetId() != next.GetId() {
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "%s overlaps with what zone %s owns", warden.Clip(what), z.GetName()),
+				"see `wardenctl zone inspect "+z.GetName()+"`")
+		}
+	}
+	return next.GetOwned().Check()
 }

@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // This file has the rules for the tunnel keys, numbers and addresses of nodes. They apply from
@@ -95,7 +94,7 @@ func connectNode(x *tx, next *api.Node) {
 }
 
 func freeTunnelKey(x *tx, nodeID string, k *api.TunnelKey) bool {
-	hash := indexkey.TunnelKeys([]*api.TunnelKey{k})[0]
+	hash := tunnelKeyHashes([]*api.TunnelKey{k})[0]
 	return first[*api.Tombstone](x.txn, api.Kind_KIND_TOMBSTONE, byKey, hash) == nil &&
 		!slices.ContainsFunc(idsOf(x.txn, api.Kind_KIND_NODE, byTunnel, hash), func(id string) bool { return id != nodeID })
 }

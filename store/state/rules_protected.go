@@ -2,10 +2,12 @@ package state
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"sync"
 
+	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
 )
 
 // This file keeps the operators of a zone away from its protected services. An allowance goes by
@@ -62,7 +64,7 @@ func ruleProtected(x *tx, z *api.Zone, changed *api.Service) {
 			if changed == nil || changed.GetId() == s.GetId() {
 				others = all()
 			}
-			err = cmp.Or(err, check.AdminsWrote(s, policy, v.File, v.Maker), check.VolumesApart(s, policy, others))
+			err = cmp.Or(err, checkAdminsWrote(s, policy, v.File, v.Maker), checkVolumesApart(s, policy, others))
 		}
 		if err != nil {
 			return boundError{err, "protection"}
@@ -84,4 +86,46 @@ func specsIn(x *tx, zone string) map[string][]*api.TaskSpec {
 		}
 	}
 	return specs
+}
+
+// checkAdminsWrote refuses a protected service whose spec, secrets or configs others have set or
+// can set. policy is that of the service's zone. file returns a secret or config by its ID, and
+// maker the job that makes the named secret, or nil.
+func checkAdminsWrote(s *api.Service, policy *api.TaskPolicy, file func(string) *api.Secret, maker func(string) *api.Service) error {
+	name, task := s.GetSpec().GetName(), s.GetSpec().GetTask()
+	if s.GetDeployerWrote() || s.GetAuthor() == "" {
+		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "service %s cannot be protected, because a deployer may have written it", name),
+			"remove the service, protect its name, and then create the service again")
+	}
+	for _, r := range task.Files() {
+		if f := file(r.GetSecretId()); f.GetDeployerWrote() || f.GetAuthor() == "" && len(f.GetZones()) > 0 {
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the protected service %s cannot use %s, because a deployer may have written it",
+				name, api.UseOfFile(f.GetConfig(), f.GetName())), "create a new one as an admin; without --zone, the team cannot even use it")
+		}
+	}
+	for _, r := range task.GetSecrets() {
+		job := maker(r.GetSecretName()).GetSpec()
+		if job != nil && (job.GetTask().GetZone() != task.GetZone() || policy.Protected(job.GetName()) == nil) {
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the protected service %s uses secret %s, which an unprotected job makes",
+				name, r.GetSecretName()), "run that job in the same zone, and protect it too")
+		}
+	}
+	return nil
+}
+
+// checkVolumesApart refuses an unprotected service that can have a volume of the protected service
+// s. others has specs by the name of their service.
+func checkVolumesApart(s *api.Service, policy *api.TaskPolicy, others map[string][]*api.TaskSpec) error {
+	uses := s.Uses()
+	for _, name := range slices.Sorted(maps.Keys(others)) {
+		var volumes []api.Use
+		for _, spec := range others[name] {
+			volumes = append(volumes, spec.VolumeUses(name)...)
+		}
+		if i := slices.IndexFunc(volumes, func(v api.Use) bool { return v.In(uses) }); i >= 0 && policy.Protected(name) == nil {
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "service %s and the protected service %s could share %s",
+				name, s.GetSpec().GetName(), volumes[i]), "give the volumes of the two services names that begin differently")
+		}
+	}
+	return nil
 }

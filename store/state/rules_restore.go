@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
 )
 
 // Held reports whether the cluster was restored from a backup and has not been resumed yet.
@@ -50,7 +49,7 @@ func ruleRestoredExposure(x *tx, e *api.Exposure) error {
 	if e.GetId() != ExposureID(e.GetNodeId(), e.GetSecretId(), e.GetVersion()) {
 		return invalid("its ID does not match its node, secret and version")
 	}
-	return cmp.Or(check.ID("the node's ID", e.GetNodeId()), check.ID("the secret's ID", e.GetSecretId()))
+	return cmp.Or(checkID("the node's ID", e.GetNodeId()), checkID("the secret's ID", e.GetSecretId()))
 }
 
 // ruleReturn takes the place of ruleApproval for a node that has not been approved since a restore.

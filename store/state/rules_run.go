@@ -5,7 +5,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 	"warden/taskspec"
 )
 
@@ -116,5 +115,5 @@ func checkStart(x *tx, t *api.Task) error {
 // from a range in host mode.
 func sharesPort(x *tx, s *api.Service, p *api.PortConfig) bool {
 	alone := x.isContainer(s) || p.GetChooseTo() != 0 && p.GetMode() == api.PublishMode_PUBLISH_HOST
-	return alone && first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, indexkey.Port(p.GetProtocol(), p.GetPublished())) != nil
+	return alone && first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) != nil
 }

@@ -10,7 +10,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/secrets/recipe"
-	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
@@ -22,7 +21,7 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 	if kind != secretKind(next.GetConfig()) {
 		return errMixed
 	}
-	if err := cmp.Or(check.ID("the "+noun+"'s ID", next.GetId()), warden.CheckLabels("labels", next.GetLabels())); err != nil {
+	if err := cmp.Or(checkID("the "+noun+"'s ID", next.GetId()), warden.CheckLabels("labels", next.GetLabels())); err != nil {
 		return err
 	}
 	if len(next.GetZones()) > warden.ZonesMax {

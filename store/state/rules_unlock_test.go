@@ -5,7 +5,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
 )
 
 func TestAutoUnlockNeedsNewGenerations(t *testing.T) {
@@ -25,8 +24,8 @@ func TestAutoUnlockNeedsNewGenerations(t *testing.T) {
 		{allowed, record(false, true, 2, 1), false},
 		{nil, &api.Cluster{ApplyVersion: warden.AutoUnlockVersion - 1, AutoUnlock: true}, true},
 	} {
-		if err := check.AutoUnlock(c.old, c.next); (err == nil) != c.ok {
-			t.Errorf("check.AutoUnlock(%v, %v) = %v, want success: %t", c.old, c.next, err, c.ok)
+		if err := checkAutoUnlock(c.old, c.next); (err == nil) != c.ok {
+			t.Errorf("checkAutoUnlock(%v, %v) = %v, want success: %t", c.old, c.next, err, c.ok)
 		}
 	}
 }

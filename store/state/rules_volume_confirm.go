@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // This file decides which slot gets a volume that an operator confirms, and which losses that
@@ -142,7 +141,7 @@ func usableIn(db source, zone string, v *api.Volume) bool {
 // returns nothing if the losses that count were on several nodes.
 func heirs(db source, node *api.Node, name string) (all []slotLoss, sameHost bool) {
 	all = openLosses(db, node.GetZone(), name)
-	elsewhere := func(l slotLoss) bool { return indexkey.Folded(l.loss.Hostname) != indexkey.Folded(node.GetHostname()) }
+	elsewhere := func(l slotLoss) bool { return foldedKey(l.loss.Hostname) != foldedKey(node.GetHostname()) }
 	if here := slices.DeleteFunc(slices.Clone(all), elsewhere); len(here) > 0 {
 		all, sameHost = here, true
 	}

@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
@@ -88,7 +87,7 @@ func hasHold(v *api.Volume, h *api.HoldVolume) bool {
 func takeHold(x *tx, old *api.Volume, h *api.HoldVolume) error {
 	hold := &api.VolumeHold{Id: h.GetHold().GetId(), Purpose: warden.Clip(h.GetHold().GetPurpose()), By: warden.Clip(h.GetHold().GetBy())}
 	next := &api.Volume{Id: VolumeID(h.GetNodeId(), h.GetName()), NodeId: h.GetNodeId(), Name: h.GetName()}
-	switch err := check.ID("the hold's ID", hold.Id); {
+	switch err := checkID("the hold's ID", hold.Id); {
 	case err != nil:
 		return err
 	case old.GetHold() != nil:

@@ -6,7 +6,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // This file finds the secrets and the makers that the restore of a volume affects. A database keeps
@@ -70,10 +69,10 @@ func distrustRestored(x *tx, volume *api.Volume, archivedNs int64) {
 // server's own secrets, and those of the services that share a network with it.
 func passwordsIn(x *tx, volume *api.Volume) (ids []string) {
 	for _, slot := range slotsOn(x.txn, x.node(volume.GetNodeId()), x.version())[volume.GetName()] {
-		ids = append(ids, indexkey.SecretIDs(slot.GetSpec())...)
+		ids = append(ids, secretIDs(slot.GetSpec())...)
 		for _, network := range slot.GetSpec().NetworkIDs() {
 			for client := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byNetwork, network) {
-				ids = append(ids, indexkey.SecretIDs(client.GetSpec().GetTask())...)
+				ids = append(ids, secretIDs(client.GetSpec().GetTask())...)
 			}
 		}
 	}

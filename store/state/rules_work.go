@@ -9,7 +9,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/store/state/internal/check"
 	"warden/taskspec"
 )
 
@@ -17,7 +16,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	zone := spec.GetTask().GetZone()
 	if err := cmp.Or(
-		check.ID("the service's ID", next.GetId()),
+		checkID("the service's ID", next.GetId()),
 		warden.CheckLabels("labels", spec.GetLabels()),
 		checkTaskSpec(x, spec.GetTask()),
 		taskspec.CheckService(spec.Orders(), x.version()),
@@ -122,7 +121,7 @@ func (x *tx) changes(want *api.TaskSpec) func(has *api.TaskSpec) bool {
 }
 
 func ruleTask(x *tx, old, next *api.Task) error {
-	if err := check.TaskStates(next); err != nil {
+	if err := checkTaskStates(next); err != nil {
 		return err
 	}
 	if next.GetStatus() != nil {
@@ -152,7 +151,7 @@ func ruleTask(x *tx, old, next *api.Task) error {
 		if service == nil || service.GetSpec().GetName() != next.GetServiceName() {
 			return warden.Errorf(warden.CodeNotFound, "", "there is no service %s (%s)", warden.Clip(next.GetServiceName()), warden.Clip(next.GetServiceId()))
 		}
-		if err := cmp.Or(check.ID("the task's ID", next.GetId()), checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec())); err != nil {
+		if err := cmp.Or(checkID("the task's ID", next.GetId()), checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec())); err != nil {
 			return err
 		}
 		if x.version() >= warden.NetworksVersion {
@@ -470,4 +469,21 @@ func noteStateTime(x *tx, old, next *api.Task) {
 
 func cutStatus(s *api.TaskStatus) {
 	s.Message, s.Error = warden.Cut(s.GetMessage(), statusTextMax), warden.Cut(s.GetError(), statusTextMax)
+}
+
+// checkTaskStates checks that the task's state and desired state are valid, and that the state
+// agrees with whether the task has a node.
+func checkTaskStates(t *api.Task) error {
+	state := t.GetStatus().GetState()
+	switch {
+	case state == api.TaskState_TASK_UNSPECIFIED || api.TaskState_name[int32(state)] == "":
+		return invalid("its state is unknown")
+	case t.GetDesiredState() != api.TaskState_TASK_RUNNING && t.GetDesiredState() != api.TaskState_TASK_SHUTDOWN:
+		return invalid("its desired state is not running or shutdown")
+	case t.GetNodeId() == "" && state > api.TaskState_TASK_PENDING && !state.Ended():
+		return invalid("it is %s, but has no node", state.Word())
+	case t.GetNodeId() != "" && state < api.TaskState_TASK_ASSIGNED:
+		return invalid("it is %s, but has a node", state.Word())
+	}
+	return nil
 }

@@ -1,14 +1,17 @@
 package state
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
+	"unicode"
 
 	"google.golang.org/protobuf/proto"
 
 	"warden/api"
-	"warden/store/state/internal/indexkey"
 )
 
 // Record is the interface that all records implement. A record is the protobuf message itself, such
@@ -120,10 +123,10 @@ func newSchema() [][]*index {
 	add(api.Kind_KIND_CLUSTER, id())
 	add(api.Kind_KIND_NODE, id(),
 		&index{name: byName, always: true, key: func(o any) string { return o.(*api.Node).GetHostname() }},
-		one(byFolded, func(o any) string { return indexkey.Folded(o.(*api.Node).GetHostname()) }),
+		one(byFolded, func(o any) string { return foldedKey(o.(*api.Node).GetHostname()) }),
 		many(byZone, func(o any) []string { return zonesOf(o.(*api.Node)) }),
-		many(byKey, func(o any) []string { return indexkey.NodeKeys(o.(*api.Node)) }),
-		many(byTunnel, func(o any) []string { return indexkey.TunnelKeys(o.(*api.Node).GetNetwork().GetKeys()) }),
+		many(byKey, func(o any) []string { return nodeKeys(o.(*api.Node)) }),
+		many(byTunnel, func(o any) []string { return tunnelKeyHashes(o.(*api.Node).GetNetwork().GetKeys()) }),
 		one(byManager, func(o any) string {
 			if isManager(o.(*api.Node)) {
 				return yes
@@ -131,7 +134,7 @@ func newSchema() [][]*index {
 			return ""
 		}))
 	add(api.Kind_KIND_TOMBSTONE, id(),
-		many(byKey, func(o any) []string { return indexkey.Hashes(o.(*api.Tombstone).GetKeyHashes()...) }))
+		many(byKey, func(o any) []string { return hashKeys(o.(*api.Tombstone).GetKeyHashes()...) }))
 	add(api.Kind_KIND_ZONE, id(),
 		unique(byName, func(o any) string { return o.(*api.Zone).GetName() }))
 	add(api.Kind_KIND_TOKEN, id())
@@ -139,9 +142,9 @@ func newSchema() [][]*index {
 		unique(byName, func(o any) string { return o.(*api.Service).GetSpec().GetName() }),
 		unique(byLowerName, lowerName),
 		one(byZone, func(o any) string { return o.(*api.Service).GetSpec().GetTask().GetZone() }),
-		many(bySecret, func(o any) []string { return indexkey.SecretIDs(o.(*api.Service).GetSpec().GetTask()) }),
+		many(bySecret, func(o any) []string { return secretIDs(o.(*api.Service).GetSpec().GetTask()) }),
 		many(byNetwork, func(o any) []string { return o.(*api.Service).GetSpec().GetTask().NetworkIDs() }),
-		many(byPort, func(o any) []string { return indexkey.Ports(o.(*api.Service)) }),
+		many(byPort, func(o any) []string { return portKeys(o.(*api.Service)) }),
 		many(byMade, func(o any) []string { return o.(*api.Service).GetSpec().GetTask().GetMakes().Names() }),
 		one(byRounds, func(o any) string {
 			if o.(*api.Service).GetRounds() != nil {
@@ -164,7 +167,7 @@ func newSchema() [][]*index {
 			}
 			return slotKey(o.(*api.Task).GetServiceId(), o.(*api.Task).GetSlot())
 		}),
-		many(bySecret, func(o any) []string { return indexkey.SecretIDs(o.(*api.Task).GetSpec()) }),
+		many(bySecret, func(o any) []string { return secretIDs(o.(*api.Task).GetSpec()) }),
 		many(byVolume, func(o any) []string { return volumeIDs(o.(*api.Task)) }))
 	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
 		add(kind, id(),
@@ -336,4 +339,72 @@ func setMeta(r Record, m *api.Meta) {
 	case *api.CharterItem:
 		r.Meta = m
 	}
+}
+
+// foldedKey returns a key that two names share exactly if strings.EqualFold takes them for equal.
+func foldedKey(name string) string {
+	return strings.Map(func(r rune) rune {
+		least := r
+		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
+			least = min(least, other)
+		}
+		return least
+	}, name)
+}
+
+// nodeKeys returns the hashes of the node's current key, its next key and the key that it joined
+// with.
+func nodeKeys(n *api.Node) []string {
+	return hashKeys(n.GetKeyHash(), n.GetNextKeyHash(), n.GetJoinKeyHash())
+}
+
+// hashKeys returns the distinct, non-empty hashes in hexadecimal.
+func hashKeys(hashes ...[]byte) []string {
+	var out []string
+	seen := map[string]bool{"": true}
+	for _, h := range hashes {
+		if s := hex.EncodeToString(h); !seen[s] {
+			seen[s] = true
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// tunnelKeyHashes returns the hashes of the public keys in hexadecimal.
+func tunnelKeyHashes(keys []*api.TunnelKey) []string {
+	var hashes [][]byte
+	for _, k := range keys {
+		h := sha256.Sum256(k.GetPublicKey())
+		hashes = append(hashes, h[:])
+	}
+	return hashKeys(hashes...)
+}
+
+// portKey returns the index key of a host port, such as "80/tcp".
+func portKey(protocol api.Protocol, port uint32) string {
+	return fmt.Sprintf("%d/%s", port, protocol.Word())
+}
+
+// portKeys returns the distinct ports that the service publishes.
+func portKeys(s *api.Service) []string {
+	var out []string
+	for _, p := range s.GetPorts() {
+		out = append(out, portKey(p.GetProtocol(), p.GetPublished()))
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// secretIDs returns the distinct IDs of the secrets and configs that a task uses.
+func secretIDs(spec *api.TaskSpec) []string {
+	var out []string
+	seen := map[string]bool{"": true}
+	for _, r := range spec.Files() {
+		if id := r.GetSecretId(); !seen[id] {
+			seen[id] = true
+			out = append(out, id)
+		}
+	}
+	return out
 }

@@ -10,7 +10,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/releases"
-	"warden/store/state/internal/indexkey"
 )
 
 // View is the state at one raft index. It is immutable and consistent, takes no locks, and is safe
@@ -396,7 +395,7 @@ func (v *View) named(kind api.Kind, name string) (ids []string) {
 		ids = idsOf(v.txn(), kind, byName, name)
 	}
 	if kind == api.Kind_KIND_NODE && len(ids) == 0 {
-		ids = idsOf(v.txn(), kind, byFolded, indexkey.Folded(name))
+		ids = idsOf(v.txn(), kind, byFolded, foldedKey(name))
 	}
 	return ids
 }

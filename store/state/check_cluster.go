@@ -1,7 +1,8 @@
-package check
+package state
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -10,9 +11,81 @@ import (
 	"warden/audit"
 )
 
-// Root allows the root certificate to change only through a rotation that nodes can follow. It
+const (
+	sealedKeyMax  = 8 << 10  // bytes of a sealed CA key
+	keysetMax     = 64 << 10 // bytes of the cluster keyset
+	distrustedMax = 1024     // number of distrusted issuers
+)
+
+func checkCluster(c *api.Cluster) error {
+	ttl := c.GetLeafTtlNs()
+	switch {
+	case ttl < int64(warden.LeafTTLMin) || ttl > int64(warden.LeafTTLMax):
+		return invalid("the lifetime of node certificates is %d s; it must be from %d to %d s", ttl/1e9, int64(warden.LeafTTLMin)/1e9, int64(warden.LeafTTLMax)/1e9)
+	case len(c.GetSealedRootKey()) > sealedKeyMax:
+		return invalid("the sealed root key is too long")
+	case c.GetIssuingGeneration() == 0 || c.GetKeysetGeneration() == 0 || c.GetApplyVersion() == 0:
+		return invalid("generations and the apply version start at 1")
+	case c.GetAutolock() != (len(c.GetUnlockRecipient()) > 0), c.GetAutolock() != (c.GetUnlockKeyId() != ""):
+		return invalid("an unlock recipient and its key ID are required with autolock, and not allowed without it")
+	case len(c.GetDistrustedIssuers())%hashBytes != 0 || len(c.GetDistrustedIssuers()) > distrustedMax*hashBytes:
+		return invalid("the list of distrusted issuers must have up to %d hashes of %d bytes", distrustedMax, hashBytes)
+	}
+	return cmp.Or(
+		checkID("the cluster's ID", c.GetId()),
+		checkBytes("the root certificate", c.GetRootCert(), warden.CertBytesMax),
+		checkBytes("the issuing certificate", c.GetIssuingCert(), warden.CertBytesMax),
+		checkBytes("the sealed issuing key", c.GetSealedIssuingKey(), sealedKeyMax),
+		checkBytes("the keyset", c.GetKeyset(), keysetMax),
+		checkHash("the unlock recipient", c.GetUnlockRecipient(), true),
+		warden.CheckText("the unlock key's ID", c.GetUnlockKeyId(), warden.NameMax))
+}
+
+// checkAutoUnlock makes sure that every manager notices a change of the setting, and replaces the
+// keys that its unlock program could reach when the setting is withdrawn.
+func checkAutoUnlock(old, next *api.Cluster) error {
+	switch {
+	case next.GetApplyVersion() < warden.AutoUnlockVersion:
+	case next.GetAutoUnlock() && !next.GetAutolock():
+		return invalid("automatic unlock needs autolock")
+	case old == nil || old.GetAutoUnlock() == next.GetAutoUnlock():
+	case next.GetLockGeneration() == old.GetLockGeneration():
+		return invalid("allowing or forbidding automatic unlock needs a new lock generation")
+	case old.GetAutoUnlock() && next.GetAutolock() && next.GetDekGeneration() == old.GetDekGeneration():
+		return invalid("forbidding automatic unlock needs a new DEK generation")
+	}
+	return nil
+}
+
+// checkBackupRecipients bounds the recipients. Package control parses their keys, because a rule
+// must not change with the version of a library.
+func checkBackupRecipients(c *api.Cluster) error {
+	if c.GetApplyVersion() < warden.BackupVersion {
+		return nil
+	}
+	all := c.GetBackupRecipients()
+	if len(all) > warden.BackupRecipientsMax {
+		return warden.Errorf(warden.CodeTooLarge, "", "a cluster can have at most %d backup recipients", warden.BackupRecipientsMax)
+	}
+	for i, r := range all {
+		same := func(other *api.BackupRecipient) bool {
+			return other.GetId() == r.GetId() || r.GetName() != "" && other.GetName() == r.GetName()
+		}
+		switch {
+		case r.GetKey() == "" || len(r.GetKey()) > warden.BackupRecipientBytes || r.GetId() != api.BackupKeyID(r.GetKey()):
+			return invalid("a backup recipient has a malformed key or ID")
+		case r.GetName() != "" && warden.CheckName("recipient", r.GetName()) != nil:
+			return invalid("a backup recipient has a malformed name")
+		case slices.ContainsFunc(all[:i], same):
+			return warden.Errorf(warden.CodeExists, "", "another backup recipient has the same key or name")
+		}
+	}
+	return nil
+}
+
+// checkRoot allows the root certificate to change only through a rotation that nodes can follow. It
 // also prevents a retired root from being trusted again.
-func Root(old, next *api.Cluster) error {
+func checkRoot(old, next *api.Cluster) error {
 	roots, rotation := next.GetOldRoots(), next.GetRootRotation()
 	switch issuers := len(next.GetDistrustedIssuers()); {
 	case len(roots) > warden.HandoversMax:
@@ -22,7 +95,7 @@ func Root(old, next *api.Cluster) error {
 	}
 	for _, o := range roots {
 		for _, der := range [][]byte{o.GetCert(), o.GetIssuingCert(), o.GetHandover()} {
-			if err := Bytes("a certificate of an old root", der, warden.CertBytesMax); err != nil {
+			if err := checkBytes("a certificate of an old root", der, warden.CertBytesMax); err != nil {
 				return err
 			}
 		}
@@ -45,8 +118,8 @@ func Root(old, next *api.Cluster) error {
 	return nil
 }
 
-// APICA bounds the API CA in the cluster's record.
-func APICA(next *api.Cluster) error {
+// checkAPICA bounds the API CA in the cluster's record.
+func checkAPICA(next *api.Cluster) error {
 	cert, key := len(next.GetApiCaCert()), len(next.GetSealedApiCaKey())
 	switch {
 	case next.GetApplyVersion() < warden.DockerTLSVersion:
@@ -58,8 +131,8 @@ func APICA(next *api.Cluster) error {
 	return nil
 }
 
-// WorkloadCA checks the settings and the CA for the identities of tasks.
-func WorkloadCA(next *api.Cluster) error {
+// checkWorkloadCA checks the settings and the CA for the identities of tasks.
+func checkWorkloadCA(next *api.Cluster) error {
 	const textMax = 255
 	w, ttl := next.GetWorkloadCa(), time.Duration(next.GetIdentityTtlNs())
 	announced, r := len(w.GetNextCert()) > 0, w.GetRotation()
@@ -91,10 +164,10 @@ func WorkloadCA(next *api.Cluster) error {
 	return warden.CheckText("the reason of the rotation", r.GetReason(), 2*textMax)
 }
 
-// AuditKey checks the audit key and the epoch in the cluster's record. Keys are only appended,
+// checkAuditKey checks the audit key and the epoch in the cluster's record. Keys are only appended,
 // so an auditor always finds an earlier key again, and a replaced key never returns. old is nil for
 // a new cluster.
-func AuditKey(old, next *api.Cluster) error {
+func checkAuditKey(old, next *api.Cluster) error {
 	if next.GetApplyVersion() < warden.AuditVersion {
 		return nil
 	}
