@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -55,8 +56,8 @@ func (t *task) problem() string {
 	switch {
 	case t.isIll:
 		return t.illness()
-	case len(t.netShares.silent) > 0: // This may be why a health check fails.
-		return t.netShares.problem()
+	case len(t.silentServers) > 0: // This may be why a health check fails.
+		return reportable("the share server " + strings.Join(t.silentServers, ", ") + " does not answer")
 	case t.health.Failure != "":
 		return reportable(t.health.Failure)
 	case t.stale != "":
@@ -84,7 +85,7 @@ func (t *task) retell() {
 	if state == api.TaskState_TASK_STARTING {
 		status.Message = "waiting for its health check to succeed"
 	} else {
-		status.Silent, status.SilentServers = t.listening.GetSilent(), t.netShares.silent
+		status.Silent, status.SilentServers = t.listening.GetSilent(), t.silentServers
 	}
 	if !proto.Equal(status, t.status) {
 		t.status = status

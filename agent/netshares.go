@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"warden"
-	"warden/api"
 	"warden/executor"
 	"warden/internal/network/egress"
 )
@@ -16,22 +15,9 @@ import (
 // netSharesPause is the time between two looks at the shares of a running task.
 const netSharesPause = time.Second
 
-// netShares is the state of a task's network shares. Agent.mu guards it.
-type netShares struct {
-	silent    []string        // the servers that do not answer
-	allowedBy *api.TaskPolicy // the latest policy that the shares were checked against
-	// the task's error, if it was stopped for a share that the list forbids
-	refusal string
-}
-
-// problem names the silent servers for the task's status.
-func (s *netShares) problem() string {
-	return reportable("the share server " + strings.Join(s.silent, ", ") + " does not answer")
-}
-
-// follow keeps s and the status of its task up to date until ctx ends. It returns early for a task
-// without network shares.
-func (s *netShares) follow(ctx context.Context, t *task) {
+// followNetShares keeps the silent servers in the task's status up to date until ctx ends. It
+// returns early for a task without network shares.
+func (t *task) followNetShares(ctx context.Context) {
 	user, able := t.exec.(executor.ShareUser)
 	if !able {
 		return
@@ -40,8 +26,8 @@ func (s *netShares) follow(ctx context.Context, t *task) {
 		silent := user.SilentServers()
 		t.a.mu.Lock()
 		defer t.a.mu.Unlock()
-		if !slices.Equal(silent, s.silent) {
-			s.silent = silent
+		if !slices.Equal(silent, t.silentServers) {
+			t.silentServers = silent
 			t.a.cfg.Logger.Warn("the silent servers of a task's shares have changed", "task_id", t.id, "silent", strings.Join(silent, " "))
 			t.retell()
 		}
@@ -56,16 +42,16 @@ func (s *netShares) follow(ctx context.Context, t *task) {
 	})
 	for hasShares && warden.Sleep(ctx, netSharesPause) {
 		look()
-		s.obeyEgress(t, user)
+		t.obeyEgress(user)
 	}
 }
 
 // obeyEgress stops the task if the zone's egress list forbids a share that the task has mounted.
 // Nothing else ends the connection of a mount. The task fails, and its error names the entry.
-func (s *netShares) obeyEgress(t *task, user executor.ShareUser) {
+func (t *task) obeyEgress(user executor.ShareUser) {
 	t.a.mu.Lock()
 	policy := t.a.taskPolicy
-	isDue := policy.GetEgressListed() && policy != s.allowedBy && !t.stopping
+	isDue := policy.GetEgressListed() && policy != t.egressChecked && !t.stopping
 	t.a.mu.Unlock()
 	if !isDue {
 		return
@@ -74,10 +60,10 @@ func (s *netShares) obeyEgress(t *task, user executor.ShareUser) {
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	for _, call := range calls {
-		if s.allowedBy = policy; !list.Allows(call) && !t.stopping {
+		if t.egressChecked = policy; !list.Allows(call) && !t.stopping {
 			t.a.cfg.Logger.Info("stopping a task whose share the egress list forbids", "task_id", t.id, "share", call.String())
 			zone := cmp.Or(t.record, t.signed.Task).GetSpec().GetZone()
-			s.refusal = "stopped because its share is no longer allowed: " + egress.Refusal(zone, call).Error()
+			t.egressRefusal = "stopped because its share is no longer allowed: " + egress.Refusal(zone, call).Error()
 			t.order(false)
 		}
 	}

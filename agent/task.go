@@ -87,8 +87,11 @@ type task struct {
 	limit   *time.Timer // calls timeOut; nil unless limitJob has found a limit
 	failure string      // the task's error, if the node has given the task up
 
-	making    making
-	netShares netShares
+	making making
+
+	silentServers []string        // the servers of network shares that do not answer
+	egressChecked *api.TaskPolicy // the latest policy that those shares were checked against
+	egressRefusal string          // the task's error, if it was stopped for a forbidden share
 }
 
 // order tells the task to stop. If drop is true, the task is also wiped and removed. The caller
@@ -323,7 +326,7 @@ func (t *task) attend(ctx context.Context, isAdopted bool) {
 		beside.Go(func() { t.followIdentity(waitCtx) }) // ends with waitCtx at the latest
 	}
 	if isAdopted || len(spec.ShareServers()) > 0 {
-		beside.Go(func() { t.netShares.follow(waitCtx, t) }) // ends with waitCtx at the latest
+		beside.Go(func() { t.followNetShares(waitCtx) }) // ends with waitCtx at the latest
 	}
 	if isAdopted || spec.GetContainer().GetReportExposed() {
 		beside.Go(func() { t.expose(waitCtx) }) // ends with waitCtx at the latest
@@ -455,8 +458,8 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	switch {
 	case state.Ended() && t.failure != "":
 		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.failure
-	case state == api.TaskState_TASK_SHUTDOWN && t.netShares.refusal != "":
-		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.netShares.refusal
+	case state == api.TaskState_TASK_SHUTDOWN && t.egressRefusal != "":
+		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.egressRefusal
 	case state == api.TaskState_TASK_RUNNING:
 		problem = t.problem()
 	case state == api.TaskState_TASK_SHUTDOWN && t.cut != nil:
@@ -465,7 +468,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	t.status = &api.TaskStatus{State: state, Message: reportable(message), Error: reportable(problem), ExitCode: int32(exit.Code), TimeNs: at.UnixNano(), Refreshes: t.refreshes,
 		Ready: t.serves() && state == api.TaskState_TASK_RUNNING, Health: api.Health(t.health.State), Exposed: t.exposed}
 	if state == api.TaskState_TASK_RUNNING {
-		t.status.Silent, t.status.SilentServers = t.listening.GetSilent(), t.netShares.silent
+		t.status.Silent, t.status.SilentServers = t.listening.GetSilent(), t.silentServers
 	}
 	t.status.ImageCommand = imageCommand(t.exec)
 	t.status.OutOfMemory = exit.OutOfMemory && state == api.TaskState_TASK_FAILED
