@@ -153,7 +153,7 @@ func newDaemon(ctx context.Context, cfg Config) *Daemon {
 		node:      &nodeState{current: snapshot{state: StateUninitialized}}}
 	d := &Daemon{env: e, ctx: ctx, failed: make(chan error, 1),
 		finder: finder{env: e}, guard: hostGuard{e}, ports: ports{env: e}, network: networkClient{env: e}}
-	d.unlocker = unlocker{env: e, op: &d.op, start: d.startNode}
+	d.unlocker = unlocker{env: e, op: &d.op, start: d.start}
 	d.unlocker.trying, d.unlocker.stopTrying = context.WithCancel(ctx)
 	d.autoJoin = autoJoiner{env: e, op: &d.op, guard: &d.guard, enter: d.enter}
 	d.report = reporter{env: e, finder: &d.finder, ports: &d.ports, unlocker: &d.unlocker, autoJoin: &d.autoJoin}
@@ -290,7 +290,7 @@ func (d *Daemon) load() error {
 	if err != nil {
 		return err
 	}
-	return d.start(id, nil)
+	return d.start(id, nil, false)
 }
 
 // background runs each job in a goroutine. stop ends their context and waits for them.
@@ -304,14 +304,11 @@ func background(ctx context.Context, jobs ...func(context.Context)) (stop func()
 }
 
 // start runs the node with the identity id. The key file is sealed to the recipient to, which is
-// nil without autolock. The caller holds d.op, unless the socket is not served yet.
-func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
-	return d.startNode(id, to, false)
-}
-
-// startNode implements start. automatic is set if the unlock program has opened the key file. The
+// nil without autolock. The caller holds d.op.
+//
+// automatic is set if the unlock program has opened the key file. The
 // node then stays locked if another manager reports that the cluster forbids automatic unlock.
-func (d *Daemon) startNode(id autolock.Identity, to *autolock.Recipient, automatic bool) error {
+func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient, automatic bool) error {
 	i, err := openIdentity(d.cfg.StateDir, id, to)
 	if err != nil {
 		return err

@@ -131,7 +131,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if err := d.dir.unmark(); err != nil {
 		return nil, err
 	}
-	if err := d.start(id, recipient); err != nil {
+	if err := d.start(id, recipient, false); err != nil {
 		// The caller discards the unlock key after an error, so the files sealed to that key are
 		// useless.
 		if werr := d.dir.wipe(d.cfg.Executor); werr != nil {

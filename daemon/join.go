@@ -185,7 +185,7 @@ func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer, g *joinGuard) (e
 	if err := writeIdentity(d.cfg.StateDir, id, recipient); err != nil {
 		return err
 	}
-	return d.start(id, recipient)
+	return d.start(id, recipient, false)
 }
 
 // withdrawMax is how long a node tries to cancel a join that it could not finish.

@@ -14,7 +14,7 @@ import (
 // the unlock program.
 type unlocker struct {
 	env
-	// Daemon.startNode
+	// Daemon.start
 	start   func(id autolock.Identity, to *autolock.Recipient, automatic bool) error
 	shares  sharePool
 	program programHealth

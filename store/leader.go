@@ -98,10 +98,7 @@ func (s *Store) VerifyLeader(ctx context.Context) error {
 		if ok, err := s.followedSince(since); ok || err != nil {
 			return warden.Wrap(op, err)
 		}
-		select {
-		case s.beats <- struct{}{}:
-		default: // heartbeats are already requested
-		}
+		chans.Notify(s.beats)
 		select {
 		case <-woken:
 		case <-time.After(beatMax): // count again: a silent manager may have lost its vote

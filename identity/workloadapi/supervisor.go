@@ -74,10 +74,7 @@ func (s *supervisor) run(ctx context.Context) {
 		if time.Since(began) > pauseMax {
 			pause = pauseMin
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		warden.Sleep(ctx, pause)
 		pause = min(2*pause, pauseMax)
 	}
 }
