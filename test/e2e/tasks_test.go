@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,9 +16,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestTasksMove: tasks leave a drained node and a node that is down, come to no other zone, and one
-// that fails is replaced later each time. One with a volume stays with its data, and waits for its
-// node.
+// Tasks leave a drained node and a node that is down, and stay in their zone although another zone
+// has an idle node. A task with a volume waits for the node that has its data. A failing task is
+// replaced after a growing delay.
 func TestTasksMove(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -31,7 +32,9 @@ func TestTasksMove(t *testing.T) {
 		h.Join(token, m)
 		w = append(w, h)
 	}
-	c.awaitReady(t, m, 4)
+	m.Ctl("zone", "create", "other")
+	c.Host("idle").Join(m.Token("--zone", "other", "worker"), m)
+	c.awaitReady(t, m, 5)
 	m.CtlIn(canary, "secret", "create", "s", "-")
 	mark := fmt.Sprintf("moves-%d", os.Getpid())
 	m.Ctl("service", "create", "--name", "app", "--replicas", "3", "--secret", "s", "host", "sh", "-c", "while :; do sleep 1000; done", mark)
@@ -62,8 +65,8 @@ func TestTasksMove(t *testing.T) {
 		return nil
 	})
 
-	// The daemon of w2 hangs: its tasks go on, but nobody hears of it. They move, and end when it
-	// is back.
+	// The daemon of w2 hangs: its tasks keep running, but it reports nothing. They are replaced,
+	// and end when the daemon is back.
 	w[1].Signal(syscall.SIGSTOP)
 	testcluster.Await(t, 60*time.Second, func() error {
 		if nodes := testcluster.AwaitRunning(t, m, "app", 3); slices.Contains(nodes, "w2") {
@@ -71,8 +74,11 @@ func TestTasksMove(t *testing.T) {
 		}
 		return nil
 	})
+	if out := m.Ctl("node", "ps", "--format", "{{.Name}}", "idle"); strings.TrimSpace(out) != "" {
+		t.Fatalf("node ps idle = %q, want no task in the other zone", out)
+	}
 	w[1].Signal(syscall.SIGCONT)
-	c.awaitReady(t, m, 4)
+	c.awaitReady(t, m, 5)
 	testcluster.Await(t, 40*time.Second, func() error {
 		n := 0
 		for _, pid := range taskPid(mark) {
@@ -120,15 +126,55 @@ func TestTasksMove(t *testing.T) {
 	})
 	m.Ctl("secret", "rm", "s")
 
-	m.Ctl("service", "create", "--name", "crash", "host", "sh", "-c", "echo started; exit 3")
+	wantGrowingDelay(t, m)
+}
+
+// wantGrowingDelay lets a task fail three times. The first replacement must wait for a second, and
+// the next one twice as long.
+func wantGrowingDelay(t *testing.T, m *testcluster.Host) {
+	t.Helper()
+	m.Ctl("service", "create", "--name", "crash", "--restart-max-attempts", "2", "host", "sh", "-c", "echo started; exit 3")
 	testcluster.Await(t, 60*time.Second, func() error {
 		out := m.Ctl("service", "ps", "crash", "--format", "{{.CurrentState}} {{.Error}}")
-		if strings.Count(out, "Failed") < 2 || !strings.Contains(out, "3") {
+		if strings.Count(out, "Failed") < 3 {
 			return errors.New(out)
 		}
 		return nil
 	})
 	testcluster.AwaitOutput(t, m, "started", "service", "logs", "crash")
+
+	var tasks []struct {
+		Restarts int
+		Status   struct{ ExitCode int }
+		States   []struct {
+			State     string
+			Timestamp time.Time
+		}
+	}
+	out := m.Ctl(strings.Fields("task inspect " + m.Ctl("service", "ps", "-q", "crash"))...)
+	if err := json.Unmarshal([]byte(out), &tasks); err != nil {
+		t.Fatal(err)
+	}
+	// by the number of earlier failures
+	assigned, failed := map[int]time.Time{}, map[int]time.Time{}
+	for _, task := range tasks {
+		if task.Status.ExitCode != 3 {
+			t.Errorf("the exit code of a task = %d, want 3", task.Status.ExitCode)
+		}
+		for _, s := range task.States {
+			switch s.State {
+			case "assigned":
+				assigned[task.Restarts] = s.Timestamp
+			case "failed":
+				failed[task.Restarts] = s.Timestamp
+			}
+		}
+	}
+	for i, want := range []time.Duration{time.Second, 2 * time.Second} {
+		if got := assigned[i+1].Sub(failed[i]); got < want || failed[i].IsZero() {
+			t.Errorf("the delay after failure %d = %s, want at least %s:\n%s", i+1, got, want, out)
+		}
+	}
 }
 
 // TestI7SecretsLiveAsLongAsTheTask follows one secret through the death of its task's daemon,
