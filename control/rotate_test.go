@@ -202,6 +202,8 @@ func TestRotationRepeatedAfterReseal(t *testing.T) {
 	wantError(t, "RotateSecret with the request ID of another call", err, warden.CodeConflict, "used for another request")
 }
 
+// A rotation is refused if the value is too large for a service that follows the secret, if that
+// service is outside the secret's zones, or if the secret has too many versions.
 func TestRotationThatAServiceCannotBear(t *testing.T) {
 	db, gone := storetest.Secret("db"), storetest.Secret("gone", "pci")
 	records := []store.Record{db, storetest.SecretVersion(db, 1), gone, storetest.SecretVersion(gone, 1)}

@@ -87,7 +87,7 @@ func TestAMaintainerOfSeveralZonesNamesTheTokensZone(t *testing.T) {
 	ask[any](mia.with(zoneHeader, "pci"), rotate, "{}")
 }
 
-func TestUnlockKeyIsShownOnlyToItsMaker(t *testing.T) {
+func TestUnlockKeyIsShownOnlyToItsCreator(t *testing.T) {
 	w := newWorld(t, operatorRecord("ada", "admin"))
 	ada := w.operator("ada")
 	key := func(c *client) string { return ask[swarm.UnlockKeyResponse](c, "GET /swarm/unlockkey", nil).UnlockKey }

@@ -107,8 +107,8 @@ func TestFewReportsListTheSessions(t *testing.T) {
 	})
 }
 
-// A manager wakes from a hang, and its report in flight lists no sessions. A session from before
-// the hang must not cost its node the extra time.
+// A manager wakes from a hang. Its first report lists no sessions, and its next one a session from
+// before the hang. That node must not count as down before it has had time to reconnect.
 func TestSessionsAfterAReportWithoutThem(t *testing.T) {
 	start, table := time.Now(), newTable()
 	table.Begin(start, "m")

@@ -16,24 +16,21 @@ func TestCapabilities(t *testing.T) {
 		of   container
 		want string
 	}{
-		"strict":                       {container{}, ""},
-		"strict, one added":            {container{CapabilityAdd: []string{"NET_RAW"}}, "NET_RAW"},
-		"ordinary":                     {container{Confinement: "ordinary"}, ordinary},
-		"ordinary, one dropped":        {container{Confinement: "ordinary", CapabilityDrop: []string{"CHOWN"}}, strings.TrimPrefix(ordinary, "CHOWN ")},
-		"all dropped but one":          {container{Confinement: "ordinary", CapabilityDrop: []string{"ALL"}, CapabilityAdd: []string{"KILL"}}, "KILL"},
-		"one added that is there":      {container{Confinement: "ordinary", CapabilityAdd: []string{"KILL"}}, ordinary},
-		"all, but for some, and added": {container{CapabilityAdd: []string{"ALL"}, CapabilityDrop: []string{"SYS_ADMIN"}}, ""},
+		"strict":                  {container{}, ""},
+		"strict, one added":       {container{CapabilityAdd: []string{"NET_RAW"}}, "NET_RAW"},
+		"ordinary":                {container{Confinement: "ordinary"}, ordinary},
+		"ordinary, one dropped":   {container{Confinement: "ordinary", CapabilityDrop: []string{"CHOWN"}}, strings.TrimPrefix(ordinary, "CHOWN ")},
+		"all dropped but one":     {container{Confinement: "ordinary", CapabilityDrop: []string{"ALL"}, CapabilityAdd: []string{"KILL"}}, "KILL"},
+		"one added that is there": {container{Confinement: "ordinary", CapabilityAdd: []string{"KILL"}}, ordinary},
 	} {
 		got := c.of.Capabilities()
-		if name == "all, but for some, and added" {
-			if len(got) != 40 || slices.Contains(got, "SYS_ADMIN") {
-				t.Errorf("%s: Capabilities() = %v", name, got)
-			}
-			continue
-		}
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%s: Capabilities() = %v, want %s", name, got, c.want)
 		}
+	}
+	allButOne := container{CapabilityAdd: []string{"ALL"}, CapabilityDrop: []string{"SYS_ADMIN"}}
+	if got := allButOne.Capabilities(); len(got) != 40 || slices.Contains(got, "SYS_ADMIN") {
+		t.Errorf("Capabilities() = %v, want all but SYS_ADMIN", got)
 	}
 	if n := taskspec.CapabilityNumber("NET_ADMIN"); n != 12 { // linux/capability.h
 		t.Errorf("CapabilityNumber(NET_ADMIN) = %d, want 12", n)

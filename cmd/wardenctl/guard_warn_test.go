@@ -364,7 +364,8 @@ func TestSignedTidySaysThatTheKeyIsMissing(t *testing.T) {
 	k.signs("zone tidy --force pci", "")
 }
 
-// The managers' list of all zones lacks the entries, which must not look like a changed policy.
+// A deployer can sign in a zone with an egress list. The managers' list of all zones omits the
+// egress entries, and wardenctl must not take that for a changed policy.
 func TestSignedByADeployerInAZoneWithAnEgressList(t *testing.T) {
 	k := newDesk(t)
 	admin := k.asDeployer()

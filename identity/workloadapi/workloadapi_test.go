@@ -112,6 +112,8 @@ func TestMalformedFilesChangeNothing(t *testing.T) {
 	}
 }
 
+// Starting a task again ends the streams of its former socket. Drop and Close end the streams and
+// close the socket, and both may be repeated.
 func TestReplaceDropAndClose(t *testing.T) {
 	n := newNode(t)
 	n.Drop("web")

@@ -212,8 +212,8 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// Whatever happens to records after the snapshot, the log derives them again, and allows no
-// snapshot before.
+// If audit records that are newer than the snapshot get lost, Sync fails, which prevents a further
+// snapshot. The log then derives these records again.
 func TestLossAfterTheSnapshot(t *testing.T) {
 	for name, harm := range map[string]func(*replica){
 		"a sync fails":               func(r *replica) { r.files.sync.Store(new(error(syscall.EIO))) },

@@ -52,6 +52,8 @@ func TestExportedKeysEndWithTheirParent(t *testing.T) {
 	}
 }
 
+// A renewal lists the keys that its context has exported. Any other export of that login comes from
+// a copy of the context, so it is removed and its tokens are revoked.
 func TestRenewalRemovesTheExportsOfACopy(t *testing.T) {
 	w := newWorld(t)
 	alice := loggedIn(t, w, "alice", 0)
