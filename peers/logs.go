@@ -23,20 +23,20 @@ type Logs struct {
 // session ends, RelayLogs returns CodeUnavailable.
 func (l *Logs) RelayLogs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
 	req = api.Clone(req) // An attempt that has lost may still read it.
-	sent := false
-	err := l.Peers.search(ctx, l.Claim(nodeID), func(ctx context.Context, manager string, win func() bool) error {
-		return l.from(ctx, manager, nodeID, req, func(c *api.LogChunk) error {
-			if !win() {
+	return l.Peers.search(ctx, l.Claim(nodeID), func(ctx context.Context, manager string, win func() bool) error {
+		won := false
+		err := l.from(ctx, manager, nodeID, req, func(c *api.LogChunk) error {
+			if won = win(); !won {
 				return context.Canceled
 			}
-			sent = true
 			return send(c)
 		})
+		// Another manager cannot tell a removed task from one that its replica still lacks.
+		if !won && !isAnswer(err) && manager != l.Peers.self.NodeID && l.Peers.store.View().Task(req.GetTaskId()) == nil {
+			return warden.Errorf(warden.CodeNotFound, "relaying logs", "no task %s", req.GetTaskId())
+		}
+		return err
 	})
-	if !sent && warden.CodeOf(err) == warden.CodeUnavailable && l.Peers.store.View().Task(req.GetTaskId()) == nil {
-		return warden.Errorf(warden.CodeNotFound, "relaying logs", "no task %s", req.GetTaskId())
-	}
-	return err
 }
 
 func (l *Logs) from(ctx context.Context, holder, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {

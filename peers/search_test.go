@@ -258,21 +258,25 @@ func TestDeletionsReachTheNodeOnce(t *testing.T) {
 	})
 }
 
-// Two managers reach the node, and both begin to send. callNode checks the lines.
+// Two managers reach the node, and both send the first line. The second line comes only after the
+// call to one of them has ended. callNode checks the lines.
 func TestLogComesThroughOneManager(t *testing.T) {
 	var asked atomic.Int32
-	both := make(chan struct{})
-	s := session(func(ctx context.Context, _ string) error {
+	both, haveBoth := context.WithCancel(t.Context())
+	defer haveBoth()
+	ended, end := context.WithCancel(t.Context())
+	defer end()
+	manager := serving(ServerConfig{Logs: func(ctx context.Context, _ string, _ *api.LogsRequest, send func(*api.LogChunk) error) error {
+		context.AfterFunc(ctx, end)
 		if asked.Add(1) == 2 {
-			close(both)
+			haveBoth()
 		}
-		select {
-		case <-both:
-		case <-ctx.Done():
-		}
-		return nil
-	})
-	if err := callNode(t, "logs", s.current, s.current); err != nil {
+		<-both.Done()
+		send(&api.LogChunk{Data: []byte("1")})
+		<-ended.Done()
+		return send(&api.LogChunk{Data: []byte("2")})
+	}})
+	if err := callNode(t, "logs", manager, manager); err != nil {
 		t.Errorf("RelayLogs() = %v, want success", err)
 	}
 }
