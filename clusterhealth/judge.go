@@ -8,10 +8,12 @@ package clusterhealth
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/internal/clients/finding"
 )
 
 // Classes of findings.
@@ -45,6 +47,9 @@ type Verdict struct {
 	// Cause is the finding that the operator should deal with first, because the others may follow
 	// from it. It is nil if no finding stands out.
 	Cause *Finding
+
+	// All has the same problems as Findings, with their codes, and then the warnings and notes.
+	All []*api.Finding
 }
 
 // Well reports whether there are no findings.
@@ -55,17 +60,18 @@ func (v Verdict) Well() bool { return len(v.Findings) == 0 }
 // manager.
 func Judge(info *api.InfoReply, cluster *api.StatusReply, clusterErr error, now time.Time) Verdict {
 	var v Verdict
-	add := func(class, text, hint string) {
-		v.Findings = append(v.Findings, Finding{warden.Reason{Class: class, Text: text}, hint})
+	add := func(class string, f *api.Finding, hint string) {
+		v.Findings, v.All = append(v.Findings, Finding{warden.Reason{Class: class, Text: finding.Line(f)}, hint}), append(v.All, f)
 	}
 	running := info.GetState() == "running"
 	code, causes := warden.CodeUnavailable, []string{ClassNeedsApproval, ClassTrouble, ClassDisconnected}
 	if !running {
-		var text, hint string
-		if code, text, hint = notRunning(info); info.GetMessage() != "" {
-			text += ": " + info.GetMessage()
+		var f *api.Finding
+		var hint string
+		if code, f, hint = notRunning(info); info.GetMessage() != "" {
+			f.Text += ": " + info.GetMessage()
 		}
-		add(ClassState, text, hint)
+		add(ClassState, f, hint)
 		if causes = nil; hint != "" {
 			causes = []string{ClassState}
 		}
@@ -75,16 +81,26 @@ func Judge(info *api.InfoReply, cluster *api.StatusReply, clusterErr error, now 
 		}
 	}
 	for _, trouble := range info.GetTroubles() {
-		add(ClassTrouble, trouble.GetText(), trouble.GetHint())
+		add(ClassTrouble, finding.Trouble.New(trouble.GetText()), trouble.GetHint())
 	}
 	if clusterErr != nil {
-		add(ClassNoStatus, "the cluster's status is unknown: "+clusterErr.Error(), warden.HintOf(clusterErr))
+		add(ClassNoStatus, finding.NoStatus.New(clusterErr), warden.HintOf(clusterErr))
 	}
 	if running {
 		judgeNode(info, now, add)
 	}
-	for _, text := range cluster.GetUnwell() {
-		add(ClassCluster, text, "")
+	reported := finding.Of(cluster)
+	for _, f := range reported.Problems() {
+		add(ClassCluster, f, "")
+	}
+	v.All = append(v.All, reported.Notes()...)
+	for _, note := range info.GetNotes() {
+		if id := info.GetNodeId(); id != "" {
+			note = AboutNode(&api.Node{Id: id, Hostname: info.GetHostname()}) + ": " + note
+		}
+		if !slices.Contains(cluster.GetNotes(), note) { // A manager also reports its notes to the leader.
+			v.All = append(v.All, finding.HostNote.New(note))
+		}
 	}
 	if !v.Well() {
 		v.Code, v.Cause = code, firstOf(v.Findings, causes)
@@ -93,7 +109,7 @@ func Judge(info *api.InfoReply, cluster *api.StatusReply, clusterErr error, now 
 }
 
 // notRunning describes a daemon whose state is not "running".
-func notRunning(info *api.InfoReply) (code warden.Code, text, hint string) {
+func notRunning(info *api.InfoReply) (code warden.Code, f *api.Finding, hint string) {
 	switch info.GetState() {
 	case "locked":
 		hint = "unlock it with `wardenctl swarm unlock`"
@@ -102,13 +118,13 @@ func notRunning(info *api.InfoReply) (code warden.Code, text, hint string) {
 		} else if id != "" {
 			hint += ", which asks for the unlock key whose ID is " + id
 		}
-		return warden.CodeLocked, "this manager is locked", hint
+		return warden.CodeLocked, finding.Locked.New(), hint
 	case "uninitialized":
-		return warden.CodeUninitialized, "this node is not in a cluster", "create a cluster with `wardenctl swarm init`, or join one with `wardenctl swarm join`"
+		return warden.CodeUninitialized, finding.NotJoined.New(), "create a cluster with `wardenctl swarm init`, or join one with `wardenctl swarm join`"
 	case "evicted":
-		return warden.CodeEvicted, "this node was removed from its cluster", "to use this host again, join it as a new node"
+		return warden.CodeEvicted, finding.Evicted.New(), "to use this host again, join it as a new node"
 	}
-	return warden.CodeUnavailable, "the daemon is " + info.GetState(), ""
+	return warden.CodeUnavailable, finding.NotRunning.New(info.GetState()), ""
 }
 
 // NotServing returns the error that explains why the daemon does not answer the operators' API. The
@@ -118,33 +134,29 @@ func NotServing(info *api.InfoReply) error {
 	case "running":
 		return warden.Hint(warden.Errorf(warden.CodeNotManager, "", "this node is not a manager"), "run the command on a manager")
 	case "locked", "uninitialized":
-		code, text, hint := notRunning(info)
-		return warden.Hint(warden.Errorf(code, "", "%s", text), hint)
+		code, f, hint := notRunning(info)
+		return warden.Hint(warden.Errorf(code, "", "%s", f.Text), hint)
 	}
 	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the daemon is %s", info.GetState()), "see `wardenctl status`")
 }
 
 // judgeNode adds the findings about the session and the certificates of a running daemon.
-func judgeNode(info *api.InfoReply, now time.Time, add func(class, text, hint string)) {
+func judgeNode(info *api.InfoReply, now time.Time, add func(class string, f *api.Finding, hint string)) {
 	if info.GetSessionManager() == "" && info.GetRole() == api.Role_ROLE_WORKER {
-		add(ClassDisconnected, "this node is not connected to any manager",
+		add(ClassDisconnected, finding.Disconnected.New(),
 			"start or unlock a manager; if all managers have new addresses, give this node one of them with `wardenctl swarm reconnect`")
 	}
 	if info.GetNeedsApproval() {
-		approve := "`wardenctl node approve " + info.GetNodeId() + "`"
-		add(ClassNeedsApproval, "this node waits for approval, since its certificate expired more than 90 days ago, the root CA was replaced or the cluster was restored: run "+approve+" on a manager",
-			"on a manager, run "+approve)
+		add(ClassNeedsApproval, finding.NeedsApproval.New(info.GetNodeId()), "on a manager, run `wardenctl node approve "+info.GetNodeId()+"`")
 	}
 	if begin := time.Unix(0, info.GetLeafNotBeforeNs()); begin.After(now) {
-		add(ClassNotYetValid, "this node's certificate is valid from "+warden.FormatTime(begin)+", but this host's clock says "+warden.FormatTime(now)+
-			": correct the clock. If it is right and was ahead before, run `wardenctl swarm reset-time` on a manager, "+
-			"which revokes all join tokens and invitations", "")
+		add(ClassNotYetValid, finding.NotYetValid.New(warden.FormatTime(begin), warden.FormatTime(now)), "")
 	}
 	if end := time.Unix(0, info.GetLeafNotAfterNs()); info.GetLeafNotAfterNs() != 0 && end.Before(now) {
-		add(ClassExpired, "this node's certificate expired at "+warden.FormatTime(end)+"; this host's clock says "+warden.FormatTime(now), "")
+		add(ClassExpired, finding.Expired.New(warden.FormatTime(end), warden.FormatTime(now)), "")
 	}
 	if end := info.GetFacts().GetNode().GetIdentityExpiresNs(); end != 0 && end <= now.UnixNano() {
-		add(ClassSVIDExpired, "the SVID of a task on this node expired at "+warden.FormatTime(time.Unix(0, end))+"; its renewal needs a session with a manager that has a leader", "")
+		add(ClassSVIDExpired, finding.SVIDExpired.New(warden.FormatTime(time.Unix(0, end))), "")
 	}
 }
 

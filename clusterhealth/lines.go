@@ -6,8 +6,8 @@ import (
 	"warden/api"
 )
 
-// This file holds fixed parts of the lines of a StatusReply. Managers write the lines with them, so
-// a client that has more to say about a subject can tell which line is about that subject.
+// This file holds fixed parts of the lines of a StatusReply. A client needs them to recognise the
+// lines of an older manager, which sends no findings.
 
 const (
 	// AboutUpdates begins the line that names the services whose update is paused.

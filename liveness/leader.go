@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
+	"warden/internal/clients/finding"
 	"warden/internal/state/allowance"
 	"warden/store"
 )
@@ -183,37 +185,41 @@ func (l *Leader) Describe(s *api.NodeState) {
 			s.Identity = c.Identity
 		}
 	}
-	s.Message = l.skewed(s.NodeId, s.Raft)
-	if s.WaitsAt = l.waitsAt(s.NodeId, time.Now()); s.WaitsAt != "" {
-		s.Message = fmt.Sprintf("waits for approval at %s: if you have started this node there, run `wardenctl node approve %s`", s.WaitsAt, s.NodeId)
-		if l.cfg.Store.View().Node(s.NodeId).GetRestored() {
-			s.NewKey = l.newKey(s.NodeId)
-			s.Message = clusterhealth.WaitsAfterRestore(s)
+	add := func(kind *finding.Kind, text, advice string) {
+		if text != "" {
+			s.Causes = append(s.Causes, &api.Finding{Code: kind.Code, Text: text, Advice: advice})
 		}
 	}
-	if a := l.alarm(s.NodeId); a != "" {
-		s.Message = a
-		// For the alarm about an operator's key, package control adds the remedy.
-		if l.cfg.Store.View().Node(s.NodeId) != nil {
-			s.Message += clusterhealth.RemoveStolen(s.NodeId)
-		}
+	n := l.cfg.Store.View().Node(s.NodeId)
+	if s.WaitsAt = l.waitsAt(s.NodeId, time.Now()); s.WaitsAt != "" && n.GetRestored() {
+		s.NewKey = l.newKey(s.NodeId)
+	}
+	switch alarm := l.alarm(s.NodeId); {
+	case alarm != "" && n == nil: // The ID is that of an operator's key. Package control adds the remedy.
+		add(finding.NodeKeyCopied, alarm, "")
+	case alarm != "":
+		add(finding.NodeKeyCopied, alarm, clusterhealth.RemoveStolen(s.NodeId))
+	case s.WaitsAt != "" && n.GetRestored():
+		add(finding.RestoredNodeWaits, clusterhealth.WaitsAfterRestore(s), "")
+	case s.WaitsAt != "":
+		add(finding.NodeWaits, "waits for approval at "+s.WaitsAt,
+			": if you have started this node there, run `wardenctl node approve "+s.NodeId+"`")
+	default:
+		add(finding.ClockWrong, l.skewed(s.NodeId, s.Raft), "")
 	}
 	if s.Raft != "" {
 		s.Reachable = l.reachable(s.NodeId)
 		if r, ok := l.Reported(s.NodeId); ok {
 			s.LockState, s.UnlockKeyId, s.DekGeneration = r.lock.GetLockState(), r.lock.GetUnlockKeyId(), r.lock.GetDekGeneration()
-			s.Protection = r.protection
-			if r.writeFailure != "" && s.Message == "" {
-				s.Message = "it cannot write its log, so it does not count towards a majority: " + r.writeFailure
+			s.Protection, s.Duties = r.protection, r.duties
+			if r.writeFailure != "" && len(s.Causes) == 0 {
+				add(finding.CannotWrite, "it cannot write its log, so it does not count towards a majority: "+r.writeFailure, "")
 			}
-			for _, trouble := range []string{r.auditTrouble, r.backupTrouble} {
-				if trouble != "" && s.Message != "" {
-					s.Message += "; "
-				}
-				s.Message += trouble
-			}
+			add(finding.AuditFailing, r.auditTrouble, "")
+			add(finding.BackupFailing, r.backupTrouble, "")
 		}
 	}
+	s.Message = strings.Join(finding.List(s.Causes).Lines(), "; ")
 }
 
 // skewed returns a message if a node's clock differs from the leader's by more than SkewWarn, and

@@ -74,6 +74,7 @@ type Report struct {
 
 	lock       *api.ManagerLock
 	protection *api.KeyProtection
+	duties     *api.ManagerDuties
 	alarms     []*api.Alarm
 	next       chan struct{}
 	woke       time.Time // when a silence ended, unless the manager has listed sessions since
@@ -141,10 +142,10 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 	if len(req.Tasks) > 0 && req.LockState == "" { // a report of tasks only
 		// Keep the values of the previous report. They are nil if there was none.
 		r.lock, r.protection, r.alarms, r.AuditHeld = last.lock, last.protection, last.alarms, last.AuditHeld
-		r.writeFailure, r.backupTrouble, r.auditTrouble = last.writeFailure, last.backupTrouble, last.auditTrouble
+		r.writeFailure, r.backupTrouble, r.auditTrouble, r.duties = last.writeFailure, last.backupTrouble, last.auditTrouble, last.duties
 	} else {
 		r.writeFailure = warden.Cut(req.WriteFailure, 512)
-		r.backupTrouble = warden.Cut(req.BackupTrouble, 1024)
+		r.backupTrouble, r.duties = warden.Cut(req.BackupTrouble, 1024), req.Duties
 		r.auditTrouble, r.AuditHeld = warden.Cut(req.AuditTrouble, 1024), req.AuditHeld
 		t.hear(from, now)
 	}

@@ -20,7 +20,7 @@ type Sessions interface {
 	Close(sessionID, reason string)
 }
 
-// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, Protection, Outlived and
+// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, Protection, Duties, Outlived and
 // BackupTrouble may be nil.
 type ReporterConfig struct {
 	Store    *store.Store
@@ -32,6 +32,8 @@ type ReporterConfig struct {
 	Lock func() *api.ManagerLock
 	// Protection reports how this manager's host guards its keys. It may be nil.
 	Protection func() *api.KeyProtection
+	// Duties reports whether the daemon writes backups and serves metrics. It may be nil.
+	Duties func() *api.ManagerDuties
 	// Origins returns the IP addresses from which other managers are connected, by node ID.
 	Origins func() map[string]string
 	// Send sends a report to the leader, which may be this manager.
@@ -160,6 +162,9 @@ func (r *Reporter) sync(ctx context.Context, list bool) error {
 	}
 	if r.cfg.Protection != nil {
 		req.Protection = r.cfg.Protection()
+	}
+	if r.cfg.Duties != nil {
+		req.Duties = r.cfg.Duties()
 	}
 	if r.cfg.NewKeys != nil && len(req.Waiting) > 0 {
 		req.NewKeys = r.cfg.NewKeys()

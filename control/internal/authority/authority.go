@@ -5,7 +5,6 @@ package authority
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -80,41 +80,36 @@ func rootBound(v *store.View) []string {
 	return lookup.OlderNodes(v.Nodes(), warden.RootsVersion, func(*api.Node) bool { return true })
 }
 
-// Report says where the root key is, and what has to be done about the CA.
-func Report(r report.Status, v *store.View, now time.Time) {
+const howToReplaceRoot = "see `wardenctl swarm ca --help` for how to replace it"
+
+// Findings says where the root key is, and what has to be done about the CA. Pure.
+func Findings(v *store.View, now time.Time) (found finding.List) {
 	c := v.Cluster()
 	if len(c.GetSealedRootKey()) > 0 || c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE {
-		r.Notes = append(r.Notes, "the root CA key is "+c.RootKeyPlace())
+		found.Add(finding.RootKeyPlace, c.RootKeyPlace())
 	}
 	if c.GetIssuingExposed() {
-		r.Unwell = append(r.Unwell, "a removed manager knows the key of the issuing CA: "+c.HowToRotateIssuing())
+		found.Add(finding.IssuingExposed, c.HowToRotateIssuing())
 	} else if c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE && v.ManagerEvicted() > c.GetRotatedIndex() {
-		r.Unwell = append(r.Unwell, "the cluster has yet to replace the keys that a removed manager knows")
+		found.Add(finding.KeysExposed)
 	}
-	// This is only a note, because many clusters have no program that reads the CRL.
 	if trouble := c.RootCRLTrouble(now); trouble != "" {
-		r.Notes = append(r.Notes, trouble)
+		found.Add(finding.RootCRL, trouble)
 	}
 	if rotation, nodes := c.GetRootRotation(), v.Nodes(); rotation.UnderWay() {
-		r.Notes = append(r.Notes,
-			fmt.Sprintf("the root CA is being replaced, and %d of %d nodes have yet to follow: see `wardenctl swarm ca --status`",
-				len(slices.DeleteFunc(nodes, rotation.Reached)), len(nodes)))
+		found.Add(finding.RootRotating, len(slices.DeleteFunc(nodes, rotation.Reached)), len(nodes))
 	}
 	for _, n := range v.Managers() {
 		if rotation := c.GetRootRotation(); !rotation.UnderWay() && n.LeafGeneration < rotation.GetGeneration() && n.RenewsAlone() {
-			r.Notes = append(r.Notes,
-				fmt.Sprintf("manager %s has missed the root rotation, and gets all keys when it comes back: "+
-					"if you do not trust its disk, remove it for good with `wardenctl node rm --force %s`", n.Hostname, n.Id))
+			found.Add(finding.MissedRoot, n)
 		}
 	}
-	for _, ca := range []struct {
-		name, how string
-		end       int64
-	}{{"the root CA", "see `wardenctl swarm ca --help` for how to replace it", clusterhealth.NotAfter(c.GetRootCert())},
-		{"the issuing CA", c.HowToRotateIssuing(), clusterhealth.NotAfter(c.GetIssuingCert())}} {
-		if end := time.Unix(0, ca.end); ca.end != 0 && end.Sub(now) < clusterhealth.CAWarning {
-			r.Expiring(ca.name, "its certificate is valid until "+warden.FormatTime(end)+", and no node's certificate lasts longer: "+ca.how)
-			return // an issuing CA expires with its root
-		}
+	isNear := func(end int64) bool { return end != 0 && time.Unix(0, end).Sub(now) < clusterhealth.CAWarning }
+	switch root, issuing := clusterhealth.NotAfter(c.GetRootCert()), clusterhealth.NotAfter(c.GetIssuingCert()); {
+	case isNear(root): // An issuing CA expires with its root.
+		found.Add(finding.RootExpiring, warden.FormatTime(time.Unix(0, root)), howToReplaceRoot)
+	case isNear(issuing):
+		found.Add(finding.IssuingExpiring, warden.FormatTime(time.Unix(0, issuing)), c.HowToRotateIssuing())
 	}
+	return append(found, earlyCA(v, now)...)
 }

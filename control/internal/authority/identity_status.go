@@ -16,6 +16,7 @@ import (
 	"warden/control/internal/nodes"
 	"warden/control/internal/report"
 	"warden/identity"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -74,7 +75,7 @@ func ReportIdentities(r report.Status, v *store.View, now time.Time) {
 	if c.GetWorkloadCa() == nil {
 		return
 	}
-	r.Unwell = append(r.Unwell, withheldTokens(v)...)
+	r.Add(finding.AudienceWithheld, withheldTokens(v))
 	holders := identity.Holders(v.Tasks())
 	var expired, overdue []string
 	for i, n := range v.Nodes() {
@@ -90,25 +91,20 @@ func ReportIdentities(r report.Status, v *store.View, now time.Time) {
 			overdue = append(overdue, n.Hostname)
 		}
 	}
-	const advice = "; check the connection and the log of each node"
-	if slices.Sort(expired); len(expired) > 0 {
-		r.Expiring("identities of tasks", "SVIDs have expired on "+report.Some(expired)+advice)
-	}
-	if slices.Sort(overdue); len(overdue) > 0 {
-		r.Expiring("identities of tasks", "the renewal of SVIDs is overdue on "+report.Some(overdue)+advice)
-	}
-	if v.SeesAllZones() && slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool { return nodes.Slowed(c.WorkloadCa, t) }) {
-		r.Unwell = append(r.Unwell, "the SVIDs of a compromised node are still trusted, "+
-			"because the maintainer who removed it has used up their urgent rotations: "+
-			"`wardenctl identity rotate --compromised` replaces the workload CA at once")
+	slices.Sort(expired)
+	slices.Sort(overdue)
+	r.Add(finding.SVIDsExpired, expired)
+	r.Add(finding.SVIDsOverdue, overdue)
+	if slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool { return nodes.Slowed(c.WorkloadCa, t) }) {
+		r.Add(finding.StolenSVIDs)
 	}
 	if c.WorkloadCa.Rotation != nil {
-		r.Notes = append(r.Notes, "the workload CA is being replaced, and outsiders need the new bundle: see `wardenctl identity status`")
+		r.Add(finding.WorkloadCARotating)
 	}
 }
 
-// withheldTokens returns a line about the running tasks whose zones have stopped allowing one of
-// their audiences, or nil.
+// withheldTokens names the services with running tasks whose zones have stopped allowing one of
+// their audiences.
 func withheldTokens(v *store.View) []string {
 	found := map[string]bool{}
 	for _, t := range v.Tasks() {
@@ -119,14 +115,12 @@ func withheldTokens(v *store.View) []string {
 			}
 		}
 	}
-	return report.Line("these services get no token for an audience, because their zone does not allow it: ", slices.Sorted(maps.Keys(found)),
-		"; run `wardenctl service update --audience-rm`, "+
-			"or allow it for every service of the zone with `wardenctl zone update --audience-add`")
+	return slices.Sorted(maps.Keys(found))
 }
 
-// ReportOutsideHosts names the outside hosts that need a new certificate. The lines are only notes,
-// and end with the certificate, because the cluster cannot tell whether a host is still in use.
-func ReportOutsideHosts(r report.Status, w *api.WorkloadCA, now time.Time) {
+// OutsideHosts finds the outside hosts that need a new certificate. A finding ends with the
+// certificate, because the cluster cannot tell whether a host is still in use. Pure.
+func OutsideHosts(w *api.WorkloadCA, now time.Time) (found finding.List) {
 	var ending, replaced []string
 	for e, state := range clusterhealth.Externals(w, now) {
 		switch state {
@@ -136,8 +130,7 @@ func ReportOutsideHosts(r report.Status, w *api.WorkloadCA, now time.Time) {
 			replaced = append(replaced, e.Name)
 		}
 	}
-	const advice = "; renew them with `wardenctl identity issue`"
-	r.Notes = slices.Concat(r.Notes,
-		report.Line("the certificates of these outside hosts end within "+warden.FormatSpan(clusterhealth.ExternalWarning)+": ", ending, advice),
-		report.Line("the certificates of these outside hosts are from an old workload CA: ", replaced, advice))
+	found.Add(finding.OutsideExpiring, warden.FormatSpan(clusterhealth.ExternalWarning), ending)
+	found.Add(finding.OutsideOldCA, replaced)
+	return found
 }

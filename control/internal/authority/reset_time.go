@@ -12,6 +12,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -128,21 +129,18 @@ func replaceCA(ctx context.Context, s *core.Call, v *store.View, c *api.Cluster,
 		[]string{"give programs outside the cluster the new root CA (`wardenctl swarm ca`)"}
 }
 
-// ReportEarlyCA reports a CA that was made while the clock was ahead, and that a reset of the time
-// could not replace.
-func ReportEarlyCA(r report.Status, v *store.View, now time.Time) {
+// earlyCA finds a CA that was made while the clock was ahead, and that a reset of the time could
+// not replace.
+func earlyCA(v *store.View, now time.Time) (found finding.List) {
 	c := v.Cluster()
-	for _, ca := range []struct {
-		name, how string
-		begin     time.Time
-	}{{"root", "see `wardenctl swarm ca --help` for how to replace it", notBefore(c.GetRootCert())},
-		{"issuing", c.HowToRotateIssuing(), notBefore(c.GetIssuingCert())}} {
-		if now.Before(ca.begin) && time.Unix(0, v.Time()).Before(ca.begin) {
-			r.Unwell = append(r.Unwell, fmt.Sprintf("the %s CA is only valid from %s, and no node gets a certificate until then: %s",
-				ca.name, warden.FormatTime(ca.begin), ca.how))
-			return
-		}
+	isEarly := func(begin time.Time) bool { return now.Before(begin) && time.Unix(0, v.Time()).Before(begin) }
+	switch root, issuing := notBefore(c.GetRootCert()), notBefore(c.GetIssuingCert()); {
+	case isEarly(root):
+		found.Add(finding.CAEarly, "root", warden.FormatTime(root), howToReplaceRoot)
+	case isEarly(issuing):
+		found.Add(finding.CAEarly, "issuing", warden.FormatTime(issuing), c.HowToRotateIssuing())
 	}
+	return found
 }
 
 // notBefore returns when a certificate becomes valid, or the zero time if it does not parse.

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"slices"
 
 	"warden"
@@ -9,6 +8,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 )
 
 // moveDataPath sets a new data path port in the cluster's record and starts a new tunnel epoch.
@@ -31,7 +31,7 @@ func moveDataPath(op string, c *api.Cluster, nodes []*api.Node, port uint32) err
 
 // TunnelNotes names the nodes that should run tasks but cannot give them a network, and the nodes
 // that listen on a port outside the cluster's data path. Pure.
-func TunnelNotes(c *api.Cluster, nodes []*api.Node) (notes []string) {
+func TunnelNotes(c *api.Cluster, nodes []*api.Node) (found finding.List) {
 	path := api.DataPathOf(c.GetDataPathPort())
 	unable := map[string][]string{} // host names by reason
 	var elsewhere []string
@@ -46,10 +46,10 @@ func TunnelNotes(c *api.Cluster, nodes []*api.Node) (notes []string) {
 	}
 	for why, names := range unable {
 		slices.Sort(names)
-		notes = append(notes, fmt.Sprintf("tasks with networks or published ports cannot run on %s: %s", report.Some(names), why))
+		found.Add(finding.NoTunnel, names, why)
 	}
-	slices.Sort(notes)
 	slices.Sort(elsewhere)
-	return append(report.AtMost(notes), report.Line("not all nodes have moved to UDP ports "+path.String()+"; keep the old ports open for ",
-		elsewhere, ". If this lasts for minutes, run `wardenctl network check`")...)
+	found = report.PerNode(found.Sorted())
+	found.Add(finding.TunnelMoving, path.String(), elsewhere)
+	return found
 }

@@ -15,6 +15,7 @@ import (
 	"warden/identity"
 	"warden/internal/access/idtoken"
 	"warden/internal/access/oidcrule"
+	"warden/internal/clients/finding"
 )
 
 // AddIssuer adds an identity provider. For an issuer that has the name and the URL, it replaces the
@@ -107,14 +108,14 @@ func RemoveIssuer(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*
 }
 
 // IssuerTroubles names the issuers whose keys this manager cannot fetch.
-func IssuerTroubles(s *core.Call, c *api.Cluster) (lines []string) {
+func IssuerTroubles(s *core.Call, c *api.Cluster) (found finding.List) {
 	for _, i := range c.GetOidcIssuers() {
 		if s.IDTokens == nil || len(i.Keys) > 0 {
 			continue
 		}
 		if err := s.IDTokens.Trouble(i.Url); err != nil {
-			lines = append(lines, fmt.Sprintf("OIDC issuer %s: this manager cannot fetch its keys from %s, so logins may fail: %v", i.Name, i.Url, err))
+			found.Add(finding.IssuerUnreachable, i.Name, i.Url, err)
 		}
 	}
-	return lines
+	return found
 }

@@ -2,16 +2,19 @@ package cluster
 
 import (
 	"context"
-	"fmt"
+	"time"
 
+	"warden"
+	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
 // KeyAlarms names the operators whose replaced key a manager has seen recently. The leader keeps
 // such an alarm like a node's, under the ID of the key. Removing the key ends the alarm.
-func KeyAlarms(ctx context.Context, s *core.Call, v *store.View) []string {
+func KeyAlarms(ctx context.Context, s *core.Call, v *store.View) (found finding.List) {
 	var keys, owners []string
 	for _, o := range v.Operators() {
 		for _, k := range o.Keys {
@@ -25,15 +28,33 @@ func KeyAlarms(ctx context.Context, s *core.Call, v *store.View) []string {
 	}
 	states, err := s.StatesOf(ctx, keys)
 	if err != nil {
-		return []string{"the leader did not answer about the keys of operators: " + err.Error()}
+		return finding.List{finding.KeysUnchecked.New(err)}
 	}
-	var alarms []string
 	for i, state := range states {
 		if state.Message != "" {
-			alarms = append(alarms,
-				fmt.Sprintf("operator %s: %s, so the operator's context was copied. Remove the key with `wardenctl operator update %[1]s --key-rm %[3]s`",
-					owners[i], state.Message, keys[i]))
+			found.Add(finding.OperatorKeyCopied, owners[i], state.Message, keys[i])
 		}
 	}
-	return report.AtMost(alarms)
+	return report.PerNode(found)
+}
+
+// staticWarningMax is the longest time before its end at which a static key is reported.
+const staticWarningMax = 14 * 24 * time.Hour
+
+// ExpiringKeys finds the operators whose last static key is in the last quarter of its life.
+// Exported keys and those from OIDC do not count, because their owners can replace them. Pure.
+func ExpiringKeys(operators []*api.Operator, now time.Time) (found finding.List) {
+	for _, o := range operators {
+		var last *api.OperatorKey
+		for _, k := range o.Keys {
+			if k.Static && k.ParentId == "" && k.Oidc == nil && k.ExpiresNs > last.GetExpiresNs() {
+				last = k
+			}
+		}
+		end := time.Unix(0, last.GetExpiresNs())
+		if end.After(now) && end.Sub(now) < min(time.Duration(last.ExpiresNs-last.IssuedNs)/4, staticWarningMax) {
+			found.Add(finding.StaticKeyExpiring, o.Name, warden.FormatTime(end))
+		}
+	}
+	return found.Sorted().First(report.ProblemsMax, "and %d more static keys expire soon: see `wardenctl operator ls`")
 }

@@ -15,6 +15,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/needs"
 	"warden/control/internal/networks"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -240,7 +241,7 @@ func Change(ctx context.Context, s *core.Call, action string, plan func(*api.Clu
 
 // Rotations reports the progress of key rotations that some nodes have not completed. states holds
 // the states of v.Nodes(), in the same order.
-func Rotations(v *store.View, states []*api.NodeState) (notes []string) {
+func Rotations(v *store.View, states []*api.NodeState) (found finding.List) {
 	c := v.Cluster()
 	var nodes, leaves, managers, keys int
 	for i, n := range v.Nodes() {
@@ -258,14 +259,12 @@ func Rotations(v *store.View, states []*api.NodeState) (notes []string) {
 		}
 	}
 	if leaves < nodes && c.GetIssuingGeneration() > 1 && !c.GetRootRotation().UnderWay() {
-		notes = append(notes, fmt.Sprintf("%d of %d nodes have a certificate of issuing CA generation %d",
-			leaves, nodes, c.GetIssuingGeneration()))
+		found.Add(finding.LeavesRotating, leaves, nodes, c.GetIssuingGeneration())
 	}
 	if keys < managers && c.GetDekGeneration() > 1 {
-		notes = append(notes, fmt.Sprintf("%d of %d managers have finished the rotation of their keys to generation %d",
-			keys, managers, c.GetDekGeneration()))
+		found.Add(finding.KeysRotating, keys, managers, c.GetDekGeneration())
 	}
-	return notes
+	return found
 }
 
 // poolWarnings returns one warning for each guarded zone about an address pool that is being added.

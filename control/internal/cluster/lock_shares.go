@@ -6,6 +6,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/needs"
+	"warden/internal/clients/finding"
 )
 
 const hintMakeShares = "`wardenctl swarm unlock-key --rotate --shares N --threshold K`"
@@ -48,7 +49,7 @@ func checkShares(old, next *api.Cluster) error {
 
 // DroppedShares reports that the unlock key has lost its shares, until there are new shares or an
 // admin accepts the change. Pure.
-func DroppedShares(c *api.Cluster) []string {
+func DroppedShares(c *api.Cluster) finding.List {
 	if c.GetSharesDroppedNs() == 0 {
 		return nil
 	}
@@ -56,9 +57,7 @@ func DroppedShares(c *api.Cluster) []string {
 	if !c.Autolock {
 		effect, remedy = "autolock was turned off", "`wardenctl swarm update --autolock=true --shares N --threshold K`"
 	}
-	return []string{"the unlock key has had no shares since " + warden.FormatTime(time.Unix(0, c.SharesDroppedNs)) + ": " + effect +
-		". Make new shares with " + remedy + ", " +
-		"or accept that one person can open a manager's disk: `wardenctl swarm update --unlock-shares optional`"}
+	return finding.List{finding.SharesDropped.New(warden.FormatTime(time.Unix(0, c.SharesDroppedNs)), effect, remedy)}
 }
 
 // UnlockThreshold returns how many shares make the unlock key: 1 for a whole key, 0 for no key.

@@ -13,7 +13,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/needs"
-	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -48,18 +48,14 @@ func braked(v *store.View, states []*api.NodeState) map[string][]string {
 	return zones
 }
 
-// Brakes returns a line of the status for each zone in which the brake holds tasks.
-func Brakes(v *store.View, states []*api.NodeState) (lines []string) {
+// Brakes finds each zone in which the brake holds tasks.
+func Brakes(v *store.View, states []*api.NodeState) (found finding.List) {
 	zones := braked(v, states)
 	for _, zone := range slices.Sorted(maps.Keys(zones)) {
 		slices.Sort(zones[zone])
-		lines = append(lines,
-			fmt.Sprintf("the brake is on in zone %s: many nodes fell silent together, so the tasks of %s are not replaced yet. "+
-				"Check the network and the managers' load first. If the hosts are really down, run `wardenctl swarm release-brake`; "+
-				"the tasks of a host that is only cut off then run twice",
-				zone, report.Some(zones[zone])))
+		found.Add(finding.BrakeOn, zone, zones[zone])
 	}
-	return lines
+	return found
 }
 
 // releaseBrake lets the tasks of all nodes that are silent now be replaced. The time is stored, so

@@ -14,6 +14,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -63,7 +64,7 @@ func SparesManagers(ctx context.Context, s *core.Call, text string) error {
 
 // NodesInSubnets names the nodes whose addresses lie in the subnet of a network. The store refuses
 // such a subnet, but a node can join or change its address later. Pure.
-func NodesInSubnets(v *store.View) (notes []string) {
+func NodesInSubnets(v *store.View) (found finding.List) {
 	networks, lengths := map[netip.Prefix]*api.Network{}, map[int]bool{}
 	for _, n := range v.Networks() {
 		if subnet, err := netip.ParsePrefix(n.GetSubnet()); err == nil {
@@ -77,15 +78,12 @@ func NodesInSubnets(v *store.View) (notes []string) {
 		for _, at := range node.SeenIPs() {
 			for bits := range lengths {
 				if subnet, _ := at.Prefix(bits); networks[subnet] != nil {
-					notes = append(notes,
-						fmt.Sprintf("the subnet %s of network %s contains %s, the address of node %s, so other nodes may not reach it: "+
-							"create the network again with another subnet", subnet, networks[subnet].GetName(), at, node.GetHostname()))
+					found.Add(finding.NodeInSubnet, subnet, networks[subnet].GetName(), at, node)
 				}
 			}
 		}
 	}
-	slices.Sort(notes)
-	return report.AtMost(notes)
+	return report.PerNode(found.Sorted())
 }
 
 // SubnetWarnings names the subnets that will change the routes of a zone's first manager. The store

@@ -7,6 +7,7 @@ import (
 
 	"warden/api"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -104,7 +105,7 @@ func WithheldPorts(v *store.View, services []*api.Service) (lines []string) {
 }
 
 // UnansweredPorts names the services with a port that every node withholds. Pure.
-func UnansweredPorts(v *store.View) (lines []string) {
+func UnansweredPorts(v *store.View) (found finding.List) {
 	lost := map[string][]*api.HostPort{} // by the name of the service
 	for _, w := range withholdings(v, v.Services()) {
 		name := w.service.GetSpec().GetName()
@@ -119,10 +120,9 @@ func UnansweredPorts(v *store.View) (lines []string) {
 		for _, p := range lost[name] {
 			ports = append(ports, p.Text())
 		}
-		lines = append(lines, fmt.Sprintf("service %s gets port %s on no node, because the hosts use it themselves: see `wardenctl service ps %s`",
-			name, report.Some(ports), name))
+		found.Add(finding.PortUnanswered, name, ports)
 	}
-	return report.AtMost(lines)
+	return report.PerNode(found)
 }
 
 // answersSomewhere reports whether any node gives a published port to the service.

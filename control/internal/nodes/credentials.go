@@ -172,7 +172,7 @@ func foldersAtStake(v *store.View, n *api.Node) []string {
 		"and the Docker folders of these operators then need a new export: %s", n.Hostname, owners)}
 }
 
-// StaleFolders returns a note for the status that names the keys which were exported before the
+// StaleFolders names the keys that were exported before the
 // last removal of a manager. A new export replaces such a key. A static key stays the same, so the
 // cluster cannot tell whether its folder is up to date. Pure.
 func StaleFolders(v *store.View, now time.Time) []string {
@@ -192,6 +192,5 @@ func StaleFolders(v *store.View, now time.Time) []string {
 		}
 	}
 	slices.Sort(stale)
-	return report.Line("these Docker folders were exported before the API CA was replaced: ", stale,
-		". Export each again with `wardenctl context export --docker`, or remove its key with `wardenctl operator update NAME --key-rm ID`")
+	return stale
 }

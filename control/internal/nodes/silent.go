@@ -9,6 +9,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/report"
 	"warden/control/internal/secrets"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -54,12 +55,11 @@ func inUse(v *store.View, s *api.Secret, version uint64) bool {
 // ReportKept adds a note that names the secrets of a node that is down.
 func ReportKept(r report.Status, v *store.View, n *api.Node, state *api.NodeState) {
 	if IsDown(state) {
-		is := ": is down"
+		is := "down"
 		if n.EffectiveRole() == api.Role_ROLE_MANAGER && v.Cluster().GetAutolock() {
 			is += " or waits for `wardenctl swarm unlock`"
 		}
-		r.Notes = append(r.Notes, report.Line(clusterhealth.AboutNode(n)+is+", and may still have these secrets: ",
-			KeptSecrets(v, n), clusterhealth.RemoveIfStolen(n.Id))...)
+		r.Add(finding.DownWithSecrets, n, is, KeptSecrets(v, n), clusterhealth.RemoveIfStolen(n.Id))
 	}
 }
 

@@ -1,13 +1,12 @@
 package renewal
 
 import (
-	"fmt"
 	"slices"
 
 	"warden/api"
 	"warden/clusterhealth"
-	"warden/control/internal/report"
 	"warden/control/internal/secrets"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -60,31 +59,28 @@ func usedCertificates(v *store.View, s *api.Secret) (used []*usedCertificate) {
 	return used
 }
 
-// expiring returns a line of the status for each certificate of the secret that is in use and needs
+// expiring finds each certificate of the secret that is in use and needs
 // attention.
-func (d *Describer) expiring(s *api.Secret) (lines []string) {
+func (d *Describer) expiring(s *api.Secret) (found finding.List) {
 	for _, u := range usedCertificates(d.v, s) {
 		end, number := u.version.NotAfterNs, u.version.Version
 		if end-d.now > int64(clusterhealth.SecretWarning(u.version)) {
 			continue
 		}
-		what := "certificate expires at " + moment(end)
+		what := "expires at " + moment(end)
 		if end <= d.now {
-			what = "certificate expired at " + moment(end)
+			what = "expired at " + moment(end)
 		}
 		slices.Sort(u.asking)
 		slices.Sort(u.holding)
 		switch {
 		case number == s.CurrentVersion:
-			lines = append(lines, fmt.Sprintf("secret %s: its %s", s.Name, what))
+			found.Add(finding.SecretExpiring, s.Name, what)
 		case len(u.asking) > 0:
-			lines = append(lines, fmt.Sprintf("secret %[1]s@%[2]d, pinned by %[3]s: its %[4]s. Follow the current version with "+
-				"`wardenctl service update --secret-rm %[1]s@%[2]d --secret-add %[1]s %[5]s`, and repeat the options of the file if it has any",
-				s.Name, number, report.Some(u.asking), what, u.asking[0]))
+			found.Add(finding.PinnedExpiring, s.Name, number, u.asking, what, u.asking[0])
 		default:
-			lines = append(lines, fmt.Sprintf("secret %s@%d, which tasks of %s still have: its %s; see `wardenctl service ps %s`",
-				s.Name, number, report.Some(u.holding), what, u.holding[0]))
+			found.Add(finding.OldVersionExpiring, s.Name, number, u.holding, what, u.holding[0])
 		}
 	}
-	return lines
+	return found
 }

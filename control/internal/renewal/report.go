@@ -3,7 +3,6 @@ package renewal
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"warden"
@@ -11,6 +10,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/report"
 	"warden/control/internal/secrets"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -48,7 +48,7 @@ func (d *Describer) Job(s *api.Service) *api.Renewal {
 		return d.jobs[s.GetId()]
 	}
 	r := &api.Renewal{Running: s.Rounds.Open != 0, Failures: s.Rounds.Failures}
-	r.DueNs, _ = jobDue(s) // Report shows the error of a schedule that does not parse.
+	r.DueNs, _ = jobDue(s) // Findings shows the error of a schedule that does not parse.
 	if !r.Running && r.DueNs != 0 && r.DueNs <= d.now {
 		held := holders(d.v, s, d.now, d.ready)
 		r.HeldBy = held[:min(len(held), api.SecretNamesMax)]
@@ -69,89 +69,82 @@ func (d *Describer) Secret(s *api.Secret) *api.Renewal {
 	return r
 }
 
-// Report adds the failing and the late renewals, and the certificates that expire, to the status.
-func (d *Describer) Report(out report.Status) {
-	var unwell, notes, expiring []string
+// Findings names the failing and the late renewals, and the certificates that expire.
+func (d *Describer) Findings() finding.List {
+	var found, expiring finding.List
 	needsEviction := secrets.NeedsEviction(d.v)
 	for _, s := range d.v.ServicesWithRounds() {
 		if needsEviction(s) {
-			notes = append(notes, fmt.Sprintf("job %s: a compromised node had a secret of this job, and that value may still work: "+
-				"run `wardenctl secret rotate --job --compromised %s`", s.Spec.Name, s.Spec.Task.Makes.Secrets[0]))
+			found.Add(finding.StolenFromJob, s.Spec.Name, s.Spec.Task.Makes.Secrets[0])
 		}
-		notes = append(notes, secrets.MistakenLogins(d.v, s)...)
-		switch text, bad := d.trouble(s); {
-		case bad:
-			unwell = append(unwell, "job "+s.Spec.Name+": "+text)
-		case text != "":
-			notes = append(notes, "job "+s.Spec.Name+": "+text)
+		found.Join(finding.MistakenLogin.Each(secrets.MistakenLogins(d.v, s)))
+		if f := d.trouble(s); f != nil {
+			found = append(found, f)
 		}
 	}
 	for _, s := range d.v.Secrets() {
 		if due := secretDue(d.v, s); d.late(due) {
-			unwell = append(unwell, fmt.Sprintf("secret %s: its rotation was due at %s; `wardenctl secret rotate --generate %[1]s` shows the cause",
-				s.Name, moment(due)))
+			found.Add(finding.RotationLate, s.Name, moment(due))
 		}
-		expiring = append(expiring, d.expiring(s)...)
+		expiring.Join(d.expiring(s))
 	}
-	first := func(lines []string) []string {
-		slices.Sort(lines)
-		return report.First(lines, report.ProblemsMax, "and %d more such lines: see `wardenctl secret ls` and `wardenctl service ls`")
-	}
-	expiring = first(expiring)
-	out.Certificates = append(out.Certificates, expiring...)
-	out.Unwell, out.Notes = slices.Concat(out.Unwell, first(unwell), expiring), append(out.Notes, first(notes)...)
+	const more = "and %d more such lines: see `wardenctl secret ls` and `wardenctl service ls`"
+	return append(found.Sorted().First(report.ProblemsMax, more), expiring.Sorted().First(report.ProblemsMax, more)...)
 }
 
-// trouble returns what is wrong with a job's rounds, or "". bad is false for a mere note.
-func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
-	rounds, r := s.Rounds, d.Job(s)
+// trouble returns what is wrong with a job's rounds, or nil.
+func (d *Describer) trouble(s *api.Service) *api.Finding {
+	name, rounds, r := s.Spec.Name, s.Rounds, d.Job(s)
+	waits := func(text string, isLate bool) *api.Finding {
+		if isLate {
+			return finding.RoundLate.New(name, text)
+		}
+		return finding.RoundWaits.New(name, text)
+	}
 	switch scheduled, err := scheduleDue(s); {
 	case err != nil:
-		return err.Error(), true
+		return finding.RoundLate.New(name, err)
 	case rounds.VolumeRestored && rounds.Settled() && s.Spec.Task.Makes != nil:
-		return "a restored volume may hold older passwords than this job has made: run `wardenctl secret rotate --job " +
-			s.Spec.Task.Makes.Secrets[0] + "`", true
+		return finding.OldPasswords.New(name, s.Spec.Task.Makes.Secrets[0])
 	case s.Spec.Suspended() && scheduled != 0 && scheduled <= d.now:
-		return "it is scaled to 0, so no round begins; the round that was due at " + moment(scheduled) +
-			" begins as soon as you scale the job up", !rounds.Settled()
+		return waits("it is scaled to 0, so no round begins; the round that was due at "+moment(scheduled)+
+			" begins as soon as you scale the job up", !rounds.Settled())
 	case s.Spec.Suspended():
-		return "it is scaled to 0, so no round begins", !rounds.Settled()
+		return waits("it is scaled to 0, so no round begins", !rounds.Settled())
 	// A job whose rounds keep reaching their limit is described by its failures.
 	case r.Running && (d.late(scheduled) || rounds.Prompt && d.late(rounds.AskedNs)) && (rounds.Failures == 0 || s.Spec.Task.Timeout() == 0):
-		return blocking(s, scheduled), true
+		return finding.RoundHangs.New(name, moment(rounds.BegunNs), howRoundEnds(s, scheduled))
 	case rounds.Failures > 0:
-		text = "the last round has failed: "
+		which, why := "round has", rounds.Message
 		if rounds.Failures > 1 {
-			text = fmt.Sprintf("the last %d rounds have failed: ", rounds.Failures)
+			which = fmt.Sprintf("%d rounds have", rounds.Failures)
 		}
-		if text += rounds.Message; !r.Running && r.DueNs > d.now {
-			text += "; the next one is due at " + moment(r.DueNs)
+		if !r.Running && r.DueNs > d.now {
+			why += "; the next one is due at " + moment(r.DueNs)
 		}
 		if len(r.HeldBy) > 0 {
-			return text + "; the next one " + api.HeldText(s.Spec.Name, r.HeldBy), true
+			return finding.RoundFailed.New(name, which, why+"; the next one "+api.HeldText(name, r.HeldBy))
 		}
-		return text + "; see `wardenctl service logs " + s.Spec.Name + "`", true
+		return finding.RoundFailed.New(name, which, why+"; see `wardenctl service logs "+name+"`")
 	case len(r.HeldBy) > 0:
-		return "its round " + api.HeldText(s.Spec.Name, r.HeldBy), d.late(r.DueNs) || rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION
+		return waits("its round "+api.HeldText(name, r.HeldBy), d.late(r.DueNs) || rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION)
 	case !r.Running && d.late(r.DueNs):
-		return "its round was due at " + moment(r.DueNs) + ", and has not begun; the leader's log says why", true
+		return finding.RoundLate.New(name, "its round was due at "+moment(r.DueNs)+", and has not begun; the leader's log says why")
 	case rounds.Cause == api.RoundCause_ROUND_CAUSE_RESTORE && s.Spec.Task.Makes.GetSeed() != "" && !d.v.Held():
-		return "older passwords may work until its rounds after the restore have ended", false
+		return finding.RoundsAfterRestore.New(name)
 	}
-	return "", false
+	return nil
 }
 
-// blocking describes an open round that delays the next one, which was scheduled for the time due.
-func blocking(s *api.Service, due int64) string {
-	text := fmt.Sprintf("the round that began at %s still runs, and delays the next one: see `wardenctl service ps %s`",
-		moment(s.Rounds.BegunNs), s.Spec.Name)
+// howRoundEnds says what ends an open round. The next one was scheduled for the time due.
+func howRoundEnds(s *api.Service, due int64) string {
 	if limit := s.Spec.Task.Timeout(); limit != 0 {
-		return text + "; its time limit ends at " + moment(s.Rounds.BegunNs+int64(limit))
+		return "its time limit ends at " + moment(s.Rounds.BegunNs+int64(limit))
 	}
 	// The proposed limit is one period of the schedule.
 	next, _ := scheduleDue(&api.Service{Spec: s.Spec, Rounds: &api.Rounds{BegunNs: due}})
-	return fmt.Sprintf("%s; `wardenctl service update --job-timeout %s %s` stops its tasks, and limits later rounds",
-		text, max(time.Duration(next-due), time.Minute), s.Spec.Name)
+	return fmt.Sprintf("`wardenctl service update --job-timeout %s %s` stops its tasks, and limits later rounds",
+		max(time.Duration(next-due), time.Minute), s.Spec.Name)
 }
 
 // Suspension says what happens to missed rounds, if a change suspends or resumes a scheduled job.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/internal/clients/finding"
 	"warden/store/state"
 )
 
@@ -31,7 +32,8 @@ func TestTrouble(t *testing.T) {
 		due, _ := jobDue(s)
 		d := &Describer{v: state.New().View(), now: now,
 			jobs: map[string]*api.Renewal{s.Id: {Running: c.rounds.Open != 0, DueNs: due, HeldBy: c.heldBy}}}
-		if text, bad := d.trouble(s); !strings.Contains(text, c.want) || bad != (c.want != "") {
+		f := d.trouble(s)
+		if text, bad := finding.Line(f), finding.IsProblem(f); !strings.Contains(text, c.want) || bad != (c.want != "") {
 			t.Errorf("%s: trouble = %q, %t, want %q", c.why, text, bad, c.want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/clients/finding"
 	"warden/internal/namelist"
 )
 
@@ -56,24 +57,32 @@ func First(lines []string, shown int, format string) []string {
 	return append(lines[:shown:shown], fmt.Sprintf(format, len(lines)-shown))
 }
 
+const perNodeMax, perNodeRest = 100, "and %d more such lines: see `wardenctl node ls`"
+
 // AtMost truncates the per-node lines, so that they stay readable and fit into one message.
-func AtMost(lines []string) []string {
-	return First(lines, 100, "and %d more such lines: see `wardenctl node ls`")
-}
+func AtMost(lines []string) []string { return First(lines, perNodeMax, perNodeRest) }
 
-// Status gathers a StatusReply.
-type Status struct{ *api.StatusReply }
+// PerNode is like AtMost, for findings.
+func PerNode(found finding.List) finding.List { return found.First(perNodeMax, perNodeRest) }
 
-// Expiring reports a certificate that has expired or is about to.
-func (r Status) Expiring(name, what string) {
-	r.Certificates = append(r.Certificates, name+": "+what)
-	r.Unwell = append(r.Unwell, name+": "+what)
+// Status gathers a StatusReply and its findings.
+type Status struct {
+	*api.StatusReply
+	*finding.List
 }
 
 // Usable reports something stolen that may still work, and the step that ends it.
 func (r Status) Usable(what, step string) {
 	r.Stolen = append(r.Stolen, what+": "+step)
-	r.Notes = append(r.Notes, "a thief can still use "+what+": "+step)
+	r.Add(finding.StolenUsable, what, step)
+}
+
+// Reply returns the reply with the findings that the caller may see, as values and as lines.
+func (r Status) Reply(seesAllZones bool) *api.StatusReply {
+	found := r.Where(func(f *api.Finding) bool { return seesAllZones || !finding.KindOf(f).AllZones })
+	r.Findings, r.Unwell, r.StatusReply.Notes = found, found.Problems().Lines(), found.Notes().Lines()
+	r.Certificates = found.Where(func(f *api.Finding) bool { return finding.KindOf(f).Expiry }).Lines()
+	return r.StatusReply
 }
 
 // ProblemsMax keeps status to one screen.

@@ -1,13 +1,13 @@
 package secrets
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"warden/api"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/internal/keys/makerlogin"
 	"warden/store"
 )
@@ -85,33 +85,31 @@ func NeedsEviction(v *store.View) func(job *api.Service) bool {
 	}
 }
 
-// pinned returns a line for each stolen version that the service pins although the secret has a
+// pinned finds each stolen version that the service pins although the secret has a
 // newer one. sv may be nil.
-func (t thefts) pinned(sv *api.Service) (lines []string) {
+func (t thefts) pinned(sv *api.Service) (found finding.List) {
 	for _, r := range sv.GetSpec().GetTask().GetSecrets() {
 		s := t.v.Secret(r.SecretId)
 		if thief := t.thief(s, r.Version); thief != nil && r.Version != s.CurrentVersion {
-			lines = append(lines,
-				fmt.Sprintf("service %[1]s pins %[2]s@%[3]d, which the compromised node %[4]s had. Let it follow the new value with "+
-					"`wardenctl service update --secret-rm %[2]s@%[3]d --secret-add %[2]s %[1]s`, and repeat the options of the file if it has any",
-					sv.Spec.Name, s.Name, r.Version, thief.Hostname))
+			found.Add(finding.StolenPinned, sv.Spec.Name, s.Name, r.Version, thief.Hostname)
 		}
 	}
-	return lines
+	return found
 }
 
 // MadeAdvice completes the advice to rotate stolen secrets, if a job makes some of them.
 const MadeAdvice = ". For a secret that a job makes, add `--job --compromised`. For a job's own login, see " + makerlogin.Manual
 
 // ReportStolen reports the secrets that a thief can still use, and the services that have stolen
-// versions. Only a pin makes the cluster unwell, because it has undone a rotation or escaped one.
+// versions.
 func ReportStolen(r report.Status, v *store.View, now time.Time) {
 	t := theftsOf(v)
 	t.reportUsable(r, now)
 	if t.none() {
 		return
 	}
-	var pins, behind []string
+	var pins finding.List
+	var behind []string
 	for _, sv := range v.Services() {
 		own := t.pinned(sv)
 		pins = append(pins, own...)
@@ -119,12 +117,9 @@ func ReportStolen(r report.Status, v *store.View, now time.Time) {
 			behind = append(behind, sv.Spec.Name)
 		}
 	}
-	slices.Sort(pins)
 	slices.Sort(behind)
-	pins = report.First(pins, report.ProblemsMax, "and %d more pins of stolen values, which appear once you remove the pins above")
-	r.Unwell = append(r.Unwell, pins...)
-	r.Notes = append(r.Notes, report.Line("tasks of these services still have an old value of a secret that a compromised node had: ",
-		behind, ". `wardenctl service ps` shows whether they are being replaced")...)
+	r.Join(pins.Sorted().First(report.ProblemsMax, "and %d more pins of stolen values, which appear once you remove the pins above"))
+	r.Add(finding.StolenInTasks, behind)
 }
 
 // lags reports whether a task of the service has a stolen version that is not the current one.
@@ -147,7 +142,7 @@ func (t thefts) lags(sv *api.Service) bool {
 // StolenPins returns a warning for each stolen version that the service pins. sv may be nil.
 func StolenPins(v *store.View, sv *api.Service) []string {
 	if slices.ContainsFunc(sv.GetSpec().GetTask().GetSecrets(), func(ref *api.SecretReference) bool { return ref.Version != 0 }) {
-		return theftsOf(v).pinned(sv)
+		return theftsOf(v).pinned(sv).Lines()
 	}
 	return nil
 }

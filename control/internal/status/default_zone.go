@@ -6,14 +6,14 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/internal/clients/workerzones"
 	"warden/store"
 )
 
 // farFromWorkers names the services that wait in the default zone while all workers are in other
 // zones, and says how to move the first one. A task's own reason cannot name another zone. Pure.
-func farFromWorkers(v *store.View) []string {
+func farFromWorkers(v *store.View) (found finding.List) {
 	zones := workerzones.Of(slices.Values(v.Nodes()))
 	if zones == nil {
 		return nil
@@ -35,5 +35,6 @@ func farFromWorkers(v *store.View) []string {
 			names, first = append(names, s.Spec.Name), cmp.Or(first, ". For "+s.Spec.Name+", "+move)
 		}
 	}
-	return report.Line(zones.String()+", but these services are in zone "+warden.DefaultZone+": ", names, first)
+	found.Add(finding.FarFromWorkers, zones.String(), names, first)
+	return found
 }

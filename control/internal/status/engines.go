@@ -5,32 +5,31 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/clusterhealth"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/scheduler"
 	"warden/store"
 	"warden/taskspec"
 )
 
-// reportEngines names the nodes that cannot use their Docker Engine. That is usually only a note,
+// brokenEngines names the nodes that cannot use their Docker Engine. That is usually only a note,
 // because the node's tasks run elsewhere or count as missing. It makes the cluster unwell if a
 // global service belongs on the node: such a service wants no task there, so no task counts as
 // missing.
-func reportEngines(r report.Status, v *store.View) {
-	var notes, unwell []string
+func brokenEngines(v *store.View) (found finding.List) {
 	for _, n := range v.Nodes() {
 		for _, a := range n.GetDescription().GetAbilities() {
 			if a.GetExecutor() != "docker" || a.GetTrouble() == "" || n.Availability != api.Availability_AVAILABILITY_ACTIVE {
 				continue
 			}
 			if names := globalOnEngine(v, n); len(names) > 0 {
-				unwell = append(unwell, clusterhealth.AboutNode(n)+": cannot start the global service "+report.Some(names)+": "+a.Trouble)
+				found.Add(finding.EngineNeeded, n, names, a.Trouble)
 			} else {
-				notes = append(notes, clusterhealth.AboutNode(n)+": starts no task with an image from a registry: "+a.Trouble)
+				found.Add(finding.EngineMissing, n, a.Trouble)
 			}
 		}
 	}
-	r.Notes, r.Unwell = append(r.Notes, report.AtMost(notes)...), append(r.Unwell, report.AtMost(unwell)...)
+	return report.PerNode(found)
 }
 
 // globalOnEngine returns the names of the global services that belong on the node's Docker Engine.

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"warden/control/internal/report"
 	"warden/control/internal/secrets"
 	"warden/guard"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
@@ -21,7 +21,7 @@ func near(used, limit int) bool { return used >= limit*9/10 }
 
 // nearLimits names the lists that are about to reach their limits, and that only an operator can
 // shorten. Pure.
-func nearLimits(v *store.View, now time.Time) (notes []string) {
+func nearLimits(v *store.View, now time.Time) (found finding.List) {
 	c := v.Cluster()
 	hosts := slices.DeleteFunc(slices.Clone(c.GetWorkloadCa().GetExternals()), func(e *api.ExternalIdentity) bool {
 		return e.NotAfterNs < now.UnixNano()
@@ -44,29 +44,28 @@ func nearLimits(v *store.View, now time.Time) (notes []string) {
 		{"distrusted issuing CAs", c.Distrusted(), api.DistrustedOrdinaryMax, api.HowToEmptyDistrusted},
 	} {
 		if near(list.used, list.limit) {
-			notes = append(notes, fmt.Sprintf("the cluster has %d %s, and the limit is %d; %s", list.used, list.what, list.limit, list.advice))
+			found.Add(finding.NearLimit, list.used, list.what, list.limit, list.advice)
 		}
 	}
-	return append(append(notes, longChains(v, guard.ChainBytesMax)...), report.AtMost(crowdedFiles(v))...)
+	return slices.Concat(found, longChains(v, guard.ChainBytesMax), report.PerNode(crowdedFiles(v)))
 }
 
 // longChains names the guarded zones whose chains have nearly bytesMax.
-func longChains(v *store.View, bytesMax int) (notes []string) {
+func longChains(v *store.View, bytesMax int) (found finding.List) {
 	for _, z := range v.Zones() {
 		size := 0
 		for i := range z.GetGuard().GetLength() {
 			size += proto.Size(v.CharterEntry(z.Name, i+1))
 		}
 		if near(size, bytesMax) {
-			notes = append(notes, fmt.Sprintf("the chain of zone %s has %d MiB, and takes no entry beyond %d MiB; "+
-				"an owner starts a new chain with `wardenctl zone guard --replace`", z.Name, size>>20, bytesMax>>20))
+			found.Add(finding.LongChain, z.Name, size>>20, bytesMax>>20)
 		}
 	}
-	return notes
+	return found
 }
 
 // crowdedFiles names the secrets and configs that may soon have no version to spare for a rotation.
-func crowdedFiles(v *store.View) (notes []string) {
+func crowdedFiles(v *store.View) (found finding.List) {
 	var rollbacks map[string]bool
 	for _, f := range slices.Concat(v.Secrets(), v.Configs()) {
 		if f.CurrentVersion < warden.SecretVersionsMax/2 { // Most files need no closer look.
@@ -80,9 +79,8 @@ func crowdedFiles(v *store.View) (notes []string) {
 			kept, advice = kept-len(secrets.UnusedVersions(v, f, rollbacks)), secrets.FreeVersions(f)
 		}
 		if near(kept, warden.SecretVersionsMax) {
-			notes = append(notes, fmt.Sprintf("%s %s has %d versions that no rotation removes, and the limit is %d; %s",
-				lookup.NounOf(f), f.Name, kept, warden.SecretVersionsMax, advice))
+			found.Add(finding.ManyVersions, lookup.NounOf(f), f.Name, kept, warden.SecretVersionsMax, advice)
 		}
 	}
-	return notes
+	return found
 }

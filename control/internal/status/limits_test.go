@@ -28,7 +28,7 @@ func TestStatusWarnsBeforeALimit(t *testing.T) {
 		for i := range 230 - short {
 			records = append(records, storetest.Zone(fmt.Sprint("z", i)))
 		}
-		notes := strings.Join(nearLimits(viewWith(t, records...), time.Now()), "\n")
+		notes := strings.Join(nearLimits(viewWith(t, records...), time.Now()).Lines(), "\n")
 		for _, text := range []string{"zones, and the limit is 256", "distrusted issuing CAs, and the limit is 768"} {
 			if strings.Contains(notes, text) != (short == 0) {
 				t.Errorf("nearLimits(%d short of nine tenths) = %q, want %q only at nine tenths", short, notes, text)

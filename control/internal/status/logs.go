@@ -1,76 +1,66 @@
 package status
 
 import (
-	"fmt"
-	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
-	"warden/internal/shellword"
+	"warden/internal/clients/finding"
 	"warden/store"
 )
 
-// reportLogs says where the output of tasks does not reach the destination that somebody expects.
-// states holds the states of nodes, in their order.
-func reportLogs(r report.Status, v *store.View, nodes []*api.Node, states []*api.NodeState) {
+// logTroubles says where the output of tasks does not reach the destination that somebody expects.
+// states holds the states of nodes, in their order. Pure.
+func logTroubles(v *store.View, nodes []*api.Node, states []*api.NodeState) (found finding.List) {
 	if v.ApplyVersion() < warden.LogForwardVersion {
-		return
+		return nil
 	}
-	// Many nodes have the same trouble, so each text gets one line, which names the hosts.
-	failures, notes := map[string][]string{}, map[string][]string{}
+	// Many nodes have the same trouble, so each trouble gets one finding, which names the hosts.
+	type trouble struct{ subject, detail, when string }
+	failures, gaps, drivers := map[trouble][]*api.Node{}, map[trouble][]*api.Node{}, map[trouble][]*api.Node{}
+	var full []string
 	for i, n := range nodes {
+		add := func(to map[trouble][]*api.Node, t trouble) { to[t] = append(to[t], n) }
 		for _, t := range n.GetDescription().GetLogTroubles() {
 			if t.GetFailure() != "" && states[i].GetLiveness() == api.Liveness_LIVENESS_READY {
-				text := fmt.Sprintf("logs do not reach %s: %q. These nodes keep the unsent lines: ", t.GetDestination(), t.GetFailure())
-				failures[text] = append(failures[text], n.Hostname)
+				add(failures, trouble{subject: t.Destination, detail: t.Failure})
 			}
-			if t.GetGapNs() != 0 {
-				text := aboutGap(t)
-				notes[text] = append(notes[text], n.Hostname)
+			if whose := "tasks"; t.GetGapNs() != 0 {
+				if t.GapService != "" {
+					whose = "service " + t.GapService
+				}
+				add(gaps, trouble{t.Destination, whose, time.Unix(0, t.GapNs).UTC().Format("2006-01-02 15:04 UTC")})
 			}
 		}
 		if disk := n.GetDescription().WorstDisk(); disk != nil && disk.Full() && v.Zone(n.Zone).GetTaskPolicy().HasLogDestinations() {
-			const text = "output that does not fit on a node's disk is lost, and is not forwarded either. These nodes have a full disk: "
-			notes[text] = append(notes[text], n.Hostname)
+			full = append(full, n.Hostname)
 		}
 		for _, a := range n.GetDescription().GetAbilities() {
 			if a.GetUnusedLogDriver() != "" && v.Zone(n.Zone).GetTaskPolicy().GetLogForward() == "" {
-				text := fmt.Sprintf("the Docker Engine's default log driver %q gets nothing from Warden's tasks. "+
-					"Forward their output with `wardenctl zone update --log-forward DEST %s`. Nodes: ",
-					a.GetUnusedLogDriver(), shellword.Quote(n.Zone))
-				notes[text] = append(notes[text], n.Hostname)
+				add(drivers, trouble{subject: n.Zone, detail: a.UnusedLogDriver})
 			}
 		}
 	}
-	older := lookup.OlderNodes(nodes, warden.LogForwardVersion,
-		func(n *api.Node) bool { return v.Zone(n.Zone).GetTaskPolicy().GetLogForward() != "" })
-	r.Unwell = slices.Concat(r.Unwell, withHosts(failures),
-		report.Line("these nodes do not forward the logs of their zone until they are upgraded: ", older, ""),
-		report.Line("the logs of these services are not forwarded, because their zone does not allow the destination: ", unforwarded(v),
-			". Run `wardenctl service update --log-driver local`, "+
-				"or allow it for every service of the zone with `wardenctl zone update --log-destination-add`"))
-	r.Notes = append(r.Notes, withHosts(notes)...)
-}
-
-func aboutGap(t *api.LogTrouble) string {
-	whose := "tasks"
-	if t.GetGapService() != "" {
-		whose = "service " + t.GetGapService()
+	for t, on := range failures {
+		found.Add(finding.LogsFailing, t.subject, strconv.Quote(t.detail), report.Hosts(on)).About[finding.Zone] = on[0].Zone
 	}
-	return fmt.Sprintf("%s may lack lines of %s, as noticed at %s. Search the receiver for stream=\"gap\" to see the periods. Nodes: ",
-		t.GetDestination(), whose, time.Unix(0, t.GetGapNs()).UTC().Format("2006-01-02 15:04 UTC"))
-}
-
-// withHosts returns the texts in order, each followed by its hosts.
-func withHosts(hosts map[string][]string) (lines []string) {
-	for _, text := range slices.Sorted(maps.Keys(hosts)) {
-		lines = append(lines, text+report.Some(slices.Sorted(slices.Values(hosts[text]))))
+	for t, on := range gaps {
+		found.Add(finding.LogsGap, t.subject, t.detail, t.when, report.Hosts(on))
 	}
-	return report.AtMost(lines)
+	for t, on := range drivers {
+		found.Add(finding.LogDriverUnused, strconv.Quote(t.detail), t.subject, report.Hosts(on))
+	}
+	slices.Sort(full)
+	found.Add(finding.LogsDiskFull, full)
+	found = report.PerNode(found.Sorted())
+	found.Add(finding.LogsOldNodes, lookup.OlderNodes(nodes, warden.LogForwardVersion,
+		func(n *api.Node) bool { return v.Zone(n.Zone).GetTaskPolicy().GetLogForward() != "" }))
+	found.Add(finding.LogsForbidden, unforwarded(v))
+	return found
 }
 
 // unforwarded returns the names of the services whose zone has withdrawn their destination.

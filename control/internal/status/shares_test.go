@@ -42,7 +42,7 @@ func TestStatusNamesSilentServers(t *testing.T) {
 			}
 			states = append(states, state)
 		}
-		got := silentServers(v, v.Nodes(), states)
+		got := silentServers(v, v.Nodes(), states).Lines()
 		if len(got) != len(want) {
 			t.Fatalf("silentServers() = %q, want %q", got, want)
 		}

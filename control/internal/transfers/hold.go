@@ -13,6 +13,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/internal/shellword"
 	"warden/scheduler"
 	"warden/store"
@@ -236,17 +237,15 @@ func ExpireHolds(ctx context.Context, s *core.Server) {
 	}
 }
 
-// Report names the volumes that have a hold, and the old copies of moved volumes.
-func Report(r report.Status, v *store.View, states []*api.NodeState) {
-	var notes []string
+// Findings names the volumes that have a hold, and the old copies of moved volumes. Pure.
+func Findings(v *store.View, states []*api.NodeState) (found finding.List) {
 	for _, o := range v.Volumes() {
 		switch node := v.Node(o.NodeId); {
 		case o.Hold != nil && !o.Hold.Incoming:
-			notes = append(notes, fmt.Sprintf("%s on node %s, by %s since %s. The volume's tasks are stopped until it ends",
-				o.Hold.Text(o.Name), node.GetHostname(), o.Hold.By, warden.FormatTime(time.Unix(0, o.Meta.GetUpdatedNs()))))
+			found.Add(finding.VolumeBusy, o.Hold.Text(o.Name), node, o.Hold.By, warden.FormatTime(time.Unix(0, o.Meta.GetUpdatedNs())))
 		case o.MovedTo != "":
-			notes = append(notes, cmp.Or(lastCopy(v, o, states), oldCopy(v, node, o.Name)))
+			found.Add(finding.VolumeOldCopy, cmp.Or(lastCopy(v, o, states), oldCopy(v, node, o.Name)))
 		}
 	}
-	r.Notes = append(r.Notes, report.First(notes, report.ProblemsMax, "and %d more such volumes: see `wardenctl volume ls`")...)
+	return found.First(report.ProblemsMax, "and %d more such volumes: see `wardenctl volume ls`")
 }

@@ -13,6 +13,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/internal/namelist"
 	"warden/store"
 )
@@ -67,26 +68,24 @@ func lossText(s *api.Service, l *api.LostVolume) string {
 	return task + " got another volume of the same name on node " + l.ReplacedOn + ": " + l.Text()
 }
 
-// Report reports lost volumes, held services, data that is elsewhere, and claims. A claim is only a
-// note, because any node can make one.
-func Report(r report.Status, v *store.View) {
+// Findings names lost volumes, held services, data that is elsewhere, and claims. Pure.
+func Findings(v *store.View, states []*api.NodeState) finding.List {
 	down := map[string]bool{}
-	for _, state := range r.Nodes {
+	for _, state := range states {
 		if state.GetLiveness() == api.Liveness_LIVENESS_DOWN {
 			down[state.NodeId] = true
 		}
 	}
-	var unwell, notes []string
+	found := finding.VolumeMayHaveMoved.Each(movedClaims(v))
 	for _, s := range v.Services() {
 		if len(s.LostVolumes) == 0 && !s.VolumesHeld {
 			continue
 		}
-		accept := api.AcceptEmptyCommand(s.Spec.Name)
+		accept, first := api.AcceptEmptyCommand(s.Spec.Name), len(found)
 		replaced := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn == "" })
 		pending := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn != "" })
 		if len(replaced) > 0 {
-			unwell = append(unwell, lossesText(s, replaced)+". To give the task a backup in place of its present data, run "+
-				restoreOffer(v, s, replaced[0], down)+". Afterwards, or to go on without the data, run "+accept)
+			found.Add(finding.VolumeReplaced, lossesText(s, replaced), restoreOffer(v, s, replaced[0], down), accept)
 		}
 		// A slot whose data is back keeps its loss until a task runs. It must not get a second
 		// restore.
@@ -94,30 +93,29 @@ func Report(r report.Status, v *store.View) {
 		switch {
 		case len(pending) == 0:
 		case len(open) == 0:
-			notes = append(notes, fmt.Sprintf("service %s has volume %s back, and no task has run with it yet", s.Spec.Name, pending[0].Name))
+			found.Add(finding.VolumeBack, s.Spec.Name, pending[0].Name)
 		case v.Zone(s.Spec.Task.Zone).GetWaitForLostVolumes():
-			unwell = append(unwell, lossesText(s, open)+". The task waits"+waysBack(v, s, open, down))
+			found.Add(finding.VolumeLost, lossesText(s, open), waysBack(v, s, open, down))
 		default:
-			notes = append(notes, lossesText(s, open)+". Unless the data comes back, the slot's next task starts empty or "+
-				"with another copy"+waysBack(v, s, open, down))
+			found.Add(finding.VolumeAtRisk, lossesText(s, open), waysBack(v, s, open, down))
 		}
 		if s.VolumesHeld {
-			unwell = append(unwell, "service "+s.Spec.Name+" creates no volumes, because nodes may have its data. "+
-				"Let these nodes join, and confirm the volumes that they claim. "+
-				"To start the other tasks empty, run "+accept)
+			found.Add(finding.VolumesHeld, s.Spec.Name, accept)
+		}
+		for _, f := range found[first:] {
+			f.About[finding.Service] = s.Spec.Name
 		}
 	}
 	for _, n := range v.Nodes() {
 		if names := claimsOf(v, n); len(names) > 0 {
-			notes = append(notes, fmt.Sprintf("node %s claims to have volumes that the cluster has no record of: %s. "+
-				"If you expect this data on that node, run %s",
-				n.Hostname, report.Some(names), confirmCommand(v, n, names[0])))
+			found.Add(finding.VolumeClaimed, n, names, confirmCommand(v, n, names[0]))
 		}
 	}
-	r.Unwell, r.Notes = append(r.Unwell, firstLines(unwell)...), append(r.Notes, firstLines(append(movedClaims(v), notes...))...)
+	found = found.First(report.ProblemsMax, moreLines)
 	if v.ApplyVersion() >= warden.DataElsewhereVersion { // Until then, nobody could accept a note.
-		r.Notes = append(r.Notes, elsewhereNotes(v)...)
+		found.Join(finding.VolumeElsewhere.Each(elsewhereNotes(v)))
 	}
+	return found
 }
 
 // movedClaims returns warnings for a restored cluster. It warns if a node claims a volume, and a
@@ -155,10 +153,7 @@ func lossesText(s *api.Service, losses []*api.LostVolume) string {
 	return fmt.Sprintf("%s (and %d more: `wardenctl service inspect %s` lists them)", lossText(s, losses[0]), len(losses)-1, s.Spec.Name)
 }
 
-// firstLines keeps the lines about volumes within one screen.
-func firstLines(lines []string) []string {
-	return report.First(lines, report.ProblemsMax, "and %d more lines about volumes, which appear when you have dealt with those above")
-}
+const moreLines = "and %d more lines about volumes, which appear when you have dealt with those above"
 
 // confirmCommand returns a `volume confirm` command for the node, which ends with args.
 func confirmCommand(v *store.View, n *api.Node, args string) string {
@@ -305,7 +300,7 @@ func ClaimWarnings(v *store.View) []string {
 	}
 	held := report.Line("nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: ",
 		names, "; see `wardenctl status`")
-	return append(held, firstLines(movedClaims(v))...)
+	return append(held, report.First(movedClaims(v), report.ProblemsMax, moreLines)...)
 }
 
 // VolumeLosses returns one line for each service that loses volumes when the node leaves its zone.

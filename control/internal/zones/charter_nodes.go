@@ -2,7 +2,6 @@ package zones
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"warden/control/internal/nodes"
 	"warden/control/internal/report"
 	"warden/guard"
+	"warden/internal/clients/finding"
 	"warden/policy"
 	"warden/store"
 )
@@ -67,16 +67,13 @@ func VerifyZone(ctx context.Context, s *core.Call, r *api.VerifyZoneRequest, sen
 // ReportGuard adds what a node of a guarded zone has reported.
 func ReportGuard(r report.Status, v *store.View, n *api.Node, now time.Time) {
 	said := n.GetDescription().GetGuard()
-	unwell := func(format string, args ...any) {
-		r.Unwell = append(r.Unwell, fmt.Sprintf("%s (%s): ", n.Hostname, n.Id)+fmt.Sprintf(format, args...))
-	}
 	if guarded.FirstGuarded(v, n.Zone) == "" {
 		return
 	}
 	if said.GetTrouble() != "" {
-		unwell("the guarded node starts no task: %s", said.Trouble)
+		r.Add(finding.GuardTrouble, n, said.Trouble)
 	}
 	if at := time.Unix(0, said.GetRefusedNs()); said.GetRefusal() != "" && now.Sub(at) < refusalShownFor {
-		unwell("the guarded node refused a manager's request at %s: %s", warden.FormatTime(at), said.Refusal)
+		r.Add(finding.GuardRefused, n, warden.FormatTime(at), said.Refusal)
 	}
 }

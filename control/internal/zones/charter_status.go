@@ -8,6 +8,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/guard"
+	"warden/internal/clients/finding"
 	"warden/internal/keys/charterwarn"
 	"warden/store"
 )
@@ -20,19 +21,19 @@ type sealings struct {
 }
 
 // CharterNotes returns the warnings about the charters of the guarded zones that the view shows.
-func CharterNotes(s *core.Call, v *store.View) (notes []string) {
+func CharterNotes(s *core.Call, v *store.View) (found finding.List) {
 	for _, z := range v.Zones() {
 		if z.Guard == nil {
 			continue
 		}
 		if c, err := s.Guards().Charter(v, z.Name); err != nil {
-			notes = append(notes, "zone "+z.Name+": "+err.Error())
+			found.Add(finding.WeakCharter, "zone "+z.Name+": "+err.Error())
 		} else {
-			notes = append(notes, core.Kept[keyEntries](s).stolen(v, c)...)
-			notes = append(notes, core.Kept[sealings](s).warnings(v.Whole(), c)...)
+			found.Join(finding.StolenZoneKey.Each(core.Kept[keyEntries](s).stolen(v, c)),
+				finding.WeakCharter.Each(core.Kept[sealings](s).warnings(v.Whole(), c)))
 		}
 	}
-	return report.AtMost(notes)
+	return report.PerNode(found)
 }
 
 // warnings returns the warnings about one charter, and forgets the versions that it does not list.

@@ -7,6 +7,7 @@ import (
 	"warden/api"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
+	"warden/internal/clients/finding"
 	"warden/internal/state/quota"
 	"warden/store"
 )
@@ -54,7 +55,7 @@ func owner(u *api.QuotaUse) string {
 
 // QuotaNotes names the quotas that are nearly used up. If the cluster has no default for a quota
 // that new clusters have, it also names the zones that would be near that default.
-func QuotaNotes(v *store.View) (notes []string) {
+func QuotaNotes(v *store.View) (found finding.List) {
 	uses, defaults := v.Quotas(""), quota.Defaults()
 	for _, z := range v.Zones() {
 		uses = append(uses, v.Quotas(z.Name)...)
@@ -66,14 +67,12 @@ func QuotaNotes(v *store.View) (notes []string) {
 		usual, hasUsual := defaults[u.Name]
 		switch {
 		case quota.Near(u):
-			notes = append(notes, fmt.Sprintf("the quota %s=%s of %s is %s: the use is %s; an admin can raise it with %s", r, r.Format(*u.Limit),
-				owner(u), fullness(u), r.Format(u.Used), quota.HowToRaise(u.Zone, u.Name)))
+			found.Add(finding.QuotaNear, r, r.Format(*u.Limit), owner(u), fullness(u), r.Format(u.Used), quota.HowToRaise(u.Zone, u.Name))
 		case hasUsual && !ownChoice && !clusterChoice && quota.Near(&api.QuotaUse{Used: u.Used, Limit: &usual}):
-			notes = append(notes, fmt.Sprintf("the quota %s of %s is not set: the use is %s, and a new cluster allows %s; "+
-				"an admin can set a limit, or none, with %s", r, owner(u), r.Format(u.Used), r.Format(usual), quota.HowToRaise(u.Zone, u.Name)))
+			found.Add(finding.QuotaUnset, r, owner(u), r.Format(u.Used), r.Format(usual), quota.HowToRaise(u.Zone, u.Name))
 		}
 	}
-	return report.First(notes, report.ProblemsMax, "and %d more such quotas: see `wardenctl zone ls`")
+	return found.First(report.ProblemsMax, "and %d more such quotas: see `wardenctl zone ls`")
 }
 
 func fullness(u *api.QuotaUse) string {

@@ -1,0 +1,85 @@
+package finding
+
+import "warden/policy"
+
+// These kinds are about the managers, and about the cluster as a whole.
+var (
+	Other = declare(Problem, "other", Kind{
+		Text: "$Text",
+		Means: "A problem that a manager of another release has reported. On the port without authentication, " +
+			"it stands for the problems whose codes are hidden there."})
+	OtherNote = declare(Note, "other-note", Kind{
+		Text:  "$Text",
+		Means: "A note that a manager of another release has reported."})
+	NoLeader = declare(Problem, "no-leader", Kind{Alert: "WardenNoLeader",
+		Text: "no leader answers: $Why"})
+	MajorityNeeded = declare(Note, "majority-needed", Kind{AllZones: true,
+		Text:     "a majority of the managers must run. $How",
+		Remedies: []Remedy{AskDaemon, Unlock}})
+	ManagersMoved = declare(Note, "managers-moved", Kind{AllZones: true,
+		Text:     "if all managers have new addresses, give one of them to `wardenctl swarm reconnect`",
+		Remedies: []Remedy{reconnect}})
+	MajorityLost = declare(Note, "majority-lost", Kind{AllZones: true,
+		Text: "if a majority of the managers is lost for good, stop this daemon and run `warden recover`, " +
+			"which loses the changes that this manager lacks"})
+	LocalCopy = declare(Note, "local-copy", Kind{
+		Text: "only the leader knows which nodes are up; everything else here is this manager's copy of the state, at index $Index"})
+	ManagersUnreachable = declare(Problem, "managers-unreachable", Kind{Alert: "WardenManagerUnreachable",
+		Text:     "$Count; unreachable: $Hosts",
+		Advice:   ". $How",
+		Means:    "Some managers do not report to the leader. They are locked, down or cut off.",
+		Remedies: []Remedy{AskDaemon, Unlock, RemoveManager}})
+	NeverConnected = declare(Note, "manager-never-connected", Kind{
+		Text:     "$Host ($Node): joined as a manager, but has never connected. It does not count towards the majority",
+		Advice:   ". If it will never connect, remove it for good with `wardenctl node rm`",
+		Remedies: []Remedy{AskDaemon, asAdmin("If it will never connect, remove it for good", "wardenctl node rm $Node")}})
+	NoVote = declare(Note, "manager-without-vote", Kind{Alert: "WardenManagerWithoutVote",
+		Text: "$Host ($Node): has no vote yet, so it does not count towards a majority"})
+	CannotWrite = declare(Problem, "manager-cannot-write", Kind{
+		Text:     "$Host ($Node): $Text",
+		Means:    "A manager cannot write its raft log, so it does not count towards a majority.",
+		Remedies: []Remedy{AskDaemon}})
+	AuditFailing = declare(Problem, "audit-failing", Kind{Alert: "WardenAuditFailing",
+		Text:     "$Host ($Node): $Text",
+		Means:    "A manager cannot write its audit log, or lacks records.",
+		Remedies: []Remedy{AskDaemon}})
+	BackupFailing = declare(Problem, "backup-failing", Kind{Alert: "WardenBackupFailing", Step: 6,
+		Text:     "$Host ($Node): $Text",
+		Means:    "A manager fails to write its scheduled backups.",
+		Remedies: []Remedy{asAdmin("Make a backup by hand until the cause is gone", "wardenctl backup create cluster.age")}})
+	EvenManagers = declare(Note, "managers-even", Kind{AllZones: true, Alert: "WardenFewVoters",
+		Text:     "$N managers tolerate no more failures than $Fewer: use an odd number",
+		Remedies: []Remedy{addManager}})
+	Upgrading = declare(Note, "upgrading", Kind{Alert: "WardenVersionsDiffer",
+		Text: "an upgrade is under way: new features become available when all managers are upgraded; not upgraded yet: $Hosts"})
+	Held = declare(Problem, "held", Kind{
+		Text:     "$Text",
+		Advice:   "; `wardenctl swarm resume --dry-run` shows what is left to do",
+		Means:    "The cluster is held after a restore, so no task starts, stops or changes.",
+		Remedies: []Remedy{asAdmin("See what is left to do", "wardenctl swarm resume --dry-run")}})
+	OutdatedWhileHeld = declare(Problem, "held-old-values", Kind{
+		Text:     "$Text",
+		Means:    "The cluster is held, and the restore has brought back old values of secrets or configs.",
+		Remedies: []Remedy{do(policy.Deploy, "Give the secret its newest value", "wardenctl secret rotate $Secret $File")}})
+	Outdated = declare(Note, "restored-old-values", Kind{
+		Text:     "$Text",
+		Means:    "The cluster runs with old values of secrets or configs, which a restore has brought back.",
+		Remedies: []Remedy{do(policy.Deploy, "Give the secret its newest value", "wardenctl secret rotate $Secret $File")}})
+	Recovered = declare(Note, "recovered", Kind{AllZones: true,
+		Text: "the cluster was recovered or restored: " +
+			"keep its old managers switched off until these nodes have reconnected or are removed: $Hosts"})
+	NearLimit = declare(Note, "limit-near", Kind{AllZones: true,
+		Text: "the cluster has $N $Objects, and the limit is $Limit; $How"})
+	LongChain = declare(Note, "chain-long", Kind{AllZones: true,
+		Text: "the chain of zone $Zone has $N MiB, and takes no entry beyond $Limit MiB; " +
+			"an owner starts a new chain with `wardenctl zone guard --replace`"})
+	ManyVersions = declare(Note, "versions-many", Kind{AllZones: true,
+		Text: "$Noun $Name has $N versions that no rotation removes, and the limit is $Limit; $How"})
+	QuotaNear = declare(Note, "quota-near", Kind{Alert: "WardenQuotaNearlyUsed",
+		Text:     "the quota $Quota=$Limit of $Owner is $Full: the use is $Use; an admin can raise it with $Command",
+		Remedies: []Remedy{seeZone}})
+	QuotaUnset = declare(Note, "quota-unset", Kind{
+		Text: "the quota $Quota of $Owner is not set: the use is $Use, and a new cluster allows $Limit; an admin can set a limit, " +
+			"or none, with $Command",
+		Remedies: []Remedy{seeZone}})
+)

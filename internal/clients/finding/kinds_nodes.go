@@ -1,0 +1,69 @@
+package finding
+
+import "warden/policy"
+
+// These kinds are about nodes and their network.
+var (
+	WorkersNotReady = declare(Problem, "workers-not-ready", Kind{Alert: "WardenNodeDown",
+		Text:     "$Count; not ready: $Hosts",
+		Means:    "Some workers are down, or have not reported to the leader yet.",
+		Remedies: []Remedy{seeNodes, AskDaemon, RemoveWorker}})
+	BrakeOn = declare(Problem, "brake-on", Kind{Alert: "WardenBrakeHolds",
+		Text: "the brake is on in zone $Zone: many nodes fell silent together, so the tasks of $Hosts are not replaced yet",
+		Advice: ". Check the network and the managers' load first. If the hosts are really down, " +
+			"run `wardenctl swarm release-brake`; the tasks of a host that is only cut off then run twice",
+		Remedies: []Remedy{
+			see("Check the network and the managers' load first, and see which nodes are silent", "wardenctl node ls"),
+			asAdmin("If the hosts are really down, release the brake. The tasks of a host that is only cut off then run twice",
+				"wardenctl swarm release-brake")}})
+	ClockWrong = declare(Problem, "clock-wrong", Kind{
+		Text:     "$Host ($Node): $Text",
+		Means:    "The clocks of two nodes differ, or the leader's clock prevents changes. Correct the wrong clock.",
+		Remedies: []Remedy{AskDaemon}})
+	NodeWaits = declare(Problem, "node-waits", Kind{
+		Text:  "$Host ($Node): $Text",
+		Means: "A node waits for approval, because it was away for too long or has missed a change of the root.",
+		Remedies: []Remedy{
+			do(policy.Maintain, "If you have started the node at that address, approve it", "wardenctl node approve $Node")}})
+	RestoredNodeWaits = declare(Problem, "node-waits-after-restore", Kind{
+		Text:  "$Host ($Node): $Text",
+		Means: "A node waits for approval after a restore.",
+		Remedies: []Remedy{
+			do(policy.Maintain, "Unless the node was removed after the backup, approve it", "wardenctl node approve $Node")}})
+	NodeTrouble = declare(Problem, "node-trouble", Kind{
+		Text:     "$Host ($Node): $Text",
+		Means:    "A leader of another release reports a problem of a node.",
+		Remedies: []Remedy{AskDaemon}})
+	NodeMoving = declare(Note, "node-moving", Kind{
+		Text:     "$Host ($Node): $Text",
+		Means:    "A node is moving to another zone.",
+		Remedies: []Remedy{see("See the node's tasks", "wardenctl node ps $Node")}})
+	DiskShort = declare(Problem, "disk-short", Kind{Alert: "WardenDiskShort",
+		Text:     "$Host ($Node): $Text",
+		Means:    "A disk of a node is short of space, so the node gets few new tasks or none.",
+		Remedies: []Remedy{do(policy.Drain, "Remove the node's unused images", "wardenctl image prune --node $Node")}})
+	EngineNeeded = declare(Problem, "engine-needed", Kind{
+		Text:     "$Host ($Node): cannot start the global service $Services: $Why",
+		Remedies: []Remedy{AskDaemon}})
+	EngineMissing = declare(Note, "engine-missing", Kind{
+		Text: "$Host ($Node): starts no task with an image from a registry: $Why"})
+	OldKernel = declare(Note, "kernel-old", Kind{
+		Text: "$Host ($Node): its kernel does not support detached mounts; " +
+			"secrets are bind-mounted from a tmpfs that only root can read"})
+	GuardTrouble = declare(Problem, "guard-trouble", Kind{
+		Text:     "$Host ($Node): the guarded node starts no task: $Why",
+		Remedies: []Remedy{AskDaemon}})
+	GuardRefused = declare(Problem, "guard-refused", Kind{Theft: true,
+		Text:     "$Host ($Node): the guarded node refused a manager's request at $Time: $Why",
+		Remedies: []Remedy{AskDaemon}})
+	NoTunnel = declare(Note, "tunnel-missing", Kind{Alert: "WardenNetworkUnavailable",
+		Text:     "tasks with networks or published ports cannot run on $Hosts: $Why",
+		Remedies: []Remedy{checkNetwork}})
+	TunnelMoving = declare(Note, "tunnel-moving", Kind{
+		Text:     "not all nodes have moved to UDP ports $Ports; keep the old ports open for $Hosts",
+		Advice:   ". If this lasts for minutes, run `wardenctl network check`",
+		Remedies: []Remedy{checkNetwork}})
+	NodeInSubnet = declare(Note, "node-in-subnet", Kind{
+		Text: "the subnet $Subnet of network $Network contains $Address, the address of node $Host, " +
+			"so other nodes may not reach it: create the network again with another subnet"})
+)

@@ -1,0 +1,145 @@
+package finding
+
+import "warden/policy"
+
+// These kinds are about services, with their jobs, volumes and logs.
+var (
+	TasksMissing = declare(Problem, "tasks-missing", Kind{Alert: "WardenTasksMissing",
+		Text:     "$Count",
+		Means:    "Fewer tasks run than the services ask for.",
+		Remedies: []Remedy{SeeTasks, Explain}})
+	UpdatePaused = declare(Problem, "update-paused", Kind{Alert: "WardenUpdatePaused",
+		Text:     "the update of $Services is paused: $Why",
+		Advice:   "; $How",
+		Remedies: []Remedy{SeeTasks, ReadLogs, RollBack, Continue}})
+	FarFromWorkers = declare(Note, "zone-without-workers", Kind{
+		Text:     "$Workers, but these services are in zone default: $Services$How",
+		Means:    "Services wait in the zone `default`, while all workers are in other zones.",
+		Remedies: []Remedy{Explain}})
+	SharedRoot = declare(Note, "root-shared", Kind{
+		Text:     "root of a container is root of its node for service $Services: the Docker Engine does not remap users (userns-remap)",
+		Advice:   ". `wardenctl service update --confinement strict` takes root away",
+		Remedies: []Remedy{do(policy.Deploy, "Take root away", "wardenctl service update --confinement strict $Service")}})
+	PortUnanswered = declare(Problem, "port-unanswered", Kind{
+		Text:     "service $Service gets port $Ports on no node, because the hosts use it themselves",
+		Advice:   ": see `wardenctl service ps $Service`",
+		Remedies: []Remedy{SeeTasks}})
+	PortWithheld = declare(Note, "port-withheld", Kind{
+		Text:     "$Text",
+		Means:    "A service does not answer on some nodes, because their hosts use the port themselves.",
+		Remedies: []Remedy{SeeTasks}})
+	EgressEscape = declare(Problem, "egress-escape", Kind{
+		Text:     "$Text",
+		Means:    "A zone's egress list does not bind some of its tasks.",
+		Remedies: []Remedy{seeZone}})
+	AudienceWithheld = declare(Problem, "audience-withheld", Kind{
+		Text: "these services get no token for an audience, because their zone does not allow it: $Services",
+		Advice: "; run `wardenctl service update --audience-rm`, " +
+			"or allow it for every service of the zone with `wardenctl zone update --audience-add`",
+		Remedies: []Remedy{
+			do(policy.Deploy, "Stop asking for the audience", "wardenctl service update --audience-rm $Audience $Service"),
+			asAdmin("Or allow it for every service of the zone", "wardenctl zone update --audience-add $Audience $Zone")}})
+
+	// The reason may quote a task, so it is a part of the advice, which the dashboard leaves out.
+	RoundFailed = declare(Problem, "job-failed", Kind{Alert: "WardenRoundFailing",
+		Text:     "job $Service: the last $Rounds failed",
+		Advice:   ": $Why",
+		Remedies: []Remedy{ReadLogs, startRound}})
+	RoundHangs = declare(Problem, "job-hangs", Kind{
+		Text: "job $Service: the round that began at $Time still runs, and delays the next one: " +
+			"see `wardenctl service ps $Service`; $How",
+		Remedies: []Remedy{
+			SeeTasks,
+			do(policy.Deploy, "Stop its tasks, and limit later rounds", "wardenctl service update --job-timeout $Duration $Service")}})
+	RoundLate = declare(Problem, "job-late", Kind{Alert: "WardenRenewalLate",
+		Text:     "job $Service: $Text",
+		Means:    "A round of a job is overdue or cannot begin.",
+		Remedies: []Remedy{SeeTasks}})
+	RoundWaits = declare(Note, "job-waits", Kind{
+		Text:  "job $Service: $Text",
+		Means: "A job is scaled to 0, or its round waits for other tasks."})
+	OldPasswords = declare(Problem, "job-volume-restored", Kind{
+		Text:     "job $Service: a restored volume may hold older passwords than this job has made",
+		Advice:   ": run `wardenctl secret rotate --job $Secret`",
+		Remedies: []Remedy{do(policy.Deploy, "Start a round", "wardenctl secret rotate --job $Secret")}})
+	RoundsAfterRestore = declare(Note, "job-after-restore", Kind{Theft: true,
+		Text: "job $Service: older passwords may work until its rounds after the restore have ended"})
+	MistakenLogin = declare(Note, "job-login", Kind{
+		Text:  "$Text",
+		Means: "A job makes an ordinary secret that is named after a registry, so no node uses it as a login."})
+	RotationLate = declare(Problem, "rotation-late", Kind{Alert: "WardenRenewalLate",
+		Text:     "secret $Secret: its rotation was due at $Time",
+		Advice:   "; `wardenctl secret rotate --generate $Secret` shows the cause",
+		Remedies: []Remedy{do(policy.Deploy, "Rotate it, and see why that fails", "wardenctl secret rotate --generate $Secret")}})
+
+	restoreVolume = do(policy.Deploy, "Restore a backup", "wardenctl volume restore --node $Node $Volume $File")
+	confirmVolume = do(policy.Deploy, "If you expect the data on that node, confirm it", "wardenctl volume confirm --node $Node $Volume")
+	acceptEmpty   = do(policy.Deploy, "Or give the data up", "wardenctl service accept-empty $Service")
+
+	VolumeReplaced = declare(Problem, "volume-replaced", Kind{
+		Text: "$Loss. To give the task a backup in place of its present data, run $Restore. Afterwards, " +
+			"or to go on without the data, run $Accept",
+		Means:    "A task has lost its volume, and runs with an empty one or with another copy.",
+		Remedies: []Remedy{restoreVolume, acceptEmpty}})
+	VolumeLost = declare(Problem, "volume-lost", Kind{
+		Text:     "$Loss. The task waits$How",
+		Means:    "A task has lost its volume, and waits for it.",
+		Remedies: []Remedy{restoreVolume, acceptEmpty}})
+	VolumeAtRisk = declare(Warning, "volume-lost-not-waiting", Kind{
+		Text:     "$Loss. Unless the data comes back, the slot's next task starts empty or with another copy$How",
+		Means:    "A slot has lost its volume, and its next task will start without the data.",
+		Remedies: []Remedy{restoreVolume, acceptEmpty}})
+	VolumeBack = declare(Note, "volume-back", Kind{
+		Text: "service $Service has volume $Volume back, and no task has run with it yet"})
+	VolumesHeld = declare(Problem, "volumes-held", Kind{
+		Text: "service $Service creates no volumes, because nodes may have its data. Let these nodes join, " +
+			"and confirm the volumes that they claim",
+		Advice:   ". To start the other tasks empty, run $Command",
+		Remedies: []Remedy{seeVolumes, confirmVolume, acceptEmpty}})
+	// A claim is only a note, because any node can make one.
+	VolumeClaimed = declare(Note, "volume-claimed", Kind{
+		Text:     "node $Host claims to have volumes that the cluster has no record of: $Volumes",
+		Advice:   ". If you expect this data on that node, run $Command",
+		Remedies: []Remedy{confirmVolume}})
+	VolumeMayHaveMoved = declare(Note, "volume-may-have-moved", Kind{
+		Text:     "$Text",
+		Means:    "A volume may have moved to another node after the backup from which the cluster was restored.",
+		Remedies: []Remedy{seeVolumes}})
+	VolumeElsewhere = declare(Note, "volume-elsewhere", Kind{
+		Text:     "$Text",
+		Means:    "A task is apart from the data that its volume has on another node.",
+		Remedies: []Remedy{seeVolumes}})
+	VolumeBusy = declare(Note, "volume-busy", Kind{
+		Text: "$Transfer on node $Host, by $Who since $Time. The volume's tasks are stopped until it ends"})
+	VolumeOldCopy = declare(Note, "volume-old-copy", Kind{
+		Text:     "$Text",
+		Means:    "A volume has moved, and its former node still has the old copy.",
+		Remedies: []Remedy{seeVolumes}})
+	ShareSilent = declare(Problem, "share-server-silent", Kind{
+		Text: "the share server $Server does not answer node $Hosts, so tasks of service $Services cannot use their files. " +
+			"Check the server and the network path to it; the mounts resume when it is back",
+		Remedies: []Remedy{SeeTasks}})
+
+	LogsFailing = declare(Problem, "logs-not-arriving", Kind{Step: 8,
+		Text:     "logs do not reach $Destination: $Why. These nodes keep the unsent lines: $Hosts",
+		Remedies: []Remedy{see("Start the receiver, or check its address in the zone", "wardenctl zone inspect $Zone"), forwardLogs}})
+	LogsOldNodes = declare(Problem, "logs-old-nodes", Kind{Step: 8,
+		Text:     "these nodes do not forward the logs of their zone until they are upgraded: $Hosts",
+		Remedies: []Remedy{seeNodes}})
+	LogsForbidden = declare(Problem, "logs-forbidden", Kind{Step: 8,
+		Text: "the logs of these services are not forwarded, because their zone does not allow the destination: $Services",
+		Advice: ". Run `wardenctl service update --log-driver local`, " +
+			"or allow it for every service of the zone with `wardenctl zone update --log-destination-add`",
+		Remedies: []Remedy{
+			do(policy.Deploy, "Drop the service's own destination", "wardenctl service update --log-driver local $Service"),
+			asAdmin("Or allow it for every service of the zone", "wardenctl zone update --log-destination-add $Destination $Zone")}})
+	LogsGap = declare(Note, "logs-gap", Kind{
+		Text: "$Destination may lack lines of $Whose, as noticed at $Time. " +
+			"Search the receiver for stream=\"gap\" to see the periods. Nodes: $Hosts"})
+	LogsDiskFull = declare(Note, "logs-disk-full", Kind{
+		Text: "output that does not fit on a node's disk is lost, and is not forwarded either. These nodes have a full disk: $Hosts"})
+	LogDriverUnused = declare(Note, "log-driver-unused", Kind{
+		Text: "the Docker Engine's default log driver $Driver gets nothing from Warden's tasks. " +
+			"Forward their output with `wardenctl zone update --log-forward DEST $Zone`. Nodes: $Hosts",
+		Remedies: []Remedy{forwardLogs}})
+)
