@@ -233,6 +233,7 @@ tools/compat/released/%.txt: | bin/tools/compat
 generate: ## the Go code of api/*.proto, and the references of calls and commands
 	cd tools && $(GO) run ./genproto ../api
 	$(GO) run ./control/internal/gencalls .
+	$(GO) test ./internal/clients/finding -run TestPage -update
 	$(MAKE) bin/commands.md && cp bin/commands.md docs/reference/
 
 # The help shows defaults that come from the environment, so the programs run without one.

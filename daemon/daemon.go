@@ -138,6 +138,7 @@ type Daemon struct {
 	unlocker unlocker
 	autoJoin autoJoiner
 	report   reporter
+	verdicts *verdicts
 
 	// op serialises init, join, leave, unlock and changes of role. It is held across their I/O, and
 	// guards the fields below.
@@ -156,6 +157,7 @@ func newDaemon(ctx context.Context, cfg Config) *Daemon {
 	d.unlocker = unlocker{env: e, op: &d.op, start: d.start}
 	d.unlocker.trying, d.unlocker.stopTrying = context.WithCancel(ctx)
 	d.autoJoin = autoJoiner{env: e, op: &d.op, guard: &d.guard, enter: d.enter}
+	d.verdicts = newVerdicts((&local{d: d}).findings)
 	d.report = reporter{env: e, finder: &d.finder, ports: &d.ports, unlocker: &d.unlocker, autoJoin: &d.autoJoin}
 	return d
 }
@@ -361,6 +363,7 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 		Known:      func() *api.ManagerList { l, _ := i.known(); return d.finder.leads.extend(l) },
 		Lock:       func() *api.ManagerLock { return d.node.lockStatus(i) },
 		Protection: func() *api.KeyProtection { return d.report.protection(i) },
+		Duties:     func() *api.ManagerDuties { return d.verdicts.duties(&d.cfg) },
 		Address:    func(inForce string) string { return d.addresses.now(i, inForce) },
 		Facts:      d.report.facts,
 		Obstacle:   d.report.obstacle,

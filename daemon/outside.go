@@ -21,12 +21,13 @@ func (d *Daemon) showOutside(ctx context.Context) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	stop = func() { cancel(); all.Wait() }
+	all.Go(func() { d.verdicts.run(ctx) })
 	for _, s := range []struct {
 		at      string
 		purpose plainhttp.Purpose
 		handler http.Handler
 	}{
-		{d.cfg.Metrics, metrics.Purpose, metrics.Handler(d.report.facts, d.logger.With("part", "metrics"))},
+		{d.cfg.Metrics, metrics.Purpose, metrics.HandlerWithFindings(d.report.facts, d.verdicts.scrape, d.logger.With("part", "metrics"))},
 		{d.cfg.CRL, lists, d.revocationLists()},
 	} {
 		if s.at == "" {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -11,6 +12,8 @@ import (
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/convergence"
+	"warden/internal/clients/finding"
+	"warden/internal/clients/older"
 	"warden/internal/clients/workerzones"
 	"warden/policy"
 )
@@ -48,76 +51,92 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 	ids := slices.SortedFunc(maps.Keys(services), func(a, b string) int { return cmp.Compare(services[a].Name, services[b].Name) })
 	silent := s.findManagers(f, nodes)
 	s.findUpdates(f, ids, services)
-	for _, line := range s.status.GetUnwell() {
-		switch {
-		case s.subjectOf(line) != nil:
-			f.add(line, s.findingOf(line, orderCluster))
-		case strings.HasPrefix(line, aboutJob):
-			f.add(s.jobFinding(line, orderService, services))
-		case strings.HasPrefix(line, clusterhealth.AboutUpdates): // It may quote a task's output.
-		case strings.HasPrefix(line, clusterhealth.AboutManagers(s.status)) && silent == s.status.GetManagers()-s.status.GetManagersReachable():
-		case strings.HasPrefix(line, clusterhealth.AboutWorkers(s.status)) && s.findWorkers(f, nodes):
-		case line == clusterhealth.AboutTasks(s.status) && s.findServices(f, ids, services, nodes):
-		default:
-			f.add(line, s.findingOf(line, orderCluster))
-		}
+	byName := map[string]string{}
+	for _, id := range ids {
+		byName[services[id].Name] = id
 	}
-	for _, line := range s.status.GetNotes() {
-		if s.subjectOf(line) == nil && strings.HasPrefix(line, aboutJob) {
-			f.add(s.jobFinding(line, orderNote, services))
-		} else {
-			f.add(line, s.findingOf(line, orderNote))
+	all := older.Findings(s.status, s.nodes, s.states, s.cluster)
+	copied := map[string]bool{} // by node ID
+	for _, found := range all {
+		k, id := finding.KindOf(found), byName[found.About[finding.Service]]
+		row := s.findingOf(found, id)
+		switch {
+		case k == finding.UpdatePaused, // The text may quote a task's output.
+			k == finding.ManagersUnreachable && silent == s.status.GetManagers()-s.status.GetManagersReachable(),
+			k == finding.WorkersNotReady && s.findWorkers(f, nodes),
+			k == finding.TasksMissing && s.findServices(f, ids, services, nodes):
+			continue
+		case k == finding.RoundFailed: // So may the advice.
+			if row.Text = found.Text; services[id].Rounds != nil {
+				row.Text = strings.TrimSuffix(row.Text+": "+services[id].Rounds.Why, ": ")
+			}
+		case k == finding.NodeKeyCopied:
+			copied[row.Node] = true
+		case row.Node != "" && copied[row.Node]: // The node's address may be the thief's.
+			row.Steps = nil
 		}
+		f.add(found.Code+" "+found.Text, row)
 	}
 	return f
 }
 
-// subjectOf returns the node that a line of the status is about, or nil. A host name may imitate
-// the beginning of a line about another node, so the longest match counts.
-func (s *scene) subjectOf(line string) (subject *api.Node) {
-	for part := range strings.SplitSeq(line, " (") {
-		id, _, _ := strings.Cut(part, ")")
-		if n := s.nodes[id]; n != nil && strings.HasPrefix(line, clusterhealth.AboutNode(n)+": ") {
-			subject = n
-		}
+// findingOf returns the row for one finding of the status. service is the ID of its service, or "".
+func (s *scene) findingOf(found *api.Finding, service string) findingRow {
+	k, n := finding.KindOf(found), s.nodes[found.About[finding.Node]]
+	row := findingRow{Order: orderCluster, Text: found.Text, Node: n.GetId(), Service: service}
+	if !finding.IsProblem(found) {
+		row.Order = orderNote
+	} else if service != "" {
+		row.Order = orderService
 	}
-	return subject
-}
-
-// findingOf returns the finding for one line of the status. Its commands are made from the records
-// and never taken from the line, which may quote a node.
-func (s *scene) findingOf(line string, order int) findingRow {
-	row := findingRow{Order: order, Text: line}
-	switch n := s.subjectOf(line); {
-	case n != nil:
-		text := strings.TrimPrefix(line, clusterhealth.AboutNode(n))
-		row.Node, row.Text = n.GetId(), n.GetHostname()+text
-		switch st, remedy := s.states[n.GetId()], clusterhealth.RemoveStolen(n.GetId()); {
-		case strings.HasSuffix(line, clusterhealth.RemoveIfStolen(n.GetId())):
-			row.Text = "node " + n.GetHostname() + strings.TrimSuffix(strings.TrimPrefix(text, ":"), clusterhealth.RemoveIfStolen(n.GetId()))
-			row.Steps = []step{s.removeStolen(n, "If the host is stolen, remove the node for good, and give its secrets new values")}
-		case order == orderNote:
-		case strings.HasSuffix(st.GetMessage(), remedy): // The node's address may be the thief's.
-			row.Text = strings.TrimSuffix(row.Text, remedy)
-			row.Steps = []step{s.removeStolen(n, "Remove the node, and give its secrets new values")}
-		case strings.HasSuffix(line, clusterhealth.DiskFullEffect), strings.HasSuffix(line, clusterhealth.DiskShortEffect):
-			row.Steps = []step{s.onNode(n, policy.Drain, "Remove the node's unused images", "image prune --node %s")}
-		case st.GetWaitsAt() != "":
-			row.Steps = []step{s.onNode(n, policy.Maintain, "If you have started the node at "+st.GetWaitsAt()+", approve it", "node approve %s")}
-		default:
-			row.Steps = []step{atHost(n, "Ask the node's daemon", "status")}
-		}
-	case strings.HasPrefix(line, clusterhealth.AboutAutolock):
-		row.Steps = []step{s.needing(policy.Administer, "", s.step("Turn autolock on, and keep the key that the command prints", "swarm update --autolock"))}
-	case order == orderNote:
-	case strings.HasSuffix(line, ": "+s.cluster.HowToRotateIssuing()):
-		row.Text = strings.TrimSuffix(line, ": "+s.cluster.HowToRotateIssuing())
+	if rest, ok := strings.CutPrefix(row.Text, clusterhealth.AboutNode(n)); ok { // The row links to the node.
+		row.Text = n.GetHostname() + rest
+	}
+	for _, r := range finding.Ready(found) {
+		row.Steps = append(row.Steps, s.remedy(r, n, service, found.About))
+	}
+	switch {
+	case k == finding.IssuingExposed, k == finding.IssuingExpiring:
 		row.Steps = []step{s.rotateIssuing()}
-	case strings.Contains(line, "`"): // The line names its own command.
-	default:
+	case len(row.Steps) == 0 || len(row.Steps) < len(k.Remedies):
+		row.Text += found.Advice
+	}
+	if len(row.Steps) == 0 && finding.IsProblem(found) {
 		row.Steps = []step{s.step("See the whole status", "status")}
 	}
 	return row
+}
+
+// remedy returns a remedy as a step for a node, or for the service with an ID. The other
+// placeholders get their values from about.
+func (s *scene) remedy(r finding.Remedy, n *api.Node, service string, about map[string]string) step {
+	var words []string
+	spec := s.services[service].GetSpec()
+	known := map[string]string{finding.Node: n.GetId(), finding.Service: reference(spec.GetName(), service)}
+	command := os.Expand(strings.TrimPrefix(r.Command, "wardenctl "), func(name string) string {
+		words = append(words, cmp.Or(known[name], about[name]))
+		return "%s"
+	})
+	st := s.step(r.Text, command, words...)
+	switch zone := cmp.Or(spec.GetTask().GetZone(), n.GetZone(), about[finding.Zone]); {
+	case r.Right == "":
+		return atHost(n, r.Text, command)
+	case r.Right == policy.View: // Whoever sees the finding may look at its objects.
+		return st
+	case r.Right == policy.Administer || isManager(n) || n.GetWasManager():
+		return s.needing(r.Right, "", st)
+	case zone != "":
+		return s.needing(r.Right, zone, st)
+	}
+	return st
+}
+
+// remedies is like remedy, for several remedies that have no other placeholders.
+func (s *scene) remedies(n *api.Node, service string, all ...finding.Remedy) (steps []step) {
+	for _, r := range all {
+		steps = append(steps, s.remedy(r, n, service, nil))
+	}
+	return steps
 }
 
 // findManagers adds the managers that do not report, and returns their number.
@@ -127,7 +146,7 @@ func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
 		if !isManager(n) || !n.GetWasManager() {
 			continue
 		}
-		row := findingRow{Order: orderManager, Node: n.GetId(), Steps: []step{atHost(n, "Ask the manager's daemon, and start it if it does not answer", "status")}}
+		row := findingRow{Order: orderManager, Node: n.GetId(), Steps: s.remedies(n, "", finding.AskDaemon)}
 		switch lock, _ := s.lockOf(n); {
 		case lock == lockLocked:
 			row.Text, row.Steps = "manager "+n.GetHostname()+" is locked", []step{s.step("Unlock it", "swarm unlock")}
@@ -135,7 +154,7 @@ func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
 			continue
 		case lock == lockSilent:
 			row.Text = "manager " + n.GetHostname() + " is locked or down"
-			row.Steps = append(row.Steps, atHost(n, "If it is locked, unlock it", "swarm unlock"))
+			row.Steps = append(row.Steps, s.remedies(n, "", finding.Unlock)...)
 		case n.GetId() != s.me.GetNodeId() && !s.states[n.GetId()].GetReachable():
 			row.Text = "manager " + n.GetHostname() + " is unreachable"
 		default:
@@ -147,7 +166,7 @@ func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
 				row.Steps = append(row.Steps, s.onNode(n, policy.Drain,
 					"Its removal stops exported Docker folders. See which operators have them", "node rm --dry-run %s"))
 			}
-			row.Steps = append(row.Steps, s.onNode(n, policy.Drain, "If it is lost for good, remove it", "node rm --force %s"))
+			row.Steps = append(row.Steps, s.remedies(n, "", finding.RemoveManager)...)
 		} else {
 			row.Text = "manager " + n.GetHostname() + " may be locked or down: without a leader, nobody knows which managers are up"
 		}
@@ -170,20 +189,14 @@ func (s *scene) findWorkers(f findings, nodes []*api.Node) bool {
 			return false
 		}
 		row := findingRow{Order: orderWorker, Node: n.GetId(), Text: "worker " + n.GetHostname() + " has not reported to the leader yet",
-			Steps: []step{atHost(n, "Ask the node's daemon, and start it if it does not answer", "status")}}
+			Steps: s.remedies(n, "", finding.AskDaemon)}
 		if st.GetLiveness() == api.Liveness_LIVENESS_DOWN {
 			row.Text = "worker " + n.GetHostname() + " is down"
-			row.Steps = append(row.Steps, s.onNode(n, policy.Drain, "If it is lost for good, remove it", "node rm %s"))
+			row.Steps = append(row.Steps, s.remedies(n, "", finding.RemoveWorker)...)
 		}
 		f.add("node "+n.GetId(), row)
 	}
 	return count > 0
-}
-
-// onService returns a step with a command that ends with the service.
-func (s *scene) onService(id string, right policy.Right, text, command string) step {
-	spec := s.services[id].GetSpec()
-	return s.needing(right, spec.GetTask().GetZone(), s.step(text, command+" %s", reference(spec.GetName(), id)))
 }
 
 // findUpdates adds the paused updates.
@@ -194,23 +207,22 @@ func (s *scene) findUpdates(f findings, ids []string, services map[string]servic
 			continue
 		}
 		row := findingRow{Order: orderUpdate, Service: id, Text: strings.TrimSuffix(clusterhealth.AboutUpdates+services[id].Name+" is paused: "+u.Message, ": "),
-			Steps: []step{s.onService(id, policy.View, "See why its tasks have failed", "service ps"),
-				s.onService(id, policy.Logs, "Read what the tasks have printed", "service logs --tail 50")}}
+			Steps: s.remedies(nil, id, finding.SeeTasks, finding.ReadLogs)}
 		sv := s.services[id]
 		if sv.PausedWithWayBack() {
-			back := "Go back to the last version that worked"
+			back := finding.RollBack
 			if slices.Contains(s.guardedZones(), sv.GetSpec().GetTask().GetZone()) {
 				// A signer should use another terminal, because logs that were shown in this one
 				// can hold escape sequences that forge what the signer sees.
-				back += ", as a signer of the zone and in another terminal"
+				back.Text += ", as a signer of the zone and in another terminal"
 			}
-			row.Steps = append(row.Steps, s.onService(id, policy.Deploy, back, "service rollback"))
+			row.Steps = append(row.Steps, s.remedies(nil, id, back)...)
 		}
-		again := "service update"
+		again := finding.Continue
 		if sv.GetUpdateStatus().GetRebalances() {
-			again = "service rebalance"
+			again.Command = "wardenctl service rebalance $Service"
 		}
-		row.Steps = append(row.Steps, s.onService(id, policy.Deploy, "When the cause is gone, continue the update", again))
+		row.Steps = append(row.Steps, s.remedies(nil, id, again)...)
 		f.add("update "+id, row)
 	}
 }
@@ -234,7 +246,7 @@ func (s *scene) findServices(f findings, ids []string, services map[string]servi
 		if slices.ContainsFunc(s.tasks[id], func(l *api.Line) bool {
 			return taskOf(l).GetDesiredState() == api.TaskState_TASK_RUNNING && taskOf(l).GetStatus().GetReasonClass() != ""
 		}) {
-			row.Steps = []step{s.onService(id, policy.View, "See why each node refuses the tasks", "service explain")}
+			row.Steps = s.remedies(nil, id, finding.Explain)
 			if zones := workerzones.Of(slices.Values(nodes)); zones != nil && sv.Zone == warden.DefaultZone {
 				row.Steps = append(row.Steps, s.step("The service is in zone "+sv.Zone+", but "+zones.String()+". See whether it can move", "status"))
 			}
@@ -244,8 +256,7 @@ func (s *scene) findServices(f findings, ids []string, services map[string]servi
 				row.Steps = append(row.Steps, step{Text: "No node of the zone is active, so " + convergence.Remedy(s.services[id].GetSpec(), nodes)})
 			}
 		} else {
-			row.Steps = []step{s.onService(id, policy.View, "See its tasks and their errors", "service ps"),
-				s.onService(id, policy.Logs, "Read what the tasks have printed", "service logs --tail 50")}
+			row.Steps = s.remedies(nil, id, finding.SeeTasks, finding.ReadLogs)
 		}
 		f.add("service "+id, row)
 	}

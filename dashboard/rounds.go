@@ -7,7 +7,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/policy"
 )
 
 // This file describes the jobs that have rounds, and the secrets that renew themselves.
@@ -68,32 +67,4 @@ func (s *scene) whyFailed(sv *api.Service) string {
 		}
 	}
 	return head
-}
-
-// aboutJob begins each line of the status about the rounds of a job. The job's name and a colon
-// follow.
-const aboutJob = "job "
-
-// jobFinding returns the key and the finding for such a line. A line about a failure may quote a
-// task's output, so the reason comes from the job's row.
-func (s *scene) jobFinding(line string, order int, services map[string]serviceRow) (string, findingRow) {
-	name, text, _ := strings.Cut(strings.TrimPrefix(line, aboutJob), ": ")
-	row := findingRow{Order: order, Text: line}
-	head, _, _ := strings.Cut(text, ": ")
-	hasFailed := strings.HasSuffix(head, " failed")
-	if hasFailed {
-		row.Text = aboutJob + name + ": " + head
-	}
-	for id, sv := range services {
-		if sv.Name != name || sv.Rounds == nil {
-			continue
-		}
-		if row.Service = id; !hasFailed {
-			break
-		}
-		row.Text = strings.TrimSuffix(row.Text+": "+sv.Rounds.Why, ": ")
-		row.Steps = []step{s.onService(id, policy.Logs, "Read what the job has printed", "service logs --tail 50"),
-			s.onService(id, policy.Deploy, "When the cause is gone, start a round", "service update --force")}
-	}
-	return aboutJob + name, row
 }

@@ -268,23 +268,6 @@ func TestAlarmOfANode(t *testing.T) {
 	}
 }
 
-func TestASilentNodesSecretsHaveTheirCommand(t *testing.T) {
-	n := &api.Node{Id: warden.NewID(), Hostname: "w1"}
-	s := &scene{records: records{cluster: &api.Cluster{}, nodes: map[string]*api.Node{n.Id: n}}}
-	const has = "is down, and may still have these secrets: db"
-	got := s.findingOf(clusterhealth.AboutNode(n)+": "+has+clusterhealth.RemoveIfStolen(n.Id), orderNote)
-	if got.Text != "node w1 "+has || len(got.Steps) != 1 || !strings.HasPrefix(got.Steps[0].Command, "wardenctl node rm --compromised") {
-		t.Errorf("findingOf(the note about a silent node) = %s", text(got))
-	}
-}
-
-func TestAnExposedIssuingCAHasItsCommand(t *testing.T) {
-	s := &scene{records: records{cluster: &api.Cluster{}}}
-	if got := s.findingOf("it is known: "+s.cluster.HowToRotateIssuing(), orderCluster); got.Text != "it is known" || len(got.Steps) != 1 || got.Steps[0].Command != "wardenctl swarm ca --rotate-issuing" {
-		t.Errorf("findingOf(a line about the issuing CA) = %s", text(got))
-	}
-}
-
 func TestReach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		front, vault := storetest.Network("front", "default"), storetest.Network("vault", "default")

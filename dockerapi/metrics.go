@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/clients/finding"
 )
 
 // This file serves the metrics that carry names, which Docker's API does not have. They are here
@@ -40,12 +41,13 @@ type scrape struct {
 	nodes             []row[bool] // true if the usage of the node's tasks is missing
 	tasks             []row[*api.TaskUsage]
 	quotas            []row[*api.QuotaUse]
+	findings          []row[int]
 }
 
 // collectors holds the parts of the page, by their names in the parameter collect.
 var collectors = map[string]func(*scrape) error{
 	"services": (*scrape).collectServices, "secrets": (*scrape).collectSecrets, "tasks": (*scrape).collectTasks,
-	"zones": (*scrape).collectZones,
+	"zones": (*scrape).collectZones, "findings": (*scrape).collectFindings,
 }
 
 // showMetrics collects everything before it writes, so that Prometheus never takes a part of the
@@ -68,6 +70,7 @@ func showMetrics(r *request) error {
 	writeFamilies(w, nodeFamilies, s.nodes)
 	writeFamilies(w, taskFamilies, s.tasks)
 	writeFamilies(w, quotaFamilies, s.quotas)
+	writeFamilies(w, findingFamilies, s.findings)
 	return w.Flush()
 }
 
@@ -79,7 +82,8 @@ func (s *scrape) parse(query url.Values) (parts []string, err error) {
 		case "collect":
 			parts = strings.Split(text, ",")
 			if slices.ContainsFunc(parts, func(part string) bool { return collectors[part] == nil }) {
-				return nil, dockerError(http.StatusBadRequest, "invalid collect '%s': use services, secrets, tasks or zones", warden.Clip(text))
+				return nil, dockerError(http.StatusBadRequest, "invalid collect '%s': use findings, services, secrets, tasks or zones",
+					warden.Clip(text))
 			}
 		case "shard":
 			first, second, _ := strings.Cut(text, "/")
@@ -145,6 +149,18 @@ func (s *scrape) collectZones() error {
 		if s.has(u.Zone) {
 			s.quotas = append(s.quotas, newRow(u, "zone", u.Zone, "quota", u.Name))
 		}
+	}
+	return err
+}
+
+// collectFindings counts the findings of the caller's status. They are all in the first shard.
+func (s *scrape) collectFindings() error {
+	if s.shard != 1 {
+		return nil
+	}
+	status, err := s.Control.Status(s.ctx, &api.StatusRequest{})
+	for _, f := range finding.Of(status).Series() {
+		s.findings = append(s.findings, newRow(f.Count, "code", f.Code, "level", f.Level, "alert", f.Alert))
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"warden/api"
+	"warden/internal/clients/finding"
 	"warden/internal/state/quota"
 )
 
@@ -59,6 +60,10 @@ func renews(l *api.Line) bool {
 var nodeFamilies = []family[bool]{
 	{"warden_usage_missing", "Whether the page lacks the usage of the node's tasks, for example because the node did not answer.",
 		func(missing bool) (float64, bool) { return oneIf(missing), true }},
+}
+
+var findingFamilies = []family[int]{
+	{finding.GaugeName, finding.GaugeHelp, func(count int) (float64, bool) { return float64(count), true }},
 }
 
 var taskFamilies = []family[*api.TaskUsage]{

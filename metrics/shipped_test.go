@@ -1,9 +1,11 @@
 package metrics_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -66,7 +68,12 @@ func TestEveryAlertHasACase(t *testing.T) {
 
 func TestAlertsWithPromtool(t *testing.T) {
 	testcluster.Need(t, "promtool")
-	cmd := exec.Command("promtool", "test", "rules", "testdata/alerts_test.yml")
+	rules, err := filepath.Abs(shipped + "alerts.yml")
+	findings := filepath.Join(t.TempDir(), "findings.yml")
+	if err := cmp.Or(err, os.WriteFile(findings, []byte(casesOfFindings(rules)), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("promtool", "test", "rules", "testdata/alerts_test.yml", findings)
 	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool test rules = %v\n%s", err, out)

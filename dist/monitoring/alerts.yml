@@ -5,6 +5,24 @@
 # The second half uses the cluster's totals, for objects that Prometheus cannot see. All other
 # labels stay, such as one for the cluster.
 groups:
+  - name: warden-status
+    rules:
+      # This rule fires for each problem and warning of `wardenctl status`, unless the alert that its
+      # label "alert" names is pending or firing. The two alerts about a service stand in for
+      # WardenTasksMissing.
+      - alert: WardenFinding
+        expr: |
+          (warden_findings{level!="note",code=~"daemon-.*"}
+           or max without (job, instance, shard) (warden_findings{level!="note",code!~"daemon-.*"}))
+          unless ignoring (code, level, alertname, alertstate, severity, job, instance, shard,
+            zone, service, stack, mode, secret, state, liveness)
+          label_replace(label_replace(ALERTS{alertname!="WardenFinding"}, "alert", "$1", "alertname", "(.+)"),
+            "alert", "WardenTasksMissing", "alertname", "WardenService(Down|Degraded)")
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Warden has found the {{ $labels.level }} {{ $labels.code }}. Run `wardenctl status` on {{ or $labels.instance "a manager" }}.'
+
   - name: warden-services
     rules:
       # A job has no ready task while it waits, so these two rules leave jobs out.

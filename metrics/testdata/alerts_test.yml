@@ -180,3 +180,17 @@ tests:
       - {series: 'warden_node_disk_size_bytes{case="quiet: a large disk with 5 GiB left"}', values: 1099511627776x270}
       - {series: 'warden_door_refusals_total{door="join",code="timeout",case="quiet: clients that hang up"}', values: 0x119 1+1x150}
       - {series: 'warden_lock_auto_unlock{case="quiet: a manager that never unlocked itself"}', values: 0x270}
+      # Two managers raise one alert, and an alert of another cluster does not stand in for it.
+      - series: 'warden_findings{code="tasks-missing",level="problem",alert="WardenTasksMissing",instance="m1",case="WardenFinding"}'
+        values: _x120 1x150
+      - series: 'warden_findings{code="tasks-missing",level="problem",alert="WardenTasksMissing",instance="m2",case="WardenFinding"}'
+        values: _x120 1x150
+      # A finding whose own alert fires raises no second one.
+      - series: 'warden_findings{code="tasks-missing",level="problem",alert="WardenTasksMissing",case="WardenServiceDown"}'
+        values: _x120 1x150
+      - series: 'warden_findings{code="daemon-locked",level="problem",alert="WardenManagerLocked",case="WardenManagerLocked"}'
+        values: _x120 1x150
+      - series: 'warden_findings{code="workers-not-ready",level="problem",alert="WardenNodeDown",case="WardenNodeDown"}'
+        values: _x120 1x150
+      - series: 'warden_findings{code="disk-short",level="problem",alert="WardenDiskShort",case="WardenDiskShort"}'
+        values: _x120 1x150

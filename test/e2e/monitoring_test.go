@@ -276,8 +276,10 @@ func TestPrometheusRaisesAlerts(t *testing.T) {
 	m.Ctl("secret", "create", "--zone", "default", "--generate", "--rotate-every", "30d", "session")
 	for _, name := range []string{"web", "db"} {
 		m.Ctl("service", "create", "--name", name, "--network", "none", "--limit-memory", "64M", "--restart-condition", "none",
-			"host", "sh", "-c", "until [ -e /tmp/fail ]; do sleep 2; done; exit 1")
+			"host", "sh", "-c", "echo started; until [ -e /tmp/fail ]; do sleep 2; done; exit 1")
 	}
+
+	m.Ctl("zone", "update", "--log-forward", "tcp://"+testcluster.Address(5514), "default") // Nothing listens there.
 
 	p := startPrometheus(t, c.etc)
 	p.await(t, `count(count_over_time((up == 1)[5m:15s]) >= 2) == 7`)
@@ -313,6 +315,10 @@ func TestPrometheusRaisesAlerts(t *testing.T) {
 	if found, err := p.query(`ALERTS{alertname="WardenServiceDown", service="web"}`); err != nil || len(found) > 0 {
 		t.Errorf("the service that runs has the alerts %v, %v; want none", found, err)
 	}
+	// The locked manager's finding has an alert of its own, and the closed port's finding has none.
+	p.await(t, `warden_findings{code="daemon-locked"} unless on (code) ALERTS{alertname="WardenFinding"}`)
+	p.await(t, `count(ALERTS{alertname="WardenFinding", code="logs-not-arriving"}) == 1`)
+	p.await(t, `warden_findings{job="warden-names", code="logs-not-arriving"}`)
 	for _, query := range dashboardQueries(t) {
 		p.await(t, query)
 	}

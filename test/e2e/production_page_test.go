@@ -1,14 +1,20 @@
 package e2e
 
 import (
+	"context"
+	"crypto/tls"
 	"encoding/json"
+	"fmt"
+	"io"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"warden/test/bed"
+	"warden/test/testca"
 	"warden/test/testcluster"
 )
 
@@ -48,6 +54,14 @@ func TestProductionPage(t *testing.T) {
 				_, err := m1.Shell(page.dir, "curl -fsS --cacert chain.pem --resolve www.example.org:443:"+hosts[5].IP+" https://www.example.org/")
 				return err
 			})
+			// The request has made a log line, and nothing receives it yet.
+			awaitLogFinding(t, m1, true)
+			wantDifferences(t, m1, "logs-not-arriving")
+			receiveLogs(t, hosts[3], hosts[4:])
+			awaitLogFinding(t, m1, false)
+			if out := m1.Ctl("status", "--production"); strings.Contains(out, "(step 6)") || !strings.Contains(out, "since they started: m2, m3.") {
+				t.Errorf("status --production = %s, want a note about the managers that nobody has scraped, and none about backups", out)
+			}
 		}
 	}
 
@@ -73,6 +87,40 @@ wardenctl zone create --hardened --host-network allow --cap-add SYS_ADMIN --bind
 	if out, err := hosts[1].Shell("/", asAuditor); err == nil || !strings.Contains(out, "admits several nodes") {
 		t.Errorf("status --production as an auditor = %v, %s; want the token", err, out)
 	}
+}
+
+// awaitLogFinding waits until the status and the metrics agree on whether logs fail to arrive.
+func awaitLogFinding(t *testing.T, m *bed.Host, want bool) {
+	t.Helper()
+	testcluster.Await(t, 2*time.Minute, func() error {
+		codes, _, _ := m.Try("status", "--format", "{{range .Findings}}{{.Code}} {{end}}")
+		page, err := m.Run("curl", "-fsS", "http://"+m.IP+":9377/metrics")
+		hasSeries := strings.Contains(page, `warden_findings{alert="WardenFinding",code="logs-not-arriving",level="problem"}`)
+		if err != nil || hasSeries != want || strings.Contains(codes, "logs-not-arriving") != want {
+			return fmt.Errorf("the status has %q, and the metrics have the series: %t (%v); want the finding: %t", codes, hasSeries, err, want)
+		}
+		return nil
+	})
+}
+
+// receiveLogs accepts TLS on the receiver's port 6514, with a certificate that the senders trust.
+func receiveLogs(t *testing.T, receiver *bed.Host, senders []*bed.Host) {
+	root, address := testca.New(t, "logs"), receiver.IP+":6514"
+	for _, h := range senders {
+		shell(t, h, "/", fmt.Sprintf("mkdir -p %s && echo '%s' >%[1]s/ca.pem", "/etc/warden/log-tls/"+address, root.CertPEM()))
+	}
+	config := &tls.Config{Certificates: []tls.Certificate{*root.Issue("logs", testca.Server(receiver.IP)).TLS()}}
+	l, err := receiver.Listen(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	context.AfterFunc(t.Context(), func() { l.Close() })
+	go func() { // ends with the test, as its connections do
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			context.AfterFunc(t.Context(), func() { c.Close() })
+			go io.Copy(io.Discard, tls.Server(c, config))
+		}
+	}()
 }
 
 // wantDifferences wants `status --production` to fail with exactly these differences, in any order.

@@ -24,6 +24,14 @@ func see(text, command string) Remedy                    { return do(policy.View
 func asAdmin(text, command string) Remedy                { return do(policy.Administer, text, command) }
 func atHost(text, command string) Remedy                 { return do("", text, command) }
 
+// Where returns the words that follow Text if the command must run on a certain host.
+func (r Remedy) Where() string {
+	if r.Right == "" {
+		return " (on that host)"
+	}
+	return ""
+}
+
 // Fill puts the objects of a finding into the command, quoted for a shell. A placeholder without a
 // value appears in capitals, and isWhole is then false.
 func (r Remedy) Fill(about map[string]string) (command string, isWhole bool) {

@@ -21,10 +21,10 @@ import (
 	"warden/cmd/wardenctl/internal/nodes"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/production"
-	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
 	"warden/internal/clients/browse"
+	"warden/internal/clients/finding"
 	"warden/internal/namelist"
 )
 
@@ -37,12 +37,14 @@ func StatusCommand(c *cli.Run) *cobra.Command {
 		Short: "Show the health of the cluster and of this daemon",
 		Long: `Show the health of the cluster and of this daemon, as this daemon sees it: leader, lock, nodes, certificates that
 expire soon, and tasks that do not run, with the reason. The exit code is 1 if something is unwell; a locked manager counts as
-unwell.
+unwell. At a terminal, the verdict and the problems come first. The manual's page "Findings" explains each code.
 
---json prints the status as JSON. "Facts" has the daemon's counters, which ` + "`warden run --metrics`" + ` also exports to Prometheus.
+--json prints the status as JSON. "Findings" has each problem and note with its code and remedies.
+"Facts" has the daemon's counters, which ` + "`warden run --metrics`" + ` also exports to Prometheus.
 
 --production instead compares the cluster with the manual's page "Going to production", and prints each difference with the command
-that removes it. The exit code is 1 if there is a difference that you have not named with --accept. It needs the role auditor or admin.`,
+that removes it. Logs that do not arrive and backups that fail are differences too.
+The exit code is 1 if there is a difference that you have not named with --accept. It needs the role auditor or admin.`,
 		Example: "  wardenctl status\n  wardenctl status --format '{{.State}} {{.Leader}}'\n  wardenctl status --json\n" +
 			"  wardenctl status --production --accept host-network/monitoring",
 		Args: opt.Takes(0, 0),
@@ -75,6 +77,7 @@ that removes it. The exit code is 1 if there is a difference that you have not n
 			case format != "":
 				err = ui.WriteObjects(c.Stdout, []dockerview.Object{health.view(now)}, format)
 			default:
+				health.atTerminal = ui.TerminalOf(c.Stdout.W) != nil
 				err = health.write(c.Stdout, now)
 			}
 			if err != nil {
@@ -100,6 +103,8 @@ type health struct {
 	clusterErr error
 	nodes      []*api.Line // the nodes to show
 	more       int         // nodes that are not shown
+	// atTerminal puts the findings first. Scripts get the released layout, which has them last.
+	atTerminal bool
 }
 
 // nodesShown keeps the output of status short. In a larger cluster, status shows only the managers
@@ -148,42 +153,6 @@ func nodesToShow(ctx context.Context, d *cli.Daemon, states map[string]*api.Node
 	return notable, n - len(notable)
 }
 
-// unwell returns the texts of the findings about this daemon and the cluster.
-func (h *health) unwell(now time.Time) (reasons []string) {
-	for _, f := range clusterhealth.Judge(h.info, h.cluster, h.clusterErr, now).Findings {
-		reasons = append(reasons, f.Text)
-	}
-	return reasons
-}
-
-// notes returns the notes about the cluster, and those about this daemon that the leader lacks.
-func (h *health) notes() []string {
-	notes := slices.Concat(h.cluster.GetNotes(), signing.UnusedKeyNotes(h.info.GetGuard()))
-	for _, note := range h.info.GetNotes() {
-		if id := h.info.GetNodeId(); id != "" {
-			note = clusterhealth.AboutNode(&api.Node{Id: id, Hostname: h.info.GetHostname()}) + ": " + note
-		}
-		if !slices.Contains(notes, note) {
-			notes = append(notes, note)
-		}
-	}
-	return notes
-}
-
-// verdict returns nil if all is well. Otherwise it returns an error with exit code 1, whatever the
-// reason is.
-func (h *health) verdict(now time.Time) error {
-	v := clusterhealth.Judge(h.info, h.cluster, h.clusterErr, now)
-	if v.Well() {
-		return nil
-	}
-	hint := "see the reasons under Unwell"
-	if v.Cause != nil {
-		hint = v.Cause.Hint
-	}
-	return ui.WithExit(warden.Hint(warden.Errorf(v.Code, "", "unwell: %s", v.Findings[0].Text), hint), ui.ExitFailed)
-}
-
 // name returns "host (short ID)" of a node.
 func (h *health) name(id string) string {
 	if id == "" {
@@ -204,6 +173,10 @@ func (h *health) write(w io.Writer, now time.Time) error {
 		if text := fmt.Sprintf(format, args...); text != "" {
 			fmt.Fprintf(tw, "%s:\t%s\n", name, ui.Clean(text))
 		}
+	}
+	v := h.judge(now)
+	if h.atTerminal {
+		h.writeVerdict(w, v)
 	}
 	line("Context", "%s", h.context)
 	line("State", "%s", info.GetState())
@@ -243,7 +216,9 @@ func (h *health) write(w io.Writer, now time.Time) error {
 		line("Tasks here", "%d", len(info.GetTasks()))
 	}
 	if info.GetState() == "locked" {
-		line("Lock", "locked with the unlock key whose ID is %s: run `wardenctl swarm unlock`", info.GetUnlockKeyId())
+		if !h.atTerminal {
+			line("Lock", "locked with the unlock key whose ID is %s: run `wardenctl swarm unlock`", info.GetUnlockKeyId())
+		}
 		if p := info.GetUnlockProgress(); p.GetThreshold() > 0 {
 			line("Shares", "%s", describeProgress(p))
 		}
@@ -256,15 +231,18 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	if err := tw.Flush(); err != nil {
 		return ui.WriteFailed(err)
 	}
-	if st := h.cluster; st != nil {
-		if err := h.writeNodes(w, st); err != nil {
-			return err
-		}
-		ui.WriteLines(w, "\nTasks that do not run:", problemLines(st.GetProblems()))
-		ui.WriteLines(w, "\nCertificates near expiry:", st.GetCertificates())
+	if err := h.writeNodes(w); err != nil {
+		return err
 	}
-	ui.WriteLines(w, "\nNotes:", h.notes())
-	ui.WriteLines(w, "\nUnwell:", h.unwell(now))
+	found := finding.List(v.All)
+	if h.atTerminal {
+		ui.WriteLines(w, "\nNotes:", found.Where(isNote).Lines())
+		return nil
+	}
+	ui.WriteLines(w, "\nTasks that do not run:", problemLines(h.cluster.GetProblems()))
+	ui.WriteLines(w, "\nCertificates near expiry:", h.cluster.GetCertificates())
+	ui.WriteLines(w, "\nNotes:", found.Notes().Lines())
+	ui.WriteLines(w, "\nUnwell:", found.Problems().Lines())
 	return nil
 }
 
@@ -332,7 +310,7 @@ func networkCounts(st *api.StatusReply) string {
 	return " (" + strings.Join(counts, ", ") + ")"
 }
 
-func (h *health) writeNodes(w io.Writer, st *api.StatusReply) error {
+func (h *health) writeNodes(w io.Writer) error {
 	if len(h.nodes) == 0 {
 		return nil
 	}
@@ -340,6 +318,9 @@ func (h *health) writeNodes(w io.Writer, st *api.StatusReply) error {
 	for i, l := range h.nodes {
 		rows[i] = nodes.Row(l, h.info.GetNodeId(), true)
 		rows[i]["ID"], rows[i]["Lock"] = ui.ShortID(l.GetObject().GetNode().GetId()), cmp.Or(dockerview.LockState(l.GetNode()), "-")
+		if h.atTerminal && l.GetNode().GetMessage() != "" {
+			rows[i]["Message"] = "see above"
+		}
 	}
 	table := ui.Table(rows, "ID", "Hostname", "Status", "Availability", "ManagerStatus", "Lock", "Zone", "Message")
 	fmt.Fprintln(w)
@@ -363,11 +344,12 @@ func problemLines(problems []*api.TaskProblem) []string {
 // view returns the status as an object for --format.
 func (h *health) view(now time.Time) dockerview.Object {
 	info, st := h.info, h.cluster
-	reasons := h.unwell(now)
+	v := h.judge(now)
+	found := finding.List(v.All)
 	return dockerview.Object{
 		{"State", info.GetState()},
-		{"Well", len(reasons) == 0},
-		{"Unwell", dockerview.List(reasons)},
+		{"Well", v.Well()},
+		{"Unwell", dockerview.List(found.Problems().Lines())},
 		{"NodeID", info.GetNodeId()},
 		{"Hostname", info.GetHostname()},
 		{"Role", info.GetRole().Word()},
@@ -407,11 +389,12 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"ServicesWithoutNetworkField", st.GetServicesNetworkUnset()},
 		{"Problems", dockerview.List(problemLines(st.GetProblems()))},
 		{"Certificates", dockerview.List(st.GetCertificates())},
-		{"Notes", dockerview.List(h.notes())},
+		{"Notes", dockerview.List(found.Notes().Lines())},
 		{"UnlockSharesGiven", len(info.GetUnlockProgress().GetNumbers())},
 		{"UnlockSharesNeeded", info.GetUnlockProgress().GetThreshold()},
 		{"IdentityExpires", dockerview.Stamp(h.identityExpires())},
 		{"Guard", hostGuardView(info.GetGuard())},
 		{"Facts", ui.FactsView(cmp.Or(st.GetFacts(), info.GetFacts()))},
+		{"Findings", findingsView(v)},
 	}
 }

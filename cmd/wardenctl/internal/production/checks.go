@@ -1,11 +1,11 @@
 // Package production compares a cluster with the page "Going to production" of the manual, for
 // `wardenctl status --production`. It reads only what an auditor may list, and changes nothing.
 //
-// The package does not check whether the cluster works at this moment. Plain `status` does that.
+// A problem of the status is a difference if it is about a step of the page. Other problems are
+// notes here, so that a rollout does not fail the check of the setup. Plain `status` fails for them.
 package production
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -14,6 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
+	"warden/internal/clients/finding"
 	"warden/internal/namelist"
 	"warden/internal/shellword"
 	"warden/policy"
@@ -35,9 +36,11 @@ type facts struct {
 	zones      []*api.Zone
 	tokens     []*api.Token
 	operators  []*api.Operator
+	volumes    []*api.Volume
+	status     *api.StatusReply
 }
 
-// A difference is one way in which the cluster departs from the page. Its fields are the output of
+// A difference is one way in which the cluster departs from the page, or a note. Its fields are the output of
 // --json.
 type difference struct {
 	// ID is the name of the check, followed by a slash and an object's name if the check looks at
@@ -47,57 +50,53 @@ type difference struct {
 	Text     string
 	Command  string
 	Accepted bool
+	Code     string
 }
 
-// A report records a difference. The argument object is empty for the cluster as a whole.
-type report func(object, text, command string)
-
-type check struct {
-	name string
-	step int
-	run  func(facts, report)
-}
+// A report records a finding, and returns it as a difference whose command is the first remedy. The
+// argument object is empty for the cluster as a whole. It returns nil if f is nil.
+type report func(object string, f *api.Finding) *difference
 
 // checks is in the order of the page.
-var checks = []check{
-	{"managers", 1, countManagers},
-	{"manager-tasks", 1, managerTasks},
-	{"autolock", 2, autolock},
-	{"token", 3, joinTokens},
-	{"host-network", 4, zoneSetting(func(z *api.Zone) bool { return api.ForbidsHostNetwork(z) }, "--host-network forbid",
-		"allows the host's network, from which a task reaches every task of its node")},
-	{"lost-volume", 4, zoneSetting((*api.Zone).GetWaitForLostVolumes, "--lost-volume wait",
-		"starts a database empty if its volume is lost")},
-	{"secret-env", 4, zoneSetting(func(z *api.Zone) bool { return z.GetTaskPolicy().GetSecretEnvForbidden() }, "--secret-env forbid",
-		"allows secrets in environment variables, which programs pass on and print")},
-	{"privileges", 4, privileges},
-	{"admin", 5, namedAdmin},
-	{"static-admin", 5, staticAdmins},
-	{"oidc", 5, plainIssuers},
-	{"backup", 6, backups},
-	{"logs", 8, logs},
-	{"versions", 11, versions},
+var checks = []func(facts, report){
+	countManagers, managerTasks, autolock, joinTokens,
+	zoneSetting(finding.SetupHostNetwork, func(z *api.Zone) bool { return api.ForbidsHostNetwork(z) }),
+	zoneSetting(finding.SetupLostVolume, (*api.Zone).GetWaitForLostVolumes),
+	zoneSetting(finding.SetupSecretEnv, func(z *api.Zone) bool { return z.GetTaskPolicy().GetSecretEnvForbidden() }),
+	privileges, namedAdmin, staticAdmins, plainIssuers, backups, volumeBackups, duties, logs, versions, problems,
 }
 
-// compare returns all differences. Each entry of accepted is the name of a check or the ID of one
-// difference. Pure.
-func compare(f facts, accepted []string) []difference {
-	found := []difference{}
-	for _, c := range checks {
+// compare returns all differences and notes. Each entry of accepted is the name of a check or the
+// ID of one difference. Pure.
+func compare(f facts, accepted []string) (found, notes []*difference) {
+	found, notes = []*difference{}, []*difference{}
+	for _, check := range checks {
 		first := len(found)
-		c.run(f, func(object, text, command string) {
-			id := strings.TrimSuffix(c.name+"/"+object, "/")
-			found = append(found, difference{id, c.step, text, command, slices.Contains(accepted, c.name) || slices.Contains(accepted, id)})
+		check(f, func(object string, value *api.Finding) *difference {
+			if value == nil {
+				return nil
+			}
+			k := finding.KindOf(value)
+			d := &difference{ID: strings.TrimSuffix(k.Check+"/"+object, "/"), Step: k.Step, Text: finding.Line(value), Code: value.Code}
+			d.Accepted = slices.Contains(accepted, k.Check) || slices.Contains(accepted, d.ID)
+			if k.Step != 0 && len(k.Remedies) > 0 {
+				d.Command, _ = k.Remedies[0].Fill(value.About)
+			}
+			if k.Step == 0 || k.Severity == finding.Note {
+				notes = append(notes, d)
+			} else {
+				found = append(found, d)
+			}
+			return d
 		})
-		slices.SortFunc(found[first:], func(a, b difference) int { return strings.Compare(a.ID, b.ID) })
+		slices.SortStableFunc(found[first:], func(a, b *difference) int { return strings.Compare(a.ID, b.ID) })
 	}
-	return found
+	return found, notes
 }
 
 func isManager(n *api.Node) bool { return n.EffectiveRole() == api.Role_ROLE_MANAGER }
 
 func countManagers(f facts, add report) {
-	const command = "wardenctl swarm join-token --uses 1 manager"
 	n := 0
 	for _, node := range f.nodes {
 		if isManager(node) {
@@ -106,9 +105,9 @@ func countManagers(f facts, add report) {
 	}
 	switch {
 	case n < managersMin:
-		add("", fmt.Sprintf("the cluster has %s, so it cannot lose any; it needs %d", namelist.Plural(n, "manager", "managers"), managersMin), command)
+		add("", finding.SetupFewManagers.New(namelist.Plural(n, "manager", "managers"), managersMin))
 	case n%2 == 0:
-		add("", fmt.Sprintf("the cluster has %d managers, which tolerate no more failures than %d", n, n-1), command)
+		add("", finding.SetupEvenManagers.New(n, n-1))
 	}
 }
 
@@ -116,16 +115,14 @@ func managerTasks(f facts, add report) {
 	for _, n := range f.nodes {
 		if isManager(n) && n.GetAvailability() != api.Availability_AVAILABILITY_DRAIN {
 			// Host names need not be unique, so the difference is named after the node's ID.
-			add(n.GetId(), fmt.Sprintf("manager %s can run tasks, and a task that escapes there gets every key. "+
-				"A drain stops its tasks, so move its volumes first", n.GetHostname()),
-				"wardenctl node update --availability drain "+shellword.Quote(n.GetId()))
+			add(n.GetId(), finding.SetupManagerTasks.New(n))
 		}
 	}
 }
 
 func autolock(f facts, add report) {
 	if !f.cluster.GetAutolock() {
-		add("", "autolock is off, so a manager's disk reveals every secret", "wardenctl swarm update --autolock=true")
+		add("", finding.SetupAutolock.New())
 	}
 }
 
@@ -148,24 +145,22 @@ func joinTokens(f facts, add report) {
 			}
 		}
 		if len(faults) > 0 {
-			add(t.GetId(), what+" "+strings.Join(faults, " and "), "wardenctl swarm token revoke "+shellword.Quote(t.GetId()))
+			found := finding.SetupToken.New(what, strings.Join(faults, " and "))
+			found.About[finding.Token] = t.GetId()
+			add(t.GetId(), found)
 		}
 	}
 }
 
 // zoneSetting returns a check that each zone has one of the settings of --hardened.
-func zoneSetting(holds func(*api.Zone) bool, flag, text string) func(facts, report) {
+func zoneSetting(k *finding.Kind, holds func(*api.Zone) bool) func(facts, report) {
 	return func(f facts, add report) {
 		for _, z := range f.zones {
 			if !holds(z) {
-				add(z.GetName(), "zone "+z.GetName()+" "+text, updateZone(z, flag))
+				add(z.GetName(), k.New(z.GetName()))
 			}
 		}
 	}
-}
-
-func updateZone(z *api.Zone, flags ...string) string {
-	return "wardenctl zone update " + strings.Join(flags, " ") + " " + shellword.Quote(z.GetName())
 }
 
 // privileges reports the capabilities, set-uid programs and bind mounts with which a deployer can
@@ -198,7 +193,8 @@ func privileges(f facts, add report) {
 			}
 		}
 		if len(allowed) > 0 {
-			add(z.GetName(), "zone "+z.GetName()+" allows "+strings.Join(allowed, ", "), updateZone(z, flags...))
+			d := add(z.GetName(), finding.SetupPrivileges.New(z.GetName(), strings.Join(allowed, ", ")))
+			d.Command = "wardenctl zone update " + strings.Join(flags, " ") + " " + shellword.Quote(z.GetName())
 		}
 	}
 }
@@ -215,11 +211,9 @@ func namedAdmin(f facts, add report) {
 	switch {
 	case slices.ContainsFunc(f.operators, canAct):
 	case slices.ContainsFunc(f.operators, isBound):
-		add("", "all admins log in with OIDC, so only a manager's socket is left while the provider is down",
-			"wardenctl operator invite NAME --role admin")
+		add("", finding.SetupOnlyOIDC.New())
 	default:
-		add("", "no admin is logged in as an operator, so admins work at a manager's socket, and the audit log cannot name them",
-			"wardenctl operator invite NAME --role admin")
+		add("", finding.SetupNoAdmin.New())
 	}
 }
 
@@ -234,9 +228,8 @@ func staticAdmins(f facts, add report) {
 			}
 		}
 		if flags != "" && policy.Holds(o.GetGrants(), policy.Administer, "") {
-			add(o.GetName(), "admin "+o.GetName()+" has a static key, and a copy of such a key raises no alarm. "+
-				"The removal locks out whoever uses the key, so give them another login first",
-				"wardenctl operator update "+shellword.Quote(o.GetName())+flags)
+			d := add(o.GetName(), finding.SetupStaticAdmin.New(o.GetName()))
+			d.Command = "wardenctl operator update " + shellword.Quote(o.GetName()) + flags
 		}
 	}
 }
@@ -244,22 +237,19 @@ func staticAdmins(f facts, add report) {
 func plainIssuers(f facts, add report) {
 	for _, i := range f.cluster.GetOidcIssuers() {
 		if strings.HasPrefix(i.GetUrl(), "http:") && len(i.GetKeys()) == 0 {
-			add(i.GetName(), "OIDC issuer "+i.GetName()+" uses plain HTTP, so any program on a manager that gets its port can sign logins. "+
-				"The removal deletes its bindings, so give its users another login first",
-				"wardenctl oidc rm "+shellword.Quote(i.GetName()))
+			add(i.GetName(), finding.SetupPlainIssuer.New(i.GetName()))
 		}
 	}
 }
 
 func backups(f facts, add report) {
-	const command = "wardenctl backup create cluster.age"
 	switch {
 	case len(f.cluster.GetBackupRecipients()) == 0:
-		add("", "the cluster has no backup key, so it can make no backup", "wardenctl backup key")
+		add("", finding.SetupNoBackupKey.New())
 	case f.lastBackup.IsZero():
-		add("", "the cluster has no backup", command)
+		add("", finding.SetupNoBackup.New())
 	case f.now.Sub(f.lastBackup) > backupAgeMax:
-		add("", "the last backup is from "+warden.FormatTime(f.lastBackup)+"; WARDEN_BACKUP_DIR makes a manager write one every hour", command)
+		add("", finding.SetupOldBackup.New(warden.FormatTime(f.lastBackup)))
 	}
 }
 
@@ -272,8 +262,7 @@ func logs(f facts, add report) {
 		forwards[z.GetName()] = to != "" && to != taskspec.Journald
 	}
 	if !slices.ContainsFunc(f.nodes, func(n *api.Node) bool { return !isManager(n) && forwards[n.GetZone()] }) {
-		add("", "no zone with workers forwards its logs to another host, so they are lost with their nodes",
-			"wardenctl zone update --log-forward tcp+tls://HOST:6514 ZONE")
+		add("", finding.SetupLogs.New())
 	}
 }
 
@@ -285,6 +274,6 @@ func versions(f facts, add report) {
 		}
 	}
 	if len(seen) > 1 {
-		add("", "the nodes run different versions of Warden: "+namelist.Some(slices.Sorted(maps.Keys(seen)), 5), "wardenctl node ls")
+		add("", finding.SetupVersions.New(slices.Sorted(maps.Keys(seen))))
 	}
 }

@@ -87,7 +87,8 @@ func TestEachDifferenceHasItsCommand(t *testing.T) {
 		f := ready()
 		c.change(&f)
 		var got []string
-		for _, d := range compare(f, nil) {
+		found, _ := compare(f, nil)
+		for _, d := range found {
 			got = append(got, d.ID+": "+strings.TrimPrefix(d.Command, "wardenctl "))
 		}
 		if got := strings.Join(got, "\n"); got != c.want {
@@ -101,7 +102,8 @@ func TestAcceptNamesOneDifferenceOrOneCheck(t *testing.T) {
 	f.zones = append(f.zones, &api.Zone{Name: "lab"}, &api.Zone{Name: "lab2"})
 	accepted := []string{"lost-volume", "secret-env", "host-network/lab"}
 	var open []string
-	for _, d := range compare(f, accepted) {
+	found, _ := compare(f, accepted)
+	for _, d := range found {
 		if !d.Accepted {
 			open = append(open, d.ID)
 		}

@@ -14,6 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/clients/finding"
 	"warden/internal/namelist"
 )
 
@@ -27,12 +28,12 @@ func Run(ctx context.Context, d *cli.Daemon, w io.Writer, accepted []string, asJ
 	if err != nil {
 		return err
 	}
-	found := compare(f, accepted)
-	open := slices.DeleteFunc(slices.Clone(found), func(d difference) bool { return d.Accepted })
+	found, notes := compare(f, accepted)
+	open := unaccepted(found)
 	if asJSON {
-		err = ui.WriteObject(w, dockerview.Object{{"Ready", len(open) == 0}, {"Differences", found}})
+		err = ui.WriteObject(w, dockerview.Object{{"Ready", len(open) == 0}, {"Differences", found}, {"Notes", notes}})
 	} else {
-		err = write(w, open, len(found)-len(open))
+		err = write(w, open, unaccepted(notes), len(found)-len(open))
 	}
 	if err != nil || len(open) == 0 {
 		return err
@@ -41,11 +42,18 @@ func Run(ctx context.Context, d *cli.Daemon, w io.Writer, accepted []string, asJ
 	return ui.WithExit(warden.Hint(err, "run the printed commands. To keep a difference on purpose, pass its name to --accept"), ui.ExitFailed)
 }
 
+func unaccepted(all []*difference) []*difference {
+	return slices.DeleteFunc(slices.Clone(all), func(d *difference) bool { return d.Accepted })
+}
+
 // CheckAccepted refuses an entry of --accept that names no check, so that a typing error shows.
 func CheckAccepted(accepted []string) error {
 	var names []string
-	for _, c := range checks {
-		names = append(names, c.name)
+	byStep := func(a, b *finding.Kind) int { return a.Step - b.Step }
+	for _, k := range slices.SortedStableFunc(slices.Values(finding.Kinds()), byStep) {
+		if k.Step != 0 && !slices.Contains(names, k.Check) {
+			names = append(names, k.Check)
+		}
 	}
 	for _, id := range accepted {
 		if name, _, _ := strings.Cut(id, "/"); !slices.Contains(names, name) {
@@ -61,12 +69,12 @@ func read(ctx context.Context, d *cli.Daemon) (f facts, err error) {
 	if f.cluster, err = d.Cluster(ctx); err != nil {
 		return f, err
 	}
-	status, err := d.Control.Status(ctx, &api.StatusRequest{})
-	if ns := status.GetFacts().GetCluster().GetLastBackupNs(); ns != 0 {
+	f.status, err = d.Control.Status(ctx, &api.StatusRequest{})
+	if ns := f.status.GetFacts().GetCluster().GetLastBackupNs(); ns != 0 {
 		f.lastBackup = time.Unix(0, ns)
 	}
 	// The manager's clock set the times of tokens and backups, and this machine's may be wrong.
-	f.now = time.Unix(0, cmp.Or(status.GetFacts().GetTimeNs(), time.Now().UnixNano()))
+	f.now = time.Unix(0, cmp.Or(f.status.GetFacts().GetTimeNs(), time.Now().UnixNano()))
 	if err == nil {
 		f.nodes, err = cli.Listed(ctx, d, api.Kind_KIND_NODE, false, (*api.Object).GetNode)
 	}
@@ -79,19 +87,36 @@ func read(ctx context.Context, d *cli.Daemon) (f facts, err error) {
 	if err == nil {
 		f.operators, err = cli.Listed(ctx, d, api.Kind_KIND_OPERATOR, false, (*api.Object).GetOperator)
 	}
+	if err == nil {
+		f.volumes, err = cli.Listed(ctx, d, api.Kind_KIND_VOLUME, false, (*api.Object).GetVolume)
+	}
 	return f, err
 }
 
-func write(w io.Writer, open []difference, accepted int) error {
+func write(w io.Writer, open, notes []*difference, accepted int) error {
 	var out strings.Builder
-	for _, d := range open {
-		fmt.Fprintf(&out, "%s (step %d): %s\n    %s\n", ui.Clean(d.ID), d.Step, ui.Clean(d.Text), ui.Clean(d.Command))
+	list := func(all []*difference) {
+		for _, d := range all {
+			source := fmt.Sprint("step ", d.Step)
+			if d.Step == 0 {
+				source = "see `wardenctl status`"
+			}
+			fmt.Fprintf(&out, "%s (%s): %s\n", ui.Clean(d.ID), source, ui.Clean(d.Text))
+			if d.Command != "" {
+				fmt.Fprintf(&out, "    %s\n", ui.Clean(d.Command))
+			}
+		}
 	}
+	list(open)
 	if len(open) == 0 {
 		out.WriteString("The cluster is set up as the page \"Going to production\" says.\n")
 	}
 	if accepted > 0 {
 		fmt.Fprintf(&out, "You have accepted %s.\n", namelist.Plural(accepted, "difference", "differences"))
+	}
+	if len(notes) > 0 {
+		out.WriteString("\nNotes, which do not change the exit code:\n")
+		list(notes)
 	}
 	_, err := fmt.Fprintf(w, "%s\n%s\n", &out, unchecked)
 	return ui.WriteFailed(err)

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"warden/api"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/clients/finding"
+	"warden/test/ptytest"
+)
+
+func TestStatusAtATerminalBeginsWithTheVerdict(t *testing.T) {
+	expiring := finding.LeafExpiring.New(&api.Node{Id: "n1", Hostname: "w\x1b"}, time.Minute)
+	stolen, note := finding.StolenUsable.New("secret db", "rotate it"), finding.AutolockOff.New()
+	for _, c := range []struct {
+		found finding.List
+		exit  int
+		want  string
+	}{
+		{finding.List{note}, ui.ExitDone, "Well\n\nState:"},
+		{finding.List{note, stolen, expiring}, ui.ExitFailed, `Unwell: 1 problem
+  w\x1b (n1): certificate ends in 1m0s and was not renewed [certificate-expiring]
+      Ask the node's daemon, and start it if it does not answer (on that host): wardenctl status
+
+Warnings:
+  a thief can still use secret db: rotate it [stolen-usable]
+
+State:`},
+	} {
+		f, socket := newFakeManager(time.Now()), t.TempDir()+"/s"
+		f.status.Findings, f.status.Certificates = c.found, c.found.Problems().Lines()
+		stop, err := f.serve(socket)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var exit int
+		got := ptytest.Screen(t, 200, func(w io.Writer) { exit = run(t.Context(), []string{"-H", "unix://" + socket, "status"}, nil, w, w) })
+		stop()
+		if !strings.HasPrefix(got, c.want) || exit != c.exit {
+			t.Errorf("status = exit %d,\n%s\nwant exit %d, and first\n%s", exit, got, c.exit, c.want)
+		}
+		for _, found := range c.found {
+			if n := strings.Count(got, ui.Clean(found.Text)); n != 1 {
+				t.Errorf("status says %q %d times, want once:\n%s", found.Text, n, got)
+			}
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package finding_test
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"warden/api"
+	"warden/internal/clients/finding"
+)
+
+func TestNewKeepsValuesAsText(t *testing.T) {
+	f := finding.MissedRoot.New(&api.Node{Id: "n1", Hostname: "$Node %s"})
+	if got := finding.Line(f); !strings.HasPrefix(got, "manager $Node %s has") || !strings.HasSuffix(got, "--force n1`") {
+		t.Errorf("New(a host name with a placeholder) = %q", got)
+	}
+	if f := finding.Upgrading.New([]string(nil)); f != nil {
+		t.Errorf("New(no names) = %v, want nil", f)
+	}
+}
+
+func TestFillMakesOneWordOfEachValue(t *testing.T) {
+	for name, want := range map[string]string{"web": "web", "a; b": "'a; b'", "--all": "SERVICE", "": "SERVICE"} {
+		got, isWhole := finding.SeeTasks.Fill(map[string]string{finding.Service: name})
+		if got != "wardenctl service ps "+want || isWhole != (want != "SERVICE") {
+			t.Errorf("Fill(%q) = %q, %t, want %q at the end", name, got, isWhole, want)
+		}
+	}
+}
+
+func TestAHarmfulRemedyIsNotReadyWithoutTheSaferOnes(t *testing.T) {
+	if got := finding.Ready(finding.VolumesHeld.New("db", "")); len(got) != 1 || got[0].Command != "wardenctl volume ls" {
+		t.Errorf("Ready(volumes-held) = %v, want only the list: the confirmation needs a node", got)
+	}
+}
+
+func TestAFloodHidesNoOtherKind(t *testing.T) {
+	found := finding.OtherNote.Each([]string{"note"})
+	found.Join(finding.Other.Each([]string{"a", "b", "c", "d"}), finding.Trouble.Each([]string{"e", "f"}))
+	if got, want := found.First(2, "%d more").Lines(), []string{"a", "b", "e", "3 more", "note"}; !slices.Equal(got, want) {
+		t.Errorf("First(2) = %q, want %q", got, want)
+	}
+}
+
+func TestProblemsOfOtherReleasesStayProblems(t *testing.T) {
+	for _, status := range []*api.StatusReply{{Unwell: []string{"old"}}, {Findings: finding.List{{Code: "new", Severity: finding.Problem}}}} {
+		want := finding.Series{Code: "other", Level: finding.Problem, Alert: finding.GeneralAlert, Count: 1}
+		if got := finding.Of(status).Series(); len(got) != 1 || *got[0] != want {
+			t.Errorf("Series(%v) = %v, want %v", status, got, want)
+		}
+	}
+}
+
+func TestKindsAreWellFormed(t *testing.T) {
+	seen := map[string]bool{}
+	for _, k := range finding.Kinds() {
+		switch {
+		case seen[k.Code] || !regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`).MatchString(k.Code):
+			t.Errorf("the code %q is taken or malformed", k.Code)
+		case strings.HasSuffix(k.Text, "$Text") && k.Means == "":
+			t.Errorf("%s has no words for the manual", k.Code)
+		case len(k.Remedies) == 0 && (k.Advice != "" || k.Step != 0 && k.Severity != finding.Note):
+			t.Errorf("%s has no remedy", k.Code)
+		case !k.Theft && regexp.MustCompile(`thief|stolen|compromised|copied|removed manager`).MatchString(k.Code+k.Text+k.Means):
+			t.Errorf("%s is about a theft, and would be on the port without authentication", k.Code)
+		}
+		seen[k.Code] = true
+	}
+}
