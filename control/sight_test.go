@@ -37,6 +37,8 @@ var wholeViews = map[string]string{
 	"Caller":          "reads the caller's own grants",
 	"WhoAmI":          "names the manager",
 	"Status":          "names the managers",
+	"reportNodes":     "names the managers",
+	"oldManagers":     "names the managers",
 	"hiddenManagers":  "names the managers",
 	"visibleStates":   "says whether a manager is reachable",
 	"askRegistry":     "uses the login that the zone's nodes get, and returns only a digest",

@@ -22,7 +22,8 @@ func TestStaticKeysAreReportedBeforeTheyExpire(t *testing.T) {
 		"13 of 90 days left":  {[]*api.OperatorKey{key(77, 13)}, 1},
 		"15 of 90 days left":  {[]*api.OperatorKey{key(75, 15)}, 0},
 		"3 of 7 days left":    {[]*api.OperatorKey{key(4, 3)}, 0},
-		"expired":             {[]*api.OperatorKey{key(91, -1)}, 0},
+		"expired":             {[]*api.OperatorKey{key(91, -1)}, 1},
+		"expired long ago":    {[]*api.OperatorKey{key(105, -15)}, 0},
 		"replaced":            {[]*api.OperatorKey{key(89, 1), key(0, 90)}, 0},
 		"other kinds of keys": {[]*api.OperatorKey{renewing, exported, fromOIDC}, 0},
 	} {

@@ -28,7 +28,7 @@ const (
 // Safe for concurrent use.
 type verdicts struct {
 	judge   func(context.Context) []*api.Finding
-	asked   chan chan struct{} // run closes each channel that it receives once last is new
+	asked   chan chan struct{} // run updates last, and then closes the channel that it received
 	last    atomic.Pointer[[]*api.Finding]
 	scraped atomic.Pointer[time.Time]
 }

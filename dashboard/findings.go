@@ -90,7 +90,9 @@ func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 		row.Order = orderService
 	}
 	if rest, ok := strings.CutPrefix(row.Text, clusterhealth.AboutNode(n)); ok { // The row links to the node.
-		row.Text = n.GetHostname() + rest
+		if row.Text = n.GetHostname() + rest; k == finding.DownWithSecrets {
+			row.Text = "node " + n.GetHostname() + strings.TrimPrefix(rest, ":")
+		}
 	}
 	for _, r := range finding.Ready(found) {
 		row.Steps = append(row.Steps, s.remedy(r, n, service, found.About))
@@ -98,10 +100,10 @@ func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 	switch {
 	case k == finding.IssuingExposed, k == finding.IssuingExpiring:
 		row.Steps = []step{s.rotateIssuing()}
-	case len(row.Steps) == 0 || len(row.Steps) < len(k.Remedies):
+	case len(row.Steps) < len(k.Remedies): // This leaves out the advice of unknown codes, which may quote a task.
 		row.Text += found.Advice
 	}
-	if len(row.Steps) == 0 && finding.IsProblem(found) {
+	if len(row.Steps) == 0 && found.Severity != finding.Note {
 		row.Steps = []step{s.step("See the whole status", "status")}
 	}
 	return row

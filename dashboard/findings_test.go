@@ -16,7 +16,7 @@ func TestRowsOfFindingsAndOfOlderLines(t *testing.T) {
 	n := &api.Node{Id: warden.NewID(), Hostname: clusterhealth.AboutNode(victim) + ": x"}
 	state := &api.NodeState{NodeId: n.Id, Message: "copied" + clusterhealth.RemoveStolen(n.Id)}
 	for found, want := range map[*api.Finding]string{
-		finding.DownWithSecrets.New(victim, "down", "db", clusterhealth.RemoveIfStolen(victim.Id)): "w1: is down, " +
+		finding.DownWithSecrets.New(victim, "down", "db", clusterhealth.RemoveIfStolen(victim.Id)): "node w1 is down, " +
 			"and may still have these secrets: db | node rm --compromised --rotate " + victim.Id,
 		finding.NodeKeyCopied.New(n, "copied", clusterhealth.RemoveStolen(n.Id)): n.Hostname + ": copied | node rm --compromised --rotate " + n.Id,
 		finding.IssuingExposed.New(c.HowToRotateIssuing()):                       "a removed manager knows the key of the issuing CA | swarm ca --rotate-issuing",

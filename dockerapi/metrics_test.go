@@ -95,7 +95,13 @@ func TestMetrics(t *testing.T) {
 		`{zone="pci",service="maker",stack="",mode="replicated-job"}`, "{MAKER}",
 		`{zone="pci",service="web",task="web.1",task_id="`+task.Id+`",node="w\"1"}`, "{TASK}", node.Id, "ID",
 	).Replace(strings.Join(w.operator("vera").series(""), ""))
-	const want = `warden_secret_due_timestamp_seconds{secret="key"} 1060
+	const want = `warden_findings{code="job-failed",level="problem",alert="WardenRoundFailing"} 1
+warden_findings{code="managers-unreachable",level="problem",alert="WardenManagerUnreachable"} 1
+warden_findings{code="rotation-late",level="problem",alert="WardenRenewalLate"} 1
+warden_findings{code="secret-expiring",level="problem",alert="WardenSecretExpires"} 1
+warden_findings{code="tasks-missing",level="problem",alert="WardenTasksMissing"} 1
+warden_findings{code="update-paused",level="problem",alert="WardenUpdatePaused"} 1
+warden_secret_due_timestamp_seconds{secret="key"} 1060
 warden_secret_failed_rounds{secret="key"} 0
 warden_secret_failed_rounds{secret="tls"} 3
 warden_secret_not_after_timestamp_seconds{secret="tls"} 2000
@@ -152,7 +158,7 @@ func TestPartsOfTheMetricsMakeTheWhole(t *testing.T) {
 	whole := w.series("")
 	for _, queries := range [][]string{
 		{"?shard=1/3", "?shard=2/3", "?shard=3/3"},
-		{"?collect=services,secrets&collect=services,zones", "?collect=tasks&shard=1/2", "?collect=tasks&shard=2/2"},
+		{"?collect=services,secrets&collect=services,zones,findings", "?collect=tasks&shard=1/2", "?collect=tasks&shard=2/2"},
 	} {
 		var parts []string
 		for _, query := range queries {

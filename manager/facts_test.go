@@ -22,7 +22,14 @@ func BenchmarkScrape(b *testing.B) {
 		m.Facts(f)
 		return len(f.Cluster.Unplaced) == 1 && f.Cluster.Unplaced[0].Count == 10_000
 	})
-	h := metrics.Handler(func() *api.Facts { f := &api.Facts{}; m.Facts(f); return f }, slog.New(slog.DiscardHandler))
+	findings := func() []*api.Finding {
+		status, err := m.control.As(&api.Actor{Kind: "uid", Name: "0"}).Status(b.Context(), &api.StatusRequest{})
+		if err != nil {
+			b.Error(err)
+		}
+		return status.GetFindings()
+	}
+	h := metrics.HandlerWithFindings(func() *api.Facts { f := &api.Facts{}; m.Facts(f); return f }, findings, slog.New(slog.DiscardHandler))
 	b.ReportAllocs()
 	for b.Loop() {
 		w := httptest.NewRecorder()

@@ -25,11 +25,11 @@ func seriesOf(k *finding.Kind) string {
 func TestCodesAboutTheftsStayOffThePort(t *testing.T) {
 	for _, k := range finding.Kinds() {
 		switch got := seriesOf(k); {
-		case !k.Theft && !strings.Contains(got, `code="`+k.Code+`"`):
+		case !k.Hidden && !strings.Contains(got, `code="`+k.Code+`"`):
 			t.Errorf("the series for %s = %q, want that code", k.Code, got)
-		case k.Theft && k.Severity == finding.Problem && got != seriesOf(finding.Other):
+		case k.Hidden && k.Severity == finding.Problem && got != seriesOf(finding.Other):
 			t.Errorf("the series for %s = %q, want that of the code other", k.Code, got)
-		case k.Theft && k.Severity != finding.Problem && got != "":
+		case k.Hidden && k.Severity != finding.Problem && got != "":
 			t.Errorf("the series for %s = %q, want none", k.Code, got)
 		}
 	}
@@ -54,7 +54,7 @@ func casesOfFindings(rules string) string {
 		if k.Severity != finding.Difference && series != "" {
 			input += fmt.Sprintf("      - {series: '%s,cluster=%q}', values: 1x5}\n", strings.TrimSuffix(series, "}"), k.Code)
 		}
-		if k.Severity == finding.Problem || k.Severity == finding.Warning && !k.Theft {
+		if k.Severity == finding.Problem || k.Severity == finding.Warning && !k.Hidden {
 			firing += fmt.Sprintf("          - {labels: '{cluster=%q}', value: 1}\n", k.Code)
 		}
 	}

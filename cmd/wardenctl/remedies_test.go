@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,11 +16,28 @@ import (
 	"warden/internal/clients/finding"
 )
 
+// A text may name a command without its arguments, so this test checks only commands and flags.
+func TestCommandsInTheTextsOfFindingsExist(t *testing.T) {
+	root := newRoot(cli.New(nil, io.Discard, io.Discard))
+	for _, k := range finding.Kinds() {
+		for _, m := range regexp.MustCompile("`wardenctl ([^`]+)`").FindAllStringSubmatch(k.Text+k.Advice, -1) {
+			cmd, rest, err := root.Find(strings.Fields(m[1]))
+			isUnknown := func(word string) bool {
+				name, isFlag := strings.CutPrefix(word, "--")
+				return isFlag && cmd.Flag(name) == nil || !isFlag && cmd.HasSubCommands()
+			}
+			if err != nil || slices.ContainsFunc(rest, isUnknown) {
+				t.Errorf("%s names %s, which does not exist: %v", k.Code, m[0], err)
+			}
+		}
+	}
+}
+
 // TestRemediesParse runs each remedy of a finding through the tree of commands, with all checks of
 // flags and arguments, but without the command's action.
 func TestRemediesParse(t *testing.T) {
 	examples := map[string]string{"N": "3", "K": "2", "Duration": "1h", "Address": "192.0.2.1:2377", "Capability": "SYS_ADMIN",
-		"Destination": "journald", "Token": clitest.Token}
+		"Destination": "journald", "Token": clitest.Token, "Recipient": "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"}
 	for _, k := range finding.Kinds() {
 		for _, r := range k.Remedies {
 			words := strings.Fields(os.Expand(r.Command, func(name string) string { return cmp.Or(examples[name], "example") }))

@@ -9,19 +9,21 @@ groups:
     rules:
       # This rule fires for each problem and warning of `wardenctl status`, unless the alert that its
       # label "alert" names is pending or firing. The two alerts about a service stand in for
-      # WardenTasksMissing.
+      # WardenTasksMissing. A pending alert may never fire, so it counts only for 20 minutes.
       - alert: WardenFinding
         expr: |
           (warden_findings{level!="note",code=~"daemon-.*"}
            or max without (job, instance, shard) (warden_findings{level!="note",code!~"daemon-.*"}))
-          unless ignoring (code, level, alertname, alertstate, severity, job, instance, shard,
-            zone, service, stack, mode, secret, state, liveness)
-          label_replace(label_replace(ALERTS{alertname!="WardenFinding"}, "alert", "$1", "alertname", "(.+)"),
-            "alert", "WardenTasksMissing", "alertname", "WardenService(Down|Degraded)")
+          unless ignoring (code, level, alertname, severity, job, instance, shard, zone, service, stack, mode, secret, state, liveness,
+            alertstate)
+          (label_replace(label_replace(ALERTS{alertname!="WardenFinding"}, "alert", "$1", "alertname", "(.+)"),
+             "alert", "WardenTasksMissing", "alertname", "WardenService(Down|Degraded)")
+           unless ignoring (code, level, alertname, severity, job, instance, shard, zone, service, stack, mode, secret, state, liveness)
+           label_replace(warden_findings offset 20m, "alertstate", "pending", "code", ".*"))
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'Warden has found the {{ $labels.level }} {{ $labels.code }}. Run `wardenctl status` on {{ or $labels.instance "a manager" }}.'
+          summary: '`wardenctl status` on {{ or $labels.instance "a manager" }} reports a {{ $labels.level }} with the code {{ $labels.code }}.'
 
   - name: warden-services
     rules:

@@ -194,3 +194,15 @@ tests:
         values: _x120 1x150
       - series: 'warden_findings{code="disk-short",level="problem",alert="WardenDiskShort",case="WardenDiskShort"}'
         values: _x120 1x150
+  # Tasks stay missing in a zone that Prometheus cannot see, while a visible service is degraded for
+  # moments. Its pending alert delays WardenFinding, but not for good.
+  - interval: 1m
+    input_series:
+      - {series: 'warden_findings{code="tasks-missing",level="problem",alert="WardenTasksMissing"}', values: 1x30}
+      - {series: 'warden_service_wanted_tasks{service="web"}', values: 2x30}
+      - {series: 'warden_service_ready_tasks{service="web"}', values: 1x6 2 1x6 2 1x6 2 1x6}
+    promql_expr_test:
+      - {eval_time: 19m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 26m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="WardenFinding"}', value: 1}]

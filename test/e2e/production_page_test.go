@@ -56,10 +56,10 @@ func TestProductionPage(t *testing.T) {
 			})
 			// The request has made a log line, and nothing receives it yet.
 			awaitLogFinding(t, m1, true)
-			wantDifferences(t, m1, "logs-not-arriving")
+			wantDifferences(t, m1, "logs-not-arriving/prod")
 			receiveLogs(t, hosts[3], hosts[4:])
 			awaitLogFinding(t, m1, false)
-			if out := m1.Ctl("status", "--production"); strings.Contains(out, "(step 6)") || !strings.Contains(out, "since they started: m2, m3.") {
+			if out := m1.Ctl("status", "--production"); strings.Contains(out, "(step 6)") || !strings.Contains(out, "recently: m2, m3.") {
 				t.Errorf("status --production = %s, want a note about the managers that nobody has scraped, and none about backups", out)
 			}
 		}

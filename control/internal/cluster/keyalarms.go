@@ -41,7 +41,8 @@ func KeyAlarms(ctx context.Context, s *core.Call, v *store.View) (found finding.
 // staticWarningMax is the longest time before its end at which a static key is reported.
 const staticWarningMax = 14 * 24 * time.Hour
 
-// ExpiringKeys finds the operators whose last static key is in the last quarter of its life.
+// ExpiringKeys finds the operators whose last static key is in the last quarter of its life. The
+// finding lasts as long again after the expiry, while a program may be failing.
 // Exported keys and those from OIDC do not count, because their owners can replace them. Pure.
 func ExpiringKeys(operators []*api.Operator, now time.Time) (found finding.List) {
 	for _, o := range operators {
@@ -52,7 +53,7 @@ func ExpiringKeys(operators []*api.Operator, now time.Time) (found finding.List)
 			}
 		}
 		end := time.Unix(0, last.GetExpiresNs())
-		if end.After(now) && end.Sub(now) < min(time.Duration(last.ExpiresNs-last.IssuedNs)/4, staticWarningMax) {
+		if last != nil && end.Sub(now).Abs() < min(time.Duration(last.ExpiresNs-last.IssuedNs)/4, staticWarningMax) {
 			found.Add(finding.StaticKeyExpiring, o.Name, warden.FormatTime(end))
 		}
 	}

@@ -132,7 +132,7 @@ func oldManagers(v *store.View) []string {
 		return nil
 	}
 	var old []string
-	for _, n := range v.Managers() {
+	for _, n := range v.Whole().Managers() {
 		if n.GetDescription().GetApplyVersion() < warden.ApplyVersion {
 			old = append(old, n.Hostname)
 		}

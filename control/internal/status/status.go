@@ -100,7 +100,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	if in.leaderErr == nil {
 		r.Join(cluster.Rotations(v, in.states), recovery(v, in.states))
 	}
-	r.Add(finding.Upgrading, oldManagers(v.Whole()))
+	r.Add(finding.Upgrading, oldManagers(v))
 	reportTasks(r, v, now)
 	r.Join(pausedUpdates(v), networks.UnansweredPorts(v), silentServers(v, visible, r.Nodes), farFromWorkers(v))
 	r.Add(finding.SharedRoot, sharedRoots(v))

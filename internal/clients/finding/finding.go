@@ -35,8 +35,9 @@ type Kind struct {
 	// AllZones hides the kind from operators who see only some zones. Other kinds are found in the
 	// caller's view of the state, so they appear for the objects that the caller sees.
 	AllZones bool
-	// Theft keeps the code off the port without authentication, where a thief could read it.
-	Theft bool
+	// Hidden keeps the code off the port without authentication, because it tells of a theft or
+	// shows a way in.
+	Hidden bool
 
 	// Text has placeholders such as $Service, which New fills.
 	Text string

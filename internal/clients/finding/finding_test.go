@@ -62,7 +62,7 @@ func TestKindsAreWellFormed(t *testing.T) {
 			t.Errorf("%s has no words for the manual", k.Code)
 		case len(k.Remedies) == 0 && (k.Advice != "" || k.Step != 0 && k.Severity != finding.Note):
 			t.Errorf("%s has no remedy", k.Code)
-		case !k.Theft && regexp.MustCompile(`thief|stolen|compromised|copied|removed manager`).MatchString(k.Code+k.Text+k.Means):
+		case !k.Hidden && regexp.MustCompile(`thief|stolen|compromised|copied|removed manager`).MatchString(k.Code+k.Text+k.Means):
 			t.Errorf("%s is about a theft, and would be on the port without authentication", k.Code)
 		}
 		seen[k.Code] = true

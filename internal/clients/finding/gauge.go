@@ -33,12 +33,12 @@ func (l List) Series() (all []*Series) {
 }
 
 // Public returns the findings that the port without authentication may count. One finding of the
-// kind Other replaces all problems about thefts. An alert then fires even if Prometheus's operator
+// kind Other replaces all hidden problems. An alert then fires even if Prometheus's operator
 // may not see them, and the port does not say what a thief can use.
 func (l List) Public() (public List) {
 	hasHidden := false
 	for _, f := range l {
-		if KindOf(f).Theft {
+		if KindOf(f).Hidden {
 			hasHidden = hasHidden || IsProblem(f)
 		} else {
 			public = append(public, f)

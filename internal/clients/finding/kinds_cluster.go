@@ -12,9 +12,11 @@ var (
 		Text:  "$Text",
 		Means: "A note that a manager of another release has reported."})
 	NoLeader = declare(Problem, "no-leader", Kind{Alert: "WardenNoLeader",
-		Text: "no leader answers: $Why"})
+		Text:     "no leader answers: $Why",
+		Remedies: []Remedy{atHost("Ask each manager's daemon, and start it if it does not answer", "wardenctl status"), Unlock}})
 	MajorityNeeded = declare(Note, "majority-needed", Kind{AllZones: true,
 		Text:     "a majority of the managers must run. $How",
+		Means:    "A majority of the managers must run and be unlocked.",
 		Remedies: []Remedy{AskDaemon, Unlock}})
 	ManagersMoved = declare(Note, "managers-moved", Kind{AllZones: true,
 		Text:     "if all managers have new addresses, give one of them to `wardenctl swarm reconnect`",
@@ -46,7 +48,7 @@ var (
 	BackupFailing = declare(Problem, "backup-failing", Kind{Alert: "WardenBackupFailing", Step: 6,
 		Text:     "$Host ($Node): $Text",
 		Means:    "A manager fails to write its scheduled backups.",
-		Remedies: []Remedy{asAdmin("Make a backup by hand until the cause is gone", "wardenctl backup create cluster.age")}})
+		Remedies: []Remedy{do(policy.Backup, "Make a backup by hand until the cause is gone", "wardenctl backup create cluster.age")}})
 	EvenManagers = declare(Note, "managers-even", Kind{AllZones: true, Alert: "WardenFewVoters",
 		Text:     "$N managers tolerate no more failures than $Fewer: use an odd number",
 		Remedies: []Remedy{addManager}})
@@ -57,26 +59,29 @@ var (
 		Advice:   "; `wardenctl swarm resume --dry-run` shows what is left to do",
 		Means:    "The cluster is held after a restore, so no task starts, stops or changes.",
 		Remedies: []Remedy{asAdmin("See what is left to do", "wardenctl swarm resume --dry-run")}})
-	OutdatedWhileHeld = declare(Problem, "held-old-values", Kind{
+	OutdatedWhileHeld = declare(Problem, "held-old-values", Kind{Hidden: true,
 		Text:     "$Text",
 		Means:    "The cluster is held, and the restore has brought back old values of secrets or configs.",
-		Remedies: []Remedy{do(policy.Deploy, "Give the secret its newest value", "wardenctl secret rotate $Secret $File")}})
-	Outdated = declare(Note, "restored-old-values", Kind{
+		Remedies: []Remedy{see("See the secrets; the finding names the command for each", "wardenctl secret ls")}})
+	Outdated = declare(Note, "restored-old-values", Kind{Hidden: true,
 		Text:     "$Text",
 		Means:    "The cluster runs with old values of secrets or configs, which a restore has brought back.",
-		Remedies: []Remedy{do(policy.Deploy, "Give the secret its newest value", "wardenctl secret rotate $Secret $File")}})
+		Remedies: []Remedy{see("See the secrets; the finding names the command for each", "wardenctl secret ls")}})
 	Recovered = declare(Note, "recovered", Kind{AllZones: true,
 		Text: "the cluster was recovered or restored: " +
 			"keep its old managers switched off until these nodes have reconnected or are removed: $Hosts"})
 	NearLimit = declare(Note, "limit-near", Kind{AllZones: true,
-		Text: "the cluster has $N $Objects, and the limit is $Limit; $How"})
+		Text:  "the cluster has $N $Objects, and the limit is $Limit; $How",
+		Means: "The cluster has nine tenths of the nodes, services, secrets or other objects that it can hold."})
 	LongChain = declare(Note, "chain-long", Kind{AllZones: true,
 		Text: "the chain of zone $Zone has $N MiB, and takes no entry beyond $Limit MiB; " +
 			"an owner starts a new chain with `wardenctl zone guard --replace`"})
 	ManyVersions = declare(Note, "versions-many", Kind{AllZones: true,
-		Text: "$Noun $Name has $N versions that no rotation removes, and the limit is $Limit; $How"})
+		Text:  "$Noun $Name has $N versions that no rotation removes, and the limit is $Limit; $How",
+		Means: "A secret or a config has nearly as many versions as it can keep."})
 	QuotaNear = declare(Note, "quota-near", Kind{Alert: "WardenQuotaNearlyUsed",
 		Text:     "the quota $Quota=$Limit of $Owner is $Full: the use is $Use; an admin can raise it with $Command",
+		Means:    "Nine tenths of a quota are used. The finding has the command that raises it.",
 		Remedies: []Remedy{seeZone}})
 	QuotaUnset = declare(Note, "quota-unset", Kind{
 		Text: "the quota $Quota of $Owner is not set: the use is $Use, and a new cluster allows $Limit; an admin can set a limit, " +

@@ -37,7 +37,8 @@ var (
 		Advice: ". If it is right and was ahead before, run `wardenctl swarm reset-time` on a manager, " +
 			"which revokes all join tokens and invitations",
 		Remedies: []Remedy{
-			asAdmin("If the clock is right and was ahead before, reset the time, which revokes all tokens", "wardenctl swarm reset-time")}})
+			asAdmin("If the clock is right and was ahead before, reset the time at a manager's socket, "+
+				"which revokes all tokens", "wardenctl swarm reset-time")}})
 	Expired = declare(Problem, "daemon-certificate-expired", Kind{Alert: "WardenCertificateExpires",
 		Text: "this node's certificate expired at $End; this host's clock says $Now"})
 	SVIDExpired = declare(Problem, "daemon-svid-expired", Kind{Alert: "WardenSVIDExpires",

@@ -33,6 +33,7 @@ var (
 		Remedies: []Remedy{AskDaemon}})
 	LeafExpired = declare(Problem, "certificate-expired", Kind{Expiry: true, Alert: "WardenNodeCertificatesExpire",
 		Text:     "$Host ($Node): certificate expired at $End; $How",
+		Means:    "A node's certificate has expired. The node renews it when it comes back, or after a long time needs approval.",
 		Remedies: []Remedy{AskDaemon}})
 	RootExpiring = declare(Problem, "root-expiring", Kind{AllZones: true, Expiry: true, Alert: "WardenRootExpires",
 		Text:     "the root CA: its certificate is valid until $End, and no node's certificate lasts longer",
@@ -52,12 +53,13 @@ var (
 		Advice:   ": see `wardenctl swarm ca --status`",
 		Remedies: []Remedy{seeCA}})
 	// This is only a note, because many clusters have no program that reads the CRL.
-	RootCRL = declare(Note, "root-crl", Kind{AllZones: true, Theft: true,
+	RootCRL = declare(Note, "root-crl", Kind{AllZones: true, Hidden: true,
 		Text:     "$Text",
 		Means:    "The root's revocation list is missing, outdated or about to expire.",
 		Remedies: []Remedy{see("See how to sign a new list", "wardenctl swarm ca crl --help")}})
 	SecretExpiring = declare(Problem, "secret-expiring", Kind{Expiry: true, Alert: "WardenSecretExpires",
 		Text:     "secret $Secret: its certificate $Expires",
+		Means:    "The certificate in a secret expires soon, or has expired.",
 		Remedies: []Remedy{do(policy.Deploy, "Store a new certificate", "wardenctl secret rotate $Secret $File")}})
 	followSecret = do(policy.Deploy, "Follow the current version, and repeat the options of the file if it has any",
 		"wardenctl service update --secret-rm $Secret@$N --secret-add $Secret $Service")
@@ -89,9 +91,10 @@ var (
 			"renew them with `wardenctl identity issue`",
 		Remedies: []Remedy{seeIdentities}})
 	StaticKeyExpiring = declare(Warning, "static-key-expiring", Kind{AllZones: true,
-		Text:     "operator $Operator: its static key expires at $End",
-		Advice:   ". Run `wardenctl operator invite $Operator --static`, and log its program in again",
-		Remedies: []Remedy{asAdmin("Invite the operator again, and log its program in", "wardenctl operator invite $Operator --static")}})
+		Text:   "operator $Operator: its static key is valid only until $End",
+		Advice: ". Run `wardenctl operator invite $Operator --static`, and then the printed login command where the key is used",
+		Remedies: []Remedy{asAdmin("Invite the operator again, and run the printed login command where the key is used",
+			"wardenctl operator invite $Operator --static")}})
 	StaleFolders = declare(Note, "docker-folder-stale", Kind{AllZones: true,
 		Text: "these Docker folders were exported before the API CA was replaced: $Keys",
 		Advice: ". Export each again with `wardenctl context export --docker`, " +

@@ -20,16 +20,17 @@ var (
 		Text:     "$Host ($Node): $Text",
 		Means:    "The clocks of two nodes differ, or the leader's clock prevents changes. Correct the wrong clock.",
 		Remedies: []Remedy{AskDaemon}})
-	NodeWaits = declare(Problem, "node-waits", Kind{
+	NodeWaits = declare(Problem, "node-waits", Kind{Hidden: true,
 		Text:  "$Host ($Node): $Text",
 		Means: "A node waits for approval, because it was away for too long or has missed a change of the root.",
 		Remedies: []Remedy{
 			do(policy.Maintain, "If you have started the node at that address, approve it", "wardenctl node approve $Node")}})
-	RestoredNodeWaits = declare(Problem, "node-waits-after-restore", Kind{
+	RestoredNodeWaits = declare(Problem, "node-waits-after-restore", Kind{Hidden: true,
 		Text:  "$Host ($Node): $Text",
 		Means: "A node waits for approval after a restore.",
-		Remedies: []Remedy{
-			do(policy.Maintain, "Unless the node was removed after the backup, approve it", "wardenctl node approve $Node")}})
+		Remedies: []Remedy{atHost("See the node's key before you approve it", "wardenctl status"),
+			do(policy.Maintain, "Unless the node was removed after the backup, approve it; a new key needs an admin and --key",
+				"wardenctl node approve $Node")}})
 	NodeTrouble = declare(Problem, "node-trouble", Kind{
 		Text:     "$Host ($Node): $Text",
 		Means:    "A leader of another release reports a problem of a node.",
@@ -50,10 +51,10 @@ var (
 	OldKernel = declare(Note, "kernel-old", Kind{
 		Text: "$Host ($Node): its kernel does not support detached mounts; " +
 			"secrets are bind-mounted from a tmpfs that only root can read"})
-	GuardTrouble = declare(Problem, "guard-trouble", Kind{
+	GuardTrouble = declare(Problem, "guard-trouble", Kind{Hidden: true,
 		Text:     "$Host ($Node): the guarded node starts no task: $Why",
 		Remedies: []Remedy{AskDaemon}})
-	GuardRefused = declare(Problem, "guard-refused", Kind{Theft: true,
+	GuardRefused = declare(Problem, "guard-refused", Kind{Hidden: true,
 		Text:     "$Host ($Node): the guarded node refused a manager's request at $Time: $Why",
 		Remedies: []Remedy{AskDaemon}})
 	NoTunnel = declare(Note, "tunnel-missing", Kind{Alert: "WardenNetworkUnavailable",

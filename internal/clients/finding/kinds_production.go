@@ -53,10 +53,10 @@ var (
 		Remedies: []Remedy{asAdmin("Make a key, and keep it off the cluster", "wardenctl backup key")}})
 	SetupNoBackup = declare(Difference, "setup-no-backup", Kind{AllZones: true, Step: 6, Check: "backup",
 		Text:     "the cluster has no backup",
-		Remedies: []Remedy{asAdmin("Make a backup", "wardenctl backup create cluster.age")}})
+		Remedies: []Remedy{do(policy.Backup, "Make a backup", "wardenctl backup create cluster.age")}})
 	SetupOldBackup = declare(Difference, "setup-old-backup", Kind{AllZones: true, Step: 6, Check: "backup",
 		Text:     "the last backup is from $Time; WARDEN_BACKUP_DIR makes a manager write one every hour",
-		Remedies: []Remedy{asAdmin("Make a backup", "wardenctl backup create cluster.age")}})
+		Remedies: []Remedy{do(policy.Backup, "Make a backup", "wardenctl backup create cluster.age")}})
 	SetupLogs = declare(Difference, "setup-logs", Kind{AllZones: true, Step: 8, Check: "logs",
 		Text:     "no zone with workers forwards its logs to another host, so they are lost with their nodes",
 		Remedies: []Remedy{forwardLogs}})
@@ -69,13 +69,13 @@ var (
 			"and restart them one at a time"})
 	SetupVolumeBackup = declare(Note, "setup-volume-backup", Kind{AllZones: true, Step: 6, Check: "volume-backup",
 		Text:     "the cluster knows of no backup of these volumes: $Volumes. A backup stops the tasks of its volume while it runs",
-		Remedies: []Remedy{do(policy.Deploy, "Back each one up", "wardenctl volume backup --recipient $Key --node $Node $Volume $File")}})
+		Remedies: []Remedy{do(policy.Deploy, "Back each one up", "wardenctl volume backup --recipient $Recipient --node $Node $Volume $File")}})
 	SetupNoMetrics = declare(Note, "setup-metrics", Kind{AllZones: true, Step: 7, Check: "metrics",
 		Text: "these managers serve no metrics, so their alerts are silent: $Hosts. " +
 			"Set WARDEN_METRICS in their /etc/warden/environment, and restart them one at a time"})
 	SetupNotScraped = declare(Note, "setup-scrapes", Kind{AllZones: true, Step: 7, Check: "scrapes",
-		Text: "nobody has read the metrics of these managers in the last ten minutes, or since they started: $Hosts. " +
-			"Check Prometheus's targets and the firewalls"})
+		Text:  "these managers have not been scraped recently: $Hosts. Check Prometheus's targets and the firewalls",
+		Means: "Nobody has read a manager's metrics in the last ten minutes, or since the manager started."})
 	SetupUnknown = declare(Note, "setup-unchecked", Kind{AllZones: true, Step: 7, Check: "unchecked",
 		Text: "the backups and metrics of these managers were not checked, " +
 			"because they are unreachable or an upgrade is not finished: $Hosts",

@@ -9,9 +9,9 @@ var (
 		Means:    "Fewer tasks run than the services ask for.",
 		Remedies: []Remedy{SeeTasks, Explain}})
 	UpdatePaused = declare(Problem, "update-paused", Kind{Alert: "WardenUpdatePaused",
-		Text:     "the update of $Services is paused: $Why",
-		Advice:   "; $How",
-		Remedies: []Remedy{SeeTasks, ReadLogs, RollBack, Continue}})
+		Text:     "the update of $Services is paused: $Why; $How",
+		Means:    "An update or a rollback is paused. The finding says how to go back or to continue.",
+		Remedies: []Remedy{SeeTasks, ReadLogs}})
 	FarFromWorkers = declare(Note, "zone-without-workers", Kind{
 		Text:     "$Workers, but these services are in zone default: $Services$How",
 		Means:    "Services wait in the zone `default`, while all workers are in other zones.",
@@ -28,7 +28,7 @@ var (
 		Text:     "$Text",
 		Means:    "A service does not answer on some nodes, because their hosts use the port themselves.",
 		Remedies: []Remedy{SeeTasks}})
-	EgressEscape = declare(Problem, "egress-escape", Kind{
+	EgressEscape = declare(Problem, "egress-escape", Kind{Hidden: true,
 		Text:     "$Text",
 		Means:    "A zone's egress list does not bind some of its tasks.",
 		Remedies: []Remedy{seeZone}})
@@ -44,10 +44,12 @@ var (
 	RoundFailed = declare(Problem, "job-failed", Kind{Alert: "WardenRoundFailing",
 		Text:     "job $Service: the last $Rounds failed",
 		Advice:   ": $Why",
+		Means:    "The last round of a job has failed.",
 		Remedies: []Remedy{ReadLogs, startRound}})
 	RoundHangs = declare(Problem, "job-hangs", Kind{
 		Text: "job $Service: the round that began at $Time still runs, and delays the next one: " +
 			"see `wardenctl service ps $Service`; $How",
+		Means: "A round of a job still runs, and delays the next one.",
 		Remedies: []Remedy{
 			SeeTasks,
 			do(policy.Deploy, "Stop its tasks, and limit later rounds", "wardenctl service update --job-timeout $Duration $Service")}})
@@ -62,7 +64,7 @@ var (
 		Text:     "job $Service: a restored volume may hold older passwords than this job has made",
 		Advice:   ": run `wardenctl secret rotate --job $Secret`",
 		Remedies: []Remedy{do(policy.Deploy, "Start a round", "wardenctl secret rotate --job $Secret")}})
-	RoundsAfterRestore = declare(Note, "job-after-restore", Kind{Theft: true,
+	RoundsAfterRestore = declare(Note, "job-after-restore", Kind{Hidden: true,
 		Text: "job $Service: older passwords may work until its rounds after the restore have ended"})
 	MistakenLogin = declare(Note, "job-login", Kind{
 		Text:  "$Text",
@@ -72,7 +74,8 @@ var (
 		Advice:   "; `wardenctl secret rotate --generate $Secret` shows the cause",
 		Remedies: []Remedy{do(policy.Deploy, "Rotate it, and see why that fails", "wardenctl secret rotate --generate $Secret")}})
 
-	restoreVolume = do(policy.Deploy, "Restore a backup", "wardenctl volume restore --node $Node $Volume $File")
+	restoreVolume = do(policy.Deploy, "Restore a backup, which replaces the volume's present data",
+		"wardenctl volume restore --node $Node $Volume $File")
 	confirmVolume = do(policy.Deploy, "If you expect the data on that node, confirm it", "wardenctl volume confirm --node $Node $Volume")
 	acceptEmpty   = do(policy.Deploy, "Or give the data up", "wardenctl service accept-empty $Service")
 
@@ -80,15 +83,15 @@ var (
 		Text: "$Loss. To give the task a backup in place of its present data, run $Restore. Afterwards, " +
 			"or to go on without the data, run $Accept",
 		Means:    "A task has lost its volume, and runs with an empty one or with another copy.",
-		Remedies: []Remedy{restoreVolume, acceptEmpty}})
+		Remedies: []Remedy{seeVolumes, restoreVolume, acceptEmpty}})
 	VolumeLost = declare(Problem, "volume-lost", Kind{
 		Text:     "$Loss. The task waits$How",
 		Means:    "A task has lost its volume, and waits for it.",
-		Remedies: []Remedy{restoreVolume, acceptEmpty}})
+		Remedies: []Remedy{seeVolumes, confirmVolume, restoreVolume, acceptEmpty}})
 	VolumeAtRisk = declare(Warning, "volume-lost-not-waiting", Kind{
 		Text:     "$Loss. Unless the data comes back, the slot's next task starts empty or with another copy$How",
 		Means:    "A slot has lost its volume, and its next task will start without the data.",
-		Remedies: []Remedy{restoreVolume, acceptEmpty}})
+		Remedies: []Remedy{seeVolumes, confirmVolume, restoreVolume, acceptEmpty}})
 	VolumeBack = declare(Note, "volume-back", Kind{
 		Text: "service $Service has volume $Volume back, and no task has run with it yet"})
 	VolumesHeld = declare(Problem, "volumes-held", Kind{
@@ -107,7 +110,7 @@ var (
 		Remedies: []Remedy{seeVolumes}})
 	VolumeElsewhere = declare(Note, "volume-elsewhere", Kind{
 		Text:     "$Text",
-		Means:    "A task is apart from the data that its volume has on another node.",
+		Means:    "A task runs on one node, but its volume's data is on another.",
 		Remedies: []Remedy{seeVolumes}})
 	VolumeBusy = declare(Note, "volume-busy", Kind{
 		Text: "$Transfer on node $Host, by $Who since $Time. The volume's tasks are stopped until it ends"})
@@ -122,7 +125,7 @@ var (
 
 	LogsFailing = declare(Problem, "logs-not-arriving", Kind{Step: 8,
 		Text:     "logs do not reach $Destination: $Why. These nodes keep the unsent lines: $Hosts",
-		Remedies: []Remedy{see("Start the receiver, or check its address in the zone", "wardenctl zone inspect $Zone"), forwardLogs}})
+		Remedies: []Remedy{see("Start the receiver, or check its address in the zone's rules", "wardenctl zone inspect $Zone")}})
 	LogsOldNodes = declare(Problem, "logs-old-nodes", Kind{Step: 8,
 		Text:     "these nodes do not forward the logs of their zone until they are upgraded: $Hosts",
 		Remedies: []Remedy{seeNodes}})

@@ -4,64 +4,65 @@ import "warden/policy"
 
 // These kinds say that something was stolen, or show a thief a way in.
 var (
-	NodeKeyCopied = declare(Problem, "node-key-copied", Kind{Theft: true, Alert: "WardenKeyCopied",
+	NodeKeyCopied = declare(Problem, "node-key-copied", Kind{Hidden: true, Alert: "WardenKeyCopied",
 		Text:   "$Host ($Node): $Text",
 		Advice: "$How",
 		Means:  "Another host has used a node's key.",
 		Remedies: []Remedy{
 			do(policy.Maintain, "Remove the node for good, and give its secrets new values", "wardenctl node rm --compromised --rotate $Node")}})
-	OperatorKeyCopied = declare(Problem, "operator-key-copied", Kind{AllZones: true, Theft: true, Alert: "WardenKeyCopied",
+	OperatorKeyCopied = declare(Problem, "operator-key-copied", Kind{AllZones: true, Hidden: true, Alert: "WardenKeyCopied",
 		Text:     "operator $Operator: $Alarm, so the operator's context was copied",
 		Advice:   ". Remove the key with `wardenctl operator update $Operator --key-rm $Key`",
 		Remedies: []Remedy{removeKey}})
-	DownWithSecrets = declare(Note, "node-down-with-secrets", Kind{Theft: true, Alert: "WardenSilentNodeHasSecrets",
+	DownWithSecrets = declare(Note, "node-down-with-secrets", Kind{Hidden: true, Alert: "WardenSilentNodeHasSecrets",
 		Text:   "$Host ($Node): is $Down, and may still have these secrets: $Secrets",
 		Advice: "$How",
 		Remedies: []Remedy{
 			do(policy.Maintain, "If the host is stolen, remove the node for good, and give its secrets new values",
 				"wardenctl node rm --compromised --rotate $Node")}})
-	StolenUsable = declare(Warning, "stolen-usable", Kind{Theft: true,
-		Text: "a thief can still use $What: $How"})
+	StolenUsable = declare(Warning, "stolen-usable", Kind{Hidden: true,
+		Text:  "a thief can still use $What: $How",
+		Means: "A secret or a key that a compromised node had may still work. The finding has the commands that end it."})
 	// This is a problem, because such a pin has undone a rotation or escaped one.
-	StolenPinned = declare(Problem, "stolen-pinned", Kind{Theft: true,
+	StolenPinned = declare(Problem, "stolen-pinned", Kind{Hidden: true,
 		Text: "service $Service pins $Secret@$N, which the compromised node $Thief had",
 		Advice: ". Let it follow the new value with `wardenctl service update --secret-rm $Secret@$N --secret-add $Secret " +
 			"$Service`, and repeat the options of the file if it has any",
 		Remedies: []Remedy{followSecret}})
-	StolenInTasks = declare(Note, "stolen-in-tasks", Kind{Theft: true,
+	StolenInTasks = declare(Note, "stolen-in-tasks", Kind{Hidden: true,
 		Text:     "tasks of these services still have an old value of a secret that a compromised node had: $Services",
 		Advice:   ". `wardenctl service ps` shows whether they are being replaced",
 		Remedies: []Remedy{SeeTasks}})
-	StolenFromJob = declare(Warning, "stolen-from-job", Kind{Theft: true,
+	StolenFromJob = declare(Warning, "stolen-from-job", Kind{Hidden: true,
 		Text:   "job $Service: a compromised node had a secret of this job, and that value may still work",
 		Advice: ": run `wardenctl secret rotate --job --compromised $Secret`",
 		Remedies: []Remedy{
 			do(policy.Deploy, "Make new values, and end the old ones at once", "wardenctl secret rotate --job --compromised $Secret")}})
-	StolenZoneKey = declare(Warning, "stolen-zone-key", Kind{Theft: true,
+	StolenZoneKey = declare(Warning, "stolen-zone-key", Kind{Hidden: true,
 		Text:     "$Text",
 		Means:    "A compromised node had the key of a guarded zone.",
 		Remedies: []Remedy{see("See how an owner replaces the zone key", "wardenctl zone rotate-key --help")}})
-	StolenSVIDs = declare(Problem, "stolen-svids", Kind{AllZones: true, Theft: true,
+	StolenSVIDs = declare(Problem, "stolen-svids", Kind{AllZones: true, Hidden: true,
 		Text: "the SVIDs of a compromised node are still trusted, " +
 			"because the maintainer who removed it has used up their urgent rotations",
 		Advice:   ": `wardenctl identity rotate --compromised` replaces the workload CA at once",
 		Remedies: []Remedy{asAdmin("Replace the workload CA at once", "wardenctl identity rotate --compromised")}})
-	IssuingExposed = declare(Problem, "issuing-ca-exposed", Kind{AllZones: true, Theft: true,
+	IssuingExposed = declare(Problem, "issuing-ca-exposed", Kind{AllZones: true, Hidden: true,
 		Text:     "a removed manager knows the key of the issuing CA",
 		Advice:   ": $How",
 		Remedies: []Remedy{replaceCA}})
-	KeysExposed = declare(Problem, "keys-exposed", Kind{AllZones: true, Theft: true,
+	KeysExposed = declare(Problem, "keys-exposed", Kind{AllZones: true, Hidden: true,
 		Text:     "the cluster has yet to replace the keys that a removed manager knows",
 		Remedies: []Remedy{seeCA}})
-	MissedRoot = declare(Note, "manager-missed-root", Kind{AllZones: true, Theft: true,
+	MissedRoot = declare(Note, "manager-missed-root", Kind{AllZones: true, Hidden: true,
 		Text:     "manager $Host has missed the root rotation, and gets all keys when it comes back",
 		Advice:   ": if you do not trust its disk, remove it for good with `wardenctl node rm --force $Node`",
 		Remedies: []Remedy{asAdmin("If you do not trust its disk, remove it for good", "wardenctl node rm --force $Node")}})
-	WeakBinding = declare(Note, "oidc-binding-weak", Kind{AllZones: true, Theft: true,
+	WeakBinding = declare(Note, "oidc-binding-weak", Kind{AllZones: true, Hidden: true,
 		Text:     "$Text",
 		Means:    "An OIDC binding may admit strangers.",
 		Remedies: []Remedy{see("See the operators", "wardenctl operator ls")}})
-	WeakCharter = declare(Note, "charter-weak", Kind{Theft: true,
+	WeakCharter = declare(Note, "charter-weak", Kind{Hidden: true,
 		Text:     "$Text",
 		Means:    "The charter of a guarded zone protects less than it seems to, or cannot be read.",
 		Remedies: []Remedy{seeZone}})

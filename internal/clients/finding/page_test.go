@@ -47,7 +47,7 @@ func row(k *finding.Kind) string {
 	}
 	mark(k.Alert != "", k.Alert)
 	mark(k.AllZones && k.Step == 0, "all zones")
-	mark(k.Theft, "hidden")
+	mark(k.Hidden, "hidden")
 	mark(k.Step != 0, fmt.Sprintf("step %d, `--accept %s`", k.Step, k.Check))
 	var remedies []string
 	for _, r := range k.Remedies {

@@ -62,10 +62,10 @@ func Ready(f *api.Finding) []Remedy {
 // knows more about each node and service than a finding says.
 var (
 	AskDaemon     = atHost("Ask the node's daemon, and start it if it does not answer", "wardenctl status")
-	Unlock        = atHost("If it is locked, unlock it", "wardenctl swarm unlock")
+	Unlock        = atHost("If the manager is locked, unlock it", "wardenctl swarm unlock")
 	RemoveWorker  = do(policy.Drain, "If it is lost for good, remove it", "wardenctl node rm $Node")
 	RemoveManager = asAdmin("If it is lost for good, remove it", "wardenctl node rm --force $Node")
-	SeeTasks      = see("See its tasks and their errors", "wardenctl service ps $Service")
+	SeeTasks      = see("See the service's tasks and their errors", "wardenctl service ps $Service")
 	Explain       = see("See why each node refuses the tasks", "wardenctl service explain $Service")
 	ReadLogs      = do(policy.Logs, "Read what the tasks have printed", "wardenctl service logs --tail 50 $Service")
 	RollBack      = do(policy.Deploy, "Go back to the last version that worked", "wardenctl service rollback $Service")
@@ -76,7 +76,7 @@ var (
 	seeZone       = see("See the zone's rules", "wardenctl zone inspect $Zone")
 	seeCA         = see("See the CAs, and which nodes have followed them", "wardenctl swarm ca --status")
 	seeIdentities = see("See the workload CA and its certificates", "wardenctl identity status")
-	checkNetwork  = see("Check the network of each node", "wardenctl network check")
+	checkNetwork  = do(policy.Deploy, "Check the network of each node", "wardenctl network check")
 	replaceCA     = see("See how to replace the CA", "wardenctl swarm ca --help")
 	startRound    = do(policy.Deploy, "When the cause is gone, start a round", "wardenctl service update --force $Service")
 	addManager    = asAdmin("Mint a token for another manager", "wardenctl swarm join-token --uses 1 manager")

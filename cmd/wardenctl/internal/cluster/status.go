@@ -318,7 +318,10 @@ func (h *health) writeNodes(w io.Writer) error {
 	for i, l := range h.nodes {
 		rows[i] = nodes.Row(l, h.info.GetNodeId(), true)
 		rows[i]["ID"], rows[i]["Lock"] = ui.ShortID(l.GetObject().GetNode().GetId()), cmp.Or(dockerview.LockState(l.GetNode()), "-")
-		if h.atTerminal && l.GetNode().GetMessage() != "" {
+		isAbout := func(f *api.Finding) bool {
+			return finding.IsProblem(f) && f.About[finding.Node] == l.GetNode().GetNodeId()
+		}
+		if h.atTerminal && l.GetNode().GetMessage() != "" && slices.ContainsFunc(h.cluster.GetFindings(), isAbout) {
 			rows[i]["Message"] = "see above"
 		}
 	}

@@ -1,6 +1,7 @@
 package production
 
 import (
+	"cmp"
 	"slices"
 
 	"warden/internal/clients/browse"
@@ -12,8 +13,12 @@ import (
 // problems reports what makes the status unwell, and its warnings.
 func problems(f facts, add report) {
 	for _, found := range finding.Of(f.status) {
-		if found.Severity != finding.Note {
-			add(found.About[finding.Node], found)
+		if found.Severity == finding.Note {
+			continue
+		}
+		// No command mends a receiver or a disk, so the text says what the command is for.
+		if d := add(cmp.Or(found.About[finding.Node], found.About[finding.Zone]), found); d.Command != "" {
+			d.Text = found.Text + ". " + finding.KindOf(found).Remedies[0].Text
 		}
 	}
 }

@@ -56,7 +56,9 @@ func CheckAccepted(accepted []string) error {
 		}
 	}
 	for _, id := range accepted {
-		if name, _, _ := strings.Cut(id, "/"); !slices.Contains(names, name) {
+		// The code of any other finding hides its note.
+		name, _, _ := strings.Cut(id, "/")
+		if !slices.ContainsFunc(finding.Kinds(), func(k *finding.Kind) bool { return k.Check == name }) {
 			return fmt.Errorf("--accept names no check %q; the checks are %s", warden.Clip(name), strings.Join(names, ", "))
 		}
 	}
