@@ -56,7 +56,7 @@ var prohibitions = []prohibition{
 	{
 		name: "decisions reach no state, disk or peer",
 		from: "api policy tokens scheduler taskspec servicespec convergence clusterhealth guard audit shares dockerspec secrets/recipe" +
-			" internal/access/oidcrule internal/access/tempaccess internal/state/quota internal/clients/specrule",
+			" internal/access/oidcrule internal/access/tempaccess internal/state/quota internal/clients/specrule internal/clients/finding",
 		to:     keyCode + "store/... executor/... internal/durable net/http os/exec",
 		reason: "Managers, nodes and clients repeat each other's checks. They agree only if a decision depends on its arguments alone.",
 	},

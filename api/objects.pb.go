@@ -4492,8 +4492,8 @@ type TaskPolicy struct {
 	// may use neither the host network nor an engine's bridge.
 	// Requires apply version 13.
 	EgressListed bool `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3" json:"egress_listed,omitempty"`
-	// The entries of the egress list, sorted, as package internal/network/egress spells them. They have no
-	// effect without egress_listed.
+	// The entries of the egress list, sorted, as package internal/network/egress spells them. They
+	// have no effect without egress_listed.
 	// Requires apply version 13.
 	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
 	// If true, a task may mount the node's /sys read-only at /sys, whatever bind_mounts allows.
@@ -7060,9 +7060,10 @@ type Service struct {
 	// it.
 	// Requires apply version 13.
 	VolumesHeld bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
-	// True if the service was created at apply version 14 or later. Package internal/placing/volumerule says
-	// how that changes its placement. This is no edition, because nodes need not know it, and an
-	// older guarded node refuses a new edition. The field never changes.
+	// True if the service was created at apply version 14 or later. Package
+	// internal/placing/volumerule says how that changes its placement. This is no edition, because
+	// nodes need not know it, and an older guarded node refuses a new edition. The field never
+	// changes.
 	// Requires apply version 14.
 	FollowsData bool `protobuf:"varint,240,opt,name=follows_data,json=followsData,proto3" json:"follows_data,omitempty"`
 	// The sources of the mounts for which an operator has accepted an empty volume, although data of

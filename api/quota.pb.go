@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: quota.proto
 
-// This file defines how quotas are changed and reported. Package internal/state/quota has the names of
-// the quotas and their units. Everything here requires apply version 13.
+// This file defines how quotas are changed and reported. Package internal/state/quota has the names
+// of the quotas and their units. Everything here requires apply version 13.
 
 package api
 

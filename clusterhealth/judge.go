@@ -98,7 +98,8 @@ func Judge(info *api.InfoReply, cluster *api.StatusReply, clusterErr error, now 
 		if id := info.GetNodeId(); id != "" {
 			note = AboutNode(&api.Node{Id: id, Hostname: info.GetHostname()}) + ": " + note
 		}
-		if !slices.Contains(cluster.GetNotes(), note) { // A manager also reports its notes to the leader.
+		// A manager also reports its notes to the leader.
+		if !slices.Contains(cluster.GetNotes(), note) {
 			v.All = append(v.All, finding.HostNote.New(note))
 		}
 	}

@@ -89,7 +89,8 @@ func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 	} else if service != "" {
 		row.Order = orderService
 	}
-	if rest, ok := strings.CutPrefix(row.Text, clusterhealth.AboutNode(n)); ok { // The row links to the node.
+	// The row links to the node.
+	if rest, ok := strings.CutPrefix(row.Text, clusterhealth.AboutNode(n)); ok {
 		if row.Text = n.GetHostname() + rest; k == finding.DownWithSecrets {
 			row.Text = "node " + n.GetHostname() + strings.TrimPrefix(rest, ":")
 		}
@@ -100,7 +101,8 @@ func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 	switch {
 	case k == finding.IssuingExposed, k == finding.IssuingExpiring:
 		row.Steps = []step{s.rotateIssuing()}
-	case len(row.Steps) < len(k.Remedies): // This leaves out the advice of unknown codes, which may quote a task.
+	case len(row.Steps) < len(k.Remedies):
+		// This leaves out the advice of unknown codes, which may quote a task.
 		row.Text += found.Advice
 	}
 	if len(row.Steps) == 0 && found.Severity != finding.Note {

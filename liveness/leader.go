@@ -195,7 +195,8 @@ func (l *Leader) Describe(s *api.NodeState) {
 		s.NewKey = l.newKey(s.NodeId)
 	}
 	switch alarm := l.alarm(s.NodeId); {
-	case alarm != "" && n == nil: // The ID is that of an operator's key. Package control adds the remedy.
+	case alarm != "" && n == nil:
+		// The ID is that of an operator's key. Package control adds the remedy.
 		add(finding.NodeKeyCopied, alarm, "")
 	case alarm != "":
 		add(finding.NodeKeyCopied, alarm, clusterhealth.RemoveStolen(s.NodeId))

@@ -20,8 +20,8 @@ type Sessions interface {
 	Close(sessionID, reason string)
 }
 
-// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, Protection, Duties, Outlived and
-// BackupTrouble may be nil.
+// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, Protection, Duties, Outlived
+// and BackupTrouble may be nil.
 type ReporterConfig struct {
 	Store    *store.Store
 	Sessions Sessions

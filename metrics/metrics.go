@@ -1,15 +1,15 @@
 // Package metrics serves the facts of a daemon to Prometheus, as one HTTP page that is generated
 // for each scrape.
 //
-// The package counts nothing itself. It shows api.Facts and the findings, which `wardenctl status --json` prints
-// too, so the two cannot differ. It uses its own registry, so that no library can add to the page.
-// It serves only GET /metrics, and neither pprof nor expvar. There is no TLS or authentication, so
-// the default address is loopback.
+// The package counts nothing itself. It shows api.Facts and the findings, which `wardenctl status
+// --json` prints too, so the two cannot differ. It uses its own registry, so that no library can
+// add to the page. It serves only GET /metrics, and neither pprof nor expvar. There is no TLS or
+// authentication, so the default address is loopback.
 //
 // Invariants: the set of label values does not grow with use, so no label holds a task ID, the name
-// of a secret or service, or the address of a peer. Only facts and codes are shown, and they contain
-// nothing secret. Requests are bounded in size, time and number. Package dockerapi serves the
-// metrics that carry names.
+// of a secret or service, or the address of a peer. Only facts and codes are shown, and they
+// contain nothing secret. Requests are bounded in size, time and number. Package dockerapi serves
+// the metrics that carry names.
 package metrics
 
 import (

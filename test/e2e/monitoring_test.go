@@ -279,7 +279,8 @@ func TestPrometheusRaisesAlerts(t *testing.T) {
 			"host", "sh", "-c", "echo started; until [ -e /tmp/fail ]; do sleep 2; done; exit 1")
 	}
 
-	m.Ctl("zone", "update", "--log-forward", "tcp://"+testcluster.Address(5514), "default") // Nothing listens there.
+	// Nothing listens there.
+	m.Ctl("zone", "update", "--log-forward", "tcp://"+testcluster.Address(5514), "default")
 
 	p := startPrometheus(t, c.etc)
 	p.await(t, `count(count_over_time((up == 1)[5m:15s]) >= 2) == 7`)

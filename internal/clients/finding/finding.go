@@ -109,7 +109,8 @@ var subjects = []string{Node, Service, Zone, Secret, Operator, Key, Token, Issue
 // in the order in which the placeholders first appear:
 //
 //   - An *api.Node fills both $Host and $Node.
-//   - A []string becomes its first few names. If it is empty, nothing is wrong, and New returns nil.
+//   - A []string becomes its first few names. If it is empty, nothing is wrong, and New returns
+//     nil.
 //   - Any other value is printed as by %v.
 func (k *Kind) New(args ...any) *api.Finding {
 	values, isEmpty := map[string]string{}, false

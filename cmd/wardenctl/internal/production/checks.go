@@ -2,7 +2,8 @@
 // `wardenctl status --production`. It reads only what an auditor may list, and changes nothing.
 //
 // A problem of the status is a difference if it is about a step of the page. Other problems are
-// notes here, so that a rollout does not fail the check of the setup. Plain `status` fails for them.
+// notes here, so that a rollout does not fail the check of the setup. Plain `status` fails for
+// them.
 package production
 
 import (
@@ -40,8 +41,8 @@ type facts struct {
 	status     *api.StatusReply
 }
 
-// A difference is one way in which the cluster departs from the page, or a note. Its fields are the output of
-// --json.
+// A difference is one way in which the cluster departs from the page, or a note. Its fields are the
+// output of --json.
 type difference struct {
 	// ID is the name of the check, followed by a slash and an object's name if the check looks at
 	// several objects.
