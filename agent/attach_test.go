@@ -278,6 +278,9 @@ func TestAttachObeysTheZone(t *testing.T) {
 	})
 }
 
+// Signal returns at once, and a repeated request has its effect once. The status names the
+// operator's signal or stop, unless the task crashes much later; a task that does not run gives
+// [conflict].
 func TestSignal(t *testing.T) {
 	inRunCluster(t, func(t *testing.T, c *cluster, _ func() error) {
 		send := func(id string, req *api.SignalRequest) error {

@@ -112,6 +112,8 @@ func (c *cluster) begin(start *api.ExecStart) *api.ExecCall {
 	return call
 }
 
+// A command gets its input, settings and terminal sizes, and its output and exit code come back
+// unchanged. A chunk over the limit gives [too-large].
 func TestExecStreams(t *testing.T) {
 	inExecCluster(t, func(t *testing.T, c *cluster, id string) {
 		start := command(id, "cat", "-v")
@@ -182,6 +184,7 @@ func TestExecHoldsNothingUp(t *testing.T) {
 	})
 }
 
+// A running command is killed when its zone forbids exec, and when the node's session ends.
 func TestExecIsKilled(t *testing.T) {
 	inExecCluster(t, func(t *testing.T, c *cluster, id string) {
 		forbid := func(forbidden bool) {

@@ -86,6 +86,7 @@ func TestVolumeChangesHands(t *testing.T) {
 	waits(third, second)
 }
 
+// A node deletes a volume only if its record is marked for removal and no task uses it.
 func TestDeleteVolume(t *testing.T) {
 	var task *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {

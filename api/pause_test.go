@@ -8,6 +8,8 @@ import (
 	"warden/api"
 )
 
+// The hint for a paused update names the commands that fit: rollback only if there is a previous
+// spec, and the signer only for an update in a guarded zone.
 func TestPauseHint(t *testing.T) {
 	const update, rollback = api.UpdateState_UPDATE_PAUSED, api.UpdateState_UPDATE_ROLLBACK_PAUSED
 	worked := &api.PreviousSpec{}

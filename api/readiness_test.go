@@ -6,6 +6,8 @@ import (
 	"warden/api"
 )
 
+// A task is ready if it runs, is meant to run, and is neither unhealthy nor on a silent node. A
+// completed task, an exited container and a task that pauses after a success are not wanted.
 func TestReadinessOf(t *testing.T) {
 	const now = 100
 	task := func(state api.TaskState, change func(*api.Task)) *api.Task {

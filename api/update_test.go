@@ -146,6 +146,8 @@ func TestResolve(t *testing.T) {
 	}
 }
 
+// A task counts as updated if it is meant to run, has its secret's current version, and is on a
+// node that fits. A service whose only task is updated and runs has a complete rollout.
 func TestRolloutOf(t *testing.T) {
 	const running, shutdown = api.TaskState_TASK_RUNNING, api.TaskState_TASK_SHUTDOWN
 	s := &api.Service{Id: "web", Spec: &api.ServiceSpec{Replicas: 6, Task: base()}}

@@ -9,6 +9,8 @@ import (
 	"warden/api"
 )
 
+// Early reports records that were pruned sooner than the retention at that time allowed, and
+// missing records that neither a recorded pruning nor a restore explains.
 func TestPruning(t *testing.T) {
 	const day, first = 24 * time.Hour, 10
 	now := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)

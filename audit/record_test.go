@@ -66,6 +66,8 @@ func drawRecord(t *rapid.T, text *rapid.Generator[string]) *api.AuditRecord {
 	return r
 }
 
+// Every record becomes a line of JSON in printable ASCII, which ParseRecord and Peek can read. A
+// record whose texts are valid UTF-8 comes back unchanged.
 func TestRecordRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		valid := rapid.Bool().Draw(t, "valid")
@@ -93,6 +95,8 @@ func TestRecordRoundTrip(t *testing.T) {
 	})
 }
 
+// ParseRecord refuses a line that is cut, too long, or spelled otherwise than AppendRecord would
+// spell it. Peek does not allocate.
 func TestParseRecordRefuses(t *testing.T) {
 	good := string(AppendRecord(nil, exampleRecords()[1]))
 	bad := []string{good + "\n", good + "\r", " " + good, good + good}

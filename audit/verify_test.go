@@ -165,6 +165,8 @@ func checkEdit(t *rapid.T, original []string) {
 	}
 }
 
+// Verify accepts whole, appended and overlapping exports. For a damaged or forged file, it names
+// the fault and the range of records that is still proved.
 func TestVerify(t *testing.T) {
 	h := history{}.grow(12, "a")
 	whole := h.export(signer1, 1, 4) // with checkpoints in the lines 1, 6, 11 and 16
@@ -280,6 +282,8 @@ func TestFailedReadIsNoVerdict(t *testing.T) {
 	}
 }
 
+// Extends accepts an export that continues a kept checkpoint of 8 records. Otherwise it says
+// whether the log was pruned, forked or recovered.
 func TestExtends(t *testing.T) {
 	h := history{}.grow(12, "a")
 	forged, recovered := h[:5].grow(7, "b"), testSigner(1, 3)

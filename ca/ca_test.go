@@ -92,6 +92,8 @@ func wantCode(t *testing.T, what string, err error, code warden.Code) {
 	}
 }
 
+// An issued certificate verifies, with the requested identity and lifetime. ClientOnly removes
+// server authentication from a worker's certificate, but not from a manager's.
 func TestIssueAndVerify(t *testing.T) {
 	c := newCluster(t, now)
 	for _, role := range []string{ca.RoleManager, ca.RoleWorker} {
@@ -286,6 +288,8 @@ func TestNewRefusesMismatchedKeysAndCertificates(t *testing.T) {
 	wantCode(t, "NewRoot of a bad ID", err, warden.CodeInvalid)
 }
 
+// Keys of P-256, P-384 and Ed25519 survive marshalling and can sign a CSR. P-521 and garbage are
+// refused, and the error does not repeat the garbage.
 func TestKeysRoundTrip(t *testing.T) {
 	p384, _ := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
 	_, ed, _ := ed25519.GenerateKey(rand.Reader)

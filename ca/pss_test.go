@@ -35,6 +35,8 @@ func openSSL(t *testing.T) func(line string) []byte {
 	return run
 }
 
+// A CSR that is signed with RSA-PSS is accepted with various salt lengths, unless it was changed.
+// An unsupported hash or key type is refused with a hint.
 func TestPSSRequests(t *testing.T) {
 	openssl := openSSL(t)
 	const request = "req -new -subj /CN=host -outform DER "

@@ -15,6 +15,8 @@ import (
 	"warden/ca"
 )
 
+// A certificate is valid from its first second through its last, and a grace extends only the end.
+// A refusal names the time and the bound, and has a hint.
 func TestVerifyTimes(t *testing.T) {
 	c := newCluster(t, now.Add(-1000*time.Hour))
 	chain := c.issue(t, ca.RoleManager, "default", 2*time.Hour, now)
@@ -57,6 +59,8 @@ func TestVerifyTimes(t *testing.T) {
 	}
 }
 
+// Verify accepts only a leaf whose chain leads to the given root through an issuing CA that is not
+// distrusted.
 func TestVerifyRefuses(t *testing.T) {
 	c, other := newCluster(t, now), newCluster(t, now)
 	chain := c.issue(t, ca.RoleManager, "default", warden.LeafTTLDefault, now)

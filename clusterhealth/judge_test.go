@@ -11,6 +11,8 @@ import (
 	"warden/clusterhealth"
 )
 
+// A running node without trouble is well, even if the cluster has notes. Every other case gives the
+// findings, the code and the hint of its row.
 func TestJudge(t *testing.T) {
 	const worker, manager = api.Role_ROLE_WORKER, api.Role_ROLE_MANAGER
 	now := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)

@@ -41,6 +41,8 @@ func TestAuditKeyIsReplacedOnce(t *testing.T) {
 	expect("after a removal", 3, 1)
 }
 
+// The cluster's record keeps at most audit.KeysMax audit keys. A change may append one new key, but
+// may not drop the newest, bring back an old one or lower the epoch.
 func TestAuditKeyRules(t *testing.T) {
 	c := newCluster(t)
 	put := func(change func(*api.Cluster)) error {

@@ -33,6 +33,8 @@ func (c *cluster) list(root bool) []byte {
 	return must[[]byte](c.t)(c.keys.RevocationList(c.t.Context(), root))
 }
 
+// An offline root's CRL is reported as a trouble if it is missing, incomplete, not valid or about
+// to expire. An outdated, foreign or future CRL is refused, and the next root inherits none.
 func TestStoredRootList(t *testing.T) {
 	c, day := newCluster(t), 24*time.Hour
 	trouble := func(later time.Duration, want string) {
@@ -52,7 +54,7 @@ func TestStoredRootList(t *testing.T) {
 	trouble(366*day, "expired at")
 	trouble(-day, "not valid before")
 
-	// on another host, so without a list
+	// The root signs this issuing CA on another host, so no new CRL comes with it.
 	c.rotate(c.signedBy(root, api.RootPlace_ROOT_PLACE_FILE), "")
 	trouble(0, "lacks an issuing CA")
 	c.rotate(first, warden.CodeConflict)

@@ -46,6 +46,8 @@ func TestEverySealedFieldIsResealed(t *testing.T) {
 	}
 }
 
+// The workload CA is created when a service needs it. It rotates after a removed manager has left
+// raft, and urgently after the theft of a node that had an SVID.
 func TestTendWorkloadCA(t *testing.T) {
 	token := storetest.Token(api.Role_ROLE_WORKER)
 	manager, idle, stolen := storetest.Manager(warden.NewID()), storetest.Node("idle", token), storetest.Node("stolen", token)

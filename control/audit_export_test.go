@@ -48,6 +48,8 @@ func trustOnly(key string) audit.Options {
 	return audit.Options{Trust: func(k audit.Key) bool { return k.String() == key }}
 }
 
+// An export verifies, and ends with its own record, which is committed before the first byte is
+// sent. A slow reader does not block writes.
 func TestExportAudit(t *testing.T) {
 	w := exporting(t)
 	key := w.addAuditKey(t)

@@ -24,6 +24,8 @@ func searched(t *testing.T, w *world, r *api.SearchAuditRequest) (found []*api.A
 
 func noteOf(n *api.AuditNote) *api.Operation { return &api.Operation{Of: &api.Operation_Note{Note: n}} }
 
+// A search returns only the records that match all its filters, and of each record only the
+// matching objects.
 func TestSearchAuditFilters(t *testing.T) {
 	w := newWorld(t)
 	alice := &api.Actor{Kind: "operator", Name: "alice", Id: warden.NewID()}

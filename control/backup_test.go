@@ -25,6 +25,8 @@ func newRecipient(t *testing.T) *api.AddBackupRecipientRequest {
 	return &api.AddBackupRecipientRequest{Key: key.Recipient().String()}
 }
 
+// Adding a key twice gives one recipient, names are unique, and the number is limited. A
+// post-quantum key may replace the classic keys, but not join them.
 func TestBackupRecipients(t *testing.T) {
 	w := newWorld(t)
 	add := func(r *api.AddBackupRecipientRequest, code warden.Code, count int) {

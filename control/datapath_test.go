@@ -15,6 +15,8 @@ func publishingUDP(port uint32) *api.CreateServiceRequest {
 	return connected(nil, &api.PortConfig{Protocol: api.Protocol_PROTOCOL_UDP, Target: 1, Published: port, Mode: api.PublishMode_PUBLISH_INGRESS})
 }
 
+// The data path moves only to a free port in range, and only if every node supports that. A move
+// raises the tunnel epoch once, reserves the new ports, and frees the old one for services.
 func TestDataPathPort(t *testing.T) {
 	w := newWorld(t, linked("w1", 2))
 	move := func(port uint32) error {

@@ -79,6 +79,8 @@ func execOn(t *testing.T, s *control.Server, start *api.ExecStart, more ...*api.
 	return o.exit, api.FromError(err)
 }
 
+// Exec returns the command's exit code, or an error that names the cause. The log shows the real
+// caller and the program, but no password from the arguments or the environment.
 func TestExec(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w1, old := worker("w1"), worker("old")

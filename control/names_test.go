@@ -9,6 +9,8 @@ import (
 	"warden/api"
 )
 
+// Names may have capitals from CapitalsVersion on. Two names must differ by more than case, and a
+// reference in the wrong case gets an error with the right spelling.
 func TestCapitals(t *testing.T) {
 	w, old := newWorld(t), newWorldOf(t, warden.CapitalsVersion-1)
 	file := func(name string) proto.Message { return &api.CreateSecretRequest{Name: name, Data: []byte("x")} }

@@ -40,6 +40,8 @@ func serving(s *api.Service, mode api.NetworkMode, networks []*api.Network, node
 	return records
 }
 
+// A network is listed with its zones, services and address block, and cannot be removed while a
+// service uses it. A port that a service or the nodes use cannot be published.
 func TestNetworks(t *testing.T) {
 	w := newWorld(t)
 	made := do[*api.ChangeReply](t, w.Server, "CreateNetwork", &api.CreateNetworkRequest{Name: "back", Zones: []string{"pci", "default", "pci"}, Labels: map[string]string{"a": "b"}})
@@ -86,8 +88,10 @@ func TestNetworksNeedTheirRules(t *testing.T) {
 	}
 }
 
+// Forbidding the host's network in a zone warns about services that use it, and refuses new ones.
+// Host ports are stored sorted and once, and a repeated update changes nothing.
 func TestUpdateZone(t *testing.T) {
-	// both from before there were networks
+	// Both services date from a release without networks.
 	shares, bridged := storetest.Service("shares", "pci"), storetest.Service("bridged", "default")
 	bridged.Spec.Task.Image = "redis"
 	w := newWorld(t, shares, bridged)
@@ -210,6 +214,8 @@ func TestAddressPools(t *testing.T) {
 	}
 }
 
+// For no, one or two services, DiagnoseNetwork gives the findings of the row, and asks only the
+// nodes concerned. A question is written as NODE>ADDRESS.
 func TestDiagnoseNetwork(t *testing.T) {
 	a, b, old, lost := linked("a", 1), linked("b", 2), worker("old"), linked("lost", 3)
 	lost.Description.Network = &api.NetworkReport{Trouble: "UDP port 51820 is taken"}

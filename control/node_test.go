@@ -21,6 +21,8 @@ import (
 	"warden/store/storetest"
 )
 
+// UpdateNode changes availability, labels and role, records the next zone, and warns of the
+// consequences. Only a change of role waits for the other managers.
 func TestUpdateNode(t *testing.T) {
 	box, m2 := worker("box"), storetest.Manager(warden.NewID())
 	box.Labels = map[string]string{"old": "1", "keep": "2"}
@@ -277,6 +279,8 @@ func TestManagersGoOneByOne(t *testing.T) {
 	}
 }
 
+// A token is stored with its limits, and Rotate revokes the earlier worker token but not the
+// manager token. A second revocation only warns.
 func TestTokens(t *testing.T) {
 	w := newWorld(t)
 	other := do[*api.CreateTokenReply](t, w.Server, "CreateToken", &api.CreateTokenRequest{Role: api.Role_ROLE_MANAGER, Zone: "pci"})

@@ -20,6 +20,8 @@ func typedGrants(text string) (grants []*api.Grant) {
 	return grants
 }
 
+// Inviting a name again gives another invitation for the same operator. A refused request stores
+// nothing, and the log does not show the invitation.
 func TestInviteOperator(t *testing.T) {
 	w := newWorld(t)
 	do[*api.ChangeReply](t, w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: w.self, Availability: api.Availability_AVAILABILITY_ACTIVE})
@@ -82,6 +84,8 @@ func TestInviteOperatorRepeated(t *testing.T) {
 	}
 }
 
+// Grants can be set, added and removed, and the reply names the managers that did not confirm. An
+// invitation is removed like a key; a grant or key that is not held gives [not-found].
 func TestUpdateOperator(t *testing.T) {
 	w := newWorld(t)
 	do[*api.InviteOperatorReply](t, w.Server, "InviteOperator", &api.InviteOperatorRequest{Name: "alice", Grants: typedGrants("viewer:pci")})

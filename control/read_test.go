@@ -43,6 +43,8 @@ func populated(t *testing.T) (*world, map[api.Kind]string) {
 	}
 }
 
+// List returns all objects of the requested kind, or the one that a reference names. The states of
+// nodes come in the order of the nodes.
 func TestList(t *testing.T) {
 	w, refs := populated(t)
 	all := map[api.Kind]int{api.Kind_KIND_NODE: 2, api.Kind_KIND_ZONE: 2, api.Kind_KIND_EXPOSURE: 2}
@@ -165,13 +167,15 @@ func TestServiceDefaults(t *testing.T) {
 	}
 }
 
+// Status counts nodes and tasks, and reports exactly the faults and notes of this damaged cluster.
+// A new cluster of one manager is well.
 func TestStatus(t *testing.T) {
 	m2, box, late, dead := storetest.Manager(warden.NewID()), worker("box"), worker("late"), worker("dead")
 	m2.Hostname = "m2"
 	now := time.Now()
 	box.Description.SecretMounts = "bind"
 	late.LeafNotBeforeNs, late.LeafNotAfterNs = now.Add(-85*time.Hour).UnixNano(), now.Add(15*time.Hour).UnixNano()
-	// renewal is due, no more
+	// The renewal of box is due, but not overdue.
 	box.LeafNotBeforeNs, box.LeafNotAfterNs = now.Add(-70*time.Hour).UnixNano(), now.Add(30*time.Hour).UnixNano()
 	dead.LeafNotBeforeNs, dead.LeafNotAfterNs = now.Add(-2*time.Hour).UnixNano(), now.Add(-time.Hour).UnixNano()
 	web, job := storetest.Service("web", "default"), storetest.Service("job", "default")
@@ -245,6 +249,8 @@ func TestStatusElsewhere(t *testing.T) {
 	}
 }
 
+// Logs reads each named task once. An unreadable task gives a notice if another can be read, and an
+// error if none can.
 func TestLogs(t *testing.T) {
 	box := worker("box")
 	web, idle := storetest.Service("web", "default"), storetest.Service("idle", "default")
@@ -371,6 +377,8 @@ func TestRevocationList(t *testing.T) {
 	}
 }
 
+// Each change gives an event with its action, kind and detail. The stream ends without an error
+// when the caller leaves, and with [unavailable] when the manager stops.
 func TestEvents(t *testing.T) {
 	box := worker("box")
 	w := newWorld(t, box)

@@ -65,6 +65,8 @@ func secretRefs(refs ...*api.SecretReference) *api.CreateServiceRequest {
 	return task(func(t *api.TaskSpec) { t.Secrets = refs })
 }
 
+// Each bad request is refused with the code and text of its row, and leaves no new object. Every
+// unary method needs a row, apart from those listed at the end.
 func TestRefusals(t *testing.T) {
 	up, down, leaving := worker("up"), worker("down"), worker("leaving")
 	leaving.Role = api.Role_ROLE_MANAGER // its demotion is going on
@@ -92,7 +94,7 @@ func TestRefusals(t *testing.T) {
 
 	update := func(ref string, version uint64, change func(*api.ServiceSpec)) *api.UpdateServiceRequest {
 		s := api.Clone(web.Spec)
-		s.Task.Secrets[0].SecretId = "" // the name counts
+		s.Task.Secrets[0].SecretId = "" // the secret is found by name
 		change(s)
 		return &api.UpdateServiceRequest{Reference: ref, Version: version, Spec: s}
 	}
@@ -437,6 +439,8 @@ func TestDenied(t *testing.T) {
 	}
 }
 
+// Run refuses a method that cannot be forwarded, a malformed request or request ID, and a call on a
+// follower. It wipes a request that held a secret.
 func TestRunRefuses(t *testing.T) {
 	w := newWorld(t)
 	root := &api.Actor{Kind: "uid", Name: "0"}
@@ -472,6 +476,8 @@ func TestRunRefuses(t *testing.T) {
 	}
 }
 
+// A follower retries a forwarded call with the same request ID and caller, until the leader answers
+// or the caller leaves. A local read needs no leader.
 func TestForwards(t *testing.T) {
 	w := newWorld(t)
 	var got []*api.ForwardRequest

@@ -405,6 +405,8 @@ func TestConflictIsTriedAgain(t *testing.T) {
 	wantError(t, "UpdateNode with endless conflicts", err, warden.CodeConflict, "try again")
 }
 
+// CreateSecret stores a sealed value that the cluster's keyset opens, and wipes the value in the
+// request.
 func TestCreateSecretSeals(t *testing.T) {
 	w := newWorld(t)
 	req := &api.CreateSecretRequest{Name: "db", Data: []byte("the value"), Zones: []string{"pci", "default", "pci"}, Labels: map[string]string{"a": "b"}}

@@ -8,6 +8,8 @@ import (
 	"warden/api"
 )
 
+// The retention is 400 days by default, and can be set from 7 to 3660 days. A cluster before
+// AuditVersion has none.
 func TestAuditRetention(t *testing.T) {
 	set := func(w *world, d time.Duration) error {
 		_, err := call(t.Context(), w.Server, "UpdateCluster", &api.UpdateClusterRequest{AuditRetentionNs: int64(d)})

@@ -40,6 +40,8 @@ func following(s *api.Secret) *api.SecretReference {
 	return r
 }
 
+// A rotation adds a version in one command, and keeps the old one. The reply names only the
+// services that have replicas and follow the current version.
 func TestRotateSecret(t *testing.T) {
 	w := newWorld(t)
 	id := do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "db", Data: []byte("one")}).Id
@@ -303,6 +305,8 @@ func TestSecretUses(t *testing.T) {
 	}
 }
 
+// An update stores the normalised spec and raises the versions only if something changed; scaling
+// keeps the spec version. An update from an outdated version gives [conflict].
 func TestUpdateService(t *testing.T) {
 	db := storetest.Secret("db")
 	db.CurrentVersion = 2

@@ -102,6 +102,8 @@ func TestExposuresOutliveAPrunedVersion(t *testing.T) {
 	}
 }
 
+// When a guarded config has too many versions, a rotation prunes the version that the charter does
+// not list, although listed ones are older.
 func TestListedVersionsStay(t *testing.T) {
 	w, z := newWorld(t), guardtest.New(t, "vault")
 	var values [][]byte

@@ -87,6 +87,8 @@ func TestStatusReportsLostShares(t *testing.T) {
 	step("the admin's consent", "UpdateCluster", &api.UpdateClusterRequest{SharesRequired: new(false)}, "", 1)
 }
 
+// Shares can be required only with autolock and a split unlock key. While they are required, the
+// key cannot become whole and autolock cannot be turned off.
 func TestRequiredSharesStay(t *testing.T) {
 	w := newWorldOf(t, warden.SharesRequiredVersion-1)
 	refused := func(method string, r proto.Message, code warden.Code, text string) {

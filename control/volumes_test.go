@@ -12,6 +12,8 @@ import (
 	"warden/store/storetest"
 )
 
+// Volumes are created on a node and listed by filter. A volume in use cannot be removed, and one on
+// a node that is down only with Force, which leaves its data there.
 func TestVolumes(t *testing.T) {
 	a, b := worker("a"), worker("b")
 	db := storetest.Mount(storetest.Service("db", "default"), "data")
@@ -39,7 +41,7 @@ func TestVolumes(t *testing.T) {
 		return strings.Join(out, " ")
 	}
 	do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: "b", Labels: map[string]string{"tier": "1"}})
-	// as in Docker, one that exists is as good
+	// As in Docker, creating a volume that exists succeeds.
 	do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: "b"})
 	do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "Other", Node: "b"})
 	for want, filters := range map[string][]string{
@@ -53,7 +55,7 @@ func TestVolumes(t *testing.T) {
 		_, err := call(t.Context(), w.Server, "RemoveVolume", r)
 		return err
 	}
-	// on the manager, which is drained
+	// Without a node, the volume would be created on the manager, which is drained.
 	_, err := w.As(&api.Actor{Kind: "uid", Name: "0", Via: w.self}).CreateVolume(t.Context(), &api.CreateVolumeRequest{Name: "x1"})
 	wantError(t, "CreateVolume on a drained node", api.FromError(err), warden.CodeNoFit, "takes no tasks")
 	_, err = call(t.Context(), w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "/data", Node: "a"})
@@ -80,7 +82,8 @@ func TestVolumes(t *testing.T) {
 		t.Errorf("RemoveVolume of one that another call has removed = %v", err)
 	}
 
-	// What uses the volume outside the cluster keeps it; a node that fails has to go on.
+	// If a container outside the cluster uses the volume, the removal is cancelled. After another
+	// failure, the volume stays marked for removal.
 	w.cluster.remove = func(string, string) error { return warden.Errorf(warden.CodeInUse, "", "container x has it") }
 	wantError(t, "RemoveVolume of one that a container has", remove(&api.RemoveVolumeRequest{Reference: "Other"}), warden.CodeInUse, "container x")
 	if w.store.View().Volume(b.Id, "Other").Removing {

@@ -8,6 +8,8 @@ import (
 	"warden/convergence"
 )
 
+// Failures says how many tasks fail, how often and why. It is empty for a task that waits for a
+// node, has recovered or has completed its job.
 func TestFailures(t *testing.T) {
 	const run, stop = api.TaskState_TASK_RUNNING, api.TaskState_TASK_SHUTDOWN
 	const pending, failed, complete = api.TaskState_TASK_PENDING, api.TaskState_TASK_FAILED, api.TaskState_TASK_COMPLETE

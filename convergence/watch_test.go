@@ -221,6 +221,7 @@ func TestSilentPorts(t *testing.T) {
 	}
 }
 
+// A watch gives each row's verdict after the row's delay, and none a nanosecond earlier.
 func TestVerdict(t *testing.T) {
 	const run, stop, pending = api.TaskState_TASK_RUNNING, api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_PENDING
 	spec := &api.TaskSpec{Image: "host", Restart: api.RestartCondition_RESTART_NONE}

@@ -22,6 +22,9 @@ import (
 
 func code(err error) warden.Code { return warden.CodeOf(api.FromError(err)) }
 
+// With autolock, a restarted manager keeps its port closed and refuses calls until it gets the
+// right unlock key. The attempts reach the audit log, and a forced leave removes the identity and
+// the raft state.
 func TestLockedStart(t *testing.T) {
 	p := newPlace(t)
 	p.start()

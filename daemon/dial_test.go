@@ -9,6 +9,8 @@ import (
 	"warden/api"
 )
 
+// Managers are dialled in random order, except that the node itself comes last, and a silent
+// manager after the remaining ones. want lists all orders that must occur.
 func TestDialOrder(t *testing.T) {
 	managers := []*api.ManagerInfo{{NodeId: "a"}, {NodeId: "b"}, {NodeId: "c"}}
 	for _, c := range []struct{ silent, own, want string }{

@@ -17,6 +17,9 @@ import (
 	"warden/door"
 )
 
+// install accepts only a chain for this node, its root and its newest pending key; a refusal leaves
+// the key file unchanged. A promotion under autolock locks the file, and a demotion removes the
+// lock and the DEK.
 func TestInstallRefuses(t *testing.T) {
 	p := newPKI(t, warden.NewID())
 	other := newPKI(t, p.id)

@@ -5,6 +5,8 @@ import (
 	"testing"
 )
 
+// freePool returns the first usual pool that overlaps no route, or "" if all do. Routes of /0 and
+// /1 do not count.
 func TestFreePool(t *testing.T) {
 	for _, c := range []struct {
 		routes []string

@@ -32,6 +32,8 @@ func TestListen(t *testing.T) {
 	}
 }
 
+// A code can be exchanged for a session once, until it expires, and neither works as the other.
+// Only the newest keysMax codes work.
 func TestKeys(t *testing.T) {
 	var k keys
 	now := time.Now()
@@ -71,6 +73,8 @@ func TestKeysAnswerTheSameTabAgain(t *testing.T) {
 	}
 }
 
+// The API needs a session as its bearer token, and refuses foreign origins and host names. Replies
+// carry a strict content policy and no cookies, and the number of streams is limited.
 func TestHTTP(t *testing.T) {
 	w := newWorld(t)
 	s, l := New(Config{Control: w.admin()}), must(Listen("0"))

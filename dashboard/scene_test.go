@@ -268,6 +268,8 @@ func TestAlarmOfANode(t *testing.T) {
 	}
 }
 
+// A service's row shows its network mode, its networks and whether it has egress. The networks of
+// an outdated task count too, also for what a thief of its node reaches.
 func TestReach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		front, vault := storetest.Network("front", "default"), storetest.Network("vault", "default")
@@ -317,6 +319,8 @@ func TestStepsOfAPausedUpdate(t *testing.T) {
 	}
 }
 
+// Each fault appears as a ranked finding with the commands that help, and a viewer is told which
+// role a step needs. With autolock, a silent manager is "locked or down".
 func TestFindings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, m := worker("w1", "default"), storetest.Manager("m2m2m2m2m2m2m2m2m2m2m2m2m")

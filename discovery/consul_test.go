@@ -114,6 +114,8 @@ func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	mux.ServeHTTP(w, r)
 }
 
+// The Consul back end passes the conformance suite against a fake server, keeps its session and
+// works over mutual TLS.
 func TestConsul(t *testing.T) {
 	t.Parallel()
 	f := &fakeConsul{keys: map[string]fakePair{}, sessions: map[string]*fakeSession{}, delayed: map[string]time.Time{}}

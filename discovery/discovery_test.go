@@ -42,6 +42,8 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
+// A URL gives its back end's servers with default ports, and its folder, names or path. The
+// portable form of a relative file names the same file by its absolute path.
 func TestURLs(t *testing.T) {
 	for text, want := range map[string]string{
 		"etcd://a,b:1/x/y/": "[a:2379 b:1] /x/y/warden/managers false", "ETCD+https://[::1]": "[[::1]:2379] /warden/managers true",
@@ -94,6 +96,8 @@ func TestALongAnswerCrowdsOutNoOtherSource(t *testing.T) {
 	}
 }
 
+// First returns the first success or final refusal, or else all failures. Addresses that hang delay
+// it only for a bounded time.
 func TestFirst(t *testing.T) {
 	verdict := errors.New("refused")
 	try := func(ctx context.Context, address string) (string, error) {

@@ -43,6 +43,8 @@ func nameServer(t *testing.T, records ...string) string {
 	return address
 }
 
+// The DNS back end passes the conformance suite. It prefers SRV records unless the name has a port,
+// and skips missing names and a server that is down.
 func TestDNS(t *testing.T) {
 	t.Parallel()
 	conform(t, func(t *testing.T, addresses ...string) *Source {

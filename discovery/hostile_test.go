@@ -24,6 +24,8 @@ func wantHarmless(t *testing.T, what string, s *Source) {
 	}
 }
 
+// A server that redirects, never ends its reply or sends garbage causes a short, printable error
+// without the password. No redirect is followed.
 func TestHostileHTTPServers(t *testing.T) {
 	t.Parallel()
 	elsewhere, _ := backend.Serve(t, func(net.Conn) { t.Error("a redirect was followed") })

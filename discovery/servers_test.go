@@ -46,6 +46,8 @@ func wantTLS(t *testing.T, url string, e env, caFile, certFile, keyFile, client 
 	}
 }
 
+// The etcd back end passes the conformance suite against a real server, as a user who may access
+// only one prefix.
 func TestEtcd(t *testing.T) {
 	t.Parallel()
 	plain, secure := testcluster.Address(12379), testcluster.Address(12379)
@@ -111,6 +113,8 @@ func TestEtcd(t *testing.T) {
 	})
 }
 
+// The ZooKeeper back end passes the conformance suite against a real server, keeps its session and
+// works over TLS.
 func TestZooKeeper(t *testing.T) {
 	t.Parallel()
 	backend.Need(t, "/usr/share/zookeeper/bin/zkServer.sh")

@@ -54,6 +54,8 @@ func TestDescriptionsTakeTurns(t *testing.T) {
 	}
 }
 
+// takeTurns keeps as many descriptions as fit, starting after the node whose turn was last and
+// wrapping around. It returns the last node whose description it kept.
 func TestTakeTurns(t *testing.T) {
 	one := &api.NodeDescription{Hostname: "twenty bytes in all"}
 	size := proto.Size(one)
@@ -74,7 +76,7 @@ func TestTakeTurns(t *testing.T) {
 		for _, id := range []string{"a", "b", "c", "d", "e"} {
 			claim := &api.SessionClaim{NodeId: id, Description: one}
 			if id == "b" {
-				claim.Description = nil // as the record says
+				claim.Description = nil // the stored one is up to date
 			}
 			claims = append(claims, claim)
 		}

@@ -62,6 +62,8 @@ func TestAttachFailsAfterTheStart(t *testing.T) {
 	w.await("the container is stopped", func(v *store.View) bool { return v.Service(id).Spec.Run.Stopped })
 }
 
+// A console waits for a client that reads nothing for a day, and keeps the input of a client that
+// has disconnected.
 func TestConsoleOutlasts(t *testing.T) {
 	inConsole := func(name string, f func(t *testing.T, c *console, client net.Conn)) {
 		t.Run(name, func(t *testing.T) {

@@ -18,6 +18,8 @@ import (
 	"warden/store/storetest"
 )
 
+// A task's usage appears in Docker's fields, so that the docker command computes the right memory
+// and CPU figures. A stopped container has stats without a sample.
 func TestContainerStats(t *testing.T) {
 	t.Parallel()
 	good, old := workerIn("default", "good"), workerIn("default", "old")

@@ -30,6 +30,8 @@ func watchContainers(c *client, filters string) (expect func(want ...string) eve
 	}
 }
 
+// A container's life gives the events create, start, die and destroy in order, with its exit code.
+// A filtered stream gets only the matching events.
 func TestEventsOfContainers(t *testing.T) {
 	w := newRunWorld(t)
 	c := runClient{w.client}
@@ -86,6 +88,8 @@ func TestRecordsOfEventsHideValuesFromViewers(t *testing.T) {
 	}
 }
 
+// A service's task gives a container's events, including changes of health. A viewer of another
+// zone and the read-only API get none of them.
 func TestEventsOfTasks(t *testing.T) {
 	node, web := storetest.Node("w1", storetest.Token(api.Role_ROLE_WORKER)), storetest.Service("web", "default")
 	w := &runWorld{world: newWorld(t, node, web, operatorRecord("carol", "viewer:pci"))}

@@ -43,6 +43,8 @@ func watchEvents(c *client, query string) (expect func(want string)) {
 	}
 }
 
+// Changes of services, networks and nodes give Docker's events, with old and new values. Filters
+// and the caller's zones narrow the stream, and since and until replay the past.
 func TestEventStream(t *testing.T) {
 	w := newWorld(t, workerIn("default", "w1"), operatorRecord("carol", "viewer:pci"))
 	all, carol := watchEvents(w.client, `filters={"scope":["swarm"]}`), watchEvents(w.operator("carol"), "")
@@ -119,6 +121,8 @@ func TestCutStreamBreaksOff(t *testing.T) {
 	expect("unexpected EOF")
 }
 
+// An event must match every filter key, and every label. Names and IDs match by prefix, but actions
+// do not.
 func TestEventFilters(t *testing.T) {
 	m := swarmMessage(&api.Event{Kind: api.Kind_KIND_SERVICE, Id: "abc123", Name: "web", Action: "update",
 		Changes: []*api.EventChange{{Name: "replicas", Before: "1", After: "2"}}})

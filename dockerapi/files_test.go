@@ -11,6 +11,8 @@ import (
 	"warden/store/storetest"
 )
 
+// Secrets and configs can be created, filtered, given a new value and removed; name and zones
+// cannot change. Lists show no values, and inspecting shows only a config's.
 func TestSecretsAndConfigs(t *testing.T) {
 	for path, noun := range map[string]string{"/secrets": "secret", "/configs": "config"} {
 		w := newWorld(t)

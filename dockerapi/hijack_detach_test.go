@@ -13,6 +13,8 @@ import (
 	"warden/store/storetest"
 )
 
+// keyWatch passes on the input before the detach keys, even if the keys are spread over several
+// reads. A "|" separates the reads.
 func TestKeyWatch(t *testing.T) {
 	for _, c := range []struct {
 		keys, pieces, want string

@@ -96,6 +96,8 @@ func demultiplex(t *testing.T, from io.Reader) (stdout, stderr string) {
 	return out.String(), errs.String()
 }
 
+// Docker's exec routes connect a client to a command in a running task, and report the exit code.
+// Privileges, another user and detaching are refused.
 func TestExec(t *testing.T) {
 	node, web := storetest.Node("w1", storetest.Token(api.Role_ROLE_WORKER)), storetest.Service("web", "default")
 	running, failed := taskOn(web, 1, node, api.TaskState_TASK_RUNNING), taskOn(web, 2, node, api.TaskState_TASK_FAILED)
@@ -225,6 +227,8 @@ func TestHijackedConnectionsEndWithTheAccess(t *testing.T) {
 	}
 }
 
+// An exec that does not run is forgotten after execKeptFor, or, oldest first, when its caller's
+// execs take too many bytes. A running exec stays.
 func TestExecsAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all execs

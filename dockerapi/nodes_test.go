@@ -30,6 +30,8 @@ func updateOf(n swarm.Node) string {
 	return "POST /nodes/" + n.ID + "/update" + atVersion(n.Version.Index)
 }
 
+// GET /nodes applies Docker's filters, and refuses invalid ones. A viewer sees only the nodes of
+// the granted zone.
 func TestNodeFilters(t *testing.T) {
 	web, vault := workerIn("default", "web-1"), workerIn("pci", "vault-1")
 	web.Labels, vault.Description.EngineLabels = map[string]string{"disk": "ssd"}, map[string]string{"disk": "tape"}
@@ -172,6 +174,8 @@ func TestManagersCompareVersions(t *testing.T) {
 	}
 }
 
+// untilSettled retries a conflict only while the record's version changes, and gives up with
+// errOutOfSequence if it keeps changing.
 func TestUntilSettled(t *testing.T) {
 	conflict := warden.Errorf(warden.CodeConflict, "", "a conflict")
 	for _, c := range []struct {

@@ -65,6 +65,8 @@ func answerOn(conn net.Conn) string {
 
 func rawGet(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: docker\r\n\r\n" }
 
+// Paths work without a version and with versions 1.24 to 1.51. Other versions, unknown routes and
+// bad filters are refused, each with its status and text.
 func TestPathsAndVersions(t *testing.T) {
 	w := newWorld(t)
 	for _, path := range []string{"/services", "/v1.24/services", "/v1.51/services", "//v1.41//services", "/v1.41.0/services"} {
@@ -137,6 +139,8 @@ func TestAFailedListIsNeverComplete(t *testing.T) {
 	}
 }
 
+// A body that is malformed, cut off or too large is refused with the cause. An unknown field is
+// accepted only if it holds nothing but zero values.
 func TestBodiesAreChecked(t *testing.T) {
 	w := newWorld(t)
 	const create = "POST /services/create"

@@ -23,6 +23,8 @@ func swarmUpdate(c *client, flags string) string {
 	return "POST /swarm/update" + atVersion(ask[swarm.Swarm](c, "GET /swarm", nil).Version.Index) + flags
 }
 
+// An update sets the certificate lifetime and the heartbeat period, given permission and the
+// current version. An unchanged, empty or refused spec writes nothing.
 func TestSwarmUpdate(t *testing.T) {
 	w := newWorld(t, operatorRecord("vic", "viewer:pci"))
 	first := ask[swarm.Swarm](w.client, "GET /swarm", nil)

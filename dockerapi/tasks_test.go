@@ -31,6 +31,8 @@ func taskOn(s *api.Service, slot uint64, n *api.Node, state api.TaskState) *api.
 	return t
 }
 
+// GET /tasks applies Docker's filters, and a task's status says why it failed or waits. A viewer
+// sees only the tasks of the granted zone, without their commands.
 func TestTasksAreFiltered(t *testing.T) {
 	token := storetest.Token(api.Role_ROLE_WORKER)
 	w1, w2 := storetest.Node("w1", token), storetest.Node("w2", token)
@@ -135,6 +137,8 @@ func TestTasksHaveWhatProxiesRead(t *testing.T) {
 	}
 }
 
+// Logs honour Docker's options and come in Docker's frames, except for a task with a terminal.
+// Viewers and the read-only API are refused.
 func TestLogs(t *testing.T) {
 	n := storetest.Node("w1", storetest.Token(api.Role_ROLE_WORKER))
 	web, tty, waiting := storetest.Service("web", "default"), storetest.Service("tty", "default"), storetest.Service("waiting", "default")

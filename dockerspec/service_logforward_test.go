@@ -12,6 +12,8 @@ import (
 	"warden/dockerspec"
 )
 
+// The drivers journald and syslog become log forwarding, and are shown as they were sent. An
+// unsupported option gives one refusal, with a hint and without the value.
 func TestForwardingDrivers(t *testing.T) {
 	options := dockerspec.Options{ApplyVersion: warden.ApplyVersion}
 	for driver, want := range map[string]*api.LogForward{

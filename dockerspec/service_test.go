@@ -114,6 +114,8 @@ var clientSpecs = map[string]string{
 		"Mounts":[{"Target":"/t","Source":null,"Type":"tmpfs","ReadOnly":false}],"Healthcheck":{"Test":null,"Interval":null}}},"Mode":{"replicated":{"Replicas":2}},"EndpointSpec":null}`,
 }
 
+// A minimal spec is stored with Docker's defaults. The default policies for stops, restarts and
+// updates are shown only on request.
 func TestDefaultsAreDockers(t *testing.T) {
 	got := accept(t, webJSON(`"Secrets":[{"SecretName":"db"}],"Configs":[{"ConfigName":"conf"}]`, "", ""), nil)
 	want := fromText(t, `name:"web" replicas:1 task:{image:"nginx:1" zone:"default" resources:{} restart:RESTART_ANY stop_grace_ns:10000000000 restart_delay_ns:5000000000
@@ -165,6 +167,8 @@ func TestStatedValuesComeBack(t *testing.T) {
 	}
 }
 
+// ParseService reports all faults of a spec in order, each under its field's name. No finding
+// repeats the password "hunter2".
 func TestFindings(t *testing.T) {
 	for _, c := range []struct {
 		spec string
@@ -296,6 +300,9 @@ func TestIDAndNameMustAgree(t *testing.T) {
 	}
 }
 
+// An unset Init is shown as true unless the entrypoint is an init, and stays unset if it is posted
+// back unchanged. Any other post sets it, with a warning if an omitted field removes the implicit
+// init.
 func TestInit(t *testing.T) {
 	const unset, always, never = api.Init_INIT_UNSPECIFIED, api.Init_INIT_ALWAYS, api.Init_INIT_NEVER
 	for _, c := range []struct {

@@ -66,6 +66,8 @@ func TestParseJoin(t *testing.T) {
 	}
 }
 
+// A spec that is empty or posted back changes nothing. A higher ForceRotate rotates the root unless
+// it is offline, and unsupported settings are refused by name.
 func TestParseSwarm(t *testing.T) {
 	c := &api.Cluster{Autolock: true, LeafTtlNs: 1e15, OldRootKeys: make([]byte, 64)}
 	shown, _ := json.Marshal(FormatSwarmSpec(c))

@@ -28,6 +28,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
+// The server's certificate names only the usable hosts and the local address. It is reused until
+// the hosts or the CA change, a day passes, or the clock is set back.
 func TestIssuer(t *testing.T) {
 	now := time.Now()
 	cluster, _, err := clusterkeys.NewRecord(warden.NewID(), clusterkeys.Maker{Now: now, LeafTTL: warden.LeafTTLDefault})
@@ -81,6 +83,8 @@ var quiet = slog.New(slog.DiscardHandler)
 
 func expired(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }
 
+// Open accepts PEM files from Windows and with blocks in another order. It names the cause if a
+// file is unusable or the certificate does not suit a server.
 func TestOpen(t *testing.T) {
 	root := testca.New(t, "root")
 	server := root.Issue("m1", testca.Server("10.0.0.1"))
@@ -117,6 +121,8 @@ func TestOpen(t *testing.T) {
 	}
 }
 
+// Refresh keeps the old certificate and reports a trouble until both the new certificate and its
+// key are there. A new CA takes effect at once.
 func TestRefresh(t *testing.T) {
 	root, other := testca.New(t, "root"), testca.New(t, "other")
 	old, next := root.Issue("m1", testca.Server("10.0.0.1"), expired), root.Issue("m1", testca.Server("10.0.0.1"))
@@ -139,6 +145,8 @@ func TestRefresh(t *testing.T) {
 	expect("with the new pair", next, "", false)
 }
 
+// Vouch returns the subject of a valid client certificate, and the earliest expiry in its chain.
+// Other chains, including those under a cluster's node CA, are refused with the cause and a hint.
 func TestVouch(t *testing.T) {
 	root := testca.New(t, "root")
 	f := must(Open(pathsIn(root.Issue("m1", testca.Server("10.0.0.1")).Folder(root)), quiet))

@@ -14,6 +14,8 @@ import (
 	"warden/test/testcluster"
 )
 
+// Dial accepts only the expected manager under the cluster's root. A pinned key excuses an expiry
+// and a distrusted issuer; with Loose, an unpinned key passes if its certificate is fully valid.
 func TestDial(t *testing.T) {
 	w := onLoopback(t, nil)
 	client, clientID := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
@@ -82,7 +84,7 @@ func TestDial(t *testing.T) {
 		} else if !strings.Contains(err.Error(), w.addr()) {
 			t.Errorf("%s: %q does not name the address", c.name, err)
 		} else if r := <-w.refused; warden.CodeOf(r.err) != warden.CodeUnavailable {
-			// the client's alert: it has failed no proof
+			// The manager sees only the client's TLS alert, which is no failed authentication.
 			t.Errorf("%s: the manager refused for %v", c.name, r.err)
 		}
 	}

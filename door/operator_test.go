@@ -143,6 +143,8 @@ func TestRefusedOperatorsAreToldAndBounded(t *testing.T) {
 	})
 }
 
+// Removing an operator cuts only that operator's connection, for good, and Hold delays only its
+// closing. The connection of a renewed key ends at the new expiry.
 func TestOperatorsConnectionsEnd(t *testing.T) {
 	inMemory(t, func(t *testing.T, w *world, dial func(*tls.Certificate) *tls.Conn) {
 		client := dial(w.operator(t, "alice"))

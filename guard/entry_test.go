@@ -17,6 +17,8 @@ import (
 	"warden/test/guardtest"
 )
 
+// A change of lines needs the threshold of deployers, and a change of rules that of the current
+// owners. A signature counts once, and only for its own entry and namespace.
 func TestWhoMustSign(t *testing.T) {
 	z := guardtest.New(t, "pci")
 	owner, both, deployer, stranger := z.Signer, guardtest.NewSigner(t), guardtest.NewSigner(t), guardtest.NewSigner(t)
@@ -97,6 +99,7 @@ func TestARefusedEntryChangesNothing(t *testing.T) {
 	}
 }
 
+// Invalid rules are refused, although the zone's owner has signed them.
 func TestBadRules(t *testing.T) {
 	z := guardtest.New(t, "pci")
 	short, err := rsa.GenerateKey(rand.Reader, 1024)

@@ -13,6 +13,8 @@ import (
 
 const day = 24 * time.Hour
 
+// A rotation is due with an overlap after a manager's removal or half of the CA's lifetime. It has
+// no overlap if the CA is not valid, or if a manager or a worker with SVIDs was stolen.
 func TestDue(t *testing.T) {
 	w, later := newWorld().cluster.WorkloadCa, &api.Meta{Index: 11}
 	const none = -1
@@ -39,6 +41,8 @@ func TestDue(t *testing.T) {
 	}
 }
 
+// A rotation takes its next step when its waiting time has passed and the nodes have settled. It
+// waits only a bounded time for late nodes, but does not give up on them just after an outage.
 func TestMayStep(t *testing.T) {
 	const long = time.Hour
 	for name, c := range map[string]struct {
@@ -69,6 +73,8 @@ func TestMayStep(t *testing.T) {
 	}
 }
 
+// A rotation that interrupts another keeps the announced CA, unless a removed manager knew that CA.
+// An urgent rotation stays urgent, and the bundle stays bounded.
 func TestRotationsThatMeet(t *testing.T) {
 	c, now := newWorld().cluster, time.Now()
 	w, slow := c.WorkloadCa, &api.IdentityRotation{OverlapNs: int64(day)}

@@ -152,6 +152,8 @@ func TestCheckTrustDomain(t *testing.T) {
 	}
 }
 
+// An outside host gets the names of the request, not those in its CSR, and one entry in the record.
+// Bad requests are refused, and only unexpired hosts count toward the limit.
 func TestIssueExternal(t *testing.T) {
 	w, now := newWorld(), time.Now()
 	csr := must(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: "db"}, DNSNames: []string{"db"}}, must(rsa.GenerateKey(rand.Reader, 2048))))

@@ -150,6 +150,8 @@ func TestWrongDigests(t *testing.T) {
 	}
 }
 
+// An image that is missing, unreachable or no program gives an error with the reference and the
+// cause.
 func TestRefusedImages(t *testing.T) {
 	t.Parallel()
 	srv := serve(t)

@@ -38,6 +38,8 @@ import (
 	"warden/internal/sensitive"
 )
 
+// A valid reference has a canonical and a short form, in which a digest replaces the tag. A
+// malformed reference gives [invalid].
 func TestReferences(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("ab", 32)
 	for _, c := range []struct{ ref, canonical, short string }{

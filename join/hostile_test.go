@@ -195,6 +195,8 @@ func TestServerWantsItsDoor(t *testing.T) {
 	}
 }
 
+// A malformed or forged join request gets its error code and admits no node. An unknown field from
+// a newer joiner is accepted.
 func TestHostileFrames(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))

@@ -145,6 +145,8 @@ func TestRepeatAfterALostReply(t *testing.T) {
 	}
 }
 
+// Of 24 concurrent joins with a token for five uses, exactly five succeed and the others get
+// [used-up].
 func TestConcurrentJoins(t *testing.T) {
 	c := newCluster(t)
 	addr := c.serve(t, c.manager(t))

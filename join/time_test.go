@@ -31,6 +31,7 @@ func pipe(t *testing.T, c *cluster) (joiner, manager *tls.Conn) {
 	return joiner, manager
 }
 
+// A joiner that stalls or trickles its request is cut off with [timeout], exactly at the deadline.
 func TestSlowJoiners(t *testing.T) {
 	for _, tt := range []struct {
 		name string

@@ -10,6 +10,8 @@ import (
 	"warden/test/softhsm"
 )
 
+// unwrap returns the wrapped key only for intact input and the same RSA key in the token. Otherwise
+// the error names the cause.
 func TestWrapAndUnwrap(t *testing.T) {
 	uri, env, _ := softhsm.Token(t)
 	softhsm.Setenv(t, env)

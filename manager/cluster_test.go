@@ -18,6 +18,8 @@ import (
 	"warden/store/storetest"
 )
 
+// A worker or a demoted manager may enter the node door, but neither the peer nor the raft door. A
+// follower forwards a user's call, but not one from a node or without a caller.
 func TestThreeManagers(t *testing.T) {
 	c := newCluster(t)
 	b, d := c.join(api.Role_ROLE_MANAGER, "b"), c.join(api.Role_ROLE_MANAGER, "d")
@@ -25,7 +27,7 @@ func TestThreeManagers(t *testing.T) {
 
 	// A worker's certificate opens the node door and nothing else, at any manager.
 	for _, h := range []*host{c.first, b, d} {
-		// once this manager has heard of it
+		// The worker's record may not have reached this manager yet.
 		await(t, "a worker is let in at the node door", func() bool {
 			_, err := c.dial(h, worker.cert, warden.DoorNode)
 			return err == nil
@@ -37,7 +39,7 @@ func TestThreeManagers(t *testing.T) {
 		}
 	}
 
-	// A call that a follower forwards runs on the leader, on record with its way.
+	// A call that a follower forwards runs on the leader.
 	forward := func(req *api.ForwardRequest) (reply *api.ForwardReply, err error) {
 		t.Helper()
 		err = attempt(t, "a follower forwards a call", func() (err error) {
@@ -66,7 +68,7 @@ func TestThreeManagers(t *testing.T) {
 		t.Errorf("a call of nobody was forwarded: %v", err)
 	}
 
-	// What a manager holds ends when its demotion, or its eviction, is committed.
+	// A manager's peer and raft connections end when its demotion is committed.
 	demoted := d
 	if c.leader(c.first, b, d) == d {
 		demoted = b
@@ -217,6 +219,8 @@ func TestI4NothingIsAskedOfAnEvictedManager(t *testing.T) {
 	}
 }
 
+// A repeated join with the same token and key gets the same node and certificate. A used-up token,
+// a member's key with another token, and an evicted node's key are refused.
 func TestAdmit(t *testing.T) {
 	c := newCluster(t)
 	ask := func(h *host, token func(*api.Token)) (*api.JoinGrant, error) {

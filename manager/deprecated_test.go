@@ -10,6 +10,7 @@ import (
 	"warden/api"
 )
 
+// The deprecated functions and constants of this package still give their released results.
 func TestDeprecatedFunctions(t *testing.T) {
 	record, _, err := NewClusterRecord(warden.NewID(), Maker{Now: time.Now(), LeafTTL: time.Hour, Recipient: make([]byte, 32), KeyID: "key"})
 	if err != nil || record.LeafTtlNs != int64(time.Hour) {

@@ -129,6 +129,9 @@ func (c dockerCluster) wantAudited(name, key string) {
 
 const aSecret = `{"Name":"s","Data":"eA=="}`
 
+// The Docker port opens once it is free, and serves operators over mutual TLS within their grants
+// and limits. A connection ends when its key expires or is removed, or its operator's grants
+// change.
 func TestDockerPort(t *testing.T) {
 	t.Parallel()
 	// Another program has the port at first.

@@ -11,6 +11,8 @@ import (
 	"warden/store/storetest"
 )
 
+// A certificate that is not yet valid by this manager's clock may pass the raft and peer doors. It
+// passes the node door only if it was issued after the cluster's time, and never the control door.
 func TestMayBeEarly(t *testing.T) {
 	now := time.Now()
 	zone := storetest.Zone(warden.DefaultZone)

@@ -8,6 +8,8 @@ import (
 	"warden/api"
 )
 
+// A root rotation waits until its deadline, or beyond it with ON_DEADLINE_WAIT. A node that may
+// still come gets rotationGrace more, counted from the deadline or from a new leader's start.
 func TestRotationWaits(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {

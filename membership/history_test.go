@@ -8,6 +8,8 @@ import (
 	"warden/api"
 )
 
+// heldOnlyBy returns a range of the records 10 to 100 that this manager holds and no other does, or
+// nil if there is none.
 func TestHeldOnlyBy(t *testing.T) {
 	spans := func(ends ...uint64) (all []*api.AuditSpan) {
 		for i := 0; i < len(ends); i += 2 {

@@ -42,6 +42,8 @@ func (b *bed) wantStopped(id string, want bool) {
 	}
 }
 
+// None of these events replaces a container's task. Once the task has ended, the container stays
+// stopped until it is started again.
 func TestContainerRunsOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		event func(b *bed, id string, task *api.Task, key *api.Secret)

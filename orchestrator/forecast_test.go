@@ -12,12 +12,16 @@ import (
 	"warden/store/storetest"
 )
 
+// Forecast compares the state with the tasks that nodes list, and names each task that would be
+// started, stopped, replaced or refreshed. Tasks on a connected node without a list count as
+// unchanged.
 func TestForecast(t *testing.T) {
 	token := storetest.Token(api.Role_ROLE_WORKER)
 	up, down, silent := storetest.Node("up", token), storetest.Node("down", token), storetest.Node("silent", token)
 	objects := []*api.Object{store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(storetest.Zone(warden.DefaultZone)), store.Wrap(up), store.Wrap(down), store.Wrap(silent)}
 	live := []*api.LiveTask{{Id: warden.NewID(), Name: "newer.1"}}
-	// add makes a service with two running tasks. change sees what the node lists, too.
+	// add makes a service with two running tasks. change may edit the spec, and the node's entry
+	// for each task.
 	add := func(name string, on *api.Node, change func(*api.ServiceSpec, *api.LiveTask)) {
 		s := storetest.Service(name, warden.DefaultZone)
 		s.Spec.Replicas = 2

@@ -230,6 +230,8 @@ func (b *bed) want(service, picture string) {
 	}
 }
 
+// Scaling up fills free slots on the emptiest active node, and scaling down stops the surplus
+// tasks. Removing the service stops all tasks, and deletes them once they have ended.
 func TestScale(t *testing.T) {
 	b := newBed(t)
 	a := b.node("a", b.token)
@@ -297,6 +299,8 @@ func TestScaleDownPrefersWaitingAndEnded(t *testing.T) {
 	b.want(web, "2:running@a 3:assigned!@a") // a task that was never placed is simply deleted
 }
 
+// A task is replaced without delay if its node is down, removed or drained, or ceases to fit. It
+// stays if the node is only paused, of unknown liveness or harmlessly relabelled.
 func TestTasksLeaveNodes(t *testing.T) {
 	secret := storetest.Secret("card")
 	for _, test := range []struct {
@@ -413,6 +417,8 @@ func TestReplacedAfterOfflineLimit(t *testing.T) {
 	}
 }
 
+// An ended task is always replaced under RESTART_ANY, never under RESTART_NONE, and under
+// RESTART_ON_FAILURE unless it has completed.
 func TestRestartConditions(t *testing.T) {
 	const (
 		complete, failed, rejected, shutdown = api.TaskState_TASK_COMPLETE, api.TaskState_TASK_FAILED, api.TaskState_TASK_REJECTED, api.TaskState_TASK_SHUTDOWN
@@ -492,6 +498,8 @@ func TestBackOffDoublesAndResets(t *testing.T) {
 	}
 }
 
+// The restart delay doubles with each failure, and after RestartAttemptsMax restarts the slot gets
+// no new task.
 func TestRestartAttempts(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)
@@ -578,6 +586,8 @@ func TestTwoTasksInOneSlot(t *testing.T) {
 	}
 }
 
+// A task that fits no node gets the reason and its class, which are not written again while they
+// hold. The message is cleared when the task is placed.
 func TestScheduleSaysWhy(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)

@@ -210,7 +210,7 @@ func TestRollDelay(t *testing.T) {
 }
 
 // Slots that are down get the new spec at once. While they are down, the other slots are left
-// alone.
+// alone. A "*" marks an up-to-date task, and "stopping>" a predecessor that is still stopping.
 func TestRollCountsSlotsThatAreDown(t *testing.T) {
 	b := newBed(t)
 	web := three(b)

@@ -95,6 +95,8 @@ func TestAFollowerThatComesFirst(t *testing.T) {
 	b.wantHosts(reader, "a a")
 }
 
+// A service that only reads a volume is placed with the volume's data, here on node a. Writers and
+// older services are not, and placement limits still apply.
 func TestWhoFollows(t *testing.T) {
 	type changes = []func(*api.Service)
 	for name, c := range map[string]struct {

@@ -32,6 +32,8 @@ func TestTableIsComplete(t *testing.T) {
 	}
 }
 
+// A well-formed local uid may take a known action; nodes, operators without grants and unknown
+// actions are denied. Every decision has a reason.
 func TestDecide(t *testing.T) {
 	node := policy.Subject{Kind: policy.KindNode, Name: warden.NewID()}
 	for _, tt := range []struct {

@@ -43,6 +43,8 @@ func exportDocker(t *testing.T, f Folder, dir string, ttl time.Duration) error {
 	return api.FromError(err)
 }
 
+// Each export writes a new key into files that only the owner can read, and replaces the folder's
+// earlier key in the cluster. A refused export leaves the earlier key working.
 func TestExportDocker(t *testing.T) {
 	c := newCluster(t)
 	m := c.start("manager")

@@ -10,6 +10,8 @@ import (
 
 const nodeID = "0123456789abcdefghijklmno"
 
+// Each constraint has one canonical spelling, which parses to the same constraint. Matches and
+// Place agree on whether the node meets it.
 func TestConstraintMatches(t *testing.T) {
 	full := scheduler.Node{ID: nodeID, Hostname: "Db1.example", Role: "worker", Zone: "default", Active: true, Ready: true, IP: "10.1.2.3", OS: "linux", Arch: "amd64",
 		Labels: map[string]string{"disk": "SSD", "rack.row": "a b", "empty": ""}, EngineLabels: map[string]string{"disk": "hdd"}}

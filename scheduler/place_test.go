@@ -41,6 +41,8 @@ func must(t testing.TB, s string) scheduler.Constraint {
 	return c
 }
 
+// Place spreads tasks over the nodes that fit, and gives each task that fits nowhere the exact
+// reason.
 func TestPlace(t *testing.T) {
 	for _, test := range []struct {
 		name   string

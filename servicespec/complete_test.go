@@ -67,6 +67,8 @@ func parse(t *testing.T, text string) *api.ServiceSpec {
 	return spec
 }
 
+// Complete gives a new service the defaults of the cluster's version, and keeps explicit settings.
+// An update inherits from the current spec instead of gaining newer defaults.
 func TestComplete(t *testing.T) {
 	const (
 		stored   = `zone:"default" restart:RESTART_ANY stop_grace_ns:10000000000 `

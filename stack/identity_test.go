@@ -6,6 +6,8 @@ import (
 	"warden/api"
 )
 
+// The identity keys of x-warden change only what they name, and omitted keys keep their values. A
+// DNS name that the zone does not allow and the signal KILL are refused.
 func TestIdentityKeys(t *testing.T) {
 	w := newWorld(t)
 	file := func(keys string) string { return "services: {a: {image: registry.test/a, x-warden: {" + keys + "}}}" }

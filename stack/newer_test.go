@@ -54,6 +54,8 @@ func TestTheManagersVersionOnlyRefusesSettingsOfAGuardedStack(t *testing.T) {
 	}
 }
 
+// Early peers are on by default if the cluster supports them. Asking for them on an older cluster
+// is refused, in a guarded zone too.
 func TestEarlyPeers(t *testing.T) {
 	for _, c := range []struct {
 		key           string

@@ -230,6 +230,8 @@ networks:
 	}
 }
 
+// --zone places new services that name no zone, and networks and secrets get the zones of their
+// users. A later deploy neither moves a service nor changes a network.
 func TestZones(t *testing.T) {
 	w := newWorld(t)
 	w.write("value", "x")
@@ -295,6 +297,8 @@ func TestARefusalQuotesTheVariable(t *testing.T) {
 	}
 }
 
+// The resolve mode decides whether a deploy asks the registry, once for both services. An unchanged
+// image keeps its digest unless the registry is asked and gives another.
 func TestImages(t *testing.T) {
 	w := newWorld(t)
 	for i, c := range []struct {
@@ -376,6 +380,8 @@ func TestAStackLargerThanAMessage(t *testing.T) {
 	}
 }
 
+// Delete removes a stack's objects, services first, and reports a secret that an outside service
+// uses. A second Delete removes that secret once it is free.
 func TestDelete(t *testing.T) {
 	w := newShop(t)
 	guest := w.addGuest()

@@ -275,6 +275,7 @@ func TestRestartOfAllWithoutSnapshot(t *testing.T) {
 	})
 }
 
+// Managers that restart from snapshots have their state at once, and it equals the state before.
 func TestRestartFromSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		change := onDisk(t)
@@ -285,7 +286,7 @@ func TestRestartFromSnapshot(t *testing.T) {
 		before := c.same()
 		for _, s := range c.up {
 			c.must(s.Snapshot())
-			c.must(s.Snapshot()) // no entry is new
+			c.must(s.Snapshot()) // succeeds without new entries
 		}
 		for _, id := range c.ids {
 			c.kill(id)
@@ -322,6 +323,8 @@ func TestLeaderKilled(t *testing.T) {
 	})
 }
 
+// A leader that is cut off commits nothing and cannot verify its leadership. The new leader accepts
+// the same command, and all replicas agree after the reconnection.
 func TestLeaderCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
@@ -402,6 +405,7 @@ func TestCloseHandsLeadershipOver(t *testing.T) {
 	})
 }
 
+// A follower knows the leader, and answers calls that need the leader with [not-leader].
 func TestFollowerRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)

@@ -15,6 +15,8 @@ import (
 	"warden/store/storetest"
 )
 
+// One Next returns the keys of several commands, each once and only of the watched kinds. A closed
+// watcher gives [unavailable].
 func TestWatchCoalesces(t *testing.T) {
 	s := storetest.New(t)
 	all, zones, nodes := s.Watch(), s.Watch(api.Kind_KIND_ZONE), s.Watch(api.Kind_KIND_NODE)
@@ -63,6 +65,8 @@ func TestRefusedCommandsAreNotPublished(t *testing.T) {
 	})
 }
 
+// Beyond WatchKeysMax pending keys, a watcher gets Resync instead of keys. Later changes come as
+// keys again.
 func TestWatchOverflowResyncs(t *testing.T) {
 	s := storetest.New(t)
 	w := s.Watch(api.Kind_KIND_TOKEN, api.Kind_KIND_TASK)

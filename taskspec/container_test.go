@@ -9,6 +9,8 @@ import (
 	"warden/taskspec"
 )
 
+// A task has the capabilities of its confinement, plus those added and minus those dropped. A
+// capability that is named wins over ALL.
 func TestCapabilities(t *testing.T) {
 	type container = taskspec.Container
 	const ordinary = "CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE SETGID SETPCAP SETUID"

@@ -26,6 +26,8 @@ func expandValue(text string, f taskspec.Facts) (string, error) {
 	return strings.TrimPrefix(s.Env[0], "V="), nil
 }
 
+// Expand replaces the known placeholders, and does not expand their values again. Any other text in
+// braces stays unchanged.
 func TestPlaceholders(t *testing.T) {
 	for text, want := range map[string]string{
 		"{{.Service.ID}} {{.Service.Name}} {{.Node.ID}} {{.Node.Hostname}}": "sid db nid w1",

@@ -7,6 +7,8 @@ import (
 	"warden/taskspec"
 )
 
+// By default, a program runs as the first process only if it is a known init and the service has a
+// newer edition. InitAlways and InitNever override that.
 func TestIsFirst(t *testing.T) {
 	for program, isInit := range map[string]bool{
 		"/init": true, "/sbin/init": true, "tini": true, "/sbin/tini": true, "/tini-static-amd64": true, "/usr/bin/dumb-init": true,

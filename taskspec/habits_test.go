@@ -23,6 +23,8 @@ func TestLogLimitsAreBounded(t *testing.T) {
 	}
 }
 
+// From HabitsVersion on, a service may publish PortsMax ports instead of FewPortsMax. So many ports
+// limit its zones and, in ingress mode, its replicas.
 func TestNumberOfPorts(t *testing.T) {
 	const now, most = warden.HabitsVersion, warden.PortsMax
 	for _, c := range []struct {

@@ -44,6 +44,8 @@ func TestHealthCheck(t *testing.T) {
 	}
 }
 
+// A service's health settings override the image's field by field. CMD-SHELL runs in the given
+// shell or /bin/sh, CMD runs directly, and NONE gives no command.
 func TestHealthOver(t *testing.T) {
 	image := taskspec.Health{Test: []string{"CMD-SHELL", "exit $X"}, Interval: time.Second, Timeout: time.Second, StartPeriod: time.Second, StartInterval: time.Second, Retries: 7}
 	got := taskspec.Health{Interval: time.Minute}.Over(image)

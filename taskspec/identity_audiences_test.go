@@ -9,6 +9,8 @@ import (
 	"warden/taskspec"
 )
 
+// Audiences must be well-formed, sorted and within the limits, which allow a zone more of them than
+// a service. Two audiences of a service must not share a file name.
 func TestAudiences(t *testing.T) {
 	many := func(n int) (all []string) {
 		for i := range n {

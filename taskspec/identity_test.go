@@ -17,6 +17,7 @@ func wantRefusal(t *testing.T, call string, err error, text string) {
 	}
 }
 
+// Each name is refused with the text under which it is listed; the names under "" are accepted.
 func TestIdentityNames(t *testing.T) {
 	for want, names := range map[string][]string{
 		"":               {"db", "Shop_DB", "localhost-proxy", "3scale", "cafe"},
@@ -68,6 +69,8 @@ func TestZonesAllowDNSNames(t *testing.T) {
 	wantRefusal(t, "CheckIdentityPatterns(257 names)", taskspec.CheckIdentityPatterns(numberedNames(257)), "limit")
 }
 
+// CheckIdentity refuses a bad owner, mode, signal or DNS name. A task with an identity must leave
+// room for one more variable, and keep files and mounts out of /run/identity.
 func TestCheckIdentity(t *testing.T) {
 	for want, id := range map[string]taskspec.Identity{
 		"":             {UID: 65535, GID: 65535, Mode: 0o777, Signal: "SIGHUP", DNSNames: numberedNames(warden.IdentityDNSMax)},

@@ -9,6 +9,8 @@ import (
 	"warden/taskspec"
 )
 
+// A destination parses to its canonical spelling, the only one that CheckLogDestinations accepts.
+// An empty want means a refusal, which must not repeat a password.
 func TestParseLogDestination(t *testing.T) {
 	for text, want := range map[string]string{
 		"journald": "journald", "tcp://Logs.Example.": "tcp://logs.example:514", "TCP+TLS://10.0.0.1:06514/": "tcp+tls://10.0.0.1:6514",

@@ -8,6 +8,8 @@ import (
 	"warden/taskspec"
 )
 
+// Check refuses a mount whose target is malformed, reserved or taken, or whose source or options do
+// not suit its type.
 func TestMounts(t *testing.T) {
 	volume := func(target string) taskspec.Mount {
 		return taskspec.Mount{Type: taskspec.MountVolume, Source: "data", Target: target}

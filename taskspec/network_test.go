@@ -9,6 +9,8 @@ import (
 	"warden/taskspec"
 )
 
+// Check limits the number of networks and aliases, and requires distinct DNS names as aliases.
+// Apply version 2 checks none of this.
 func TestCheckNetworks(t *testing.T) {
 	names := func(n int) (all []string) {
 		for i := range n {

@@ -8,6 +8,8 @@ import (
 	"warden/taskspec"
 )
 
+// A secret's variable needs a valid name that nothing else sets, and is refused for a config and
+// with on-change=none. No error shows a value, and older rules check none of this.
 func TestSecretEnv(t *testing.T) {
 	for want, change := range map[string]func(*taskspec.Spec){
 		"":                     func(s *taskspec.Spec) { s.Files[1].Env = strings.Repeat("A", 255) },

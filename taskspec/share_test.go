@@ -89,6 +89,8 @@ func TestRefusedShares(t *testing.T) {
 	}
 }
 
+// A volume's driver options may name only the share servers and bind paths that the zone allows,
+// and a refusal hints at the flag that allows more. A service keeps a mount that it already has.
 func TestSharePolicy(t *testing.T) {
 	p := taskspec.Policy{ShareServers: taskspec.ChangeShareServers([]string{"old"}, []string{"OLD"}, []string{"NAS", "[fd00:0::1]"}),
 		BindMounts: []string{"/srv", "/var"}, ReadAPI: true}

@@ -9,6 +9,8 @@ import (
 	"warden/taskspec"
 )
 
+// Check accepts values at their limits, and refuses larger or malformed ones with the code of the
+// row.
 func TestCheck(t *testing.T) {
 	long := func(n int) string { return strings.Repeat("x", n) }
 	file := func(target string) taskspec.File { return taskspec.File{Secret: "db", Target: target, Mode: 0o400} }
@@ -82,6 +84,8 @@ func TestCheckTarget(t *testing.T) {
 	}
 }
 
+// Replicas, parallelism and the update delay are accepted from 0 up to their limits, and refused
+// beyond.
 func TestCheckService(t *testing.T) {
 	for _, c := range []struct {
 		replicas    uint64

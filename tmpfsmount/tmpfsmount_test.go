@@ -177,6 +177,8 @@ func check(t *testing.T, dir, value string) {
 	}
 }
 
+// Fill mounts a file system that holds the plan's file. A missing folder or a wiped value is an
+// error, and the wiped value leaves no mount.
 func TestFill(t *testing.T) {
 	needsRoot(t)
 	dir := t.TempDir()
@@ -191,7 +193,7 @@ func TestFill(t *testing.T) {
 		t.Errorf("Fill(no such directory) = %v", err)
 	}
 	wiped := file("name", "value")
-	wiped.Data.Wipe() // which is refused, not an empty file
+	wiped.Data.Wipe() // A wiped value must not become an empty file.
 	if err := tmpfsmount.Fill(plan(t, wiped), dir); warden.CodeOf(err) != warden.CodeInternal {
 		t.Errorf("Fill(wiped value) = %v", err)
 	}

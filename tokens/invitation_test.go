@@ -61,6 +61,8 @@ func TestMistakenInvitationsAreNamed(t *testing.T) {
 	}
 }
 
+// AdmitLogin accepts only a valid, unused invitation, and each refusal hints at `operator invite`.
+// An invitation admits no node.
 func TestAdmitLogin(t *testing.T) {
 	now := time.Now()
 	good := tokens.Rule{Operator: "alice", ExpiresAt: now.Add(time.Nanosecond), UsesMax: 1}

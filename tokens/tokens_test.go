@@ -137,6 +137,8 @@ func TestZeroTokenHasNoKey(t *testing.T) {
 	tokens.Token{}.Key()
 }
 
+// A proof holds only for its own key, exporter and CSR. A joiner's proof and a manager's grant
+// cannot stand in for each other.
 func TestProofsBindEverything(t *testing.T) {
 	key, exporter, csr := [32]byte{1}, []byte("exporter"), []byte("csr")
 	proof := tokens.Prove(key, exporter, csr)
@@ -163,6 +165,8 @@ func TestProofsBindEverything(t *testing.T) {
 	}
 }
 
+// A token admits a node only if it is neither revoked, expired nor used up, and the node has the
+// bound host name and address. Every refusal has a hint.
 func TestAdmit(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	good := tokens.Rule{Role: "worker", ExpiresAt: now.Add(time.Hour)}

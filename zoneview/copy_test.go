@@ -60,6 +60,8 @@ func browse(ctx context.Context, c *Copy, r *api.BrowseRequest) string {
 
 var services = &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE}
 
+// Browse selects objects by name, ID prefix, service or node. Each key of the table lists the
+// expected IDs in order.
 func TestBrowse(t *testing.T) {
 	var c Copy
 	spec := &api.TaskSpec{Zone: "z"}
@@ -185,6 +187,8 @@ func wantEvents(t *testing.T, next func() string, all ...string) {
 	}
 }
 
+// Changes of services and nodes give events, but tasks and rollout progress do not. Streams honour
+// their kinds and times, and end with the cause when the copy is cleared.
 func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c Copy

@@ -19,6 +19,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
+// A program that fails or prints no usable key gives a short error that names the cause. Only exit
+// status 77 is final.
 func TestFaultsAreNamed(t *testing.T) {
 	for script, want := range map[string]string{
 		`printf 'no\n\033TPM\377' >&2; exit 3`: "wrap`: exit status 3: no TPM",

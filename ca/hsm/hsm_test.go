@@ -94,6 +94,8 @@ func TestConcurrentSignatures(t *testing.T) {
 	wg.Wait()
 }
 
+// An RSA or ECDSA key that was imported into the token is found by label or ID, and signs
+// certificates. An Ed25519 key is refused.
 func TestExistingKeys(t *testing.T) {
 	for options, algorithms := range map[string][]x509.SignatureAlgorithm{
 		"RSA":                                 {x509.SHA256WithRSA, x509.SHA512WithRSA, x509.SHA384WithRSAPSS},
@@ -135,6 +137,8 @@ func TestTokenChangesUnderASigner(t *testing.T) {
 	refused(t, issue(key, 0), warden.CodeWrongKey, "does not match")
 }
 
+// A PIN file may have a byte order mark and CRLF. A URI with a bad PIN, syntax or module is refused
+// with its cause.
 func TestURIs(t *testing.T) {
 	uri, _ := token(t)
 	dir, pin := t.TempDir(), "pin-value="+softhsm.PIN

@@ -60,6 +60,8 @@ func refused(t *testing.T, err error, want string) {
 	}
 }
 
+// Key reads these formats of openssl. It asks once for a passphrase if the key is encrypted, never
+// otherwise, and says when the passphrase is wrong.
 func TestKeyFormats(t *testing.T) {
 	run := openssl(t)
 	run("genrsa -out rsa 2048")
@@ -210,6 +212,8 @@ func TestParametersAreCheckedBeforeThePrompt(t *testing.T) {
 	}
 }
 
+// Both openssl and Key open a sealed file with its passphrase. Seal refuses an empty passphrase,
+// and a key that is not the certificate's.
 func TestSeal(t *testing.T) {
 	run := openssl(t)
 	cert := []byte(run("x509 -in crt -outform DER"))

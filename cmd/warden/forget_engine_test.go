@@ -38,6 +38,8 @@ func TestStoppedEngineKeepsItsImages(t *testing.T) {
 	}
 }
 
+// forget-engine removes the engine's folder only if the daemon is stopped and the engine's socket
+// is gone.
 func TestForgetEngine(t *testing.T) {
 	testcluster.Root(t)
 	dir := t.TempDir()

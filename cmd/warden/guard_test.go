@@ -11,6 +11,8 @@ import (
 	"warden/daemon"
 )
 
+// WARDEN_GUARD and WARDEN_GUARD_KEY must both be valid, and need a join token file. An error does
+// not repeat a pasted key, and the key file is among the paths that are guarded from tasks.
 func TestGuardVariables(t *testing.T) {
 	pin := strings.Repeat("ab", 32)
 	for _, c := range []struct{ pin, key, token, want string }{

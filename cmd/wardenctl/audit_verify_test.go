@@ -150,6 +150,8 @@ func (m *auditManager) save(name, content string) string {
 	return path
 }
 
+// `audit verify FILE` accepts an intact export with its key, and names a changed record. An export
+// under a replaced key passes with a warning, but fails with --strict.
 func TestAuditVerifyFile(t *testing.T) {
 	m := newAuditManager(t)
 	export, key := m.audit("", "export", 0), m.audit("", "key", 0)
@@ -235,6 +237,8 @@ func TestAuditVerifyDoubtsAnEarlyPruning(t *testing.T) {
 	m.audit("", "verify", 0, "warning: records 1 to 7 are pruned", "extends the checkpoint for record 9")
 }
 
+// `audit export --follow` resumes after a lost connection and a new key, and writes each record
+// once. It fails after a recovery that lost records, and its output still verifies.
 func TestAuditFollowResumes(t *testing.T) {
 	m := newAuditManager(t)
 	steps := []func(){

@@ -49,6 +49,8 @@ func (f *fake) Exec(s grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]) e
 	return s.Send(&api.ExecOutput{Of: &api.ExecOutput_Exit{Exit: exit}})
 }
 
+// `task exec` and `service exec` choose the task that the arguments name, and pass on its input,
+// output and exit code. Wrong usage and failures are explained on standard error.
 func TestExec(t *testing.T) {
 	f := newFakeManager(clitest.Now)
 	const serviceID, m1, w1 = "s1ddddddddddddddddddddddd", "m1aaaaaaaaaaaaaaaaaaaaaaa", "w1bbbbbbbbbbbbbbbbbbbbbbb"

@@ -39,6 +39,8 @@ func newShopDesk(t *testing.T) *desk {
 	return k
 }
 
+// In a guarded zone, creating, changing and removing objects signs one entry each, while scaling
+// and an update without a change do not. Invalid changes are refused.
 func TestSignedService(t *testing.T) {
 	k := newDesk(t)
 	k.signs("secret create --zone pci db value", "")

@@ -96,6 +96,8 @@ func TestApply(t *testing.T) {
 	}
 }
 
+// Foreign is true only for an ELF program of the host's 32-bit architecture. A path that is no
+// regular file gives false without blocking.
 func TestForeign(t *testing.T) {
 	// These are the ELF machine numbers of the 64-bit and the 32-bit architecture. See elf(5).
 	machines := map[string][2]uint16{"amd64": {62, 3}, "arm64": {183, 40}}[runtime.GOARCH]

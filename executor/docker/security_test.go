@@ -7,6 +7,8 @@ import (
 	"github.com/moby/moby/api/types/system"
 )
 
+// An engine is unfit if it is rootless or SELinux is enforced on it. With remapped users, the
+// highest usable ID follows from /etc/subuid.
 func TestReadSecurity(t *testing.T) {
 	const ranges = "ann:100000:65536\ndockremap:231072:65536\nwide:400000:1000\nwide:500000:99000\n"
 	for _, c := range []struct {

@@ -23,6 +23,8 @@ func TestServiceIDs(t *testing.T) {
 	}
 }
 
+// A task that mounts a share gets its service's fixed IDs. While another service holds these IDs, a
+// writer of the current edition is refused and other tasks get random IDs.
 func TestClaim(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("mounts need root")

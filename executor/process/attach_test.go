@@ -106,6 +106,9 @@ func TestInputOfImages(t *testing.T) {
 	}
 }
 
+// A stalled client does not block a stop, clients are limited in number, and a terminal without
+// input reads none. Attaching to an older task, or starting a program that cannot run, fails with a
+// hint.
 func TestClientsOfSupervisor(t *testing.T) {
 	t.Parallel()
 	e := openWith(t, helperFor(t), filepath.Join(t.TempDir(), "tasks"))

@@ -9,6 +9,8 @@ import (
 	"warden/taskspec"
 )
 
+// userOf resolves USER[:GROUP] and added groups through the image's passwd and group files. Unknown
+// names and IDs outside 0 to 65535 are refused.
 func TestUserOf(t *testing.T) {
 	const passwd = "root:x:0:0:root:/root:/bin/sh\nbroken\napp:x:100:101::/srv/app:/bin/sh\nnohome:x:7:7:::\nfar:x:70000:0::/:\n"
 	const group = "root:x:0:\napp:x:101:\nlogs:x:50:other,app\nssl:x:60:app\n"

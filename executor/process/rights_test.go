@@ -12,6 +12,8 @@ import (
 	"warden"
 )
 
+// missingRights names the rights that the process lacks, and the flags of `docker run` that grant
+// them.
 func TestMissingRights(t *testing.T) {
 	const (
 		all = "Name:\twarden\nCapEff:\t000001ffffffffff\nSeccomp:\t0\n"

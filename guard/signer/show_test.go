@@ -88,6 +88,8 @@ func TestADifferenceHasBothSides(t *testing.T) {
 	}
 }
 
+// A signer sees each change as a difference, uncut and with invisible characters escaped. A secret
+// appears with its size, and with a warning if it is sealed to an outdated key.
 func TestShow(t *testing.T) {
 	g := guardtest.New(t, "pci")
 	g.Order(g.Spec("web", "serve", "--oldest"))

@@ -65,6 +65,8 @@ func (p *tokenPair) renew() (files executor.IdentityFiles) {
 	return files
 }
 
+// A node fetches new tokens once after each of these changes, and is not settled until the task has
+// them.
 func TestTokensAreRenewed(t *testing.T) {
 	p := newTokenPair()
 	first := p.renew()

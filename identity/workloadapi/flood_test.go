@@ -24,6 +24,8 @@ import (
 	"warden/test/testcluster"
 )
 
+// A task at its limit of connections or open calls is told which limit it hit, while other tasks
+// are served. It is served again after it closes a connection.
 func TestLimitsAreExplained(t *testing.T) {
 	for what, limit := range map[string]int{"connections": 245, "open calls": 490} {
 		n := newNode(t)

@@ -29,6 +29,8 @@ func withTokens() executor.IdentityFiles {
 	return files
 }
 
+// A task gets only its own tokens, for one granted audience at a time, and its bundle follows a
+// change of key. Validation refuses a wrong audience, an expired token and a replaced key.
 func TestTokens(t *testing.T) {
 	n := newNode(t)
 	n.start("web")

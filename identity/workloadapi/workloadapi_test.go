@@ -27,6 +27,8 @@ import (
 	"warden/test/testcluster"
 )
 
+// The sources of go-spiffe receive a task's new SVID and bundle, even with the most and longest DNS
+// names. Another task keeps its SVID.
 func TestSourcesFollowUpdates(t *testing.T) {
 	n := newNode(t)
 	web, db := n.start("web"), n.start("db")
@@ -64,6 +66,8 @@ func TestBundlesAreSentWhenTheyChange(t *testing.T) {
 	}
 }
 
+// A call is refused if it lacks the header `workload.spiffe.io: true`, is incomplete or too large,
+// or names an unimplemented method.
 func TestRefusals(t *testing.T) {
 	n := newNode(t)
 	n.start("web")
@@ -235,6 +239,8 @@ func TestIdleChildEnds(t *testing.T) {
 	}
 }
 
+// Every thread of the child runs as the dedicated user, without capabilities and under seccomp. The
+// child has its own network, PID and IPC namespaces and an empty root, and is not dumpable.
 func TestChildIsIsolated(t *testing.T) {
 	n := newNode(t)
 	n.expect("web", n.start("web"))

@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+// locate finds a container's folder for each controller, under cgroup v1, v2 and a mix of both.
 func TestLocate(t *testing.T) {
 	const (
 		v2 = "30 24 0:26 / /cg rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n"

@@ -5,6 +5,8 @@ import (
 	"testing/fstest"
 )
 
+// A process can be swapped out if the host has swap, unless memory.swap.max is 0 in its cgroup or a
+// parent.
 func TestCanSwap(t *testing.T) {
 	const none = "Filename\tType\tSize\tUsed\tPriority\n"
 	const some = none + "/dev/sda2 partition\t1048572\t0\t-2\n"

@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+// A CPU supports an x86-64 level only if it has the flags of that level and of all lower ones.
 func TestSupported(t *testing.T) {
 	const (
 		nehalem = "fpu sse2 pni ssse3 cx16 sse4_1 sse4_2 popcnt lahf_lm"

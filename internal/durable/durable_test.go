@@ -177,6 +177,8 @@ func TestWriteFileReplacesASymlink(t *testing.T) {
 	}
 }
 
+// ReadPrivate reads only a regular file within the size limit, with a mode of at most 0600. Each
+// refusal names the file.
 func TestReadPrivateRefusals(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }

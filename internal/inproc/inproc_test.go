@@ -100,6 +100,8 @@ func (service) Exec(stream grpc.BidiStreamingServer[api.ExecInput, api.ExecOutpu
 	}
 }
 
+// A stream carries messages both ways, and ends with EOF after CloseSend. If the handler fails,
+// Send returns EOF and Recv the handler's error.
 func TestStreamOfRequests(t *testing.T) {
 	for _, refused := range []bool{false, true} {
 		stream, err := client().Exec(t.Context())

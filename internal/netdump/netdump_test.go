@@ -9,6 +9,8 @@ import (
 	"github.com/vishvananda/netlink/nl"
 )
 
+// Whole repeats an interrupted dump a bounded number of times, and returns any other result at
+// once.
 func TestWhole(t *testing.T) {
 	for _, c := range []struct {
 		name        string

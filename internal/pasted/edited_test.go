@@ -5,6 +5,8 @@ import (
 	"testing"
 )
 
+// Edited names the quotes, dashes and invisible characters that a word processor has put into a
+// value or command. It does not flag their ordinary use in prose.
 func TestEdited(t *testing.T) {
 	for _, c := range []struct {
 		text string

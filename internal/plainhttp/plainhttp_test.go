@@ -16,6 +16,8 @@ import (
 
 var purpose = plainhttp.Purpose{Name: "lists", Flag: "--lists", Shows: "them"}
 
+// A port alone means loopback, and any host other than loopback counts as exposed. A malformed
+// address is a usage error with a hint.
 func TestAddress(t *testing.T) {
 	for _, c := range []struct {
 		flag, want string

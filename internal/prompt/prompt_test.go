@@ -132,6 +132,8 @@ const (
 
 func asPasted(s string) string { return start + strings.ReplaceAll(s, "\n", "\r") + end }
 
+// Ask returns the complete answer, whether it was typed, edited or pasted, even if it has many
+// lines.
 func TestAnswersAreWhole(t *testing.T) {
 	long := strings.Repeat("0123456789", 500)
 	full := strings.Repeat("line of a long value\n", limit/21)
@@ -166,6 +168,8 @@ func TestAnswersAreWhole(t *testing.T) {
 	}
 }
 
+// Ask fails instead of returning an answer that may be incomplete or hold a stray control
+// character.
 func TestPartsAreRefused(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys string

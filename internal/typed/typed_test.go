@@ -22,6 +22,8 @@ func parses[T any](t *testing.T, name string, parse func(string) (T, error), cas
 	}
 }
 
+// Each parser gives the listed value for a spelling. A value that starts with "!" is a part of the
+// expected error.
 func TestSpellings(t *testing.T) {
 	parses(t, "Period", Period, map[string]string{"1w": "168h0m0s", "1d12h": "36h0m0s", "1.5d": "36h0m0s", "1y": "8760h0m0s",
 		"1H30M": "1h30m0s", "2 days 5 min": "48h5m0s", "0": "0s", "1M": "!months", "1y6M": "!months", "3mo": "!months",
@@ -69,6 +71,8 @@ func TestTime(t *testing.T) {
 	}
 }
 
+// Each finder doubts the texts that probably mean something else than the user intended, and none
+// of the sound ones. A "|" separates the texts.
 func TestDoubts(t *testing.T) {
 	cronDoubt := func(text string) *Doubt { return append(CronDoubts(text), nil)[0] }
 	for _, c := range []struct {

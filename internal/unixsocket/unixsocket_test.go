@@ -20,6 +20,8 @@ func listen(t *testing.T, path string) net.Listener {
 	return l
 }
 
+// Listen replaces a stale socket, refuses a live one, and sets the mode. PeerUID names the client's
+// user, and Close removes the socket.
 func TestListen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	stale, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})

@@ -11,6 +11,8 @@ import (
 	"warden/network"
 )
 
+// A task's host name is shared in lower case, with its slot filled in. Reserved names and the
+// node's name are not shared, nor are dotted names of the first edition.
 func TestSharedHostname(t *testing.T) {
 	const edition = warden.EditionsVersion
 	for _, c := range []struct {

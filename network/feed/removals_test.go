@@ -6,6 +6,8 @@ import (
 	"warden"
 )
 
+// A node learns of a peer's removal ahead of a large pending update, and the rest of that update
+// does not bring the peer back.
 func TestRemovalOvertakes(t *testing.T) {
 	for name, before := range map[string]func(*site, *listener){
 		"before an update": func(*site, *listener) {},

@@ -8,6 +8,8 @@ import (
 	"warden/api"
 )
 
+// withoutRanges drops runs of consecutive ports, and returns at most FewPortsMax distinct targets.
+// A short run stays if it is all that the service has, or if the service is of an older edition.
 func TestWithoutRanges(t *testing.T) {
 	row := func(first, n, step uint32) (all []uint32) {
 		for i := range n {

@@ -47,6 +47,8 @@ func (l *lab) drops(what, source, task, to string, send error) {
 	}
 }
 
+// A packet with a forged source does not reach a task, whether a task, a node or an outside client
+// sends it. The receiving node drops it even if the sender's rules are off.
 func TestForgedSources(t *testing.T) {
 	l := newLab(t, Config{unwatched: true})
 	const b1, b2 = "10.192.2.2:8080", "172.30.5.3:8080"

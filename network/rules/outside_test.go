@@ -61,6 +61,8 @@ func outsideLab(t *testing.T, cfg Config) *lab {
 
 const outsider = "client sees 10.99.0.2"
 
+// A task reaches only the outside addresses, ports and protocols on its zone's egress list.
+// Changing the list does not reload the table.
 func TestEgressList(t *testing.T) {
 	l := outsideLab(t, Config{})
 	h := l.hosts["b"]

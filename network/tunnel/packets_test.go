@@ -43,6 +43,8 @@ func (r *recorder) Write(bufs [][]byte, offset int) (int, error) {
 // TestReadTogether checks that Read returns waiting packets in one batch, and loses none for lack
 // of space.
 func TestReadTogether(t *testing.T) {
+	// Each number is the count of packets from one read of the device. All reads but the last fill
+	// the 128 buffers, so the last packet comes in a second batch.
 	r := &recorder{waiting: slices.Concat(slices.Repeat([]int{1}, 10), []int{48, 6, 64, 1})}
 	p := packets{Device: r, hasMore: func() bool { return len(r.waiting) > 0 }, budget: newBudget()}
 	p.budget.begin(nil)

@@ -336,6 +336,8 @@ func TestBurst(t *testing.T) {
 	}
 }
 
+// No device exists before Open. Nodes then reach each other, and removing one peer cuts only that
+// peer's tunnel.
 func TestTunnels(t *testing.T) {
 	hosts := newHosts(t, 3)
 	a, b, c := hosts[0], hosts[1], hosts[2]

@@ -204,6 +204,8 @@ func TestDeltasAddUp(t *testing.T) {
 	})
 }
 
+// A task gets its network IDs and ports from the signed orders that match it, whatever ID the
+// manager sent. Another address, service or network name is denied.
 func TestTask(t *testing.T) {
 	all := signed()
 	all.Orders = append(all.Orders, order("web", "www.example.com.", "front", &api.PortConfig{Target: 81}), order("web", "other", "front", &api.PortConfig{Target: 82}))

@@ -57,6 +57,8 @@ func TestAFormattedAlphabetParses(t *testing.T) {
 	})
 }
 
+// Complete takes a missing length or alphabet from the last recipe, or else from the defaults. It
+// refuses a recipe that is too weak or too long, or has a bad alphabet.
 func TestComplete(t *testing.T) {
 	of := func(length uint32, name string) *api.SecretRecipe {
 		return &api.SecretRecipe{Length: length, Alphabet: named[name]}

@@ -47,6 +47,8 @@ func TestNoKeyTakesAnEmptyVariableSilently(t *testing.T) {
 	}
 }
 
+// An empty value that changes a service's meaning gives a warning. If a variable caused it and the
+// result is dangerous, the warning asks for confirmation.
 func TestEmptyValues(t *testing.T) {
 	for _, c := range []struct {
 		keys, want string

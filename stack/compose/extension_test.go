@@ -104,6 +104,8 @@ func TestImageInAFileOfTheNode(t *testing.T) {
 	}
 }
 
+// A service gets its own zone as a label, or else the stack's. A network or config without zones
+// gets the zone of its users, none if they differ, and the stack's if it is unused.
 func TestZonesBecomeLabels(t *testing.T) {
 	stack := mustLoad(t, fromText(`
 x-warden: {zone: main}

@@ -62,6 +62,8 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
+// The shell's variables override env files, a later file overrides an earlier one, and a profile
+// enables its services. YAML that was written without interpolation loads to the same stack.
 func TestOptions(t *testing.T) {
 	t.Chdir(t.TempDir())
 	write(t, "a.env", "A=a\nB=a\nC=a\n")

@@ -15,6 +15,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the file want of each case in testdata/problems")
 
+// Each case reports exactly the problems in its file "want". Every problem has a file and a hint,
+// and none shows a secret value.
 func TestProblems(t *testing.T) {
 	eachCase(t, "problems", func(t *testing.T, c testCase) {
 		_, problems := Load(t.Context(), c.opt)

@@ -180,6 +180,8 @@ func TestSegmentsRollByAge(t *testing.T) {
 	}
 }
 
+// A full disk is reported, and unwritten records do not pile up in memory. Once there is room, all
+// records are written and survive a restart.
 func TestFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory()
@@ -241,6 +243,8 @@ func TestLossAfterTheSnapshot(t *testing.T) {
 	}
 }
 
+// After a key rotation, Reseal leaves the blocks as they are, and the next record starts a new
+// segment. All records can then be read without the old key.
 func TestReseal(t *testing.T) {
 	h := newHistory()
 	r := newReplica(t, h)

@@ -178,6 +178,8 @@ func TestFetchRefusesWhatDoesNotFit(t *testing.T) {
 	r.wantAll()
 }
 
+// Missing records give [unavailable] at first, and [corrupt] once every manager is known to lack
+// them. Putting the file back, or pruning past it, closes the gap.
 func TestLostRange(t *testing.T) {
 	h := newHistory()
 	peer, r := newReplica(t, h), newReplica(t, h)

@@ -439,6 +439,8 @@ func TestDamageIsFoundByResealing(t *testing.T) {
 	}
 }
 
+// Reseal keeps only the newest snapshot, and leaves nothing under the old key. Readers and writers
+// that were open during the reseal still work.
 func TestResealedSnapshots(t *testing.T) {
 	dir, h := t.TempDir(), storetest.NewKeyring(t)
 	sn := openSnapshots(t, dir, h)
@@ -479,7 +481,7 @@ func TestResealedSnapshots(t *testing.T) {
 	if b, err := io.ReadAll(open); err != nil || !bytes.Equal(b, bodyOf("b")) {
 		t.Errorf("the old snapshot, open: %v", err)
 	}
-	// A sink that was created before the rotation is under the new key once it is closed.
+	// A sink that was created before the reseal is under the new key once it is closed.
 	if _, err := during.Write(bodyOf("c")); err != nil {
 		t.Fatal(err)
 	}

@@ -190,6 +190,8 @@ func TestSpecVersion(t *testing.T) {
 	}
 }
 
+// A placement gives [no-fit] if the reservations of unfinished tasks would exceed the node's CPUs,
+// or if the node has not reported its size.
 func TestPlacementCountsReservations(t *testing.T) {
 	w := newWorld(t)
 	s := storetest.Service("big", "default")
@@ -227,6 +229,8 @@ func TestPlacementCountsReservations(t *testing.T) {
 	}
 }
 
+// Placing a task records that its node has seen the secret. A second task updates that record, and
+// keeps its first time and task.
 func TestExposureIsDerived(t *testing.T) {
 	w := newWorld(t)
 	e := w.s.View().ExposuresByNode(w.worker.Id)
@@ -290,6 +294,8 @@ func TestI6SecretStaysOutOfOtherZones(t *testing.T) {
 	}
 }
 
+// A report only moves a task's state forward, and only if it comes from the task's node. Other
+// reports are ignored without an error, and a repeated one writes nothing.
 func TestReports(t *testing.T) {
 	w := newWorld(t)
 	state := func() api.TaskState { return w.s.View().Task(w.running.Id).Status.State }
@@ -415,6 +421,8 @@ func TestZoneInUseNamesItsUsers(t *testing.T) {
 	}
 }
 
+// A reference is a whole name, an ID, or an ID's prefix of at least IDPrefixMin characters. A host
+// name that two nodes have is ambiguous.
 func TestResolve(t *testing.T) {
 	w := newWorld(t)
 	twin := storetest.Node("w1", w.workers)

@@ -418,6 +418,8 @@ func prune(first uint64) *api.Operation {
 	return &api.Operation{Of: &api.Operation_PruneAudit{PruneAudit: &api.PruneAudit{First: first}}}
 }
 
+// Audit records may be pruned only after the retention has passed in witnessed time, however far
+// the wall clock jumps. The progress survives snapshots, and the pruning is recorded.
 func TestRetention(t *testing.T) {
 	w := newWorld(t)
 	refused := func(code warden.Code, operations ...*api.Operation) {

@@ -38,6 +38,8 @@ func TestI1RoleAndZoneComeFromTheToken(t *testing.T) {
 	}
 }
 
+// The apply refuses a record that exceeds a limit or has a malformed field. The cases named "at
+// most" are exactly at the limit, and pass.
 func TestBounds(t *testing.T) {
 	long := func(n int) string { return strings.Repeat("x", n) }
 	many := func(n int) map[string]string {

@@ -91,6 +91,8 @@ func TestExportedKeysHaveTheirOwnLimit(t *testing.T) {
 	wantOutcome(t, "a second login", alice.accept(alice.invitation(0), storetest.Hash()), "", "")
 }
 
+// A certificate subject belongs to one operator, who may have 16. It may make changes while it is
+// bound, but may not export keys, and unbinding it revokes its tokens.
 func TestSubjects(t *testing.T) {
 	w := newWorld(t)
 	alice, bob := newInvitee(w, "alice", grantOf("admin")), newInvitee(w, "bob")

@@ -14,6 +14,8 @@ import (
 	"warden/store/storetest"
 )
 
+// A node gets an address and a number with its first tunnel key, and keeps them until it is
+// removed. The key of another node, even of a removed one, is not accepted.
 func TestPlaces(t *testing.T) {
 	w := newWorld(t)
 	manager := w.s.View().Node(w.manager)
@@ -61,6 +63,8 @@ func TestTunnelKeyReportedTwice(t *testing.T) {
 	}
 }
 
+// A service gets a virtual IP in each network and a number for a port that names none, and keeps
+// both when it is scaled. Its task gets an address from its node's block.
 func TestServiceOnNetworks(t *testing.T) {
 	w := newWorld(t)
 	front, both := storetest.Network("front", "default"), storetest.Network("both", "default", "pci")
@@ -142,6 +146,8 @@ func TestPoolsAreUsedUp(t *testing.T) {
 	}
 }
 
+// The apply accepts or refuses each change with the code and text of its row, and the state's laws
+// hold afterwards.
 func TestNetworkRules(t *testing.T) {
 	network := func(change func(*api.Network)) func(*world) ops {
 		return func(*world) ops {

@@ -116,6 +116,8 @@ func TestOperatorsWaitForTheirVersion(t *testing.T) {
 	wantOutcome(t, "a login", early.accept(w.workers, storetest.Hash()), warden.CodeInvalid, "")
 }
 
+// An invitation logs in only its own operator, once and before it expires, and neither it nor a
+// join token works as the other. Only unexpired keys count toward an operator's limit.
 func TestInvitations(t *testing.T) {
 	w := newWorld(t)
 	alice, bob := newInvitee(w, "alice", grantOf("auditor")), newInvitee(w, "bob", grantOf("admin"))
@@ -147,6 +149,8 @@ func TestInvitations(t *testing.T) {
 	}
 }
 
+// An announced key replaces the old one only when it confirms the renewal, and the old key is
+// remembered until it would have expired. Replaced, expired and static keys cannot renew.
 func TestKeyRenewal(t *testing.T) {
 	w := newWorld(t)
 	alice := newInvitee(w, "alice", grantOf("auditor"))

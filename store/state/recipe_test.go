@@ -11,6 +11,8 @@ import (
 	"warden/taskspec"
 )
 
+// A recipe needs at least 64 bits, cannot belong to a template, and changes only with a new version
+// of the secret.
 func TestRulesOfRecipes(t *testing.T) {
 	w, secret := newWorld(t), storetest.Secret("db")
 	wrong := func(part string, o ...*api.Operation) {

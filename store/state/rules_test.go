@@ -12,6 +12,8 @@ import (
 	"warden/store/storetest"
 )
 
+// The apply gives each command the code of its row, where "" means accepted. A refused command has
+// a text and changes nothing.
 func TestRules(t *testing.T) {
 	hash := storetest.Hash()
 	node := func(w *world, change func(n *api.Node)) ops {

@@ -11,6 +11,8 @@ import (
 	"warden/taskspec"
 )
 
+// A task with placeholders needs a node that supports them, and takes the host name from the node's
+// record. A secret's template driver must be known, never changes, and must match its references.
 func TestRulesOfPlaceholders(t *testing.T) {
 	w := newWorld(t)
 	wrong := func(code warden.Code, part string, o ...*api.Operation) {

@@ -9,6 +9,8 @@ import (
 	"warden/store/storetest"
 )
 
+// The store from New holds the seeded objects, and a proposed change reaches its view and its
+// watchers.
 func TestNew(t *testing.T) {
 	seeded := &api.Service{Id: warden.NewID(), Spec: &api.ServiceSpec{Name: "web"}}
 	s := storetest.New(t, store.Wrap(seeded))

@@ -71,6 +71,8 @@ func (w *workday) prints(service, want string) {
 
 const createInPCI = "service create --detach=false --zone pci --stop-grace-period 0s --update-monitor 1s --rollback-monitor 1s "
 
+// In a guarded zone, each create, update, rollback and removal signs one entry, while scaling signs
+// none. A failing update rolls back by itself, and the next update starts from the older order.
 func TestGuardedUpdates(t *testing.T) {
 	w := newWorkday(t)
 	const update = "service update --detach=false web "
@@ -98,6 +100,8 @@ func TestGuardedUpdates(t *testing.T) {
 	w.signs(1, "web\neach\njob\n", "service rm web each job")
 }
 
+// A signed rotation reaches tasks by restart or in place, and a rollback pins an older value until
+// the next update. Removing a stolen node leaves the secret's rotation to the signers.
 func TestGuardedRotations(t *testing.T) {
 	w := newWorkday(t)
 	w.signs(1, "", "secret create --zone pci db", w.file("db", "one"))

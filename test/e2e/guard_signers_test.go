@@ -157,6 +157,8 @@ func TestTwoSignersAndCI(t *testing.T) {
 	alice.says(0, `signed by "ci"[^\n]*\n  add network back`, "zone charter --log pci")
 }
 
+// Signers bring a guarded zone back to a verified state after a stolen zone key, a lost owner's
+// key, a lost or outdated cluster, and a fork between two folders.
 func TestSignersRecover(t *testing.T) {
 	t.Parallel()
 	z := newSignersZone(t)

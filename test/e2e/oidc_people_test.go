@@ -79,6 +79,9 @@ func (s signOn) withoutAccessToken(issuer string, token idClaims) error {
 	return err
 }
 
+// A mail address never logs in if the provider calls it unverified. If the token does not say,
+// userinfo must confirm the address at a new issuer; with --email-proof required, it must be called
+// verified.
 func TestOIDCMailAddresses(t *testing.T) {
 	t.Parallel()
 	const mail, require = "boss@example.org", "oidc update corp --email-proof required"

@@ -25,6 +25,8 @@ const jobLabel = "job=yes"
 // TestDatabaseRecipes deploys the databases of examples/, and changes their passwords under steady
 // logins. It kills the job, its node and the leader at each step of a round, and evicts two nodes.
 // It then changes the admin's password, restores the volume, and deploys the stack anew.
+//
+// During the rotations no login of a client may fail, and no log may show a password.
 func TestDatabaseRecipes(t *testing.T) {
 	t.Parallel()
 	for _, recipe := range sqlRecipes {

@@ -92,12 +92,14 @@ func documented(at *testcluster.Host) outsider.Trust {
 // revoked is what GnuTLS and OpenSSL say of a leaf whose issuing CA is revoked.
 var revoked = []string{"is revoked", "unable to get certificate CRL"}
 
+// With an offline root, a new issuing CA needs the root's file and passphrase, and outsiders then
+// refuse the old CA as revoked. The root itself can be replaced with or without the file.
 func TestOfflineRoot(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
 	d, c := newDesk(t), &six{Cluster: testcluster.New(t)}
 	m, file, words := c.Host("m1"), d.path("root.pem"), "--passphrase-file="+d.write("words", "\ufeff"+canary+"\r\n")
-	// and leaves no file
+	// A refused init leaves no file, which would block the next init.
 	wantRefusal(t, m, "lifetime", "swarm", "init", "--root-out", file, words, "--cert-expiry", "9999d")
 	m.CtlIn(canary+"\n", "swarm", "init", "--root-out", file)
 	root := d.openssl("x509 -in root.pem")
@@ -106,7 +108,7 @@ func TestOfflineRoot(t *testing.T) {
 	wantRefusal(t, m, "say where the new one is to be", "swarm", "ca", "--rotate")
 	wantRefusal(t, m, "exists already", "swarm", "ca", "--rotate", "--root-out", file, words)
 	wantRefusal(t, m, "passphrase", "swarm", "ca", "--rotate", "--root-in", file, "--passphrase-file", d.write("wrong", "other words"))
-	first := chainOf(t, m) // of the issuing CA that the removed manager knows
+	first := chainOf(t, m) // This chain is under the issuing CA that m2 will know.
 	documented(m).Accepts(t, first)
 
 	if said := c.removeManager(t, m, "m2"); !strings.Contains(said, "--root-in FILE") {
@@ -131,7 +133,7 @@ func TestOfflineRoot(t *testing.T) {
 	outsider.Trust{Roots: root, Lists: m.Ctl("swarm", "ca", "crl", "--cross-signed")}.Refuses(t, second, revoked...)
 	d.openssl("verify -CAfile " + d.write("old.pem", root) + " -untrusted " + d.write("cross.pem", m.Ctl("swarm", "ca", "--cross-signed")) + " " + chainFile(m))
 	wantRefusal(t, m, "is not that of the cluster's root", "swarm", "ca", "--rotate", "--root-in", file, words)
-	// as if the file were lost
+	// A lost file does not prevent a new root.
 	awaitUnder(t, m, m.Ctl("swarm", "ca", "--rotate", "--store-root-key"), m)
 }
 
@@ -185,6 +187,8 @@ func TestOwnCA(t *testing.T) {
 	wantReplaced(t, m)
 }
 
+// With the root in an HSM, removing a manager rotates the issuing CA, and the status hides the PIN.
+// If the HSM is lost, the cluster reports the exposed CA and can move to a stored root.
 func TestRootInHSM(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

@@ -134,6 +134,8 @@ func BenchmarkLostPath(t *testing.B) {
 	t.ReportMetric(float64(lost), "new-tasks")
 }
 
+// A node counts as down after four heartbeat periods. Shortening the period also applies to a node
+// that is already silent.
 func TestHeartbeatSetting(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

@@ -30,6 +30,8 @@ func blockReading(t *testing.T, h *testcluster.Host) (await, resume func()) {
 	}, func() { f.Close() }
 }
 
+// An interrupted backup, an interrupted or failed move, and a restore of the wrong archive lose no
+// data. `volume revert` brings replaced data back, also after a restart of the node.
 func TestSlipsWithVolumes(t *testing.T) {
 	t.Parallel()
 	c := testcluster.New(t)

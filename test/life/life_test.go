@@ -42,6 +42,8 @@ func TestYear(t *testing.T) {
 	s.sabotage()
 }
 
+// A cluster must pass the checks of each episode of one to three drawn events, until the duration
+// in lifeVar is over. eventsVar replaces the draw with given episodes.
 func TestLife(t *testing.T) {
 	if os.Getenv(lifeVar) == "" {
 		t.Skipf("%s is not set: `make life` runs it", lifeVar)

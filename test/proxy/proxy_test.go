@@ -44,8 +44,8 @@ func TestNginx(t *testing.T) {
 	}
 }
 
-// TestFollow: the script gives the proxy a backend for a service that comes with the label, and
-// takes it away again.
+// follow.sh adds a backend for a service with the label proxy, and removes it with the service. It
+// also removes old versions of the config, so that 11 are left.
 func TestFollow(t *testing.T) {
 	testcluster.Root(t)
 	c := testcluster.New(t)
@@ -58,7 +58,7 @@ func TestFollow(t *testing.T) {
 		}
 	}
 	h.Ctl("config", "create", "haproxy.cfg", filepath.Join(dir, "haproxy.cfg"))
-	for range 10 { // else no old version has to go
+	for range 10 { // enough versions that the script must remove some
 		h.CtlIn("old", "config", "rotate", "haproxy.cfg", "-")
 	}
 

@@ -62,6 +62,8 @@ func edited(t *testing.T, deps *dependencies, from, to string, more map[string]s
 	return readSurface(tree, nil, deps)
 }
 
+// Additions and internal moves are compatible. Removing or changing a released Go name, column,
+// variable or protobuf element is reported as a break.
 func TestBreaks(t *testing.T) {
 	moved := map[string]string{
 		"store/store.go": `package store
@@ -165,6 +167,8 @@ func TestComputedColumnsAreRefused(t *testing.T) {
 	}
 }
 
+// readCommands lists a program's commands, aliases and flags, including hidden and inherited ones.
+// Removing or changing one is a break.
 func TestCommands(t *testing.T) {
 	tree := fstest.MapFS{"cmd/ctl/main.go": {Data: []byte(`package main
 import "github.com/spf13/cobra"

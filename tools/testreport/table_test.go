@@ -71,6 +71,8 @@ func TestCINeedsRoot(t *testing.T) {
 	}
 }
 
+// Each table gives the four tests their TIER/MODE, which is test/units by default. A line that is
+// malformed, matches no test or conflicts with another is an error.
 func TestClassify(t *testing.T) {
 	for table, want := range map[string]string{
 		"":                                 "test/units test/units test/units test/units",

@@ -242,6 +242,8 @@ func TestAReceiverThatIsAwayBlocksNothingAndMissesNothing(t *testing.T) {
 	testcluster.Until(t, "nothing is left", func() bool { return f.Troubles() == nil && f.state().Tasks == nil })
 }
 
+// A restarted forwarder continues after the last delivered line, and reports lost lines as a gap.
+// Clear removes its state file and its troubles.
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	r, path, log := newReceiver(t).start(), filepath.Join(t.TempDir(), "state"), newLog()

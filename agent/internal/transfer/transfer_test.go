@@ -251,6 +251,8 @@ func TestGuardedBackupAndRestore(t *testing.T) {
 	a.want("wednesday")
 }
 
+// In a guarded zone, a volume moves only between the hosts that were signed, and only once. A
+// manager can neither have the data encrypted to its own key nor substitute other data.
 func TestGuardedMove(t *testing.T) {
 	z := guardtest.New(t, "pci")
 	a, b, c := newHost(t, "a", z), newHost(t, "b", z), newHost(t, "c", z)
@@ -265,7 +267,7 @@ func TestGuardedMove(t *testing.T) {
 	_, err = a.moveTo(c)
 	wantCode(t, "move(onto used data)", err, warden.CodeExists)
 
-	// The manager asks the sender for its own key.
+	// The manager asks the sender to encrypt to the manager's key.
 	manager, _ := age.GenerateHybridIdentity()
 	waiting, _ := b.run(&api.TransferStart{}, nil)
 	start := offerOf(waiting.ready)

@@ -7,6 +7,8 @@ import (
 	"warden/api"
 )
 
+// A job's next round is due by its schedule or, after a failure, after a delay that doubles up to
+// an hour. A job that is scaled to 0 is never due.
 func TestJobDue(t *testing.T) {
 	const hour = int64(time.Hour)
 	hourly, every := &api.Schedule{Cron: "@hourly"}, &api.Schedule{EveryNs: 5 * hour}

@@ -10,6 +10,8 @@ import (
 	"warden/store/state"
 )
 
+// A job has a problem if a round is overdue, and the text says what delays it. A long round that
+// delays no other is no problem.
 func TestTrouble(t *testing.T) {
 	const hour, now = int64(time.Hour), 10 * int64(time.Hour)
 	hourly := &api.Schedule{EveryNs: hour}

@@ -53,6 +53,8 @@ func (r *rig) want(what, token string, code warden.Code, text string) *Verified 
 
 var encode = base64.RawURLEncoding.EncodeToString
 
+// An ID token is accepted only if its issuer has signed it, it is valid at present, and it is meant
+// for this cluster. A person's token also needs the nonce of this login.
 func TestBadTokens(t *testing.T) {
 	r, now := newRig(t), time.Now().Unix()
 	with := func(name string, value any) string { return r.Token(Audience("c1"), map[string]any{name: value}) }
@@ -129,6 +131,8 @@ func TestDamagedTokensGiveNoOtherClaims(t *testing.T) {
 	})
 }
 
+// Neither many logins nor tokens with unknown keys cause a second fetch within fetchPause. After
+// the pause, the provider's new key works and its withdrawn key does not.
 func TestRotationAndStrangers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -154,6 +158,8 @@ func TestRotationAndStrangers(t *testing.T) {
 	})
 }
 
+// A failing provider is reported with the cause until it recovers. Its known keys keep working at
+// first; after keysKept, logins are refused within fetchTimeout.
 func TestProvidersThatFail(t *testing.T) {
 	for trouble, fault := range map[string]http.HandlerFunc{
 		"did not answer in time": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },

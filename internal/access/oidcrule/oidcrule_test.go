@@ -40,6 +40,8 @@ func TestBindingsHaveOneSpelling(t *testing.T) {
 	})
 }
 
+// A binding matches if all its claims match exactly, and an unverified mail address does not count.
+// If several operators with grants match, the login must name one of them.
 func TestMatches(t *testing.T) {
 	decoder := json.NewDecoder(strings.NewReader(`{"sub":"7","groups":["shop","ops"],"id":12345678901234567890,"protected":true,
 		"realm":{"roles":["admin"]},"a.b":"c","email":"boss@example.org","email_verified":false,"preferred_username":"eve"}`))
@@ -97,6 +99,8 @@ func TestCheckIssuer(t *testing.T) {
 	}
 }
 
+// An operator's job keys and spent ID tokens are limited in number. Expired tokens are forgotten,
+// so that logins work again.
 func TestLimitsOfLogins(t *testing.T) {
 	c := &api.Cluster{OidcIssuers: []*api.OIDCIssuer{{Name: "corp", Url: "u"}}}
 	o := &api.Operator{OidcBindings: []string{"corp:a=b"}}

@@ -10,6 +10,8 @@ import (
 	"warden/internal/clients/finding"
 )
 
+// A value that looks like a placeholder or a format verb is printed as it is. An empty list of
+// names gives no finding.
 func TestNewKeepsValuesAsText(t *testing.T) {
 	f := finding.MissedRoot.New(&api.Node{Id: "n1", Hostname: "$Node %s"})
 	if got := finding.Line(f); !strings.HasPrefix(got, "manager $Node %s has") || !strings.HasSuffix(got, "--force n1`") {

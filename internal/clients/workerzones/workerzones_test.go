@@ -11,6 +11,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
+// Of returns the workers' zones, sorted, only if the zone default has neither a worker nor an
+// active manager.
 func TestOf(t *testing.T) {
 	const active, drain = api.Availability_AVAILABILITY_ACTIVE, api.Availability_AVAILABILITY_DRAIN
 	node := func(role api.Role, zone string, a api.Availability) *api.Node {
@@ -33,6 +35,8 @@ func TestOf(t *testing.T) {
 	}
 }
 
+// Move suggests the command that moves a service or its stack, but none if data could be left
+// behind. A spec that a deployer wrote is to be inspected first.
 func TestMove(t *testing.T) {
 	db := &api.ServiceSpec{Name: "db", Task: &api.TaskSpec{Mounts: []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data"}}}}
 	inStack := func(name string) *api.Service {

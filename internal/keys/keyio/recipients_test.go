@@ -9,6 +9,8 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
+// ParseRecipients returns each age or SSH key once, despite comments, wrapped lines and Windows
+// line ends. It refuses typos, private keys, and a mix of post-quantum and other keys.
 func TestParseRecipients(t *testing.T) {
 	first, _ := age.GenerateX25519Identity()
 	second, _ := age.GenerateX25519Identity()

@@ -34,6 +34,8 @@ func TestSpellings(t *testing.T) {
 	}
 }
 
+// A malformed entry is refused with the reason or the right spelling. A stored list must be
+// canonical, sorted and free of duplicates.
 func TestRefusals(t *testing.T) {
 	for typed, want := range map[string]string{
 		"db.example:5432":  "no host names",
@@ -64,6 +66,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+// A list is limited both in its entries and in the ranges that overlapping entries produce.
 func TestLimits(t *testing.T) {
 	numbered := func(n int, format string) (all []string) {
 		for i := range n {

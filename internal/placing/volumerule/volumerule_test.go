@@ -25,6 +25,8 @@ func volume(node, owner string, created int64) *api.Volume {
 		Meta: &api.Meta{CreatedNs: created}}
 }
 
+// Check objects if a volume has ambiguous data on two nodes, or if a guarded reader names it with
+// placeholders. An empty want means no objection.
 func TestCheck(t *testing.T) {
 	node := func(id string) *api.Node {
 		if id == "" {

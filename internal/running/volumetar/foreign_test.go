@@ -69,6 +69,8 @@ func TestArchivesOfOtherTools(t *testing.T) {
 	}
 }
 
+// Unpack reports the likely mistakes in an archive from tar: an enclosing folder, no files, a
+// missing owner, Apple's extra files and lost ACLs.
 func TestFindings(t *testing.T) {
 	for script, want := range map[string]*api.ArchiveFindings{
 		"tar -C .. -c data":                                 {TopFolder: "data", TopDepth: 1},

@@ -8,6 +8,8 @@ import (
 	"warden"
 )
 
+// After its burst, a node that keeps changing gets one description stored per period. A new node
+// never waits, and the accounts of idle nodes are dropped.
 func TestAllowanceIsSteady(t *testing.T) {
 	const burst = 4
 	d := Allowance{Burst: burst, Period: warden.DescribePeriod}

@@ -13,6 +13,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
+// Newer lists the fields that are set and that the given apply version does not know, also inside
+// lists.
 func TestNewer(t *testing.T) {
 	spec := &api.ServiceSpec{Task: &api.TaskSpec{
 		Edition: warden.EditionsVersion, Mounts: []*api.Mount{{Target: "/a"}}, Identity: &api.TaskIdentity{},

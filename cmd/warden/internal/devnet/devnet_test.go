@@ -72,6 +72,9 @@ func call(protocol string, to netip.AddrPort) error {
 	return err
 }
 
+// A node reaches other nodes, the host's address, and the listed resolvers and proxies, but no
+// other port on the host's loopback. Two clusters get separate subnets, and Close removes their
+// interfaces.
 func TestWhatNodesReach(t *testing.T) {
 	if !isolated(t) {
 		return

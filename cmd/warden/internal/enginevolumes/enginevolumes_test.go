@@ -17,6 +17,8 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
+// With a stopped engine, list finds the named local volumes that hold data on disk. With a running
+// engine, it returns at most api.EngineVolumesMax local volumes from the engine's reply.
 func TestList(t *testing.T) {
 	root := t.TempDir()
 	write := func(name, text string) {

@@ -24,6 +24,8 @@ func TestShellWords(t *testing.T) {
 	}
 }
 
+// `operator ls` filters by zone and role, and counts each operator's keys and invitations. A grant
+// for the whole cluster matches a zone filter too.
 func TestOperatorListing(t *testing.T) {
 	now := time.Unix(100, 0)
 	operators := []*api.Operator{

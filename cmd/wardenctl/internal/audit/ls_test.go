@@ -7,6 +7,8 @@ import (
 	"warden/api"
 )
 
+// A changed field is shown as OLD->NEW. The short form abbreviates IDs, and leaves out the
+// unchanged settings of an update.
 func TestAuditDetails(t *testing.T) {
 	object := func(change, fields string) *api.AuditObject {
 		o := &api.AuditObject{Change: change}

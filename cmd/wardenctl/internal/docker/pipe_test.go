@@ -9,6 +9,8 @@ import (
 	"warden"
 )
 
+// These spellings of a local named pipe all open the same path. A remote or malformed name is a
+// usage error, and a pipe that is taken gives [in-use].
 func TestListenPipe(t *testing.T) {
 	for _, c := range []struct {
 		address string

@@ -7,6 +7,8 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 )
 
+// A filter fits if one of its values does, and a key without a filter always fits. A malformed
+// filter or an unknown key is a usage error.
 func TestFilters(t *testing.T) {
 	f, err := opt.ParseFilters([]string{"name=web", "name=db", "label=a=b", "ID=x"}, "name", "label", "id")
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"warden/internal/state/quota"
 )
 
+// Each text gives either the quotas to set and to remove, or an error that says what is wrong. Of
+// two values for one quota, the last counts.
 func TestAddQuotas(t *testing.T) {
 	for text, want := range map[string]string{
 		" Tasks = 10, MEMORY=1.5 GiB\r\n": "map[memory:1610612736 tasks:10] []",

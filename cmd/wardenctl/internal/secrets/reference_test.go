@@ -10,6 +10,7 @@ import (
 	"warden/taskspec"
 )
 
+// Each text parses to its reference; nil means that the text is refused.
 func TestParseSecretReference(t *testing.T) {
 	for text, want := range map[string]*api.SecretReference{
 		"db":                      {SecretName: "db"},

@@ -53,6 +53,8 @@ func TestZeroOr(t *testing.T) {
 	}
 }
 
+// splitWords treats spaces, quotes and backslashes as a shell does; nil means that the text is
+// refused.
 func TestSplitWords(t *testing.T) {
 	for text, want := range map[string][]string{
 		"":              {},

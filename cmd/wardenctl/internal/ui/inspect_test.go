@@ -41,6 +41,8 @@ func TestFactsView(t *testing.T) {
 	}
 }
 
+// WriteObjects prints the JSON of the golden file, and an empty array for no objects. A bad
+// template is a usage error.
 func TestInspectOutput(t *testing.T) {
 	nodes, states := clitest.Nodes()
 	task := clitest.Tasks()[1]

@@ -14,6 +14,8 @@ import (
 	"warden"
 )
 
+// Report prints each error with its code and hint, and returns the exit code. It redacts keys and
+// tokens, and escapes control characters.
 func TestReport(t *testing.T) {
 	cmd := &cobra.Command{Use: "wardenctl"}
 	for _, c := range []struct {
