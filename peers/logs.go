@@ -23,7 +23,10 @@ type Logs struct {
 // session ends, RelayLogs returns CodeUnavailable.
 func (l *Logs) RelayLogs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
 	req = api.Clone(req) // An attempt that has lost may still read it.
-	return l.Peers.search(ctx, l.Claim(nodeID), func(ctx context.Context, manager string, win func() bool) error {
+	// A quiet log looks like a manager that hangs, and a followed log has no deadline.
+	self := l.Peers.self.NodeID
+	claimed := l.Claim(nodeID)
+	return l.Peers.search(ctx, claimed, true, func(ctx context.Context, manager string, win func() bool) error {
 		won := false
 		err := l.from(ctx, manager, nodeID, req, func(c *api.LogChunk) error {
 			if won = win(); !won {
@@ -31,9 +34,14 @@ func (l *Logs) RelayLogs(ctx context.Context, nodeID string, req *api.LogsReques
 			}
 			return send(c)
 		})
-		// Another manager cannot tell a removed task from one that its replica still lacks.
-		if !won && !isAnswer(err) && manager != l.Peers.self.NodeID && l.Peers.store.View().Task(req.GetTaskId()) == nil {
-			return warden.Errorf(warden.CodeNotFound, "relaying logs", "no task %s", req.GetTaskId())
+		switch code := warden.CodeOf(api.FromError(err)); {
+		case won || manager == self:
+		// Another manager cannot tell a removed task from one that its replica still lacks, so this
+		// replica decides.
+		case !isAnswer(err) && l.Peers.store.View().Task(req.GetTaskId()) == nil:
+			return doubtful{warden.Errorf(warden.CodeNotFound, "relaying logs", "no task %s", req.GetTaskId())}
+		case manager != claimed && (code == warden.CodeNotFound || code == warden.CodeLimited):
+			return doubtful{api.FromError(err)}
 		}
 		return err
 	})

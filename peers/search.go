@@ -22,57 +22,74 @@ const headStart = 100 * time.Millisecond
 // ends the contexts of the others.
 type attempt func(ctx context.Context, manager string, win func() bool) error
 
+// A doubtful error may come from a manager that lacks the session, so it wins no search.
+type doubtful struct{ error }
+
+func (d doubtful) Unwrap() error { return d.error }
+
 // search finds the manager that has a node's session. It begins with the manager claimed, or else
-// with this one. The attempts run side by side, so a manager that hangs costs headStart at most.
+// with this one. The attempts run side by side, so a manager that hangs delays the winner by
+// headStart at most.
 //
-// search returns the result of the attempt that wins. An attempt also wins by ending with an
-// answer. Without a winner, search waits for all attempts, because a slow manager may have the
-// session.
-func (p *Peers) search(ctx context.Context, claimed string, try attempt) error {
+// search returns the result of the attempt that wins. An attempt also wins by ending with an answer
+// or a timeout. Without a winner, search waits for all attempts or for ctx, because a slow manager
+// may have the session. If asksAgain is true, it meanwhile repeats the attempts that have ended,
+// with growing pauses, and so finds a node that reconnects.
+func (p *Peers) search(ctx context.Context, claimed string, asksAgain bool, try attempt) error {
 	managers := p.managersFrom(cmp.Or(claimed, p.self.NodeID))
 	decided, decide := context.WithCancel(context.Background())
 	defer decide()
 	var first sync.Once
-	errs, wins := make([]error, len(managers)), make([]bool, len(managers))
-	ended, missed := make(chan int, len(managers)), make(chan struct{})
-	for i, manager := range managers {
-		go func() { // ends with try
-			if i > 0 {
-				select {
-				case <-decided.Done():
-					return
-				case <-missed:
-				case <-time.After(headStart):
+	type result struct {
+		manager string
+		err     error
+		hasWon  bool
+	}
+	ended, running := make(chan result, len(managers)), 0
+	start := func(managers []string) {
+		if decided.Err() != nil {
+			return
+		}
+		running += len(managers)
+		for _, manager := range managers {
+			go func() { // ends with try
+				ctx, cancel := context.WithCancel(ctx)
+				defer cancel()
+				r, spare := result{manager: manager}, context.AfterFunc(decided, cancel)
+				win := func() bool {
+					first.Do(func() { r.hasWon = true; spare(); decide() })
+					return r.hasWon
 				}
-			}
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
-			spare := context.AfterFunc(decided, cancel)
-			win := func() bool {
-				first.Do(func() { wins[i] = true; spare(); decide() })
-				return wins[i]
-			}
-			if errs[i] = try(ctx, manager, win); isAnswer(errs[i]) {
-				win()
-			}
-			ended <- i
-		}()
-	}
-	var telling error // says more than that a manager lacks the session
-	for range managers {
-		i := <-ended
-		err := api.FromError(errs[i])
-		if wins[i] {
-			return err
-		}
-		if i == 0 {
-			close(missed)
-		}
-		if warden.CodeOf(err) != warden.CodeUnavailable {
-			telling = err
+				err := try(ctx, manager, win)
+				if r.err = api.FromError(err); isAnswer(err) || warden.CodeOf(r.err) == warden.CodeTimeout {
+					win()
+				}
+				ended <- r
+			}()
 		}
 	}
-	return cmp.Or(telling, api.FromError(errs[len(errs)-1]))
+	start(managers[:1])
+	var missed []string
+	var last, telling error // telling is an error other than CodeUnavailable, if any
+	for unasked, pause, due := managers[1:], headStart, time.After(headStart); running > 0; unasked = nil {
+		select {
+		case r := <-ended:
+			if running--; r.hasWon {
+				return r.err
+			}
+			if missed, last = append(missed, r.manager), r.err; warden.CodeOf(r.err) != warden.CodeUnavailable {
+				telling = r.err
+			}
+		case <-due:
+			if asksAgain && decided.Err() == nil {
+				start(missed)
+				missed, pause = nil, min(4*pause, time.Minute)
+				due = time.After(pause)
+			}
+		}
+		start(unasked)
+	}
+	return cmp.Or(telling, last)
 }
 
 // managersFrom returns the IDs of all managers, beginning with first.
@@ -89,7 +106,8 @@ func (p *Peers) managersFrom(first string) []string {
 // isAnswer reports whether the result of an attempt comes from the node or from its manager.
 func isAnswer(err error) bool {
 	code := warden.CodeOf(api.FromError(err))
-	return code != warden.CodeUnavailable && code != warden.CodeTimeout && !lacksCall(err)
+	_, isDoubtful := err.(doubtful)
+	return !isDoubtful && code != warden.CodeUnavailable && code != warden.CodeTimeout && !lacksCall(err)
 }
 
 // lacksCall reports whether the manager is too old for the call. The error of a node that is too
@@ -120,7 +138,7 @@ func (c nodeCall[T]) through(ctx context.Context, p *Peers, manager string) (non
 
 // ask returns the node's first reply. The node may get the call through several managers.
 func (c nodeCall[T]) ask(ctx context.Context, p *Peers, claimed string) (reply T, err error) {
-	err = p.search(ctx, claimed, func(ctx context.Context, manager string, win func() bool) error {
+	err = p.search(ctx, claimed, false, func(ctx context.Context, manager string, win func() bool) error {
 		got, err := c.through(ctx, p, manager)
 		if err == nil && win() {
 			reply = got
@@ -137,11 +155,12 @@ func (c nodeCall[T]) ask(ctx context.Context, p *Peers, claimed string) (reply T
 // that has answered gets the call.
 //
 // This manager, and those too old for RelayUsage, are asked with the call itself. They take turns,
-// and the search goes on only if they report no session or lack the call.
+// and the search goes on only if they report no session or lack the call. A session that ends
+// during such a call looks the same, so the node may then get the call again at once.
 func (c nodeCall[T]) askOnce(ctx context.Context, p *Peers, claimed, nodeID string) (reply T, err error) {
 	var turn sync.Mutex // held during the call; guards called
 	called := false
-	err = p.search(ctx, claimed, func(ctx context.Context, manager string, win func() bool) error {
+	err = p.search(ctx, claimed, false, func(ctx context.Context, manager string, win func() bool) error {
 		hasSession := false
 		if manager != p.self.NodeID {
 			_, err := nodeCall[*api.NodeUsage]{relay: relayUsage(nodeID)}.through(ctx, p, manager)
@@ -165,7 +184,7 @@ func (c nodeCall[T]) askOnce(ctx context.Context, p *Peers, claimed, nodeID stri
 	return reply, err
 }
 
-// unreached gives all errors of a search without an answer the same code and text.
+// unreached gives timeouts and CodeUnavailable the same code and text.
 func unreached(err error) error {
 	if isAnswer(err) {
 		return err

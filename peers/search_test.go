@@ -288,3 +288,48 @@ func TestLogOfARemovedTask(t *testing.T) {
 		t.Errorf("RelayLogs() = %v, want %s", err, warden.CodeNotFound)
 	}
 }
+
+func TestATimeoutOfTheNodeEndsTheSearch(t *testing.T) {
+	each(t, []string{"check", "images", "usage", "delete"}, func(t *testing.T, call string) {
+		silent := counting(call, new(atomic.Int32), warden.Errorf(warden.CodeTimeout, "", "the node does not answer"))
+		if err := callNode(t, call, session(hangs).current, silent.current); warden.CodeOf(err) != warden.CodeTimeout {
+			t.Errorf("%s = %v, want %s", call, err, warden.CodeTimeout)
+		}
+	})
+}
+
+// An older manager whose replica lacks the task answers not_found. The task prints its first line
+// only after the search has got that answer and has asked again.
+func TestAQuietLogOutlastsTheRefusalOfAnotherManager(t *testing.T) {
+	var asked atomic.Int32
+	prints := make(chan struct{})
+	lagging := session(func(context.Context, string) error {
+		if asked.Add(1) == 2 {
+			close(prints)
+		}
+		return warden.Errorf(warden.CodeNotFound, "", "no task")
+	})
+	quiet := session(func(ctx context.Context, _ string) error {
+		select {
+		case <-prints:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	})
+	if err := callNode(t, "logs", quiet.current, lagging.current); err != nil {
+		t.Errorf("RelayLogs() = %v, want success", err)
+	}
+}
+
+func TestALogFindsANodeThatReconnectsWhileAManagerHangs(t *testing.T) {
+	var isBack atomic.Bool
+	later := session(func(ctx context.Context, call string) error {
+		if isBack.Swap(true) {
+			return nil
+		}
+		return noSession(ctx, call)
+	})
+	if err := callNode(t, "logs", later.current, session(hangs).current); err != nil {
+		t.Errorf("RelayLogs() = %v, want success", err)
+	}
+}

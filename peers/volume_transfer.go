@@ -18,7 +18,7 @@ type Transfers struct {
 // Open returns the call once the node is ready. The caller must close it. Open returns
 // CodeUnavailable if no reachable manager has the node's session, or an error of the node.
 func (t *Transfers) Open(ctx context.Context, start *api.TransferStart) (opened *api.TransferCall, err error) {
-	err = t.Peers.search(ctx, "", func(_ context.Context, manager string, win func() bool) error {
+	err = t.Peers.search(ctx, "", false, func(_ context.Context, manager string, win func() bool) error {
 		call, err := t.through(ctx, manager, start) // The call outlasts the search.
 		if err == nil && win() {
 			opened = call
