@@ -110,9 +110,11 @@ type ManagerDuties struct {
 	SchedulesBackups bool                   `protobuf:"varint,1,opt,name=schedules_backups,json=schedulesBackups,proto3" json:"schedules_backups,omitempty"`
 	ServesMetrics    bool                   `protobuf:"varint,2,opt,name=serves_metrics,json=servesMetrics,proto3" json:"serves_metrics,omitempty"`
 	// True if somebody has read the metrics in the last ten minutes.
-	Scraped       bool `protobuf:"varint,3,opt,name=scraped,proto3" json:"scraped,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Scraped bool `protobuf:"varint,3,opt,name=scraped,proto3" json:"scraped,omitempty"`
+	// True if the last scheduled backup failed only because the cluster had no backup key.
+	LackedBackupKey bool `protobuf:"varint,4,opt,name=lacked_backup_key,json=lackedBackupKey,proto3" json:"lacked_backup_key,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ManagerDuties) Reset() {
@@ -166,6 +168,13 @@ func (x *ManagerDuties) GetScraped() bool {
 	return false
 }
 
+func (x *ManagerDuties) GetLackedBackupKey() bool {
+	if x != nil {
+		return x.LackedBackupKey
+	}
+	return false
+}
+
 var File_finding_proto protoreflect.FileDescriptor
 
 const file_finding_proto_rawDesc = "" +
@@ -180,11 +189,12 @@ const file_finding_proto_rawDesc = "" +
 	"\n" +
 	"AboutEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"}\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x01\n" +
 	"\rManagerDuties\x12+\n" +
 	"\x11schedules_backups\x18\x01 \x01(\bR\x10schedulesBackups\x12%\n" +
 	"\x0eserves_metrics\x18\x02 \x01(\bR\rservesMetrics\x12\x18\n" +
-	"\ascraped\x18\x03 \x01(\bR\ascrapedB\fZ\n" +
+	"\ascraped\x18\x03 \x01(\bR\ascraped\x12*\n" +
+	"\x11lacked_backup_key\x18\x04 \x01(\bR\x0flackedBackupKeyB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (

@@ -21,11 +21,11 @@ import (
 const (
 	// scheduledAuditAge is how far back the audit records of a scheduled backup reach.
 	scheduledAuditAge = 30 * 24 * time.Hour
-	// settle is the pause before each round, so that one backup covers a burst of changes.
+	// settle is the pause before each pass, so that one backup covers a burst of changes.
 	settle = 2 * time.Second
-	// recheck is the longest time between two rounds, and so the pause after a failure.
+	// recheck is the longest time between two passes, and so the pause after a failure.
 	recheck = 30 * time.Second
-	// stuckAfter is the time after which a round that has not ended counts as a failure.
+	// stuckAfter is the time after which a pass that has not ended counts as a failure.
 	stuckAfter = 15 * time.Minute
 )
 
@@ -47,7 +47,8 @@ type Schedule struct {
 	Note   func(*api.Actor, *api.AuditNote)
 	Logger *slog.Logger
 
-	trouble atomic.Value // a string
+	trouble   atomic.Value // a string
+	lackedKey atomic.Bool
 
 	// written is the time of the last backup since the start, or zero. Retention counts back from
 	// that backup, so no jump of the clock can make another file displace it.
@@ -58,11 +59,14 @@ type Schedule struct {
 	mark     string    // of the last backup
 }
 
-// Trouble says why the last round has failed, or returns "". It is safe for concurrent use.
+// Trouble says why the last pass has failed, or returns "". It is safe for concurrent use.
 func (s *Schedule) Trouble() string {
 	text, _ := s.trouble.Load().(string)
 	return text
 }
+
+// LackedKey reports whether Trouble is about a missing backup key. It is safe for concurrent use.
+func (s *Schedule) LackedKey() bool { return s.lackedKey.Load() }
 
 // Run writes backups until ctx ends.
 func (s *Schedule) Run(ctx context.Context) {
@@ -93,22 +97,24 @@ func (s *Schedule) loop(ctx context.Context) {
 		stuck := time.AfterFunc(stuckAfter, func() {
 			s.report(warden.Errorf(warden.CodeTimeout, "", "a backup to %s has not ended after %s", s.Dir, stuckAfter))
 		})
-		err := s.round(ctx, time.Now())
+		lacksKey := len(s.Store.View().Cluster().GetBackupRecipients()) == 0
+		err := s.pass(ctx, time.Now())
 		if stuck.Stop(); ctx.Err() != nil {
 			return
 		}
 		s.report(err)
+		s.lackedKey.Store(lacksKey)
 		pause := recheck
 		if err == nil {
 			pause = min(pause, time.Until(s.periodic.Add(s.Every)))
 		}
 		wait, cancel := context.WithTimeout(ctx, pause-settle)
-		_, _ = watch.Next(wait) // A change and the end of the pause both lead to the next round.
+		_, _ = watch.Next(wait) // A change and the end of the pause both lead to the next pass.
 		cancel()
 	}
 }
 
-// report keeps the outcome of a round for Trouble, and logs a new failure.
+// report keeps the outcome of a pass for Trouble, and logs a new failure.
 func (s *Schedule) report(err error) {
 	var text string
 	if err != nil {
@@ -122,8 +128,8 @@ func (s *Schedule) report(err error) {
 	}
 }
 
-// round writes a backup if one is due, and applies the retention.
-func (s *Schedule) round(ctx context.Context, now time.Time) error {
+// pass writes a backup if one is due, and applies the retention.
+func (s *Schedule) pass(ctx context.Context, now time.Time) error {
 	v, f := s.Store.View(), folder{s.Dir, s.ClusterID, s.NodeID}
 	if err := v.Cluster().CheckBackupReady(); err != nil {
 		return err

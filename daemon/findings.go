@@ -71,11 +71,10 @@ func (v *verdicts) scrape() []*api.Finding {
 	return *v.last.Load()
 }
 
-// duties returns what `wardenctl status --production` checks on a manager.
+// duties says whether the metrics are served and read.
 func (v *verdicts) duties(cfg *Config) *api.ManagerDuties {
 	at := v.scraped.Load()
-	return &api.ManagerDuties{SchedulesBackups: cfg.Backups.Dir != "", ServesMetrics: cfg.Metrics != "",
-		Scraped: at != nil && time.Since(*at) < scrapedFor}
+	return &api.ManagerDuties{ServesMetrics: cfg.Metrics != "", Scraped: at != nil && time.Since(*at) < scrapedFor}
 }
 
 // findings makes the calls of `wardenctl status`, and judges the replies as that command does.

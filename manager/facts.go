@@ -74,3 +74,13 @@ func (m *Manager) leaderFacts(nodes []*api.Node, now time.Time) *api.LeaderFacts
 	}
 	return f
 }
+
+// duties returns what `wardenctl status --production` checks on this manager.
+func (m *Manager) duties() *api.ManagerDuties {
+	d := &api.ManagerDuties{}
+	if m.cfg.Duties != nil {
+		d = m.cfg.Duties()
+	}
+	d.SchedulesBackups, d.LackedBackupKey = m.backups.Dir != "", m.backups.LackedKey()
+	return d
+}

@@ -65,7 +65,7 @@ type Config struct {
 	Facts   func() *api.Facts       // returns the daemon's facts for Status; may be nil
 	// Protection reports how this manager's host guards its keys. It may be nil.
 	Protection func() *api.KeyProtection
-	// Duties reports whether the daemon writes backups and serves metrics. It may be nil.
+	// Duties reports whether the daemon serves metrics. It may be nil.
 	Duties func() *api.ManagerDuties
 	Logger *slog.Logger
 	// Obstacle returns the local problem that keeps this manager from leading or following, if the
@@ -215,7 +215,7 @@ func Start(cfg Config) (*Manager, error) {
 	})
 	m.reporter = liveness.NewReporter(liveness.ReporterConfig{
 		Store: m.store, Sessions: m.dispatcher, Lease: &m.lease, Alarms: &m.alarms, Lock: cfg.Lock, Protection: cfg.Protection,
-		Duties: cfg.Duties, Origins: m.origins.Now, Send: m.sendReport,
+		Duties: m.duties, Origins: m.origins.Now, Send: m.sendReport,
 		// Before it caught up, the raft door accepted nodes that the view did not know.
 		CaughtUp: func() { m.doors.Rejudge("") },
 		Outlived: m.dispatcher.Outlived, NewKeys: m.dispatcher.NewKeys, BackupTrouble: func() string { return m.backups.Trouble() }, Logger: cfg.Logger,

@@ -12,8 +12,11 @@ import (
 
 // problems reports what makes the status unwell, and its warnings.
 func problems(f facts, add report) {
+	states := browse.StatesByID(f.status.GetNodes())
 	for _, found := range finding.Of(f.status) {
-		if found.Severity == finding.Note {
+		// A missing backup key has its own check. A manager needs some seconds to notice a new key.
+		lacksKey := len(f.cluster.GetBackupRecipients()) == 0 || states[found.About[finding.Node]].GetDuties().GetLackedBackupKey()
+		if found.Severity == finding.Note || finding.KindOf(found) == finding.BackupFailing && lacksKey {
 			continue
 		}
 		// No command mends a receiver or a disk, so the text says what the command is for.

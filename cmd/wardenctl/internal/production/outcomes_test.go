@@ -15,9 +15,13 @@ func TestOnlyWhatIsBrokenIsADifference(t *testing.T) {
 		change             func(*facts)
 		differences, notes string
 	}{
-		"a note of the status":      {has(finding.RootKeyPlace.New("here")), "", ""},
-		"logs do not arrive":        {has(finding.LogsFailing.New("tcp://logs:514", "refused", "w1")), "logs-not-arriving", ""},
-		"backups fail":              {has(finding.BackupFailing.New(manager("m2"), "the disk is full")), "backup-failing/m2", ""},
+		"a note of the status": {has(finding.RootKeyPlace.New("here")), "", ""},
+		"logs do not arrive":   {has(finding.LogsFailing.New("tcp://logs:514", "refused", "w1")), "logs-not-arriving", ""},
+		"backups fail":         {has(finding.BackupFailing.New(manager("m2"), "the disk is full")), "backup-failing/m2", ""},
+		"the backup key is new": {func(f *facts) {
+			has(finding.BackupFailing.New(manager("m1"), "no backup key"))(f)
+			f.status.Nodes[0].Duties.LackedBackupKey = true
+		}, "", ""},
 		"a rollout":                 {has(finding.TasksMissing.New("1 of 2 tasks running")), "", "tasks-missing"},
 		"no schedule":               {func(f *facts) { f.status.Nodes[0].Duties.SchedulesBackups = false }, "", "backup-schedule"},
 		"no metrics":                {func(f *facts) { f.status.Nodes[0].Duties.ServesMetrics = false }, "", "metrics"},
