@@ -100,10 +100,22 @@ var prohibitions = []prohibition{
 		reason: "The helper runs as root beside each task, or inside its container. Each task pays for its memory, and can attack its code.",
 	},
 	{
-		name:   "the network process reaches no node key and no secret",
+		name:   "the network process reaches no node key and no task's files",
 		from:   "network/... -network/feed",
 		to:     "autolock/... internal/keyset executor/... tmpfsmount guard/ledger",
-		reason: "This process parses the DNS queries of tasks, so it has no code that handles the node's key or a secret.",
+		reason: "This process parses the DNS queries of tasks, so it has no code that opens the node's key or mounts a secret.",
+	},
+	{
+		name:   "sessions and backups reach no cluster key",
+		from:   "dispatcher peers liveness membership backup",
+		to:     "clusterkeys ca/hsm",
+		reason: "They read what nodes send, or write files that leave the cluster. The manager hands them the few calls that they need.",
+	},
+	{
+		name:   "the code that strangers talk to reaches no secret",
+		from:   "door join",
+		to:     "clusterkeys secrets identity ca/hsm",
+		reason: "It parses bytes before anybody is authenticated.",
 	},
 	{
 		name:   "a manager's code runs no task",

@@ -33,7 +33,7 @@ func (c *networkClient) start(daemon context.Context) {
 	if start == nil || c.running != nil {
 		return
 	}
-	// The end of the daemon interrupts the start. After that only end stops the client,
+	// The end of the daemon interrupts the start. After that only c.end stops the client,
 	// because a leave or an eviction may still need the client while the daemon stops.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(daemon))
 	started := context.AfterFunc(daemon, cancel)

@@ -37,7 +37,7 @@ const portPause = 2 * time.Second
 
 // startManagerOrWait is like startManager. But if a new manager cannot open its port, the node goes
 // on with its tasks and tries again later. A daemon that exited could not receive its demotion. The
-// caller holds d.op, unless the socket is not served yet.
+// caller holds d.op.
 func (d *Daemon) startManagerOrWait() error {
 	i, err := d.node.now().identity, d.startManager()
 	var failed *net.OpError

@@ -21,7 +21,7 @@ import (
 
 // stateDir is the node's state directory. Its methods delete the node's files, but never files that
 // may still be needed. The type identity writes the files below identityDir, and the manager writes
-// those below raftDir. Callers hold Daemon.op, unless the socket is not served yet.
+// those below raftDir. Callers hold Daemon.op.
 type stateDir struct {
 	path   string
 	logger *slog.Logger

@@ -13,14 +13,14 @@ import (
 
 // The pace of a follower.
 const (
-	// After a round of reads, the follower rests restFactor times as long as the round took, within
-	// restMin and idleRound. Events that arrive meanwhile share the next round.
+	// After a pass of reads, the follower rests restFactor times as long as the pass took, within
+	// restMin and idlePass. Events that arrive meanwhile share the next pass.
 	restFactor = 10
 	restMin    = 250 * time.Millisecond
-	// idleRound is the time between rounds without events. Such a round reads what has no events,
+	// idlePass is the time between passes without events. Such a pass reads what has no events,
 	// and notices a manager that hangs.
-	idleRound = 5 * time.Second
-	// overdue is how long a round may take before the page is told that its rows are stale.
+	idlePass = 5 * time.Second
+	// overdue is how long a pass may take before the page is told that its rows are stale.
 	overdue = 5 * time.Second
 	// callMax is above the 10 s that a manager waits for a leader, and above the time for a long
 	// list.
@@ -147,14 +147,14 @@ func (f *follower) attempt(ctx context.Context) (admitted bool, err error) {
 	}
 	for c := (changes{all: true}); !f.board.deserted(); {
 		began := time.Now()
-		if err := f.round(ctx, r, c); err != nil {
+		if err := f.pass(ctx, r, c); err != nil {
 			return true, err
 		}
-		rest := min(max(restMin, restFactor*time.Since(began)), idleRound)
-		if c.all { // The first round says little about the cost of the next.
+		rest := min(max(restMin, restFactor*time.Since(began)), idlePass)
+		if c.all { // The first pass says little about the cost of the next.
 			rest = min(rest, time.Second)
 		}
-		if c, err = news.take(ctx, rest, idleRound); err != nil {
+		if c, err = news.take(ctx, rest, idlePass); err != nil {
 			return true, err
 		}
 	}
@@ -166,9 +166,9 @@ func sameSight(a, b *api.WhoAmIReply) bool {
 	return a.GetClusterId() == b.GetClusterId() && a.GetOperatorId() == b.GetOperatorId() && api.SameGrants(a.GetGrants(), b.GetGrants())
 }
 
-// round reads what has changed and shows the result. The rows are live only if a leader confirms
+// pass reads what has changed and shows the result. The rows are live only if a leader confirms
 // that the manager's copy is current.
-func (f *follower) round(ctx context.Context, r *reader, c changes) error {
+func (f *follower) pass(ctx context.Context, r *reader, c changes) error {
 	if err := f.patiently(func() error { return r.read(ctx, c) }); err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func TestUpdatesAddUpToThePicture(t *testing.T) {
 			t.Helper()
 			for actor, old := range tabs {
 				before := text(old.rows)
-				old.after(2 * idleRound)
+				old.after(2 * idlePass)
 				fresh := w.open(actor)
 				fresh.leave()
 				if actor == root && text(old.rows) == before {
@@ -107,7 +107,7 @@ func TestLoadOnTheManager(t *testing.T) {
 			t.Errorf("39 events took more than 4 rounds, or were missed: %+v", b.service(sv.Id))
 		}
 		b.leave()
-		b.after(linger + 2*idleRound)
+		b.after(linger + 2*idlePass)
 		b.count()
 		if b.after(5 * time.Minute); len(b.count()) > 0 {
 			t.Error("the manager gets calls while no page is open")
@@ -141,17 +141,17 @@ func TestThePageLearnsOfTrouble(t *testing.T) {
 		b.set(nil, false)
 		want("with the manager back", retryMax, linkLive, 3)
 		b.set(nil, true)
-		want("with a manager that hangs", idleRound+overdue, linkStale, 3)
+		want("with a manager that hangs", idlePass+overdue, linkStale, 3)
 		b.set(nil, false)
 		want("after the call has timed out", callMax, linkLive, 3)
 
 		must(w.admin().UpdateOperator(t.Context(), &api.UpdateOperatorRequest{Reference: "ada", Grants: []*api.Grant{{Role: policy.Viewer, Zones: []string{"pci"}}}}))
-		want("with fewer rights", 2*idleRound, linkLive, 1)
+		want("with fewer rights", 2*idlePass, linkLive, 1)
 		if len(b.rows[tableAudit]) > 0 {
 			t.Error("a viewer keeps the audit records")
 		}
 		must(w.admin().RemoveOperator(t.Context(), &api.ReferenceRequest{Reference: "ada"}))
-		want("after the removal", 2*idleRound, linkDenied, 0)
+		want("after the removal", 2*idlePass, linkDenied, 0)
 		b.count()
 		if b.after(10 * time.Minute); b.count()[api.Control_WhoAmI_FullMethodName] > 3 {
 			t.Error("a removed operator tries more than 3 times in 10 minutes")
@@ -190,7 +190,7 @@ func TestRoles(t *testing.T) {
 			policy.Admin:      "hidden true, token true, keys 8, audit true, limits 0",
 		} {
 			b := w.open(actors[role])
-			b.after(3 * idleRound)
+			b.after(3 * idlePass)
 			got := fmt.Sprintf("hidden %t, token %t, keys %d, audit %t, limits %d", strings.Contains(b.wire, "hidden-"), strings.Contains(b.wire, token.Id),
 				strings.Count(text(b.rows[tableExpiries]), `"operator key"`), len(b.rows[tableAudit]) > 0, len(b.rows[tableCluster][tableCluster].(clusterRow).Limits))
 			if got != want || b.link.State != linkLive {

@@ -65,7 +65,7 @@ func TestLogWithinTheRole(t *testing.T) {
 			{deployer, web.Id, http.StatusOK, 1},
 		} {
 			page := w.open(c.actor)
-			if page.after(idleRound); page.service(web.Id).LogHidden != (c.actor == viewer) {
+			if page.after(idlePass); page.service(web.Id).LogHidden != (c.actor == viewer) {
 				t.Errorf("%s gets the row %+v", c.actor.Name, page.service(web.Id))
 			}
 			var end logEnd
@@ -131,7 +131,7 @@ func TestVolumesFollowTheirUsers(t *testing.T) {
 		ctx, admin, page := t.Context(), w.admin(), w.open(root)
 		want := func(state string, services ...string) {
 			t.Helper()
-			page.after(idleRound)
+			page.after(idlePass)
 			row, _ := page.rows[tableVolumes][store.VolumeID(a.Id, "data")].(volumeRow)
 			if row.State != state || row.Node != a.Id || !slices.Equal(row.Services, services) {
 				t.Errorf("the volume = %+v, want %s by %q", row, state, services)

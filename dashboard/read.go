@@ -114,9 +114,9 @@ func (r *reader) readCluster(ctx context.Context) error {
 }
 
 // readQuiet reads the records that change without an event: the operators, and for most roles the
-// cluster. It does so at most once in idleRound, and only if the state has changed.
+// cluster. It does so at most once in idlePass, and only if the state has changed.
 func (r *reader) readQuiet(ctx context.Context, c changes) error {
-	if !c.touch(api.Kind_KIND_CLUSTER) && (r.status.GetAppliedIndex() == r.quietIndex || time.Since(r.quietTime) < idleRound) {
+	if !c.touch(api.Kind_KIND_CLUSTER) && (r.status.GetAppliedIndex() == r.quietIndex || time.Since(r.quietTime) < idlePass) {
 		return nil
 	}
 	r.quietIndex, r.quietTime = r.status.GetAppliedIndex(), time.Now()

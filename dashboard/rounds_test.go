@@ -66,7 +66,7 @@ func TestFailedRoundStandsOut(t *testing.T) {
 		admin, vera := w.open(root), w.open(asViewer)
 		id := w.maker()
 		task := w.beginRound(id, n)
-		admin.after(idleRound)
+		admin.after(idlePass)
 		if row := admin.secret("login"); row.Job != id || row.Seed || row.Changed != 0 || !strings.HasSuffix(row.Step.Command, "rotate --job login") {
 			t.Errorf("a secret without a value = %s, want its job, no age, and a step that starts a round", text(row))
 		}
@@ -81,10 +81,10 @@ func TestFailedRoundStandsOut(t *testing.T) {
 		task = api.Clone(task)
 		task.Status = &api.TaskStatus{State: api.TaskState_TASK_FAILED, ExitCode: 3, Error: "it printed CANARY"}
 		w.propose(store.Put(task, task.Meta.Version))
-		admin.after(idleRound) // The end of a round has no event.
+		admin.after(idlePass) // The end of a round has no event.
 		w.endRound(task, "task changer.1 failed: it printed CANARY")
 		for page, want := range map[*tab]string{admin: "task changer.1 failed: exit code 3", vera: "the details need the role deployer"} {
-			page.after(idleRound)
+			page.after(idlePass)
 			if rounds := page.service(id).Rounds; rounds.Failures != 1 || rounds.Why != want || rounds.Due == 0 {
 				t.Errorf("after a failure, the rounds = %s, want the next attempt and the reason %q", text(rounds), want)
 			}
@@ -119,7 +119,7 @@ func TestHeldRoundNamesItsCause(t *testing.T) {
 		if got := page.service(id).Rounds; text(got) != text(want) || len(page.problems()) > 0 {
 			t.Errorf("between two rounds, the job = %s with the problems %s, want %s and none", text(got), text(page.problems()), text(want))
 		}
-		page.after(time.Hour + 2*idleRound)
+		page.after(time.Hour + 2*idlePass)
 		if got := page.service(id).Rounds; text(got.HeldBy) != `["web"]` {
 			t.Errorf("when the round is due, the job = %s, want it held up by web", text(got))
 		}

@@ -42,7 +42,7 @@ func TestNoValueReachesThePage(t *testing.T) {
 		pause := storetest.Advance(w.store.View().Service(id), api.UpdateState_UPDATE_PAUSED)
 		pause.GetAdvanceUpdate().Message = "web.2 ended after 1s: it printed " + value
 		w.propose(pause)
-		b.after(idleRound)
+		b.after(idlePass)
 		all := b.wire + text(b.shown.scene.theftOf(n)) + text(b.shown.scene.theftOf(b.shown.scene.nodes[w.self]))
 		for _, want := range []string{"password", "settings", "127.0.0.1:5999", token.Id, "exit code 3", "its health check fails", "web.2 ended after 1s: exit code 3"} {
 			if !strings.Contains(all, want) {
@@ -116,7 +116,7 @@ func TestTheftOfANodeThatIsDown(t *testing.T) {
 			t.Errorf("theftOf(a node that has come back) = %s, want no task", text(got))
 		}
 		w.setDown(n)
-		b.after(idleRound)
+		b.after(idlePass)
 		got := b.shown.scene.theftOf(n)
 		if got, want := fmt.Sprint(got.Services, got.Configs, got.Networks, got.Reachable), fmt.Sprintf("[%s] [settings] [%s] [%s]", web.Id, front.Id, db.Id); got != want {
 			t.Errorf("services, configs, networks and reach of a node that is down = %s, want %s", got, want)
@@ -138,7 +138,7 @@ func TestASilentNodeKeepsItsSecrets(t *testing.T) {
 		b := w.open(root)
 		check := func(when string, nodes, past int) {
 			t.Helper()
-			b.after(idleRound)
+			b.after(idlePass)
 			if row := b.rows[tableSecrets][secret].(secretRow); len(row.Nodes) != nodes || row.PastNodes != past {
 				t.Errorf("%s, the secret's row = %s, want %d nodes and %d past nodes", when, text(row), nodes, past)
 			}
@@ -362,7 +362,7 @@ func TestFindings(t *testing.T) {
 			t.Errorf("the findings of a viewer do not name the roles: %s", got)
 		}
 		must(w.admin().UpdateCluster(t.Context(), &api.UpdateClusterRequest{Autolock: new(true), UnlockRecipient: storetest.Hash()}))
-		b.after(idleRound)
+		b.after(idlePass)
 		if got := show(b); b.rows[tableNodes][m.Id].(nodeRow).Lock != lockSilent || !strings.Contains(got, "m2 is locked or down") || !strings.Contains(got, "2]' swarm unlock") {
 			t.Errorf("with autolock, the findings are\n%s", got)
 		}
@@ -392,7 +392,7 @@ func TestAnOpenPageLeavesNoAuditRecord(t *testing.T) {
 		viewer, asViewer := operator("vera", policy.Viewer, "pci")
 		w := newWorld(t, n, viewer)
 		b := w.open(asViewer)
-		b.after(idleRound)
+		b.after(idlePass)
 		// The page asks once more for the exposures of a node that has left the viewer's zones.
 		r := &reader{control: api.NewControlClient(b.line)}
 		_, err := list(t.Context(), r, api.Kind_KIND_EXPOSURE, (*api.Object).GetExposure, w.store.View().Node(w.self).Hostname)
@@ -423,7 +423,7 @@ func TestALostManagersStepsBeginWithADryRunIfFoldersWouldStop(t *testing.T) {
 		c := api.Clone(w.store.View().Cluster())
 		c.ApiCaCert, c.SealedApiCaKey = []byte("certificate"), []byte("key")
 		w.propose(store.Put(c, c.Meta.Version))
-		b.after(idleRound)
+		b.after(idlePass)
 		if _, rest, _ := strings.Cut(text(b.rows[tableFindings]), step); !strings.Contains(rest, "node rm --force "+m.Id) {
 			t.Errorf("the findings are %s, want %q before the removal", text(b.rows[tableFindings]), step)
 		}

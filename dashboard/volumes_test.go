@@ -23,7 +23,7 @@ func TestAnEmptyVolumeIsAFinding(t *testing.T) {
 		must(admin.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: a.Id, Force: true}))
 		w.run(id, 1, b)
 		page := w.open(root)
-		page.after(idleRound)
+		page.after(idlePass)
 		if want := "task db.1 got an empty volume on node b"; !strings.Contains(page.wire, want) {
 			t.Errorf("the page lacks %q", want)
 		}
@@ -40,7 +40,7 @@ func TestLostAndClaimedVolumes(t *testing.T) {
 		ctx, admin, page, other := t.Context(), w.admin(), w.open(root), w.open(actor)
 		want := func(when string, rows ...volumeRow) {
 			t.Helper()
-			page.after(idleRound)
+			page.after(idlePass)
 			got, wanted := map[string]bool{}, map[string]bool{}
 			for _, row := range page.rows[tableVolumes] {
 				row := row.(volumeRow)

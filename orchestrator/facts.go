@@ -21,8 +21,8 @@ func (c *Counts) Facts(f *api.ManagerFacts) {
 	f.Rounds, f.TasksPlaced, f.PlacementsRefused = c.rounds.Read(), c.placed.Load(), c.refused.Load()
 }
 
-// round counts a pass that began at start.
-func (c *Counts) round(start time.Time) {
+// pass counts a pass that began at start.
+func (c *Counts) pass(start time.Time) {
 	if c != nil {
 		c.rounds.Observe(time.Since(start))
 	}

@@ -393,7 +393,7 @@ const (
 // pass decides and commits the work in todo. It returns the delay until the next pass is needed
 // even without a change, or 0 if none is needed. It also reports whether all steps were committed.
 func (o *Orchestrator) pass(ctx context.Context, v *store.View, todo work) (time.Duration, bool) {
-	defer o.cfg.Counts.round(time.Now())
+	defer o.cfg.Counts.pass(time.Now())
 	now := o.cfg.Now()
 	if todo.all {
 		o.reread(v)

@@ -14,11 +14,11 @@ import (
 // probesAtOnce is how many paths are probed concurrently.
 const probesAtOnce = 32
 
-// restRounds is the minimum gap between rounds that probe all paths. Without the pause, one
-// unstable path would cause that work in every round.
+// restRounds is the minimum gap between passes that probe all paths. Without the pause, one
+// unstable path would cause that work in every pass.
 const restRounds = 10
 
-// prober decides when each path is probed for large packets. A round probes each new path, and each
+// prober decides when each path is probed for large packets. A pass probes each new path, and each
 // path that has sent another MiB. It also probes one of the remaining paths in turn, so an idle
 // node sends the same few bytes in a cluster of any size. A fault rarely affects a single path, so
 // if the MTU of a path has changed, all paths are probed as soon as restRounds allows.
@@ -27,8 +27,8 @@ type prober struct {
 	probe func(id string, p tunnel.Path) outcome
 
 	known map[string]tunnel.Path // the paths that answered their last probe
-	last  string                 // the known path whose turn it was in the last round
-	rest  int                    // the rounds that must pass before all paths are probed again
+	last  string                 // the known path whose turn it was in the last pass
+	rest  int                    // the passes that must pass before all paths are probed again
 	stale bool                   // an MTU has changed since all paths were last probed
 }
 
@@ -41,8 +41,8 @@ const (
 	resized
 )
 
-// round probes the paths that are due.
-func (p *prober) round(paths map[string]tunnel.Path) {
+// pass probes the paths that are due.
+func (p *prober) pass(paths map[string]tunnel.Path) {
 	maps.DeleteFunc(p.known, func(id string, was tunnel.Path) bool { return paths[id] != was })
 	ids := slices.Sorted(maps.Keys(p.known))
 	if len(ids) > 0 {
@@ -85,7 +85,7 @@ func (p *prober) probeAll(ids []string, paths map[string]tunnel.Path) (anyResize
 	return anyResized
 }
 
-// probePaths runs a round of probes after each check of the host, until ctx ends.
+// probePaths runs a pass of probes after each check of the host, until ctx ends.
 func (rc *reconciler) probePaths(ctx context.Context) {
 	p := prober{known: map[string]tunnel.Path{}, probe: func(id string, path tunnel.Path) outcome { return rc.probe(ctx, id, path) }}
 	for {
@@ -102,7 +102,7 @@ func (rc *reconciler) probePaths(ctx context.Context) {
 		}
 		// The rules may forget a size when the node's settings change.
 		maps.DeleteFunc(p.known, func(id string, _ tunnel.Path) bool { return sizes[id] == 0 })
-		p.round(paths)
+		p.pass(paths)
 	}
 }
 

@@ -35,31 +35,31 @@ func TestWhichPathsARoundProbes(t *testing.T) {
 		return was
 	}}
 	paths := map[string]tunnel.Path{"a": {MTU: jumbo}, "b": {MTU: jumbo}, "c": {MTU: jumbo}}
-	round := func(when, want string) {
+	pass := func(when, want string) {
 		t.Helper()
 		probed = nil
-		p.round(paths)
+		p.pass(paths)
 		if slices.Sort(probed); strings.Join(probed, "") != want {
-			t.Errorf("a round %s probes %q, want %s", when, probed, want)
+			t.Errorf("a pass %s probes %q, want %s", when, probed, want)
 		}
 	}
-	round("with new paths", "abc")
-	round("after c did not answer", "ac")
+	pass("with new paths", "abc")
+	pass("after c did not answer", "ac")
 	for _, id := range []string{"b", "c", "a"} {
-		round("without news", id)
+		pass("without news", id)
 	}
 	results["b"] = resized
-	round("that finds a change", "abc")
+	pass("that finds a change", "abc")
 	paths["a"] = tunnel.Path{MTU: 4000}
-	round("after a has got another link", "ac")
+	pass("after a has got another link", "ac")
 	paths["c"] = tunnel.Path{MTU: jumbo, SentMiB: 1}
-	round("after c has carried traffic", "ac")
+	pass("after c has carried traffic", "ac")
 	paths["c"], results["c"] = tunnel.Path{MTU: jumbo, SentMiB: 2}, resized
-	round("that finds a second change soon after the first", "bc")
+	pass("that finds a second change soon after the first", "bc")
 	for range restRounds - 3 {
-		p.round(paths)
+		p.pass(paths)
 	}
-	round("after the rest, for that change on a busy path", "abc")
+	pass("after the rest, for that change on a busy path", "abc")
 }
 
 // jumbo is the MTU of a tunnel over links of 9000 bytes.

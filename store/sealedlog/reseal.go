@@ -108,7 +108,7 @@ func (l *Log) Reseal(ctx context.Context) error {
 			err = warden.Errorf(warden.CodeUnavailable, op, "the log is being closed")
 		}
 		if err == nil {
-			end, err = c.round(l.view, false)
+			end, err = c.pass(l.view, false)
 		}
 		if err != nil {
 			c.discard()
@@ -197,11 +197,11 @@ func (c *replica) discard() {
 // record is a key of a bucket and its sealed value.
 type record struct{ key, value []byte }
 
-// round copies about resealBatch bytes of entries, and deletes from the copy any entries that the
+// pass copies about resealBatch bytes of entries, and deletes from the copy any entries that the
 // log has dropped. It reports whether it reached the end of the log. If it did and last is true, it
 // completes the copy with the stable values and the extent. view runs a read transaction on the
 // log.
-func (c *replica) round(view func(string, func(*bbolt.Tx) error) error, last bool) (end bool, err error) {
+func (c *replica) pass(view func(string, func(*bbolt.Tx) error) error, last bool) (end bool, err error) {
 	var entries, stable []record
 	var first uint64 // first index of the log, or 0 if the log is empty
 	c.next = min(c.next, c.l.rewound.Swap(noRewind))
@@ -306,7 +306,7 @@ func (l *Log) swap(c *replica) (old *os.File, held time.Duration, err error) {
 		return nil, 0, err
 	}
 	for end := false; !end; {
-		if end, err = c.round(l.viewHeld, true); err != nil {
+		if end, err = c.pass(l.viewHeld, true); err != nil {
 			c.discard()
 			return nil, 0, err
 		}

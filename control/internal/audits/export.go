@@ -22,7 +22,7 @@ const (
 	exportBytes   = 256 << 10
 	// exportSlack is room for a usual record and a checkpoint, so that a piece is rarely copied.
 	exportSlack = 2 << 10
-	// exportPause is the least time between two rounds of an export that follows the log. It bounds
+	// exportPause is the least time between two passes of an export that follows the log. It bounds
 	// the number of signatures.
 	exportPause = 100 * time.Millisecond
 	// An idle export sends an empty piece after exportBeat, so that the client notices a hung
@@ -93,7 +93,7 @@ type exporter struct {
 
 func (e *exporter) run(ctx context.Context, follow bool) error {
 	for {
-		if err := e.round(ctx); err != nil || !follow {
+		if err := e.pass(ctx); err != nil || !follow {
 			return err
 		}
 		if !warden.Sleep(ctx, exportPause) {
@@ -111,9 +111,9 @@ func (e *exporter) run(ctx context.Context, follow bool) error {
 	}
 }
 
-// round sends the records that the newest view has. The key comes from the same view, so a
+// pass sends the records that the newest view has. The key comes from the same view, so a
 // replaced key never signs the record of its replacement or a later one.
-func (e *exporter) round(ctx context.Context) error {
+func (e *exporter) pass(ctx context.Context) error {
 	v := e.Seen()
 	end, key := v.AuditTree(), ""
 	if keys := v.Cluster().GetAuditKeys(); len(keys) > 0 {
