@@ -106,6 +106,9 @@ func TestShow(t *testing.T) {
 	}
 	wantText(t, z.Show(review(g.Charter, change)), `- task.command[1]: "--safe"`, `+ task.command[1]: "\x1b[2K\u202e\u3164\ufe0f"`, long,
 		"  | keep\n", "- | old\n", `+ "hidden\rshown\n"`, `+ "\xff"`, "secret token: 6 bytes, sealed to the current zone key", "+ templated: true", "+ internal: true", "remove service gone")
+	if shown := z.Show(review(g.Charter, change)); strings.Contains(shown, "s3cret") {
+		t.Errorf("Show() has the value of a secret:\n%s", shown)
+	}
 	rules := api.Clone(g.Charter.Rules())
 	rules.Key = must(g.Keys.Rotated()).Public()
 	wantText(t, z.Show(review(g.Charter, func(d *guard.Draft) { change(d); d.SetRules(rules) })), "+ key: "+guard.KeyID(rules.Key), "NOT THE CURRENT KEY")

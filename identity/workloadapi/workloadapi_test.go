@@ -259,8 +259,8 @@ func TestChildIsIsolated(t *testing.T) {
 		}
 	}
 	for _, dir := range []string{"root", "cwd", "root/.."} {
-		if files, _ := os.ReadDir(ofChild(dir)); len(files) > 0 {
-			t.Errorf("the child's %s holds %v", dir, files)
+		if files, err := os.ReadDir(ofChild(dir)); err != nil || len(files) > 0 {
+			t.Errorf("the child's %s holds %v, %v; want nothing", dir, files, err)
 		}
 	}
 	if owner := must(os.Stat(ofChild("mem"))).Sys().(*syscall.Stat_t).Uid; owner != 0 {

@@ -14,21 +14,21 @@ import (
 // probesAtOnce is how many paths are probed concurrently.
 const probesAtOnce = 32
 
-// restRounds is the minimum gap between passes that probe all paths. Without the pause, one
+// restPasses is the minimum gap between passes that probe all paths. Without the pause, one
 // unstable path would cause that work in every pass.
-const restRounds = 10
+const restPasses = 10
 
 // prober decides when each path is probed for large packets. A pass probes each new path, and each
 // path that has sent another MiB. It also probes one of the remaining paths in turn, so an idle
 // node sends the same few bytes in a cluster of any size. A fault rarely affects a single path, so
-// if the MTU of a path has changed, all paths are probed as soon as restRounds allows.
+// if the MTU of a path has changed, all paths are probed as soon as restPasses allows.
 type prober struct {
 	// probe measures a path and updates its routes. It is called concurrently.
 	probe func(id string, p tunnel.Path) outcome
 
 	known map[string]tunnel.Path // the paths that answered their last probe
 	last  string                 // the known path whose turn it was in the last pass
-	rest  int                    // the passes that must pass before all paths are probed again
+	rest  int                    // the passes that are left before all paths are probed again
 	stale bool                   // an MTU has changed since all paths were last probed
 }
 
@@ -58,7 +58,7 @@ func (p *prober) pass(paths map[string]tunnel.Path) {
 	}
 	if p.stale = p.probeAll(due, paths) || p.stale; p.stale && p.rest == 0 {
 		p.probeAll(others, paths)
-		p.rest, p.stale = restRounds, false
+		p.rest, p.stale = restPasses, false
 	} else if p.rest > 0 {
 		p.rest--
 	}

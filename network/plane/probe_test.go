@@ -56,7 +56,7 @@ func TestWhichPathsARoundProbes(t *testing.T) {
 	pass("after c has carried traffic", "ac")
 	paths["c"], results["c"] = tunnel.Path{MTU: jumbo, SentMiB: 2}, resized
 	pass("that finds a second change soon after the first", "bc")
-	for range restRounds - 3 {
+	for range restPasses - 3 {
 		p.pass(paths)
 	}
 	pass("after the rest, for that change on a busy path", "abc")

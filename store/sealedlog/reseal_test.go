@@ -450,6 +450,10 @@ func TestResealedSnapshots(t *testing.T) {
 	snapshot(t, sn, 5, bodyOf("a"))
 	id := snapshot(t, sn, 6, bodyOf("b"))
 	wantStale(t, sn.Stale, 0)
+	during, err := sn.Create(raft.SnapshotVersionMax, 7, 3, configuration(), 6, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 	old := h.Rotate(t)
 	wantStale(t, sn.Stale, 2)
 	_, open, err := sn.Open(id) // raft keeps a snapshot open while sending it to a follower
@@ -457,10 +461,6 @@ func TestResealedSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer open.Close()
-	during, err := sn.Create(raft.SnapshotVersionMax, 7, 3, configuration(), 6, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
 	for range 2 {
 		if err := sn.Reseal(t.Context()); err != nil {
 			t.Fatal(err)
@@ -481,7 +481,7 @@ func TestResealedSnapshots(t *testing.T) {
 	if b, err := io.ReadAll(open); err != nil || !bytes.Equal(b, bodyOf("b")) {
 		t.Errorf("the old snapshot, open: %v", err)
 	}
-	// A sink that was created before the reseal is under the new key once it is closed.
+	// A sink that was created before the rotation is under the new key once it is closed.
 	if _, err := during.Write(bodyOf("c")); err != nil {
 		t.Fatal(err)
 	}

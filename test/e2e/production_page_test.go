@@ -59,8 +59,10 @@ func TestProductionPage(t *testing.T) {
 			wantDifferences(t, m1, "logs-not-arriving/prod")
 			receiveLogs(t, hosts[3], hosts[4:])
 			awaitLogFinding(t, m1, false)
-			if out := m1.Ctl("status", "--production"); strings.Contains(out, "(step 6)") || !strings.Contains(out, "recently: m2, m3.") {
-				t.Errorf("status --production = %s, want a note about the managers that nobody has scraped, and none about backups", out)
+			// The page's commands have set up only m1.
+			out := m1.Ctl("status", "--production")
+			if !strings.Contains(out, "write no backups: m2, m3.") || !strings.Contains(out, "alerts are silent: m2, m3.") {
+				t.Errorf("status --production = %s, want notes about the backups and the metrics of m2 and m3", out)
 			}
 		}
 	}
