@@ -3,6 +3,7 @@ package control_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"warden"
 	"warden/api"
@@ -10,7 +11,9 @@ import (
 
 // Addresses that only one node reports are named with the command that refuses them to tasks, until
 // an operator has added them.
-func TestAddedAddresses(t *testing.T) {
+func TestAddedAddresses(t *testing.T) { synctest.Test(t, testAddedAddresses) }
+
+func testAddedAddresses(t *testing.T) {
 	a, b := linked("w1", 1), linked("w2", 2)
 	a.Ip, b.Ip = "192.0.2.1", "192.0.2.2"
 	a.Description.Network.Ips, b.Description.Network.Ips = []string{"172.17.0.1", "192.0.2.1", "198.51.100.1"}, []string{"172.17.0.1", "192.0.2.2"}

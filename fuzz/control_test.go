@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -91,6 +92,8 @@ var controlBase = sync.OnceValue(func() (base struct {
 	c.Keyset, c.SealedIssuingKey, c.SealedRootKey = base.keyset, []byte(hidden+"issuing"), []byte(hidden+"root")
 	token := storetest.Token(api.Role_ROLE_WORKER)
 	token.Id, token.Key = "000000000001", commandHash(100)
+	// valid on a real or a simulated clock
+	token.ExpiresNs = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()
 	records := append(staffRecords(), c, token)
 	for i, name := range []string{warden.DefaultZone, "pci"} {
 		records = append(records, &api.Zone{Id: baseID(3 + i), Name: name})
@@ -123,34 +126,12 @@ func openLeader() (*store.Store, error) {
 		Stores: &store.Stores{Logs: logs, Stable: logs, Snapshots: snapshots}})
 }
 
-// leaders has stores open ahead of their use: an election takes longer than a sequence of calls.
-type leaders chan *store.Store
-
-func newLeaders(t testing.TB) leaders {
-	l := make(leaders, 4)
-	t.Cleanup(func() {
-		for range cap(l) {
-			(<-l).Close(context.Background())
-		}
-	})
-	for range cap(l) {
-		l.open(t)
-	}
-	return l
-}
-
-func (l leaders) open(t testing.TB) {
+// newLeader returns a store that leads.
+func newLeader(t testing.TB) *store.Store {
 	s, err := openLeader()
 	if err != nil {
 		t.Fatal(err)
 	}
-	l <- s
-}
-
-// next returns a store that leads, and opens another.
-func (l leaders) next(t testing.TB) *store.Store {
-	s := <-l
-	l.open(t)
 	t.Cleanup(func() { s.Close(context.Background()) })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -175,13 +156,16 @@ func prologue() []*call {
 	}
 }
 
-// runControl makes the calls that the data says, and counts what came of them.
-func runControl(t testing.TB, s *store.Store, data []byte, outcomes map[string]int) {
-	c := newControlled(t, s, data, outcomes, prologue())
-	for c.n = 0; c.n < controlSteps && !c.in.done(); c.n++ {
-		c.step()
-	}
-	c.finish()
+// runControl makes the calls that the data says, and counts what came of them. The clock is
+// simulated, because DiagnoseNetwork waits seconds for nodes.
+func runControl(t *testing.T, data []byte, outcomes map[string]int) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newControlled(t, newLeader(t), data, outcomes, prologue())
+		for c.n = 0; c.n < controlSteps && !c.in.done(); c.n++ {
+			c.step()
+		}
+		c.finish()
+	})
 }
 
 // newControlled returns a server that has answered the first calls.
@@ -713,45 +697,46 @@ func FuzzControl(f *testing.F) {
 	for _, b := range controlSeeds() {
 		f.Add(b)
 	}
-	ready := newLeaders(f)
-	f.Fuzz(func(t *testing.T, data []byte) { runControl(t, ready.next(t), data, map[string]int{}) })
+	f.Fuzz(func(t *testing.T, data []byte) { runControl(t, data, map[string]int{}) })
 }
 
 // runTowards runs a random sequence in which every third step calls the method. It is a sequence
 // that FuzzControl can reach, because only its bytes are chosen.
-func runTowards(t testing.TB, s *store.Store, name string, seed byte, outcomes map[string]int) {
+func runTowards(t *testing.T, name string, seed byte, outcomes map[string]int) {
 	data := make([]byte, 1000)
 	rand.NewChaCha8([32]byte{seed, 1}).Read(data)
-	c := newControlled(t, s, data, outcomes, prologue())
-	for c.n = 0; c.n < controlSteps && !c.in.done(); c.n++ {
-		if i := slices.IndexFunc(drawn, func(m *method) bool { return m.name == name }); i >= 0 && c.n%3 == 2 {
-			c.in.b[0] = byte(i)
+	synctest.Test(t, func(t *testing.T) {
+		c := newControlled(t, newLeader(t), data, outcomes, prologue())
+		for c.n = 0; c.n < controlSteps && !c.in.done(); c.n++ {
+			if i := slices.IndexFunc(drawn, func(m *method) bool { return m.name == name }); i >= 0 && c.n%3 == 2 {
+				c.in.b[0] = byte(i)
+			}
+			c.step()
 		}
-		c.step()
-	}
-	c.finish()
+		c.finish()
+	})
 }
 
 // FuzzControl can make every method and every step of the world succeed, and equal bytes give equal
 // outcomes. A new row in the table of methods changes the meaning of all seeds, so a method that
 // the seeds miss gets sequences of its own.
 func TestControlSeedsReachEveryMethod(t *testing.T) {
-	ready, outcomes := newLeaders(t), map[string]int{}
+	outcomes := map[string]int{}
 	for i, b := range controlSeeds() {
 		one := map[string]int{}
-		runControl(t, ready.next(t), b, one)
+		runControl(t, b, one)
 		for k, n := range one {
 			outcomes[k] += n
 		}
 		if again := map[string]int{}; i < 8 {
-			if runControl(t, ready.next(t), b, again); !maps.Equal(one, again) {
+			if runControl(t, b, again); !maps.Equal(one, again) {
 				t.Fatalf("the same bytes gave %v, then %v", one, again)
 			}
 		}
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
 		for i := 0; i < 250 && outcomes[m.MethodName+" "] == 0; i++ {
-			runTowards(t, ready.next(t), m.MethodName, byte(i), outcomes)
+			runTowards(t, m.MethodName, byte(i), outcomes)
 		}
 		if outcomes[m.MethodName+" "] == 0 {
 			t.Errorf("%s was never done: %v", m.MethodName, outcomes)
@@ -759,7 +744,7 @@ func TestControlSeedsReachEveryMethod(t *testing.T) {
 	}
 	// Step 7 finishes a change of a node's role, which the seeds seldom reach.
 	for i := 0; i < 250 && outcomes["world 7 "] == 0; i++ {
-		runTowards(t, ready.next(t), "UpdateNode", byte(i), outcomes)
+		runTowards(t, "UpdateNode", byte(i), outcomes)
 	}
 	for i := range worldSteps {
 		done := false

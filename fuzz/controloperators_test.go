@@ -122,12 +122,12 @@ func borders() (calls []*call) {
 // Whatever calls a limited operator makes, in whatever state, no record of another zone changes:
 // controlled.do holds each call of an operator to storetest.Trespass. Here, most calls are theirs.
 func TestNoCallChangesAnotherZone(t *testing.T) {
-	ready, outcomes, runs := newLeaders(t), map[string]int{}, 0
+	outcomes, runs := map[string]int{}, 0
 	rapid.Check(t, func(rt *rapid.T) {
 		// The bytes that rapid draws are mostly small, and would choose the same few calls.
 		data := make([]byte, 1500)
 		rand.NewChaCha8([32]byte(rapid.SliceOfN(rapid.Byte(), 32, 32).Draw(rt, "seed"))).Read(data)
-		s := ready.next(t)
+		s := newLeader(t)
 		defer s.Close(t.Context())
 		c := newControlled(rapidTB{t, rt}, s, data, outcomes, append(prologue(), borders()...))
 		for c.n = 0; c.n < 50; c.n++ {

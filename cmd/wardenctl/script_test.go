@@ -44,6 +44,9 @@ func TestScript(t *testing.T) {
 			env.Setenv("WARDEN_HOST", "unix://"+filepath.Join(env.WorkDir, "s.sock"))
 			// else each command of a race build waits a second at its end
 			env.Setenv("GORACE", "atexit_sleep_ms=0")
+			// A command is too short to gain from a second thread or from collecting garbage often.
+			env.Setenv("GOMAXPROCS", "1")
+			env.Setenv("GOGC", "400")
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"daemon": startDaemon, "exits": exits},

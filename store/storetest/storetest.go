@@ -30,6 +30,18 @@ func Open(t testing.TB, clusterID, nodeID string, objects ...*api.Object) *store
 	return Configured(t, store.Config{ClusterID: clusterID, NodeID: nodeID}, objects...)
 }
 
+// processStart is on the real clock. The clock of testing/synctest starts in the year 2000.
+var processStart = time.Now().Round(0)
+
+// heartbeat returns a short timeout, so that a test does not wait for the election. Under
+// testing/synctest waiting is free, but each beat of a simulated hour costs processor time.
+func heartbeat() time.Duration {
+	if time.Now().Before(processStart) {
+		return time.Second
+	}
+	return 20 * time.Millisecond
+}
+
 // Configured is like Open, but takes a whole Config. It overwrites the fields Transport, Heartbeat
 // and Stores.
 func Configured(t testing.TB, cfg store.Config, objects ...*api.Object) *store.Store {
@@ -48,7 +60,7 @@ func Configured(t testing.TB, cfg store.Config, objects ...*api.Object) *store.S
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
 	}
-	cfg.Transport, cfg.Heartbeat, cfg.Stores = transport, 20*time.Millisecond, &store.Stores{Logs: logs, Stable: logs, Snapshots: snapshots}
+	cfg.Transport, cfg.Heartbeat, cfg.Stores = transport, heartbeat(), &store.Stores{Logs: logs, Stable: logs, Snapshots: snapshots}
 	s, err := store.Open(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestRestoreSaysThatAnOlderNodeKeepsNothing(t *testing.T) {
+	t.Parallel()
 	c := testcluster.New(t)
 	m, w := c.Host("m"), c.HostOf(testcluster.Released(t, fourthRelease), "w")
 	m.Ctl("swarm", "init")
