@@ -153,6 +153,8 @@ func (n *tunnelNet) carry(from *tunnelNode, device string, packet []byte) {
 type server struct {
 	mu   sync.Mutex // guards seen
 	seen []string
+
+	stop func() // closes the sockets, and waits for the last answer
 }
 
 func serve(t testing.TB, netns, name, at string) *server {
@@ -201,7 +203,8 @@ func serve(t testing.TB, netns, name, at string) *server {
 			})
 		}
 	})
-	t.Cleanup(func() { stop(); tcp.Close(); udp.Close(); all.Wait() })
+	s.stop = func() { stop(); tcp.Close(); udp.Close(); all.Wait() }
+	t.Cleanup(s.stop)
 	return s
 }
 

@@ -143,9 +143,10 @@ func TestSteadySenders(t *testing.T) {
 	l.publish(other, port, c1)
 	all("when another service has the port", "c1")
 
-	serve(t, l.at["b"], "program", ":5514")
+	program := serve(t, l.at["b"], "program", ":5514")
 	must(t, l.hosts["b"].Taken([]*api.HostPort{{Protocol: api.Protocol_PROTOCOL_UDP, Port: 5514}}))
 	senders[0].gets("when a program of the host has the port", "program")
+	program.stop() // A late answer would begin a new flow from the port.
 	must(t, l.hosts["b"].Taken(nil))
 	all("when the program has let the port go", "c1")
 }
