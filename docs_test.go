@@ -495,6 +495,8 @@ func network() string {
 // network.
 func TestFirstScreen(t *testing.T) {
 	testcluster.Root(t)
+	testcluster.Long(t)
+	testcluster.Need(t, "ip", "python3", "curl")
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "warden-readme-")
 	if err != nil {
@@ -519,6 +521,8 @@ func TestFirstScreen(t *testing.T) {
 // TestTour does what docs/start/tour.md says.
 func TestTour(t *testing.T) {
 	testcluster.Root(t)
+	testcluster.Long(t)
+	testcluster.Need(t, "ip")
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "warden-tour-")
 	if err != nil {

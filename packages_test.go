@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"warden/test/testcluster"
 )
 
 // productFiles calls f with each hand-written Go file of the product, and the folder of that file.
@@ -38,6 +40,7 @@ func TestNewPackagesAreInternal(t *testing.T) {
 	if newest == nil {
 		t.Fatal("the Makefile has no RELEASES")
 	}
+	testcluster.Commit(t, newest[1])
 	out, err := exec.Command("git", "ls-tree", "-r", "--name-only", newest[1]).Output()
 	if err != nil {
 		t.Fatalf("listing the files of release %s: %v", newest[1], err)

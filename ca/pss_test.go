@@ -10,15 +10,14 @@ import (
 
 	"warden"
 	"warden/ca"
+	"warden/test/testcluster"
 )
 
 const withPSS = " -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:"
 
 // openSSL returns a function that runs openssl in a folder with rsa.key, and returns its output.
 func openSSL(t *testing.T) func(line string) []byte {
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip(err)
-	}
+	testcluster.Need(t, "openssl")
 	dir := t.TempDir()
 	run := func(line string) []byte {
 		t.Helper()

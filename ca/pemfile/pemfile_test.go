@@ -16,6 +16,7 @@ import (
 
 	"warden"
 	"warden/ca/pemfile"
+	"warden/test/testcluster"
 )
 
 const (
@@ -26,9 +27,7 @@ const (
 // openssl returns a function that runs openssl in a folder with the P-256 key ec and its
 // certificate crt.
 func openssl(t *testing.T) func(args string, stdin ...byte) string {
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("openssl is missing: `make setup` installs it")
-	}
+	testcluster.Need(t, "openssl")
 	dir := t.TempDir()
 	run := func(args string, stdin ...byte) string {
 		t.Helper()

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"warden/test/testcluster"
 )
 
 // TestSSH tells a story through the system's ssh and a real sshd.
@@ -18,9 +20,7 @@ func TestSSH(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: the test logs in to a real sshd")
 	}
-	if _, err := os.Stat(sshd); err != nil {
-		t.Skip("sshd is missing: run make setup")
-	}
+	testcluster.Need(t, sshd, "ssh", "ssh-keygen")
 	testscript.Run(t, testscript.Params{
 		Files: []string{"testdata/ssh.txtar"},
 		Setup: func(env *testscript.Env) error {

@@ -111,9 +111,11 @@ func newEngine(t *testing.T, live bool, options ...string) *ownEngine {
 	if os.Geteuid() != 0 {
 		t.Skip("an engine of its own needs root")
 	}
+	testcluster.Long(t)
+	testcluster.Need(t, "dockerd")
 	dockerd, err := exec.LookPath("dockerd")
 	if err != nil {
-		t.Skip("no dockerd is installed")
+		t.Fatal(err)
 	}
 	if testing.Short() {
 		t.Skip("starts an engine of its own")

@@ -78,8 +78,9 @@ func engineLab(t testing.TB) *lab {
 	if os.Geteuid() != 0 {
 		t.Skip("the docker executor needs root")
 	}
+	testcluster.Long(t)
 	if !engineAnswers() {
-		t.Skip("no Docker Engine answers at " + docker.DefaultHost)
+		t.Skipf("needs a Docker Engine at %s: `make test-engine` starts one", docker.DefaultHost)
 	}
 	sharedMu.Lock()
 	defer sharedMu.Unlock()

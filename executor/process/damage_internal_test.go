@@ -2,20 +2,18 @@ package process
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"warden"
+	"warden/test/testcluster"
 )
 
 // TestBlankCutShort checks that makeBlank replaces a truncated file. With a damaged file, tasks
 // would get file systems without a size limit.
 func TestBlankCutShort(t *testing.T) {
-	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
-		t.Skip("there is no mkfs.ext4")
-	}
+	testcluster.Need(t, "mkfs.ext4")
 	dir := t.TempDir()
 	for _, size := range []int64{0, 100} {
 		path, err := makeBlank(dir, 64<<20)

@@ -19,6 +19,7 @@ import (
 	"warden/executor/process"
 	"warden/taskspec"
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 )
 
 // images provides the conformance suite's images to the executor.
@@ -41,6 +42,7 @@ var shared struct {
 // sharedImages returns the images that all tests of this process share.
 func sharedImages(t *testing.T) images {
 	t.Helper()
+	testcluster.Long(t)
 	shared.Lock()
 	defer shared.Unlock()
 	if shared.images == nil {

@@ -3,9 +3,10 @@ package process
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"warden/test/testcluster"
 )
 
 // TestPack checks that packing and unpacking preserves a file's data and size, even if the file
@@ -54,9 +55,7 @@ func TestPack(t *testing.T) {
 // TestBlankIsWhole checks that makeBlank leaves only the finished file, and no partial file that a
 // later start could find.
 func TestBlankIsWhole(t *testing.T) {
-	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
-		t.Skip("there is no mkfs.ext4")
-	}
+	testcluster.Need(t, "mkfs.ext4")
 	dir := t.TempDir()
 	path, err := makeBlank(dir, 64<<20)
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -13,6 +12,7 @@ import (
 	"warden/executor"
 	"warden/executor/process"
 	"warden/internal/durable"
+	"warden/test/testcluster"
 )
 
 // leave fills the disk except for the given number of bytes.
@@ -89,9 +89,7 @@ func TestNewOnAFullDisk(t *testing.T) {
 // A trial of images that lacks room is repeated. Once there is room, images run with their limit.
 func TestImagesAreTriedAgainWithRoom(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
-		t.Skip("there is no mkfs.ext4")
-	}
+	testcluster.Need(t, "mkfs.ext4")
 	for _, room := range []int64{0, 64 << 10, 1 << 20, 4 << 20, 8 << 20} {
 		d := openSmallDisk(t, "32m")
 		d.leave(t, room)

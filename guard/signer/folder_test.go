@@ -14,10 +14,11 @@ import (
 	"warden/guard"
 	"warden/internal/durable"
 	"warden/test/guardtest"
+	"warden/test/testcluster"
 )
 
 func TestAFolderInGit(t *testing.T) {
-	needs(t, "git")
+	testcluster.Need(t, "git")
 	g := guardtest.New(t, "pci")
 	content := g.Value(&api.ValueLine{Config: true, Name: "site"}, "a\nb\r\n")
 	dir, z := folderOf(t, g, content)

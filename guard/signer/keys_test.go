@@ -16,12 +16,6 @@ import (
 	"warden/test/guardtest"
 )
 
-func needs(t *testing.T, program string) {
-	if _, err := exec.LookPath(program); err != nil {
-		t.Skip("the test needs " + program)
-	}
-}
-
 func answer(passphrase string) Passphrase {
 	return func(context.Context) ([]byte, error) { return []byte(passphrase), nil }
 }

@@ -12,6 +12,7 @@ import (
 
 	"warden/internal/manpage"
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 )
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
@@ -80,12 +81,9 @@ func TestPages(t *testing.T) {
 
 // The formatter that readers use has nothing to say against the pages.
 func TestPagesAreValidRoff(t *testing.T) {
-	groff, err := exec.LookPath("groff")
-	if err != nil {
-		t.Skip("no groff")
-	}
+	testcluster.Need(t, "groff")
 	sub, _, _ := program().Find([]string{"run"})
-	cmd := exec.Command(groff, "-man", "-ww", "-Tutf8")
+	cmd := exec.Command("groff", "-man", "-ww", "-Tutf8")
 	cmd.Stdin = strings.NewReader(manpage.Page(sub, "1.2"))
 	var errs bytes.Buffer
 	cmd.Stderr = &errs

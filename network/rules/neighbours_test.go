@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -13,9 +14,10 @@ import (
 // not installed.
 func program(t testing.TB, netns string, argv ...string) string {
 	t.Helper()
+	testcluster.Need(t, argv[0])
 	path, err := exec.LookPath(argv[0])
 	if err != nil {
-		t.Skipf("needs %s", argv[0])
+		t.Fatal(err)
 	}
 	var out []byte
 	within(t, netns, func() error {

@@ -213,7 +213,7 @@ func (a *arena) taskAgainstTask(t *testing.T, command func(...string) []string) 
 func TestContainerAgainstContainer(t *testing.T) {
 	testcluster.Root(t)
 	if out, err := exec.Command("docker", "version", "--format", "{{.Server.Version}}").CombinedOutput(); err != nil {
-		t.Skipf("no Docker Engine answers: %v: %s", err, out)
+		t.Skipf("needs a Docker Engine, which `make test-engine` starts: %v: %s", err, out)
 	}
 	image := "127.0.0.1:5999/warden-adversary-" + strconv.Itoa(os.Getpid())
 	build := exec.Command("docker", "build", "--quiet", "--tag", image, "--file", "-", filepath.Dir(intruderBin(t)))

@@ -17,8 +17,9 @@ import (
 
 // Need skips the test unless the program is installed, and with -short.
 func Need(t testing.TB, program string) {
-	if _, err := exec.LookPath(program); err != nil || testing.Short() {
-		t.Skip("needs " + program + ", and no -short")
+	testcluster.Need(t, program)
+	if testing.Short() {
+		t.Skip("takes too long for -short: `make test-programs` runs it")
 	}
 }
 

@@ -25,7 +25,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -83,11 +82,7 @@ func New(t testing.TB) *Bed {
 		t.Fatal("TestMain of this package must call bed.Main first")
 	}
 	testcluster.Root(t)
-	for _, program := range []string{"ip", "nft"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("needs %s (Debian: iproute2, nftables): hosts are network namespaces: %v", program, err)
-		}
-	}
+	testcluster.Need(t, "ip", "nft")
 	testcluster.TakeSlot(t)
 	removeLeftovers(t)
 	b := &Bed{t: t, bin: testcluster.Bin(t), faults: map[path]fault{}}

@@ -20,6 +20,8 @@ import (
 
 	"github.com/moby/moby/client"
 	"golang.org/x/sys/unix"
+
+	"warden/test/testcluster"
 )
 
 // engine is a Docker Engine that one host has for itself: data, sockets, network, and the
@@ -34,9 +36,7 @@ type engine struct {
 // NeedEngine skips the test where no Docker Engine can be started.
 func NeedEngine(t testing.TB) {
 	t.Helper()
-	if _, err := exec.LookPath("dockerd"); err != nil {
-		t.Skipf("needs dockerd (Debian: docker.io; `make setup-engine`): %v", err)
-	}
+	testcluster.Need(t, "dockerd")
 	var fs unix.Statfs_t
 	if err := unix.Statfs(os.TempDir(), &fs); err != nil {
 		t.Fatal(err)

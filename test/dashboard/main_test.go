@@ -3,7 +3,6 @@ package dashboard
 import (
 	"context"
 	"os"
-	"os/exec"
 	"sync"
 	"testing"
 
@@ -11,6 +10,7 @@ import (
 
 	"warden/test/bed"
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 )
 
 func TestMain(m *testing.M) {
@@ -58,7 +58,5 @@ var browser = sync.OnceValues(func() (context.Context, error) {
 
 func needChromium(t testing.TB) {
 	t.Helper()
-	if _, err := exec.LookPath("chromium"); err != nil {
-		t.Skip("chromium is not installed: see `make setup`")
-	}
+	testcluster.Need(t, "chromium")
 }

@@ -162,7 +162,8 @@ func awaitPids(t testing.TB, mark string, n int) (pids []int) {
 // restarted and unlocked, a node evicted.
 //
 // Its programs have the limits and timers of a release. Its daemons are built with the race
-// detector and use all processors, and each command is a new process.
+// detector and use all processors, and each command is a new process. `make test` runs it with the
+// programs of `make build` instead.
 func TestCore(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -193,17 +194,24 @@ func TestCore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat("/usr/bin/redis-server"); err != nil {
-		t.Skip("needs redis-server: the service of this test is a real one")
-	}
+	// `make test` installs nothing, so without Redis a shell takes the place of each side.
+	server := `exec sh -c 'while sleep 1000; do :; done' redis-of-the-test`
+	client := `test -s /run/secrets/password && echo OK`
+	t.Run("Redis", func(t *testing.T) {
+		testcluster.Need(t, "/usr/bin/redis-server", "/usr/bin/redis-cli")
+		server = `exec redis-server --bind ` + at + ` --save "" --dir /tmp --requirepass "$(cat /run/secrets/password)"` +
+			` --proc-title-template redis-of-the-test`
+		client = `until redis-cli -h ` + at + ` ping 2>&1 | grep -q NOAUTH; do sleep 0.1; done; ` +
+			`REDISCLI_AUTH="$(cat /run/secrets/password)" redis-cli -h ` + at + ` set proof 42`
+	})
 	m.Ctl("service", "create", "--name", "redis", "--zone", "pci", "--secret", "source=redis-password,target=password", "host",
-		"sh", "-c", `exec redis-server --bind `+at+` --save "" --dir /tmp --requirepass "$(cat /run/secrets/password)" --proc-title-template redis-of-the-test`)
+		"sh", "-c", server)
 	if nodes := testcluster.AwaitRunning(t, m, "redis", 1); nodes[0] != "w3" {
 		t.Fatalf("redis runs on %v, want the node in zone pci", nodes)
 	}
 	// A client that proves it: a task of its own, with the same secret.
 	m.Ctl("service", "create", "--name", "client", "--zone", "pci", "--restart-condition", "none", "--secret", "source=redis-password,target=password", "host",
-		"sh", "-c", `until redis-cli -h `+at+` ping 2>&1 | grep -q NOAUTH; do sleep 0.1; done; REDISCLI_AUTH="$(cat /run/secrets/password)" redis-cli -h `+at+` set proof 42; stat -f -c %T /run/secrets; stat -c %a /run/secrets/password`)
+		"sh", "-c", client+`; stat -f -c %T /run/secrets; stat -c %a /run/secrets/password`)
 	testcluster.Await(t, 40*time.Second, func() error {
 		out, stderr, _ := m.Try("service", "logs", "client")
 		for _, want := range []string{"OK", "tmpfs", "400"} {

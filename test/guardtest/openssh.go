@@ -6,12 +6,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"warden/test/testcluster"
 )
 
 func openSSH(t testing.TB, program string, args ...string) *exec.Cmd {
-	if _, err := exec.LookPath(program); err != nil {
-		t.Skip("the test needs " + program)
-	}
+	testcluster.Need(t, program)
 	return exec.Command(program, args...)
 }
 

@@ -29,6 +29,7 @@ const (
 // folder builds what guests with a kernel of their own run.
 func folder(t *testing.T) string {
 	t.Helper()
+	testcluster.Long(t)
 	if why := guest.Missing(); why != "" {
 		t.Skip(why)
 	}

@@ -12,8 +12,9 @@ import (
 // If Warden's own container lacks privileges, the daemon names them and says how to grant them.
 // With these privileges, it runs tasks.
 func TestImage(t *testing.T) {
+	testcluster.Long(t)
 	if out, err := exec.Command("docker", "version").CombinedOutput(); err != nil {
-		t.Skipf("no Docker Engine answers: %v %s", err, out)
+		t.Skipf("needs a Docker Engine, which `make test-engine` starts: %v %s", err, out)
 	}
 	name := "warden-image-" + warden.NewID()
 	command(t, "../../dist/image.sh", testcluster.Bin(t), name)

@@ -3,12 +3,13 @@
 package outsider
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"warden/test/testcluster"
 )
 
 // Trust is what such a program was given. Roots and Lists are PEM.
@@ -80,10 +81,8 @@ func (tr Trust) verify(t testing.TB, chain string, server bool) (verdicts []verd
 		words := strings.Fields(command)
 		cmd := exec.Command(words[0], words[1:]...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "LC_ALL=C")
+		testcluster.Need(t, words[0])
 		out, err := cmd.CombinedOutput()
-		if errors.Is(err, exec.ErrNotFound) {
-			t.Skipf("%s is missing: `make setup` installs it", words[0])
-		}
 		verdicts = append(verdicts, verdict{command, string(out), err == nil})
 	}
 	return verdicts

@@ -94,6 +94,7 @@ type attack struct {
 
 // run crashes the sequence.
 func (a attack) run(t *testing.T) {
+	testcluster.Long(t)
 	t.Parallel()
 	if a.live != nil {
 		testcluster.TakeSlot(t)

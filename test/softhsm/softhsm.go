@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 )
 
 // What all tokens have in common. Tests can search output for the PIN.
@@ -27,9 +28,7 @@ const (
 // NAME=VALUE. remove makes the token disappear in one step.
 func Token(t testing.TB) (uri func(object string) string, env []string, remove func()) {
 	t.Helper()
-	if _, err := exec.LookPath("softhsm2-util"); err != nil {
-		t.Skip("softhsm2 is missing: `make setup` installs it")
-	}
+	testcluster.Need(t, "softhsm2-util")
 	bin, err := build()
 	if err != nil {
 		t.Fatal(err)

@@ -12,10 +12,18 @@ import (
 	"warden/test/leaktest"
 )
 
+// Environment variables that name a folder with warden and wardenctl.
+const (
+	binVar = "WARDEN_TEST_BIN" // the test build
+	// releaseVar names the programs of `make build`, which then replace the builds of Bin and
+	// RaceBin. `make test` sets it, because each other build takes minutes.
+	releaseVar = "WARDEN_TEST_RELEASE"
+)
+
 // Bin returns the folder with the test build of warden and wardenctl.
 func Bin(t testing.TB) string {
 	t.Helper()
-	if dir := os.Getenv("WARDEN_TEST_BIN"); dir != "" {
+	if dir := os.Getenv(binVar); dir != "" {
 		return dir
 	}
 	return made(t, "TEST_BIN", "bin/test/warden")
@@ -32,6 +40,10 @@ func RaceBin(t testing.TB) string {
 // path from variable.
 func made(t testing.TB, variable, target string) string {
 	t.Helper()
+	if dir := os.Getenv(releaseVar); dir != "" {
+		return dir
+	}
+	Long(t)
 	return built(t, target, func(dir string) *exec.Cmd {
 		mod, err := exec.Command("go", "env", "GOMOD").Output()
 		cmd := exec.Command("make", "-C", filepath.Dir(strings.TrimSpace(string(mod))), variable+"="+dir, target)

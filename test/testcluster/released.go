@@ -11,14 +11,13 @@ import (
 // of the project that lacks the history.
 func Released(t testing.TB, commit string) string {
 	t.Helper()
+	Long(t)
+	Commit(t, commit)
 	mod, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	root := filepath.Dir(strings.TrimSpace(string(mod)))
-	if out, err := exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("the release %s is not in this copy's history: %s", commit, out)
-	}
 	bin := filepath.Join("bin/released", commit)
 	if out, err := exec.Command("make", "-C", root, bin+"/warden").CombinedOutput(); err != nil {
 		t.Fatalf("building the release %s: %v\n%s", commit, err, out)

@@ -25,6 +25,7 @@ var holders sync.Map
 // does a copy of the test binary that the test starts.
 func TakeSlot(t testing.TB) {
 	t.Helper()
+	Long(t)
 	self, err := os.Executable()
 	if parent, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", os.Getppid())); err == nil && parent == self {
 		return

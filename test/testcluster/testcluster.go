@@ -5,8 +5,8 @@
 // All hosts share this machine's network, and tools/testreport keeps them from changing it. A test
 // that publishes a port, or gives a task its own network, needs package bed instead.
 //
-// The binaries come from WARDEN_TEST_BIN, which `make test` sets to the test build; without it they
-// are built once.
+// The binaries come from WARDEN_TEST_BIN, which the tiers set to the test build; without it they
+// are built once. A plain `go test` skips the tests that need them (see [Long]).
 //
 // Any process can stall for seconds, and any step can be faster than expected, so a test waits for
 // an event with [Await] or [Until]. If a timeout only ends a test that has failed anyway, make it a
@@ -39,26 +39,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-// Root skips the test unless it runs as root, which tasks need.
-func Root(t testing.TB) {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: tasks run in namespaces of their own")
-	}
-}
-
-// Need skips the test unless all the programs are installed. A program counts as missing while
-// tools/testreport hides it, because the test's tier does not install it. Tasks do not see the
-// stand-ins that hide programs, so a test also names each program that it runs as a task.
-func Need(t testing.TB, programs ...string) {
-	t.Helper()
-	for _, program := range programs {
-		if path, err := exec.LookPath(program); err != nil || filepath.Dir(path) == os.Getenv("WARDEN_TEST_HIDDEN") {
-			t.Skipf("needs %s; test/needs.txt says which tiers install it, and `make setup` installs all", program)
-		}
-	}
-}
 
 // Canary is a marker that tests put into secrets. At the end of each test, the harness searches for
 // it in all command output, daemon logs and state directories (I10).

@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/gob"
 	"errors"
@@ -58,7 +59,7 @@ type (
 func (t *Tool) Run(ctx context.Context, bin, stdin string, args ...string) (stdout, stderr string, code int) {
 	var r result
 	var err error
-	if bin == "" || bin == t.testBuild {
+	if bin = cmp.Or(bin, t.testBuild); bin == t.testBuild && bin != os.Getenv(releaseVar) {
 		r, err = t.runInKept(ctx, command{args, stdin})
 	} else {
 		r, err = t.runInNew(ctx, bin, command{args, stdin})

@@ -57,6 +57,7 @@ func TestLong(t *testing.T) {
 func boot(t *testing.T, kernel string, env ...string) {
 	t.Helper()
 	testcluster.Root(t)
+	testcluster.Long(t)
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

@@ -21,14 +21,13 @@ import (
 	"warden/internal/diskspace"
 	"warden/internal/running/unowned"
 	"warden/internal/running/volumetar"
+	"warden/test/testcluster"
 )
 
 // output runs a script in dir.
 func output(t *testing.T, dir, script string) []byte {
 	t.Helper()
-	if _, err := exec.LookPath(strings.Fields(script)[0]); err != nil {
-		t.Skip(err)
-	}
+	testcluster.Need(t, strings.Fields(script)[0])
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir = dir
 	out, err := cmd.Output()

@@ -15,13 +15,12 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/test/testcluster"
 )
 
 // TestRotationWarnsOfAChainWithPSS gives --ca-cert a root whose own CA has signed with RSA-PSS.
 func TestRotationWarnsOfAChainWithPSS(t *testing.T) {
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip(err)
-	}
+	testcluster.Need(t, "openssl")
 	t.Chdir(t.TempDir())
 	const script = `set -e
 		openssl req -x509 -subj /CN=top -newkey rsa:2048 -nodes -keyout top.key -out top.pem

@@ -14,6 +14,7 @@ import (
 	"warden/executor"
 	"warden/internal/sensitive"
 	"warden/test/testca"
+	"warden/test/testcluster"
 )
 
 // TestDerive has Java and OpenSSL read the files during a rotation, when two CAs have one subject.
@@ -37,9 +38,7 @@ func TestDerive(t *testing.T) {
 	run := func(line string) []byte {
 		t.Helper()
 		words := strings.Fields(line)
-		if _, err := exec.LookPath(words[0]); err != nil {
-			t.Skip(err)
-		}
+		testcluster.Need(t, words[0])
 		cmd := exec.Command(words[0], words[1:]...)
 		cmd.Dir = dir
 		out, err := cmd.CombinedOutput()
