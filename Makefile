@@ -1,5 +1,4 @@
 # `make help` lists the targets. `make demo` shows the product at work, and `make test` tests it.
-# Both install what they need.
 
 GO      ?= go
 VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo dev)
@@ -57,8 +56,9 @@ CLIENTS := darwin/arm64 windows/amd64
 clients: ## wardenctl for macOS and Windows, into bin/SYSTEM-ARCHITECTURE/
 	@set -ex; for c in $(CLIENTS); do CGO_ENABLED=0 GOOS=$${c%/*} GOARCH=$${c#*/} $(GO) build -ldflags '$(LDFLAGS)' -o bin/$${c%/*}-$${c#*/}/ ./cmd/wardenctl; done
 # `go list -export` compiles without linking, so an unchanged tree costs only a look at the cache.
+# Nothing runs this code, and without optimisation it compiles in half the time.
 check-clients:
-	@set -e; for c in $(CLIENTS); do CGO_ENABLED=0 GOOS=$${c%/*} GOARCH=$${c#*/} $(GO) list -export ./cmd/wardenctl >/dev/null \
+	@set -e; for c in $(CLIENTS); do CGO_ENABLED=0 GOOS=$${c%/*} GOARCH=$${c#*/} $(GO) list -export -gcflags 'all=-N -l -dwarf=false' ./cmd/wardenctl >/dev/null \
 		|| { echo "check: wardenctl does not compile for $$c"; exit 1; }; done
 .PHONY: clients check-clients
 
@@ -91,7 +91,7 @@ RACE_BIN ?= bin/race
 bin/race/warden: FORCE
 	@mkdir -p $(RACE_BIN)/.helper
 	$(call HELPER,,$(RACE_BIN)/.helper)
-	$(GO) build -race -overlay $(RACE_BIN)/.helper/overlay.json -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/warden
+	CGO_ENABLED=1 $(GO) build -race -overlay $(RACE_BIN)/.helper/overlay.json -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/warden
 	CGO_ENABLED=0 $(GO) build -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/wardenctl
 
 # The test build of a released commit, for test/upgrade and test/life. A release never changes,
@@ -106,9 +106,12 @@ bin/released/%/warden:
 needs-%: FORCE
 	@test/install.sh $*
 
-setup: needs-test needs-engine needs-programs needs-stories needs-kernels firewalls ## installs the programs of all tiers
+needs-test: needs-base ;
 
-firewalls: needs-test
+setup: firewalls ## installs the programs of all tiers
+	@test/install.sh engine programs stories kernels
+
+firewalls: needs-base
 	@test/e2e/firewalls.sh bin/firewalls
 .PHONY: firewalls
 
@@ -117,7 +120,7 @@ setup-engine: needs-docker ## a running Docker Engine; some tests also start eng
 		|| echo 'setup: no Docker Engine runs. Tests that need one cannot run'
 .PHONY: setup-engine
 
-setup-vm: needs-test ## qemu and Debian's stock kernel, for test/vm
+setup-vm: needs-base ## qemu and Debian's stock kernel, for test/vm
 	@test/vm/kernel.sh linux-image-amd64 bin/kernels/linux-image-amd64
 .PHONY: setup-vm
 
@@ -145,8 +148,8 @@ SEEDS = RAPID_SEED=$${RAPID_SEED:-$(SEED)} WARDEN_BED_SEED=$${WARDEN_BED_SEED:-$
 OWN_SESSION := setsid --fork --wait setpriv --pdeathsig INT timeout 0
 # Each test program uses two threads (-cpu). Each program that a test starts uses one thread
 # (GOMAXPROCS). Dozens of those programs run at once, and with more threads the idle ones would
-# waste processor time searching for work.
-GOTEST = -exec "$(OWN_SESSION) env GOMAXPROCS=1" $(GO) test -json -vet=off -count=1 -shuffle=$(SEED) -timeout 60m -cpu 2 -parallel 4
+# waste processor time searching for work. What a test builds has no cgo, to reuse `make build`.
+GOTEST = -exec "$(OWN_SESSION) env GOMAXPROCS=1 CGO_ENABLED=0" $(GO) test -json -vet=off -count=1 -shuffle=$(SEED) -timeout 60m -cpu 2 -parallel 4
 # Without these options, a program that is built with -race sleeps for a second before it exits, and
 # maps new memory for each large allocation.
 RACE_OPTIONS := atexit_sleep_ms=0,clear_shadow_mmap_threshold=1073741824
@@ -154,9 +157,14 @@ REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/
 CHECK  = -check '$(MAKE) --no-print-directory check'
 
 # test/tiers.txt says which tests each tier has, and how they run.
-TESTING := needs-test bin/tools/testreport bin/test/warden
-test: $(TESTING) ## check, the unit tests and a core of the stories; without root, those that can run
-	@$(REPORT) -tiers test $(CHECK) $(GOTEST)
+# `make test` compiles nothing that `make build` has compiled. With STRICT=1, a skip fails it.
+test: build bin/tools/testreport ## the quick tests, in five minutes; installs nothing, and needs no root
+	@$(SEEDS) WARDEN_TEST_BIN= WARDEN_TEST_RELEASE=$(CURDIR)/bin bin/tools/testreport -tiers quick $(if $(STRICT),-strict) $(GOTEST)
+	@echo '`make test-all` runs all tests, the race detector and `make check`.'
+
+TESTING := needs-base bin/tools/testreport bin/test/warden
+test-base: $(TESTING) ## all unit tests under the race detector, and a core of the stories
+	@$(REPORT) -tiers base $(GOTEST)
 test-engine: $(TESTING) needs-engine setup-engine ## the Docker executor, and Docker's clients
 	@$(REPORT) -tiers engine $(GOTEST)
 test-programs: $(TESTING) needs-programs setup-engine ## databases, proxies, discovery, HSM and TPM
@@ -165,11 +173,10 @@ test-stories: $(TESTING) needs-stories firewalls ## clusters under faults, attac
 	@$(REPORT) -tiers stories $(GOTEST)
 test-kernels: $(TESTING) needs-kernels setup-vm ## guests with other kernels and with systemd
 	@$(REPORT) -tiers kernels $(GOTEST)
-test-rest: $(TESTING) setup setup-engine setup-vm ## all tiers but the first, side by side
-	@$(REPORT) -tiers engine,programs,stories,kernels $(GOTEST)
-test-all: $(TESTING) setup setup-engine setup-vm ## all tiers, side by side
-	@$(REPORT) -tiers test,engine,programs,stories,kernels $(CHECK) $(GOTEST)
-.PHONY: test-engine test-programs test-stories test-kernels test-rest test-all
+test-all: $(TESTING) setup setup-engine setup-vm ## check and all tiers, side by side
+	@$(REPORT) -tiers base,engine,programs,stories,kernels $(CHECK) $(GOTEST)
+test-rest: test-all ## what `make test` leaves out; the same as test-all
+.PHONY: test-base test-engine test-programs test-stories test-kernels test-rest test-all
 
 # These packages run real tasks, devices or daemons in most of their tests.
 HEAVY := test/% executor/docker executor/process network/tunnel network/plane network/rules
@@ -188,6 +195,9 @@ flake: $(TESTING) setup setup-engine setup-vm ## the tests RUN of the packages P
 	@$(REPORT) $(GOTEST) -race -failfast -count=$(TIMES) -timeout 2h -run "$$FLAKE_RUN" $(PKGS)
 .PHONY: flake
 
+# Without cgo, these targets reuse the packages that `make build` has compiled.
+check compat generate quick: export CGO_ENABLED = 0
+
 check: check-clients compat bin/tools/comments bin/commands.md ## formatting, vet, lint, generated code, and compat
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
 	bin/tools/comments
@@ -196,7 +206,7 @@ check: check-clients compat bin/tools/comments bin/commands.md ## formatting, ve
 	cd tools && $(GO) vet ./...
 	cd test/bench/peers && $(GO) vet ./...
 	cd tools && $(GO) build -o ../bin/tools/ honnef.co/go/tools/cmd/staticcheck && cd .. && bin/tools/staticcheck $(PKGS)
-	cd kms && $(GO) vet ./... && ../bin/tools/staticcheck ./...
+	cd kms && export CGO_ENABLED=1 && $(GO) vet ./... && ../bin/tools/staticcheck ./...
 	@rm -rf bin/_fresh && mkdir -p bin/_fresh/api && cp api/*.proto bin/_fresh/api && (cd tools && $(GO) run ./genproto ../bin/_fresh/api) \
 		&& $(GO) run ./control/internal/gencalls bin/_fresh \
 		&& for f in $$(cd bin/_fresh && find . -name '*.go' -o -name '*.md'); do cmp -s bin/_fresh/$$f $$f || { echo "check: $$f is not what its definition generates: run make generate"; exit 1; }; done
@@ -362,7 +372,7 @@ life: setup bin/test/warden ## a cluster with all features meets drawn events, f
 # `make powerloss` tests a kill after every call that changes a file, and every possible power loss.
 # `make test-stories` tries only a sample.
 powerloss: ## every possible kill and power loss
-	@WARDEN_POWERLOSS_ALL=1 $(GO) test ./test/powerloss -race -count=1 -v -timeout 2h
+	@WARDEN_POWERLOSS_ALL=1 $(GO) test ./test/powerloss -run . -race -count=1 -v -timeout 2h
 .PHONY: powerloss
 
 # `make corpus` keeps KEEP inputs per target, from small to large, out of those that fuzzing has

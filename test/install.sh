@@ -16,12 +16,23 @@ install() {
   RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" >/dev/null
 }
 
-while read -r -u 3 program users packages; do
-  case $program in '' | '#'*) continue ;; /*) [ ! -e "$program" ] || continue ;; esac
-  for who in "$@"; do
-    [[ ,$users, == *,$who,* ]] || continue
-    command -v "$program" >/dev/null || install $packages ||
-      echo "setup: $program is missing, and installing it needs root and apt-get. Tests that need it cannot run"
-    break
-  done
-done 3<"$(dirname "$0")/needs.txt"
+# missing WHO... prints a line for each missing program: its name, and then its packages.
+missing() {
+  while read -r program users packages; do
+    case $program in '' | '#'*) continue ;; /*) [ ! -e "$program" ] || continue ;; esac
+    for who in "$@"; do
+      [[ ,$users, == *,$who,* ]] || continue
+      command -v "$program" >/dev/null || echo "$program $packages"
+      break
+    done
+  done <"$(dirname "$0")/needs.txt"
+}
+
+# Each call of apt-get costs seconds, so one call gets all packages.
+all=$(missing "$@" | cut -d' ' -f2- | sort -u)
+if [ -z "$all" ] || install $all; then exit 0; fi
+
+# A single unknown package fails that call, but the others can still be installed.
+while read -r -u 3 program packages; do
+  install $packages || echo "setup: $program is missing, and installing it needs root and apt-get. Tests that need it cannot run"
+done 3< <(missing "$@")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -16,6 +17,7 @@ type command struct {
 	name string // for messages; the arguments are so long that they would crowd out the failures
 	dir  string
 	argv []string
+	env  []string // added to the environment of all commands
 	// isCheck marks a command that runs no tests. Its error quotes the end of its output, since no
 	// failed test shows the reason.
 	isCheck bool
@@ -52,7 +54,7 @@ func start(lanes [][]command, env []string) (output io.Reader, wait func() error
 func (c command) run(env []string, out io.Writer) error {
 	cmd := exec.Command(c.argv[0], c.argv[1:]...)
 	cmd.Dir, cmd.Stderr = c.dir, os.Stderr
-	cmd.Env = append(cmd.Environ(), env...)
+	cmd.Env = slices.Concat(cmd.Environ(), env, c.env)
 	pipe, err := cmd.StdoutPipe()
 	if c.isCheck {
 		cmd.Stderr = cmd.Stdout

@@ -1,23 +1,27 @@
 // Command testreport runs tiers of tests, and turns the output of `go test -json` into one report
 // that a person can read. It runs in the root of the tree.
 //
-//	testreport [-n] [-tiers TIER,...] [-check COMMAND] [-exec COMMAND] go test -json [ARGUMENT...]
+//	testreport [-n] [-strict] [-tiers TIER,...] [-check COMMAND] [-exec COMMAND] go test -json ...
 //
 // With -tiers, it adds the flags and packages that test/tiers.txt gives those tiers, and runs
 // several such commands side by side. Without -tiers, it runs the one command as given.
+// "-tiers quick" stands for the quick tests, in the mode of that name.
 //
 // While the tests run, it prints each package's result and the whole output of each failed test. At
 // the end it prints the slowest tests, the time of each tier, the skipped tests with their reasons,
 // a short excerpt of each failure, and the counts, because CI may keep only the end of the output.
+// The durations of all tests go to a file in bin/durations.
 //
 // It exits 1 if a command or a test failed, if no test ran, if a test of the tiers did not run or
 // called a program of another tier, or if the tests left something on the machine. For root, it
-// also exits 1 if a test skipped itself without an entry in test/skips.txt. The tests get a
-// temporary folder of their own as TMPDIR, which is kept after a failure. While they run, no Warden
-// daemon can take charge of the machine's network.
+// also exits 1 if a test skipped itself without an entry in test/skips.txt; the quick tests may
+// skip themselves unless -strict is given. The tests get a temporary folder of their own as TMPDIR,
+// which is kept after a failure. While they run, no Warden daemon can take charge of the machine's
+// network.
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -32,17 +36,20 @@ const (
 	tiersFile = "test/tiers.txt"
 	needsFile = "test/needs.txt"
 	skipsFile = "test/skips.txt"
+
+	durationsDir = "bin/durations"
 )
 
 type options struct {
-	tiers, check, wrapper string
-	goTest                []string
-	onlyList, isRoot      bool
+	tiers, check, wrapper      string
+	goTest                     []string
+	onlyList, isRoot, isStrict bool
 }
 
 func main() {
 	o := options{isRoot: os.Geteuid() == 0}
-	flag.StringVar(&o.tiers, "tiers", "", "the tiers to run, separated by commas: "+strings.Join(tiers, ", "))
+	flag.StringVar(&o.tiers, "tiers", "", "the tiers to run, separated by commas: "+strings.Join(tiers, ", ")+"; or "+quick)
+	flag.BoolVar(&o.isStrict, "strict", false, "allow only the skips in "+skipsFile+", also for the quick tests and without root")
 	flag.StringVar(&o.check, "check", "", "a `command` to run beside the tests")
 	flag.StringVar(&o.wrapper, "exec", "", "the `command` that starts each test binary, as for go test")
 	flag.BoolVar(&o.onlyList, "n", false, "list the tests with their tiers and modes, and run nothing")
@@ -75,16 +82,17 @@ func load(file string, parse func(text string) error) error {
 	return nil
 }
 
-// prepare returns the commands of each lane, and the tests that they must run. It fills the folder
-// hidden with stand-ins, and the folder work with the files that the commands need.
-func (o options) prepare(work, hidden string) (commands [][]command, chosen []test, err error) {
+// prepare returns the commands of each lane, the tests that they must run, and the other tests. It
+// fills the folder hidden with stand-ins, and the folder work with the files that the commands
+// need.
+func (o options) prepare(work, hidden string) (commands [][]command, chosen, others []test, err error) {
 	if o.tiers == "" {
-		return [][]command{{{name: "the tests", argv: append(o.goTest, "-exec", o.wrapper)}}}, nil, nil
+		return [][]command{{{name: "the tests", argv: append(o.goTest, "-exec", o.wrapper)}}}, nil, nil, nil
 	}
 	names := strings.Split(o.tiers, ",")
 	for _, name := range names {
-		if !slices.Contains(tiers, name) {
-			return nil, nil, fmt.Errorf("there is no tier %q; the tiers are %s", name, strings.Join(tiers, ", "))
+		if o.tiers != quick && !slices.Contains(tiers, name) {
+			return nil, nil, nil, fmt.Errorf("there is no tier %q; the tiers are %s", name, strings.Join(tiers, ", "))
 		}
 	}
 	all, err := findTests(".")
@@ -94,16 +102,25 @@ func (o options) prepare(work, hidden string) (commands [][]command, chosen []te
 			load(needsFile, func(text string) error { return hide(hidden, text, names) }))
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
-	chosen = slices.DeleteFunc(slices.Clone(all), func(t test) bool { return !slices.Contains(names, t.tier.name) })
+	for _, t := range all {
+		if o.tiers == quick && t.pace.name == quick {
+			t.mode.name = quick
+		}
+		if t.mode.name == quick || slices.Contains(names, t.tier.name) {
+			chosen = append(chosen, t)
+		} else {
+			others = append(others, t)
+		}
+	}
 	if commands, err = plan(all, chosen, o.goTest, o.wrapper, work); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	if check := strings.Fields(o.check); len(check) > 0 {
 		commands[lanes-1] = append(commands[lanes-1], command{name: o.check, argv: check, isCheck: true})
 	}
-	return commands, chosen, nil
+	return commands, chosen, others, nil
 }
 
 // tempDir makes a folder that tests can also use if they run as other users.
@@ -122,7 +139,7 @@ func run(o options, out io.Writer) error {
 	}
 	defer os.RemoveAll(work)
 	hidden := filepath.Join(work, "hidden")
-	commands, chosen, err := o.prepare(work, hidden)
+	commands, chosen, others, err := o.prepare(work, hidden)
 	if err != nil {
 		return err
 	}
@@ -132,7 +149,7 @@ func run(o options, out io.Writer) error {
 		}
 		return nil
 	}
-	r := report{out: out, planned: chosen, mayLeaveOut: !o.isRoot}
+	r := report{out: out, planned: chosen, others: others, mayLeaveOut: !o.isStrict && (!o.isRoot || o.tiers == quick)}
 	if err := load(skipsFile, func(text string) (err error) { r.allowed, err = parseSkips(text); return err }); err != nil {
 		return err
 	}
@@ -144,8 +161,9 @@ func run(o options, out io.Writer) error {
 	m := look(r.tmp)
 	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH"), hiddenVar + "=" + hidden})
 	isGood := r.read(events)
+	saveErr := r.saveDurations(filepath.Join(durationsDir, cmp.Or(o.tiers, "tests")+".txt"))
 	// An exit status also reveals a build error or a linter's finding, which fail no test.
-	if err := errors.Join(wait(), hiddenCalls(hidden)); !isGood || err != nil {
+	if err := errors.Join(wait(), hiddenCalls(hidden), saveErr); !isGood || err != nil {
 		return errors.Join(err, fmt.Errorf("the run failed; the tests' files are kept in %s", r.tmp))
 	}
 	if left := m.awaitLeft(patience); len(left) > 0 {

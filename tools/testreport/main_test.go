@@ -46,7 +46,8 @@ engine . TestAB
 engine p TestA
 programs . TestCalls
 kernels . TestCrashes
-kernels p TestTagged`,
+kernels p TestTagged
+quick p TestA TestAB`,
 	needsFile: "tty stories coreutils",
 	skipsFile: "",
 }
@@ -71,9 +72,12 @@ func TestRun(t *testing.T) {
 		isGood bool
 		says   string
 	}{
-		{options{tiers: "test", isRoot: true}, true, "5 passed, 0 failed, 0 skipped"},
+		{options{tiers: "base", isRoot: true}, true, "5 passed, 0 failed, 0 skipped"},
 		{options{tiers: "engine", isRoot: true}, false, "fail  m/p TestA skipped itself"},
-		{options{tiers: "test,engine"}, true, "left out   1 of m: needs root\n"},
+		{options{tiers: "base,engine"}, true, "left out   1 of m: needs root\n"},
+		{options{tiers: "quick", isRoot: true}, true, "left out   2 that `make test-kernels` runs\n1 passed, 0 failed, 1 skipped"},
+		{options{tiers: "quick", isStrict: true}, false, "fail  m/p TestA skipped itself"},
+		{options{tiers: "quick", onlyList: true}, true, "base quick p TestAB\n"},
 		{options{tiers: "programs"}, false, "called tty, which test/needs.txt does not give to its tier"},
 		{options{tiers: "programs,stories"}, true, "1 passed, 0 failed"},
 		{options{tiers: "programs,stories", check: "false"}, false, "running false: exit status 1"},
@@ -93,4 +97,9 @@ func TestRun(t *testing.T) {
 			t.Errorf("run(%+v) = %v\n%s\nwant success = %v, and %q", c.options, err, &out, c.isGood, c.says)
 		}
 	}
+	durations, err := os.ReadFile(filepath.Join(durationsDir, "quick.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantIn(t, string(durations), " pass m/p\n", " pass m/p TestAB\n", " skip m/p TestA\n")
 }

@@ -16,6 +16,9 @@ type mode struct {
 	name  string
 	lane  int
 	flags string // of `go test`
+	// cgo is the value of CGO_ENABLED. With "0", a mode reuses the packages that `make build`
+	// compiled.
+	cgo string
 }
 
 const defaultMode = "units"
@@ -24,12 +27,14 @@ const defaultMode = "units"
 // More tests at once would not shorten the run, and would make daemons miss their deadlines. Each
 // lane runs its modes in the order of this list.
 var modes = []mode{
-	{"greedy", 0, "-race -p 1"},
-	{"clusters", 1, "-p 2"},
-	{defaultMode, 1, "-race -p 4"},
-	{"guests", 2, "-p 2"},
-	{"plain", 2, ""},
-	{"short", 2, "-short"},
+	{quick, 0, "-short -p 6", "0"},
+	{"greedy", 0, "-race -p 1", "1"},
+	{"clusters", 1, "-p 2", "0"},
+	{defaultMode, 1, "-race -p 4", "1"},
+	{"guests", 2, "-p 2", "0"},
+	{"plain", 2, "", "0"},
+	{"cgo", 2, "", "1"},
+	{"short", 2, "-short", "0"},
 }
 
 const lanes = 3
@@ -72,6 +77,7 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 		for _, module := range modules {
 			picks := filepath.Join(work, m.name)
 			c := command{name: fmt.Sprintf("the tests of mode %s in %s", m.name, filepath.Join(module, "go.mod")), dir: module}
+			c.env = []string{"CGO_ENABLED=" + m.cgo}
 			c.argv = slices.Concat(goTest, strings.Fields(m.flags), []string{"-exec", fmt.Sprintf("%s '%s' -picks '%s'", wrapper, self, picks)})
 			for _, dir := range dirs[module] {
 				rel, err := filepath.Rel(module, dir)

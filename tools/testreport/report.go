@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -25,6 +24,7 @@ type report struct {
 	out         io.Writer
 	tmp         string // the tests' temporary folder
 	planned     []test // the tests that must run
+	others      []test // the tests that are not part of this run
 	allowed     skipList
 	mayLeaveOut bool // whether every skip is allowed, as it is without root
 
@@ -34,6 +34,7 @@ type report struct {
 	leftOut    map[string]int
 	output     map[string][]string // of the running tests and packages, by id
 	ended      map[string]event    // the results of tests, without subtests, by id
+	results    []event             // of packages, tests and subtests
 	began      map[string]time.Time
 	hasFailed  map[string]bool // by package
 	hasCrashed bool            // whether a test binary exited in the middle of a test
@@ -62,6 +63,7 @@ func (r *report) read(in io.Reader) bool {
 		case "output":
 			r.output[e.id()] = append(r.output[e.id()], e.Output)
 		case "pass", "fail", "skip":
+			r.results = append(r.results, e)
 			if e.Test == "" {
 				r.endPackage(e)
 			} else {
@@ -145,7 +147,16 @@ func (r *report) printResults() {
 		fmt.Fprintf(r.out, "left out %3d of %s\n", r.leftOut[k], k)
 	}
 	if len(r.leftOut) > 0 {
-		fmt.Fprintln(r.out, "To run the tests that were left out, run the same command as root.")
+		fmt.Fprintln(r.out, "As root, `make test-all` installs what these tests need, and runs them.")
+	}
+	inTier := map[string]int{}
+	for _, t := range r.others {
+		inTier[t.tier.name]++
+	}
+	for _, tier := range tiers {
+		if inTier[tier] > 0 {
+			fmt.Fprintf(r.out, "left out %3d that `make test-%s` runs\n", inTier[tier], tier)
+		}
 	}
 	if r.hasCrashed {
 		fmt.Fprint(r.out, keptLogs(r.tmp))
@@ -154,55 +165,4 @@ func (r *report) printResults() {
 		fmt.Fprintln(r.out, "fail  "+k)
 	}
 	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", r.passed, len(r.fails), r.skipped)
-}
-
-const (
-	slowTests    = 20
-	slowPackages = 8 // of each tier
-)
-
-// span is the time from the start of the first of some tests to the end of the last.
-type span struct{ from, to time.Time }
-
-func (s span) with(from, to time.Time) span {
-	if s.from.IsZero() || from.Before(s.from) {
-		s.from = from
-	}
-	if to.After(s.to) {
-		s.to = to
-	}
-	return s
-}
-
-func (s span) length() time.Duration { return s.to.Sub(s.from).Round(time.Second) }
-
-// printTimes prints the slowest tests, and the time and slowest packages of each tier. Tiers that
-// run side by side share the processors, so each takes longer than it would alone.
-func (r *report) printTimes(total time.Duration) {
-	slow := slices.SortedFunc(maps.Values(r.ended), func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
-	for _, e := range slow[:min(len(slow), slowTests)] {
-		fmt.Fprintf(r.out, "slow  %s  %.1fs\n", e.id(), e.Elapsed)
-	}
-	for _, tier := range tiers {
-		var whole span
-		packages := map[string]span{}
-		for _, t := range r.planned {
-			if e, ok := r.ended[t.id()]; ok && t.tier.name == tier {
-				name := fmt.Sprintf("%s (%s)", t.pkg, t.mode.name)
-				whole, packages[name] = whole.with(r.began[t.id()], e.Time), packages[name].with(r.began[t.id()], e.Time)
-			}
-		}
-		if len(packages) == 0 {
-			continue
-		}
-		fmt.Fprintf(r.out, "time  tier %s  %s", tier, whole.length())
-		names := slices.SortedFunc(maps.Keys(packages), func(a, b string) int {
-			return cmp.Or(cmp.Compare(packages[b].length(), packages[a].length()), cmp.Compare(a, b))
-		})
-		for _, name := range names[:min(len(names), slowPackages)] {
-			fmt.Fprintf(r.out, "%s%s  %s", saidIndent, name, packages[name].length())
-		}
-		fmt.Fprintln(r.out)
-	}
-	fmt.Fprintf(r.out, "time  the whole run  %s\n", total.Round(time.Second))
 }

@@ -72,7 +72,7 @@ func TestTiersAreTimed(t *testing.T) {
 	for _, c := range []struct {
 		tier, pkg, name string
 		from, to        int
-	}{{"test", "p", "A", 1, 3}, {"engine", "p", "B", 2, 9}, {"engine", "q", "A", 20, 30}, {"engine", "q", "B", 10, 15}} {
+	}{{"base", "p", "A", 1, 3}, {"engine", "p", "B", 2, 9}, {"engine", "q", "A", 20, 30}, {"engine", "q", "B", 10, 15}} {
 		planned = append(planned, test{pkg: c.pkg, name: c.name, tier: label{name: c.tier}, mode: label{name: "units"}})
 		const event = `{"Time":"2026-01-01T00:00:%02dZ","Action":%q,"Package":%q,"Test":%q}` + "\n"
 		fmt.Fprintf(&events, event+event, c.from, "run", c.pkg, c.name, c.to, "pass", c.pkg, c.name)
@@ -83,7 +83,7 @@ func TestTiersAreTimed(t *testing.T) {
 		t.Error("read() = true, want false, because p C did not run")
 	}
 	wantIn(t, out.String(), "fail  p did not run C\n",
-		"time  tier test  2s\n      p (units)  2s\ntime  tier engine  28s\n      q (units)  20s\n      p (units)  7s\n")
+		"time  tier base  2s\n      p (units)  2s\ntime  tier engine  28s\n      q (units)  20s\n      p (units)  7s\n")
 }
 
 // TestExcerptHasTheLogs checks that the logs of many daemons do not crowd out the failure.

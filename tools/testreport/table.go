@@ -9,11 +9,14 @@ import (
 )
 
 // firstTier has the tests that no row puts elsewhere.
-const firstTier = "test"
+const firstTier = "base"
 
 var tiers = []string{firstTier, "engine", "programs", "stories", "kernels"}
 
-// label is a test's tier or mode.
+// A test's pace says whether `make test` runs it. The quick tests have a mode of the same name.
+const quick, slow = "quick", "slow"
+
+// label is a test's tier, mode or pace.
 type label struct {
 	name string
 	line int // of the row that gave the label; 0 for the default
@@ -43,17 +46,20 @@ func rows(text string) iter.Seq2[int, []string] {
 	}
 }
 
-// classify gives each test exactly one tier and one mode, according to the text of test/tiers.txt.
-// It fails if a name in the table matches no test, or if two rows disagree about a test.
+// classify gives each test one tier, one mode and one pace, according to the text of
+// test/tiers.txt. It fails if a name in the table matches no test, or if two rows disagree about a
+// test.
 func classify(tests []test, table string) error {
-	var tierRules, modeRules []rule
+	var tierRules, modeRules, paceRules []rule
 	var errs []error
 	for line, words := range rows(table) {
 		rules := &modeRules
 		if slices.Contains(tiers, words[0]) {
 			rules = &tierRules
+		} else if words[0] == quick || words[0] == slow {
+			rules = &paceRules
 		} else if !slices.ContainsFunc(modes, func(m mode) bool { return m.name == words[0] }) {
-			return fmt.Errorf("line %d: %q is neither a tier nor a mode", line, words[0])
+			return fmt.Errorf("line %d: %q is not a tier, a mode or a pace", line, words[0])
 		}
 		if len(words) < 3 {
 			return fmt.Errorf("line %d: want a label, a package and tests", line)
@@ -69,8 +75,13 @@ func classify(tests []test, table string) error {
 	for i, t := range tests {
 		tier, tierErr := choose(t, tierRules, firstTier)
 		mode, modeErr := choose(t, modeRules, defaultMode)
-		tests[i].tier, tests[i].mode = tier, mode
-		errs = append(errs, tierErr, modeErr)
+		usualPace := slow
+		if tier.name == firstTier && mode.name == defaultMode {
+			usualPace = quick
+		}
+		pace, paceErr := choose(t, paceRules, usualPace)
+		tests[i].tier, tests[i].mode, tests[i].pace = tier, mode, pace
+		errs = append(errs, tierErr, modeErr, paceErr)
 	}
 	return errors.Join(errs...)
 }

@@ -36,10 +36,10 @@ func TestCIRunsEachTierOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	var ci []string
-	for _, m := range regexp.MustCompile(`(?m)^make (\S+)$`).FindAllSubmatch(script, -1) {
-		ci = append(ci, string(m[1]))
+	for _, m := range regexp.MustCompile(`(?m)^make (test.*)$`).FindAllSubmatch(script, -1) {
+		ci = append(ci, strings.Fields(string(m[1]))...)
 	}
-	for _, targets := range [][]string{ci, {"test-all"}} {
+	for _, targets := range [][]string{ci, {"test", "STRICT=1", "test-rest"}} {
 		var out strings.Builder
 		dry := command{dir: root, argv: append([]string{"make", "-n"}, targets...)}
 		if err := dry.run([]string{"MAKEFLAGS="}, &out); err != nil {
@@ -49,8 +49,9 @@ func TestCIRunsEachTierOnce(t *testing.T) {
 		for _, m := range regexp.MustCompile(` -tiers (\S+)`).FindAllStringSubmatch(out.String(), -1) {
 			got = append(got, strings.Split(m[1], ",")...)
 		}
-		if !slices.Equal(got, tiers) || strings.Count(out.String(), " -check ") != 1 {
-			t.Errorf("make -n %s runs the tiers %q, want %q and the check once:\n%s", targets, got, tiers, &out)
+		wantIn(t, out.String(), " -strict ")
+		if want := append([]string{quick}, tiers...); !slices.Equal(got, want) || strings.Count(out.String(), " -check ") != 1 {
+			t.Errorf("make -n %s runs the tiers %q, want %q and the check once:\n%s", targets, got, want, &out)
 		}
 	}
 }
@@ -75,16 +76,16 @@ func TestCINeedsRoot(t *testing.T) {
 // malformed, matches no test or conflicts with another is an error.
 func TestClassify(t *testing.T) {
 	for table, want := range map[string]string{
-		"":                                 "test/units test/units test/units test/units",
-		"engine a *\ntest a TestB":         "engine/units test/units test/units test/units",
-		"# c\r\nengine a/... TestA\r\n":    "engine/units test/units engine/units test/units",
-		"plain a TestA\ngreedy a/... *":    "test/plain test/greedy test/greedy test/units",
+		"":                                 "base/units base/units base/units base/units",
+		"engine a *\nbase a TestB":         "engine/units base/units base/units base/units",
+		"# c\r\nengine a/... TestA\r\n":    "engine/units base/units engine/units base/units",
+		"plain a TestA\ngreedy a/... *":    "base/plain base/greedy base/greedy base/units",
 		"engine a TestA TestC":             "line 1: a has no test TestC",
 		"engine c *":                       "line 1: c has no test *",
 		"engine a TestA\nstories a TestA":  "lines 1 and 2 both have TestA of a",
 		"engine a/b *\nstories a/... *":    "lines 1 and 2 both have TestA of a/b",
 		"plain a/b TestA\nunits a/b TestA": "lines 1 and 2 both have TestA of a/b",
-		"engin a TestA":                    `line 1: "engin" is neither a tier nor a mode`,
+		"engin a TestA":                    `line 1: "engin" is not a tier, a mode or a pace`,
 		"engine a":                         "line 1: want a label, a package and tests",
 	} {
 		tests := []test{{dir: "a", name: "TestA"}, {dir: "a", name: "TestB"}, {dir: "a/b", name: "TestA"}, {dir: "ab", name: "TestA"}}
@@ -99,6 +100,22 @@ func TestClassify(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("classify(%q) = %s, want %s", table, got, want)
+		}
+	}
+}
+
+func TestPace(t *testing.T) {
+	for table, want := range map[string]string{
+		"":                              "quick quick",
+		"slow a TestA":                  "slow quick",
+		"engine a TestA\nplain a TestB": "slow slow",
+		"slow a *\nquick a TestB":       "slow quick",
+		"clusters a *\nquick a TestA":   "quick slow",
+	} {
+		tests := []test{{dir: "a", name: "TestA"}, {dir: "a", name: "TestB"}}
+		err := classify(tests, table)
+		if got := tests[0].pace.name + " " + tests[1].pace.name; err != nil || got != want {
+			t.Errorf("classify(%q) = %s, %v, want %s", table, got, err, want)
 		}
 	}
 }

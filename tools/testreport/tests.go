@@ -18,9 +18,9 @@ import (
 
 // test is a test, a fuzz target or an example that `go test` runs.
 type test struct {
-	module, dir string // folders below the root of the tree, which is "."
-	pkg, name   string // as in the events of `go test`
-	tier, mode  label
+	module, dir      string // folders below the root of the tree, which is "."
+	pkg, name        string // as in the events of `go test`
+	tier, mode, pace label
 }
 
 func (t test) id() string { return t.pkg + " " + t.name }
