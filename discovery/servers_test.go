@@ -118,6 +118,7 @@ func TestEtcd(t *testing.T) {
 func TestZooKeeper(t *testing.T) {
 	t.Parallel()
 	backend.Need(t, "/usr/share/zookeeper/bin/zkServer.sh")
+	backend.Need(t, "java")
 	plain, secure := testcluster.Address(12181), testcluster.Address(12281)
 	server, client := certificates(t, secure)
 	both := write(t, string(must(os.ReadFile(server+"/key.pem")))+string(must(os.ReadFile(server+"/cert.pem"))))

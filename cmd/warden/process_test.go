@@ -39,6 +39,7 @@ func TestWithoutImages(t *testing.T) {
 // without the engine.
 func TestImagesAreTriedWhereTheyRun(t *testing.T) {
 	testcluster.Root(t)
+	testcluster.Need(t, "mkfs.ext4")
 	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none"))
 	for chosen, tries := range map[string]bool{"auto": false, "process": true} {
 		dir := filepath.Join(t.TempDir(), "tasks")

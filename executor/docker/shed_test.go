@@ -15,6 +15,7 @@ import (
 	"warden/executor"
 	"warden/executor/docker"
 	"warden/taskspec"
+	"warden/test/testcluster"
 )
 
 // TestEndedTaskShedsItsLayer checks that the container of an ended task is removed. The task keeps
@@ -82,6 +83,7 @@ func TestSheddingOnAFullDisk(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("an engine of its own needs root")
 	}
+	testcluster.Need(t, "mkfs.ext4")
 	disk := t.TempDir()
 	const mount = `truncate -s 2G "$1"; mkfs.ext4 -q -m 0 -O ^has_journal "$1"; mount -o loop "$1" "$0"`
 	if out, err := exec.Command("sh", "-ec", mount, disk, filepath.Join(t.TempDir(), "disk")).CombinedOutput(); err != nil {

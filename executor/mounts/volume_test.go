@@ -15,6 +15,7 @@ import (
 	"warden/executor/mounts"
 	"warden/taskspec"
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 )
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
@@ -195,6 +196,7 @@ func TestFillingWithSubpath(t *testing.T) {
 // TestFilledVolumeLasts simulates a power cut just after a volume was filled. The volume must then
 // either be complete or be filled again.
 func TestFilledVolumeLasts(t *testing.T) {
+	testcluster.Need(t, "mkfs.ext4")
 	needsRoot(t)
 	disk, dir := filepath.Join(t.TempDir(), "disk"), t.TempDir()
 	if err := errors.Join(os.WriteFile(disk, nil, 0o600), os.Truncate(disk, 64<<20)); err != nil {

@@ -15,10 +15,12 @@ import (
 	"warden/executor/refresh"
 	"warden/internal/sensitive"
 	"warden/taskspec"
+	"warden/test/testcluster"
 )
 
 // TestProcesses runs the cases for process 1 and for commands with the node's own programs.
 func TestProcesses(t *testing.T) {
+	testcluster.Need(t, "/usr/bin/tini", "/usr/bin/dumb-init")
 	t.Parallel()
 	conformance.RunProcesses(t, func(t *testing.T) executor.Executor {
 		return openWith(t, helperFor(t, "ExecBesideFirst"), filepath.Join(t.TempDir(), "tasks"))

@@ -5,11 +5,14 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"warden/test/testcluster"
 )
 
 // ipBatch runs commands of the ip program, one per line, in a namespace.
 func ipBatch(t *testing.T, netns, commands string) {
 	t.Helper()
+	testcluster.Need(t, "ip")
 	within(t, netns, func() error {
 		cmd := exec.Command("ip", "-batch", "-")
 		cmd.Stdin = strings.NewReader(commands + "\n")

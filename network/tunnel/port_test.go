@@ -17,6 +17,7 @@ import (
 // run runs a program in the host's network.
 func (h *host) run(argv ...string) {
 	h.t.Helper()
+	testcluster.Need(h.t, argv[0])
 	h.in(func() error {
 		if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
 			return fmt.Errorf("%v: %w: %s", argv, err, out)

@@ -14,7 +14,7 @@ import (
 func TestNoDaemonGetsTheNetworkOfTheMachine(t *testing.T) {
 	testcluster.Root(t)
 	if os.Getenv("WARDEN_TEST_HIDDEN") == "" {
-		t.Skip("needs tools/testreport, which holds the lock; `make test` runs it")
+		t.Skip("needs tools/testreport, which holds the lock; `make test-base` runs it")
 	}
 	lock, err := tunnel.Lock()
 	if err == nil {

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"warden/test/testcluster"
 )
 
 // Script returns the path of a shell script that is removed with its folder when the test ends. It
@@ -35,6 +37,7 @@ func Script(t testing.TB, body string) string {
 // PATH.first exists, the program first runs the shell commands in that file.
 func OpenSSL(t testing.TB) string {
 	t.Helper()
+	testcluster.Need(t, "openssl")
 	return Script(t, `[ ! -e "$0.first" ] || . "$0.first"
 [ "$1" = wrap ] && way=-e || way=-d
 exec openssl enc $way -aes-256-cbc -iter 1 -pass pass:`+rand.Text())

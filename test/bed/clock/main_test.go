@@ -89,7 +89,7 @@ func TestOffsetIsFormatted(t *testing.T) {
 func TestTheProductHasNoClockVariable(t *testing.T) {
 	out, err := exec.Command("git", "-C", "../../..", "grep", "-l", "WARDEN_TEST"+"_CLOCK", "--", "*.go", "*.txt", "Makefile").Output()
 	if err != nil {
-		t.Skipf("needs git: `make test` runs the test in a clone: %v", err)
+		t.Skipf("needs git: `make test-base` runs the test in a clone: %v", err)
 	}
 	for path := range strings.Lines(string(out)) {
 		if path = strings.TrimSpace(path); path != "Makefile" && !strings.HasPrefix(path, "test/bed/") {
