@@ -134,12 +134,14 @@ func slotBySlot(s *api.Service) bool {
 
 // concernsAll reports whether the task requires a pass over all slots. It does if its node has
 // another slot of a global service, if it fails an update, or if it is outdated without an update.
+// So does an absent task during an update, because roll then searches all slots for older secrets.
 func (r *roster) concernsAll(judge *reconciler, w *want, t *api.Task) bool {
 	switch {
 	case shouldRun(t) && r.covered[t.GetOnlyNode()]:
 		return true
 	case w.service.GetUpdateStatus().GetState().Ongoing():
-		return !w.service.GetSpec().GetMode().Job() && judge.failsUpdate(w, t)
+		return !w.service.GetSpec().GetMode().Job() && judge.failsUpdate(w, t) ||
+			len(w.spec.GetSecrets()) > 0 && shouldRun(t) && judge.keepsAway(w, t)
 	}
 	return !w.paused && shouldRun(t) && w.changed(t, judge.cluster.host(t.GetNodeId()))
 }

@@ -23,23 +23,29 @@ import (
 // For any sequence of events, a loop with a memory takes the same steps in the same order as a loop
 // that derives everything from the view in each pass.
 func TestMemoryChangesNoDecision(test *testing.T) {
-	rapid.Check(test, func(t *rapid.T) {
-		seed := rapid.Uint64().Draw(t, "seed")
-		cryptotest.SetGlobalRandom(test, seed)
-		w := newTwins(test, newBed(t), seed)
-		for range 60 {
-			for range 1 + w.IntN(2) {
-				w.event()
-			}
-			w.pass()
-			// Mostly let the cluster calm down, so that the next event meets settled slots.
-			for range w.IntN(4) {
-				w.obey()
-				w.now = w.now.Add(6 * time.Second)
-				w.pass()
-			}
+	rapid.Check(test, func(t *rapid.T) { compareTwins(test, t, rapid.Uint64().Draw(t, "seed")) })
+}
+
+// With this seed, the brake holds a task during an update, and only the last slot has an older
+// version of the secret. The update must go on, although that slot is not in the next batch.
+func TestMemorySeesAnOlderSecretInALateSlot(t *testing.T) { compareTwins(t, t, 0x7cad5f2) }
+
+// compareTwins takes both loops through the events of a seed.
+func compareTwins(test *testing.T, t fataler, seed uint64) {
+	cryptotest.SetGlobalRandom(test, seed)
+	w := newTwins(test, newBed(t), seed)
+	for range 60 {
+		for range 1 + w.IntN(2) {
+			w.event()
 		}
-	})
+		w.pass()
+		// Mostly let the cluster calm down, so that the next event meets settled slots.
+		for range w.IntN(4) {
+			w.obey()
+			w.now = w.now.Add(6 * time.Second)
+			w.pass()
+		}
+	}
 }
 
 // twins is a cluster with two loops, of which the second has no memory. Its events are drawn
