@@ -70,7 +70,7 @@ func TestBundlesAreSentWhenTheyChange(t *testing.T) {
 // or names an unimplemented method.
 func TestRefusals(t *testing.T) {
 	n := newNode(t)
-	n.start("web")
+	n.expect("web", n.start("web")) // The child gets the identity a moment after the socket.
 	conn := n.dial("web")
 	for _, c := range []struct {
 		method, header string
