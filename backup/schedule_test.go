@@ -43,7 +43,7 @@ func (s *scheduled) files() []string {
 // at runs a round at a time of day. want has the times of the files; + marks one after a change.
 func (s *scheduled) at(clock, want string) {
 	s.t.Helper()
-	check(s.t, backup.Round(s.schedule, s.t.Context(), must(time.Parse("2006 1504", "2026 "+clock))))
+	check(s.t, backup.Pass(s.schedule, s.t.Context(), must(time.Parse("2006 1504", "2026 "+clock))))
 	var got string
 	for _, path := range s.files() {
 		_, rest, _ := strings.Cut(filepath.Base(path), "T")
@@ -156,10 +156,10 @@ func TestATheftThatIsNoticedLateCausesABackup(t *testing.T) {
 func (s *scheduled) wantBackupAfter(t *testing.T, change func()) {
 	t.Helper()
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	check(t, backup.Round(s.schedule, t.Context(), now))
+	check(t, backup.Pass(s.schedule, t.Context(), now))
 	check(t, os.RemoveAll(s.dir))
 	change()
-	check(t, backup.Round(s.schedule, t.Context(), now))
+	check(t, backup.Pass(s.schedule, t.Context(), now))
 	if files := s.files(); len(files) != 1 || !strings.HasSuffix(files[0], "-change.age") {
 		t.Errorf("after the change, the folder has %q, want one backup", files)
 	}
