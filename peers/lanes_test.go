@@ -38,6 +38,11 @@ func serving(cfg ServerConfig) func(ServerConfig) *grpc.Server {
 // serve runs the peer doors of managers on loopback. It returns their IDs, and the Peers of one
 // more manager. All have the task's record.
 func serve(t *testing.T, task *api.Task, managers ...func(base ServerConfig) *grpc.Server) (ids []string, p *Peers) {
+	return serveAt(t, 0, task, managers...)
+}
+
+// serveAt is like serve, for managers whose records have an apply version.
+func serveAt(t *testing.T, version uint32, task *api.Task, managers ...func(base ServerConfig) *grpc.Server) (ids []string, p *Peers) {
 	cluster, now := warden.NewID(), time.Now()
 	rootDER, rootKey, err := ca.NewRoot(cluster, now)
 	if err != nil {
@@ -53,7 +58,7 @@ func serve(t *testing.T, task *api.Task, managers ...func(base ServerConfig) *gr
 		r := ca.Request{CSR: must(ca.NewCSR(key)), NodeID: n.Id, Role: ca.RoleManager, Zone: warden.DefaultZone, TTL: warden.LeafTTLDefault}
 		der := must(authority.Issue(must(authority.Vet(r, now))))
 		hash := must(ca.Read(must(x509.ParseCertificate(der)))).KeyHash
-		n.KeyHash = hash[:]
+		n.KeyHash, n.Description = hash[:], &api.NodeDescription{ApplyVersion: version}
 		return n, func() *tls.Certificate { return &tls.Certificate{Certificate: authority.Chain(der), PrivateKey: key} }
 	}
 	records := []*api.Object{store.Wrap(task)}

@@ -9,6 +9,9 @@ import (
 	"warden/api"
 )
 
+// exactLogsVersion is the first apply version whose managers answer not_found only for the node.
+const exactLogsVersion = 14
+
 // Logs streams the logs of tasks. It reaches each node through the manager that has its session.
 type Logs struct {
 	Peers *Peers
@@ -23,10 +26,9 @@ type Logs struct {
 // session ends, RelayLogs returns CodeUnavailable.
 func (l *Logs) RelayLogs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
 	req = api.Clone(req) // An attempt that has lost may still read it.
-	// A quiet log looks like a manager that hangs, and a followed log has no deadline.
-	self := l.Peers.self.NodeID
-	claimed := l.Claim(nodeID)
-	return l.Peers.search(ctx, claimed, true, func(ctx context.Context, manager string, win func() bool) error {
+	// A quiet log looks like a manager that hangs, and a followed log has no deadline, so the
+	// search asks again.
+	return l.Peers.search(ctx, l.Claim(nodeID), true, func(ctx context.Context, manager string, win func() bool) error {
 		won := false
 		err := l.from(ctx, manager, nodeID, req, func(c *api.LogChunk) error {
 			if won = win(); !won {
@@ -34,13 +36,14 @@ func (l *Logs) RelayLogs(ctx context.Context, nodeID string, req *api.LogsReques
 			}
 			return send(c)
 		})
-		switch code := warden.CodeOf(api.FromError(err)); {
-		case won || manager == self:
+		switch v := l.Peers.store.View(); {
+		case won || manager == l.Peers.self.NodeID:
 		// Another manager cannot tell a removed task from one that its replica still lacks, so this
 		// replica decides.
-		case !isAnswer(err) && l.Peers.store.View().Task(req.GetTaskId()) == nil:
+		case !isAnswer(err) && v.Task(req.GetTaskId()) == nil:
 			return doubtful{warden.Errorf(warden.CodeNotFound, "relaying logs", "no task %s", req.GetTaskId())}
-		case manager != claimed && (code == warden.CodeNotFound || code == warden.CodeLimited):
+		// A manager up to release 0.4 also answers not_found if its replica lacks the task.
+		case warden.CodeOf(api.FromError(err)) == warden.CodeNotFound && v.Node(manager).GetDescription().GetApplyVersion() < exactLogsVersion:
 			return doubtful{api.FromError(err)}
 		}
 		return err
@@ -53,7 +56,7 @@ func (l *Logs) from(ctx context.Context, holder, nodeID string, req *api.LogsReq
 	}
 	client, done, err := l.Peers.logClient(holder)
 	if err != nil {
-		return err
+		return doubtful{err}
 	}
 	defer done()
 	ctx, cancel := context.WithCancel(ctx) // ends the stream before done frees its place

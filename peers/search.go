@@ -70,16 +70,14 @@ func (p *Peers) search(ctx context.Context, claimed string, asksAgain bool, try 
 	}
 	start(managers[:1])
 	var missed []string
-	var last, telling error // telling is an error other than CodeUnavailable, if any
+	latest := map[string]error{} // by manager
 	for unasked, pause, due := managers[1:], headStart, time.After(headStart); running > 0; unasked = nil {
 		select {
 		case r := <-ended:
 			if running--; r.hasWon {
 				return r.err
 			}
-			if missed, last = append(missed, r.manager), r.err; warden.CodeOf(r.err) != warden.CodeUnavailable {
-				telling = r.err
-			}
+			missed, latest[r.manager] = append(missed, r.manager), r.err
 		case <-due:
 			if asksAgain && decided.Err() == nil {
 				start(missed)
@@ -89,7 +87,13 @@ func (p *Peers) search(ctx context.Context, claimed string, asksAgain bool, try 
 		}
 		start(unasked)
 	}
-	return cmp.Or(telling, last)
+	for _, manager := range managers {
+		// It says more than "no session".
+		if warden.CodeOf(latest[manager]) != warden.CodeUnavailable {
+			return latest[manager]
+		}
+	}
+	return latest[managers[len(managers)-1]]
 }
 
 // managersFrom returns the IDs of all managers, beginning with first.

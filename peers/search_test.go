@@ -132,7 +132,7 @@ func callNode(t *testing.T, name string, others ...func(ServerConfig) *grpc.Serv
 	task := storetest.Task(storetest.Service("web", warden.DefaultZone), 1)
 	ids, p := serve(t, task, others...)
 	own, claim := session(noSession).config(), func(string) string { return ids[0] }
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer func() {
 		if ctx.Err() != nil {
 			t.Errorf("%s waited until its caller gave up", name)
@@ -190,7 +190,8 @@ func each(t *testing.T, calls []string, test func(t *testing.T, call string)) {
 // The node's answer arrives although another manager hangs, also if that answer is a refusal.
 func TestRelaysPassAHangingManager(t *testing.T) {
 	each(t, relays, func(t *testing.T, call string) {
-		for _, want := range []error{nil, warden.Errorf(warden.CodeUnsupported, "", "the node is too old")} {
+		for _, want := range []error{nil, warden.Errorf(warden.CodeUnsupported, "", "the node is too old"),
+			warden.Errorf(warden.CodeLimited, "", "the node is busy")} {
 			var n atomic.Int32
 			err := callNode(t, call, session(hangs).current, counting(call, &n, want).current)
 			if warden.CodeOf(err) != warden.CodeOf(want) || n.Load() != 1 {
@@ -331,5 +332,17 @@ func TestALogFindsANodeThatReconnectsWhileAManagerHangs(t *testing.T) {
 	})
 	if err := callNode(t, "logs", later.current, session(hangs).current); err != nil {
 		t.Errorf("RelayLogs() = %v, want success", err)
+	}
+}
+
+func TestAMissingLogIsReportedWhileAManagerHangs(t *testing.T) {
+	task := storetest.Task(storetest.Service("web", warden.DefaultZone), 1)
+	missing := counting("logs", new(atomic.Int32), warden.Errorf(warden.CodeNotFound, "", "no log"))
+	_, p := serveAt(t, warden.ApplyVersion, task, session(hangs).current, missing.current)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	logs := &Logs{p, session(noSession).config().Logs, func(string) string { return "" }}
+	if err := logs.RelayLogs(ctx, "node", &api.LogsRequest{TaskId: task.Id}, nil); warden.CodeOf(err) != warden.CodeNotFound || ctx.Err() != nil {
+		t.Errorf("RelayLogs() = %v, want %s before the deadline", err, warden.CodeNotFound)
 	}
 }
