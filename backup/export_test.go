@@ -1,4 +1,4 @@
 package backup
 
-// Pass lets tests run a round of the schedule at a time of their choice.
+// Pass lets tests run a pass of the schedule at a time of their choice.
 var Pass = (*Schedule).pass

@@ -45,7 +45,7 @@ type Kind struct {
 	Advice string
 	// Means describes the kind in the manual, if Text does not.
 	Means string
-	// Remedies begins with the one that loses nothing.
+	// Remedies begins with the safest one.
 	Remedies []Remedy
 
 	// Alert names the shipped alert about the kind. GeneralAlert fires whenever that one does not.

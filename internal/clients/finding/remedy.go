@@ -74,7 +74,7 @@ var (
 	seeNodes      = see("See the nodes", "wardenctl node ls")
 	seeVolumes    = see("See the volumes", "wardenctl volume ls")
 	seeZone       = see("See the zone's rules", "wardenctl zone inspect $Zone")
-	seeCA         = see("See the CAs, and which nodes have followed them", "wardenctl swarm ca --status")
+	seeCA         = see("See the CAs, and which nodes use the new ones", "wardenctl swarm ca --status")
 	seeIdentities = see("See the workload CA and its certificates", "wardenctl identity status")
 	checkNetwork  = do(policy.Deploy, "Check the network of each node", "wardenctl network check")
 	replaceCA     = see("See how to replace the CA", "wardenctl swarm ca --help")
