@@ -46,6 +46,9 @@ func (m machine) awaitLeft(patience time.Duration) []string {
 
 func (m machine) left() []string {
 	found := slices.Concat(m.processes(), m.mounts(), m.files())
+	if m.before == nil {
+		return found
+	}
 	after := shared()
 	maps.DeleteFunc(after, func(name string, _ bool) bool { return m.before[name] })
 	return append(found, slices.Sorted(maps.Keys(after))...)

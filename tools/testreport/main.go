@@ -99,7 +99,9 @@ func (o options) prepare(work, hidden string) (commands [][]command, chosen, oth
 	if err == nil {
 		err = errors.Join(
 			load(tiersFile, func(text string) error { return classify(all, text) }),
-			load(needsFile, func(text string) error { return hide(hidden, text, names) }))
+			load(needsFile, func(text string) error {
+				return errors.Join(hide(hidden, text, names), hide(firstHidden(work), text, nil))
+			}))
 	}
 	if err != nil {
 		return nil, nil, nil, err
@@ -159,11 +161,14 @@ func run(o options, out io.Writer) error {
 	}
 	defer holdNetwork()()
 	m := look(r.tmp)
+	if o.tiers == quick && !o.isStrict { // Its user may pull an image or start a VPN meanwhile.
+		m.before = nil
+	}
 	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH"), hiddenVar + "=" + hidden})
 	isGood := r.read(events)
 	saveErr := r.saveDurations(filepath.Join(durationsDir, cmp.Or(o.tiers, "tests")+".txt"))
 	// An exit status also reveals a build error or a linter's finding, which fail no test.
-	if err := errors.Join(wait(), hiddenCalls(hidden), saveErr); !isGood || err != nil {
+	if err := errors.Join(wait(), hiddenCalls(hidden), hiddenCalls(firstHidden(work)), saveErr); !isGood || err != nil {
 		return errors.Join(err, fmt.Errorf("the run failed; the tests' files are kept in %s", r.tmp))
 	}
 	if left := m.awaitLeft(patience); len(left) > 0 {

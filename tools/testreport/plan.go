@@ -61,6 +61,8 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 	commands := make([][]command, lanes)
 	for _, m := range modes {
 		var modules []string
+		// the folders with tests of other tiers than the first
+		beyondFirst := map[string]bool{}
 		dirs, names := map[string][]string{}, map[string][]string{} // by module, and by folder
 		for _, t := range chosen {
 			if t.mode.name != m.name {
@@ -73,6 +75,7 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 				dirs[t.module] = append(dirs[t.module], t.dir)
 			}
 			names[t.dir] = append(names[t.dir], t.name)
+			beyondFirst[t.dir] = beyondFirst[t.dir] || t.tier.name != firstTier
 		}
 		for _, module := range modules {
 			picks := filepath.Join(work, m.name)
@@ -82,7 +85,10 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 			for _, dir := range dirs[module] {
 				rel, err := filepath.Rel(module, dir)
 				if err == nil && len(names[dir]) < total[dir] {
-					err = pick(picks, dir, names[dir])
+					err = pick(picks, dir, patternFile, "^("+strings.Join(names[dir], "|")+")$")
+				}
+				if err == nil && !beyondFirst[dir] {
+					err = pick(picks, dir, hiddenFile, firstHidden(work))
 				}
 				if err != nil {
 					return nil, err
@@ -95,40 +101,53 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 	return commands, nil
 }
 
-// pick selects the named tests of the package in dir. It writes their -run pattern to a file below
-// the folder picks, where runPicked reads it.
-func pick(picks, dir string, names []string) error {
-	file, err := pickFile(picks, dir)
+// These files tell runPicked how to run a package.
+const (
+	patternFile = ".run"    // the -run pattern; without it, all tests run
+	hiddenFile  = ".hidden" // a folder with further stand-ins
+)
+
+// firstHidden returns the folder that hides all programs but those of the first tier. A package
+// with only tests of that tier gets it, even while other tiers run.
+func firstHidden(work string) string { return filepath.Join(work, "hidden-"+firstTier) }
+
+// pick writes one of these files for the package in dir, below the folder picks.
+func pick(picks, dir, name, text string) error {
+	folder, err := pickFolder(picks, dir)
 	if err == nil {
-		err = os.MkdirAll(filepath.Dir(file), 0o700)
+		err = os.MkdirAll(folder, 0o700)
 	}
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(file, []byte("^("+strings.Join(names, "|")+")$"), 0o600)
+	return os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600)
 }
 
-// pickFile returns the path of the file that holds the pattern for the package in dir. The path
-// contains the package's real path, because pick and runPicked have different working directories.
-func pickFile(picks, dir string) (string, error) {
+// pickFolder returns the folder of the files for the package in dir. Its path contains the
+// package's real path, because pick and runPicked have different working directories.
+func pickFolder(picks, dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err == nil {
 		dir, err = filepath.EvalSymlinks(dir)
 	}
-	return filepath.Join(picks, dir, ".run"), err
+	return filepath.Join(picks, dir), err
 }
 
 // runPicked replaces this process with the test binary in argv. `go test` has made the binary's
-// package the working directory. If pick wrote no pattern for that package, all its tests run.
+// package the working directory.
 func runPicked(picks string, argv []string) error {
-	file, err := pickFile(picks, ".")
+	folder, err := pickFolder(picks, ".")
 	if err != nil {
 		return err
 	}
-	if pattern, err := os.ReadFile(file); err == nil {
+	if pattern, err := os.ReadFile(filepath.Join(folder, patternFile)); err == nil {
 		argv = append(argv, "-test.run="+string(pattern))
 	} else if !os.IsNotExist(err) {
 		return err
+	}
+	if hidden, err := os.ReadFile(filepath.Join(folder, hiddenFile)); err == nil {
+		os.Setenv("PATH", string(hidden)+":"+os.Getenv("PATH"))
+		os.Setenv(hiddenVar, string(hidden))
 	}
 	return syscall.Exec(argv[0], argv, os.Environ())
 }
