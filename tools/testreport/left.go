@@ -22,7 +22,7 @@ const patience = 10 * time.Second
 // exist before.
 type machine struct {
 	tmp    string
-	before map[string]bool
+	before map[string]bool // nil if the resources of the whole machine do not count
 }
 
 func look(tmp string) machine { return machine{tmp, shared()} }

@@ -27,9 +27,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 const (
@@ -61,6 +63,9 @@ func main() {
 		err = errors.New("want the command that runs tests, such as: go test -json")
 	case *picks != "":
 		err = runPicked(*picks, flag.Args())
+	case o.isRoot && !o.onlyList && !mayMakeNamespaces():
+		err = errors.New("root cannot make namespaces here, as in a container without --privileged: " +
+			"run the tests as an ordinary user, which leaves out those that need root")
 	default:
 		err = run(o, os.Stdout)
 	}
@@ -68,6 +73,12 @@ func main() {
 		fmt.Fprintln(os.Stderr, "testreport:", err)
 		os.Exit(1)
 	}
+}
+
+func mayMakeNamespaces() bool {
+	probe := exec.Command("true")
+	probe.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
+	return !errors.Is(probe.Run(), syscall.EPERM)
 }
 
 // load passes the text of a file to parse, and names the file in an error.

@@ -73,6 +73,8 @@ func TestRun(t *testing.T) {
 		says   string
 	}{
 		{options{tiers: "base", isRoot: true}, true, "5 passed, 0 failed, 0 skipped"},
+		// tty stays hidden from TestA.
+		{options{tiers: "base,stories", isRoot: true}, true, "5 passed, 0 failed, 0 skipped"},
 		{options{tiers: "engine", isRoot: true}, false, "fail  m/p TestA skipped itself"},
 		{options{tiers: "base,engine"}, true, "left out   1 of m: needs root\n"},
 		{options{tiers: "quick", isRoot: true}, true, "left out   2 that `make test-kernels` runs\n1 passed, 0 failed, 1 skipped"},
