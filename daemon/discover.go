@@ -210,7 +210,8 @@ func (f *finder) search(ctx context.Context, i *identity, m *manager.Manager) er
 	if slices.Contains(failures, nil) {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "looking for managers in "+f.cfg.Discovery.String(), "no address leads to a manager of this cluster (%d tried): %w", len(addresses), mostTelling(failures)),
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "looking for managers in "+f.cfg.Discovery.String(),
+		"no address leads to a manager of this cluster (%d tried): %w", len(addresses), mostTelling(failures)),
 		cmp.Or(warden.HintOf(mostTelling(failures)), "check that the managers run, and that discovery has their current addresses"))
 }
 

@@ -94,7 +94,8 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 // then renews the certificate. d.op is held.
 func (d *Daemon) comeBack(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token) (*api.LocalJoinReply, error) {
 	key := d.node.now().identity.certificate().PrivateKey.(crypto.Signer)
-	grant, err := askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version, Approve: true, GuardPin: guard.HashOf(d.guard.describe().GetPin())})
+	grant, err := askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version,
+		Approve: true, GuardPin: guard.HashOf(d.guard.describe().GetPin())})
 	if err != nil {
 		return nil, err
 	}

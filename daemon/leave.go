@@ -96,7 +96,8 @@ func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bo
 	if told {
 		return []string{"the cluster still lists this node with the status down: " + remove}
 	}
-	return []string{fmt.Sprintf("no manager has confirmed that this node left: the cluster lists it as down %s after its last heartbeat. Then %s", warden.NodeDownAfter, remove)}
+	return []string{fmt.Sprintf("no manager has confirmed that this node left: "+
+		"the cluster lists it as down %s after its last heartbeat. Then %s", warden.NodeDownAfter, remove)}
 }
 
 // volumesLeft warns of the volumes that a node takes along when it leaves the cluster.

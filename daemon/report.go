@@ -128,8 +128,10 @@ func (rep *reporter) describe() *api.NodeDescription {
 		engineVolumes = rep.cfg.EngineVolumes()
 	}
 	return &api.NodeDescription{
-		Hostname: rep.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, ArchVariant: cpulevel.Highest(), NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
-		EngineLabels: rep.cfg.EngineLabels, GenericResources: rep.cfg.GenericResources, Version: rep.cfg.Version, Executor: rep.cfg.Executor.Name(), SecretMounts: rep.cfg.Executor.SecretMounts(),
+		Hostname: rep.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, ArchVariant: cpulevel.Highest(),
+		NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
+		EngineLabels: rep.cfg.EngineLabels, GenericResources: rep.cfg.GenericResources, Version: rep.cfg.Version,
+		Executor: rep.cfg.Executor.Name(), SecretMounts: rep.cfg.Executor.SecretMounts(),
 		Advertise: rep.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities, ShortDisks: short,
 		ManagerPorts: portsOf(rep.ports.managerAddresses()), KernelVersion: kernelVersion(), EngineVolumes: engineVolumes,
 	}

@@ -24,7 +24,8 @@ func (u *unlocker) noteLocked(actor *api.Actor, action string, err error, fields
 		return n.Action == action && n.Code == code && n.Actor.Name == actor.Name && proto.Equal(n.Objects[0], self)
 	})
 	if i < 0 {
-		i, u.notes = len(u.notes), append(u.notes, &api.AuditNote{Action: action, Code: code, Actor: actor, Objects: []*api.AuditObject{self}, OccurredNs: time.Now().UnixNano()})
+		i, u.notes = len(u.notes), append(u.notes, &api.AuditNote{Action: action, Code: code, Actor: actor,
+			Objects: []*api.AuditObject{self}, OccurredNs: time.Now().UnixNano()})
 	}
 	u.notes[i].Count++
 }

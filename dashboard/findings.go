@@ -66,7 +66,7 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 			k == finding.WorkersNotReady && s.findWorkers(f, nodes),
 			k == finding.TasksMissing && s.findServices(f, ids, services, nodes):
 			continue
-		case k == finding.RoundFailed: // So may the advice.
+		case k == finding.RoundFailed: // The advice may quote a task's output.
 			if row.Text = found.Text; services[id].Rounds != nil {
 				row.Text = strings.TrimSuffix(row.Text+": "+services[id].Rounds.Why, ": ")
 			}
@@ -89,7 +89,7 @@ func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 	} else if service != "" {
 		row.Order = orderService
 	}
-	// The row links to the node.
+	// The row links to the node, so its text needs no node ID.
 	if rest, ok := strings.CutPrefix(row.Text, clusterhealth.AboutNode(n)); ok {
 		if row.Text = n.GetHostname() + rest; k == finding.DownWithSecrets {
 			row.Text = "node " + n.GetHostname() + strings.TrimPrefix(rest, ":")
@@ -102,7 +102,8 @@ func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 	case k == finding.IssuingExposed, k == finding.IssuingExpiring:
 		row.Steps = []step{s.rotateIssuing()}
 	case len(row.Steps) < len(k.Remedies):
-		// This leaves out the advice of unknown codes, which may quote a task.
+		// The advice stands in for the missing steps. An unknown code has no remedies, so its
+		// advice, which may quote a task, stays out.
 		row.Text += found.Advice
 	}
 	if len(row.Steps) == 0 && found.Severity != finding.Note {

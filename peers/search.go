@@ -88,7 +88,7 @@ func (p *Peers) search(ctx context.Context, claimed string, asksAgain bool, try 
 		start(unasked)
 	}
 	for _, manager := range managers {
-		// It says more than "no session".
+		// Any other error tells the operator more than "no session".
 		if warden.CodeOf(latest[manager]) != warden.CodeUnavailable {
 			return latest[manager]
 		}

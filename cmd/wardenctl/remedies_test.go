@@ -38,7 +38,8 @@ func TestCommandsInTheTextsOfFindingsExist(t *testing.T) {
 func TestRemediesParse(t *testing.T) {
 	examples := map[string]string{"N": "3", "K": "2", "Duration": "1h", "Address": "192.0.2.1:2377", "Capability": "SYS_ADMIN",
 		"Destination": "journald", "Token": clitest.Token, "Recipient": "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"}
-	for _, k := range finding.Kinds() {
+	ofNoKind := &finding.Kind{Code: "the dashboard", Remedies: []finding.Remedy{finding.RollBack, finding.Continue}}
+	for _, k := range append(finding.Kinds(), ofNoKind) {
 		for _, r := range k.Remedies {
 			words := strings.Fields(os.Expand(r.Command, func(name string) string { return cmp.Or(examples[name], "example") }))
 			root, hasRun := newRoot(cli.New(nil, io.Discard, io.Discard)), false

@@ -511,7 +511,8 @@ func (rc *reconciler) await(ctx context.Context, task *api.Task) error {
 		select {
 		case <-news:
 		case <-late.C:
-			rc.logger.Warn("a task starts although the network state of its manager has not arrived", "task_id", task.GetId(), "index", has, "wanted", task.GetMeta().GetIndex())
+			rc.logger.Warn("a task starts although the network state of its manager has not arrived",
+				"task_id", task.GetId(), "index", has, "wanted", task.GetMeta().GetIndex())
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
