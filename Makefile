@@ -4,8 +4,10 @@ GO      ?= go
 VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 PKGS    := ./...
-# With -trimpath, checkouts in different folders share the build cache.
-export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+# With -trimpath, checkouts in different folders share the build cache. All programs are linked
+# without debug information, so the compiler need not produce it.
+FLAGS := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(FLAGS) $(filter-out $(FLAGS),$(shell $(GO) env GOFLAGS))
 
 .PHONY: build demo test check bench fuzz soak generate setup clean
 
