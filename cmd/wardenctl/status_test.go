@@ -21,7 +21,8 @@ func TestStatusAtATerminalBeginsWithTheVerdict(t *testing.T) {
 		want  string
 	}{
 		{finding.List{note}, ui.ExitDone, "Well\n\nState:"},
-		{finding.List{note, stolen, expiring}, ui.ExitFailed, `Unwell: 1 problem
+		{finding.List{note, stolen}, ui.ExitDone, "Well, but with 1 warning\n\nWarnings:\n"},
+		{finding.List{note, stolen, expiring}, ui.ExitFailed, `Unwell: 1 problem and 1 warning
   w\x1b (n1): certificate ends in 1m0s and was not renewed [certificate-expiring]
       Ask the node's daemon, and start it if it does not answer (on that host): wardenctl status
 

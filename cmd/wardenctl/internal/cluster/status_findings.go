@@ -53,20 +53,25 @@ func hintOf(v clusterhealth.Verdict, i int) string {
 
 // writeVerdict prints the verdict, and each problem and warning with what to do about it.
 func (h *health) writeVerdict(w io.Writer, v clusterhealth.Verdict) {
-	head := "Well"
-	switch {
-	case !v.Well():
-		head = "Unwell: " + namelist.Plural(len(v.Findings), "problem", "problems")
-	case h.cluster == nil:
-		head = "Well: this node has no problem. For the cluster's status, ask a manager"
-	}
 	var problems, warnings []string
+	warned := 0
 	for i, f := range v.All {
 		if finding.IsProblem(f) {
 			problems = append(problems, findingLines(f, hintOf(v, i))...)
 		} else if !isNote(f) {
 			warnings = append(warnings, findingLines(f, "")...)
+			warned++
 		}
+	}
+	head, link := "Well", ", but with "
+	if !v.Well() {
+		head, link = "Unwell: "+namelist.Plural(len(v.Findings), "problem", "problems"), " and "
+	}
+	if warned > 0 {
+		head += link + namelist.Plural(warned, "warning", "warnings")
+	}
+	if v.Well() && h.cluster == nil {
+		head += ": this node has no problem. For the cluster's status, ask a manager"
 	}
 	if ui.WriteLines(w, head, problems); v.Well() {
 		fmt.Fprintln(w, head)
