@@ -25,6 +25,7 @@ const (
 	orderWorker
 	orderUpdate
 	orderService
+	orderWarning
 	orderNote
 )
 
@@ -35,8 +36,13 @@ const findingsShown = 50
 type findings map[string]any
 
 func (f findings) add(key string, row findingRow) {
-	if row.Level = "unwell"; row.Order == orderNote {
+	switch row.Order {
+	case orderNote:
 		row.Level = "note"
+	case orderWarning:
+		row.Level = "warning"
+	default:
+		row.Level = "unwell"
 	}
 	f[key] = row
 }
@@ -84,9 +90,12 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 	k, n := finding.KindOf(found), s.nodes[found.About[finding.Node]]
 	row := findingRow{Order: orderCluster, Text: found.Text, Node: n.GetId(), Service: service}
-	if !finding.IsProblem(found) {
+	switch {
+	case found.Severity == finding.Warning:
+		row.Order = orderWarning
+	case !finding.IsProblem(found):
 		row.Order = orderNote
-	} else if service != "" {
+	case service != "":
 		row.Order = orderService
 	}
 	// The row links to the node, so its text needs no node ID.
@@ -128,7 +137,7 @@ func (s *scene) remedy(r finding.Remedy, n *api.Node, service string, about map[
 		return atHost(n, r.Text, command)
 	case r.Right == policy.View: // Whoever sees the finding may look at its objects.
 		return st
-	case r.Right == policy.Administer || isManager(n) || n.GetWasManager():
+	case r.Right == policy.Administer || needsAdmin(n):
 		return s.needing(r.Right, "", st)
 	case zone != "":
 		return s.needing(r.Right, zone, st)

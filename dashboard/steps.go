@@ -35,10 +35,13 @@ func (s *scene) needing(right policy.Right, zone string, st step) step {
 	return st
 }
 
-// onNode is like needing for a change of a node. Only admins may change managers.
+// needsAdmin reports whether only admins may change the node.
+func needsAdmin(n *api.Node) bool { return isManager(n) || n.GetWasManager() }
+
+// onNode is like needing for a change of a node.
 func (s *scene) onNode(n *api.Node, right policy.Right, text, command string) step {
 	zone := n.GetZone()
-	if isManager(n) || n.GetWasManager() {
+	if needsAdmin(n) {
 		zone = ""
 	}
 	return s.needing(right, zone, s.step(text, command, n.GetId()))

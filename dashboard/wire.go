@@ -209,7 +209,7 @@ type volumeRow struct {
 // findingRow is something that is unwell, or a weakness. Text may have commands between backticks.
 type findingRow struct {
 	Order   int    `json:"order"` // The page sorts by Order, then by Text.
-	Level   string `json:"level"` // "unwell" or "note"
+	Level   string `json:"level"` // "unwell", "warning" or "note"
 	Text    string `json:"text"`
 	Steps   []step `json:"steps,omitempty"`
 	Node    string `json:"node,omitempty"`    // the key of the node that the finding is about

@@ -46,13 +46,19 @@ async function copy(text, shown) {
 export const step = ({ text, command: line }) =>
   h('div.step', text && h('p', prose(text)), line && command(line));
 
+const LEVELS = {
+  unwell: { tone: 'bad', text: 'Problem' },
+  warning: { tone: 'warn', text: 'Warning' },
+  note: { tone: 'info', text: 'Advice' },
+};
+
 // A finding's text has the form "what is wrong: why".
 export function finding({ key, level, text, steps = [], node, service }) {
   const [ofNode, ofService] = [tables.nodes.get(node), tables.services.get(service)];
   const [, what, why] = text.match(/^(.*?)(?:: (.*))?$/s);
   const startsWithName = ofNode && what.startsWith(`${ofNode.name} `);
   return h('article.finding', { key },
-    mark(level === 'unwell' ? { tone: 'bad', text: 'Problem' } : { tone: 'info', text: 'Advice' }),
+    mark(LEVELS[level]),
     h('div',
       h('div.subject',
         h('h3', name(startsWithName ? what : capital(what))),

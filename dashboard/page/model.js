@@ -98,3 +98,4 @@ export const membersOf = index(services, (service) => service.networks);
 export const findingsAbout = index(findings, (finding) => [finding.node, finding.service].filter(Boolean));
 
 export const problems = derived(() => findings().filter((finding) => finding.level === 'unwell'));
+export const warnings = derived(() => findings().filter((finding) => finding.level === 'warning'));

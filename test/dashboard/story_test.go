@@ -348,3 +348,23 @@ func (s *story) outages(t *testing.T) {
 	p.see("#banner", "lost its connection to wardenctl")
 	p.shot("disconnected")
 }
+
+// A cluster without a problem does not look healthy while a thief can still use one of its secrets.
+func TestWarningNeedsAttention(t *testing.T) {
+	testcluster.Root(t)
+	needChromium(t)
+	c := testcluster.New(t)
+	m, w := c.Host("boss"), c.Host("mule")
+	m.Ctl("swarm", "init")
+	w.Join(m.Token("worker"), m)
+	m.CtlIn(testcluster.Canary, "secret", "create", "web-key", "-")
+	m.Ctl("service", "create", "--name", "web", "--mode", "global", "--secret", "web-key", "host", "sleep", "1000")
+	testcluster.AwaitRunning(t, m, "web", 2)
+	p := open(t, atSocket(t, m.Sock))
+	p.see("main", "Healthy .*Nothing needs your attention")
+
+	m.Ctl("node", "rm", "--compromised", "mule")
+	p.see("main", "1 warning .*Needs attention Warning .*web-key")
+	p.checkReadable("overview", 1440)
+	p.shot("warning")
+}

@@ -16,7 +16,7 @@ const MOST_ZONES = 6;
 const MOST_NODES = 12;
 
 export function overview() {
-  const advice = model.findings().filter(({ level }) => level !== 'unwell');
+  const advice = model.findings().filter(({ level }) => level === 'note');
   const { zones, nodes, services } = model.tables;
   return {
     title: 'Overview',
@@ -35,7 +35,9 @@ export function overview() {
 function verdict() {
   const { length } = model.problems();
   if (length) return { tone: 'bad', text: count(length, 'problem') };
-  return link.state === 'live' ? { tone: 'good', text: 'Healthy' } : { tone: 'warn', text: 'Health unknown' };
+  if (link.state !== 'live') return { tone: 'warn', text: 'Health unknown' };
+  const warned = model.warnings().length;
+  return warned ? { tone: 'warn', text: count(warned, 'warning') } : { tone: 'good', text: 'Healthy' };
 }
 
 function figures() {
@@ -56,12 +58,12 @@ function figures() {
 const list = (label, items) => blocks({ name: label, selector: 'div.findings', items, draw: finding, itemHeight: 130 });
 
 function attention() {
-  const problems = model.problems();
+  const urgent = [...model.problems(), ...model.warnings()];
   const calm = link.state === 'live'
     ? empty('good', 'Nothing needs your attention',
       h('p', 'A problem would appear here, with the command that mends it.'))
     : empty('warn', 'The last update showed no problem');
-  return panel('Needs attention', problems.length ? list('problems', problems) : calm);
+  return panel('Needs attention', urgent.length ? list('problems', urgent) : calm);
 }
 
 const entry = (key, left, right) => h('li', { key }, h('div', left), h('div.end', right));
