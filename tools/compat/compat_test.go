@@ -167,6 +167,16 @@ func TestComputedColumnsAreRefused(t *testing.T) {
 	}
 }
 
+func TestOneNameInTwoWingsIsRefused(t *testing.T) {
+	_, err := edited(t, newDependencies(), "", "", map[string]string{
+		"internal/state/tally/tally.go": "package tally",
+		"control/other.go":              `package control; import _ "warden/internal/state/tally"`,
+	})
+	if err == nil || !strings.Contains(err.Error(), "rename one") {
+		t.Errorf("readSurface() = %v, want an error about the two packages tally", err)
+	}
+}
+
 // readCommands lists a program's commands, aliases and flags, including hidden and inherited ones.
 // Removing or changing one is a break.
 func TestCommands(t *testing.T) {

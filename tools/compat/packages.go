@@ -65,6 +65,11 @@ func (l *loader) Import(name string) (*types.Package, error) {
 			}
 		}}
 		l.loaded[name], _ = config.Check(withoutWing(name), l.src.fset, l.src.files[dir], nil)
+		for other := range l.loaded {
+			if other != name && withoutWing(other) == withoutWing(name) {
+				l.err = cmp.Or(l.err, fmt.Errorf("cannot tell the packages %s and %s apart: rename one", other, name))
+			}
+		}
 	}
 	return l.loaded[name], nil
 }
