@@ -22,14 +22,17 @@ func BenchmarkScrape(b *testing.B) {
 		m.Facts(f)
 		return len(f.Cluster.Unplaced) == 1 && f.Cluster.Unplaced[0].Count == 10_000
 	})
+	facts := func() *api.Facts { f := &api.Facts{}; m.Facts(f); return f }
 	findings := func() []*api.Finding {
+		facts() // A daemon adds the facts to its reply to Info,
+		facts() // and to its reply to Status.
 		status, err := m.control.As(&api.Actor{Kind: "uid", Name: "0"}).Status(b.Context(), &api.StatusRequest{})
 		if err != nil {
 			b.Error(err)
 		}
 		return status.GetFindings()
 	}
-	h := metrics.HandlerWithFindings(func() *api.Facts { f := &api.Facts{}; m.Facts(f); return f }, findings, slog.New(slog.DiscardHandler))
+	h := metrics.HandlerWithFindings(facts, findings, slog.New(slog.DiscardHandler))
 	b.ReportAllocs()
 	for b.Loop() {
 		w := httptest.NewRecorder()
