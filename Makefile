@@ -160,9 +160,9 @@ REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/
 CHECK  = -check '$(MAKE) --no-print-directory check'
 
 # test/tiers.txt says which tests each tier has, and how they run.
-# `make test` compiles nothing that `make build` has compiled. With STRICT=1, a skip fails it.
+# `make test` compiles nothing that `make build` has compiled.
 test: build bin/tools/testreport ## the quick tests, in five minutes; installs nothing, and needs no root
-	@$(SEEDS) WARDEN_TEST_BIN= WARDEN_TEST_RELEASE=$(CURDIR)/bin bin/tools/testreport -tiers quick $(if $(STRICT),-strict) $(GOTEST)
+	@$(SEEDS) WARDEN_TEST_BIN= WARDEN_TEST_RELEASE=$(CURDIR)/bin bin/tools/testreport -tiers quick $(GOTEST)
 	@echo '`make test-all` runs all tests, the race detector and `make check`.'
 
 TESTING := needs-base bin/tools/testreport bin/test/warden

@@ -1,7 +1,7 @@
 // Command testreport runs tiers of tests, and turns the output of `go test -json` into one report
 // that a person can read. It runs in the root of the tree.
 //
-//	testreport [-n] [-strict] [-tiers TIER,...] [-check COMMAND] [-exec COMMAND] go test -json ...
+//	testreport [-n] [-tiers TIER,...] [-check COMMAND] [-exec COMMAND] go test -json ...
 //
 // With -tiers, it adds the flags and packages that test/tiers.txt gives those tiers, and runs
 // several such commands side by side. Without -tiers, it runs the one command as given.
@@ -15,7 +15,7 @@
 // It exits 1 if a command or a test failed, if no test ran, if a test of the tiers did not run or
 // called a program of another tier, or if the tests left something on the machine. For root, it
 // also exits 1 if a test skipped itself without an entry in test/skips.txt; the quick tests may
-// skip themselves unless -strict is given. The tests get a temporary folder of their own as TMPDIR,
+// skip themselves, because they also run in their tiers. The tests get a temporary folder of their own as TMPDIR,
 // which is kept after a failure. While they run, no Warden daemon can take charge of the machine's
 // network.
 package main
@@ -45,13 +45,12 @@ const (
 type options struct {
 	tiers, check, wrapper      string
 	goTest                     []string
-	onlyList, isRoot, isStrict bool
+	onlyList, isRoot bool
 }
 
 func main() {
 	o := options{isRoot: os.Geteuid() == 0}
 	flag.StringVar(&o.tiers, "tiers", "", "the tiers to run, separated by commas: "+strings.Join(tiers, ", ")+"; or "+quick)
-	flag.BoolVar(&o.isStrict, "strict", false, "allow only the skips in "+skipsFile+", also for the quick tests and without root")
 	flag.StringVar(&o.check, "check", "", "a `command` to run beside the tests")
 	flag.StringVar(&o.wrapper, "exec", "", "the `command` that starts each test binary, as for go test")
 	flag.BoolVar(&o.onlyList, "n", false, "list the tests with their tiers and modes, and run nothing")
@@ -162,7 +161,7 @@ func run(o options, out io.Writer) error {
 		}
 		return nil
 	}
-	r := report{out: out, planned: chosen, others: others, mayLeaveOut: !o.isStrict && (!o.isRoot || o.tiers == quick)}
+	r := report{out: out, planned: chosen, others: others, mayLeaveOut: !o.isRoot || o.tiers == quick}
 	if err := load(skipsFile, func(text string) (err error) { r.allowed, err = parseSkips(text); return err }); err != nil {
 		return err
 	}
@@ -172,7 +171,7 @@ func run(o options, out io.Writer) error {
 	}
 	defer holdNetwork()()
 	m := look(r.tmp)
-	if o.tiers == quick && !o.isStrict { // Its user may pull an image or start a VPN meanwhile.
+	if o.tiers == quick { // Its user may pull an image or start a VPN meanwhile.
 		m.before = nil
 	}
 	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH"), hiddenVar + "=" + hidden})

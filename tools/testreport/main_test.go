@@ -78,7 +78,6 @@ func TestRun(t *testing.T) {
 		{options{tiers: "engine", isRoot: true}, false, "fail  m/p TestA skipped itself"},
 		{options{tiers: "base,engine"}, true, "left out   1 of m: needs root\n"},
 		{options{tiers: "quick", isRoot: true}, true, "left out   2 that `make test-kernels` runs\n1 passed, 0 failed, 1 skipped"},
-		{options{tiers: "quick", isStrict: true}, false, "fail  m/p TestA skipped itself"},
 		{options{tiers: "quick", onlyList: true}, true, "base quick p TestAB\n"},
 		{options{tiers: "programs"}, false, "called tty, which test/needs.txt does not give to its tier"},
 		{options{tiers: "programs,stories"}, true, "1 passed, 0 failed"},

@@ -39,7 +39,7 @@ func TestCIRunsEachTierOnce(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)^make (test.*)$`).FindAllSubmatch(script, -1) {
 		ci = append(ci, strings.Fields(string(m[1]))...)
 	}
-	for _, targets := range [][]string{ci, {"test", "STRICT=1", "test-rest"}} {
+	for _, targets := range [][]string{ci, {"test", "test-rest"}} {
 		var out strings.Builder
 		dry := command{dir: root, argv: append([]string{"make", "-n"}, targets...)}
 		if err := dry.run([]string{"MAKEFLAGS="}, &out); err != nil {
@@ -49,7 +49,6 @@ func TestCIRunsEachTierOnce(t *testing.T) {
 		for _, m := range regexp.MustCompile(` -tiers (\S+)`).FindAllStringSubmatch(out.String(), -1) {
 			got = append(got, strings.Split(m[1], ",")...)
 		}
-		wantIn(t, out.String(), " -strict ")
 		if want := append([]string{quick}, tiers...); !slices.Equal(got, want) || strings.Count(out.String(), " -check ") != 1 {
 			t.Errorf("make -n %s runs the tiers %q, want %q and the check once:\n%s", targets, got, want, &out)
 		}
