@@ -4,28 +4,46 @@ import (
 	"context"
 	"crypto"
 	"crypto/tls"
+	"slices"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
+	"warden/audit"
 	"warden/ca"
 	"warden/clusterkeys"
 	"warden/door"
 	"warden/join"
 	"warden/secrets"
 	"warden/store"
+	"warden/store/auditlog"
 	"warden/store/storetest"
 )
 
-// A worker or a demoted manager may enter the node door, but neither the peer nor the raft door. A
-// follower forwards a user's call, but not one from a node or without a caller.
-func TestThreeManagers(t *testing.T) {
+// The subtests share a cluster of three managers, which is slow to start. The demotion comes last.
+func TestOnlyManagersActAsPeers(t *testing.T) {
 	c := newCluster(t)
 	b, d := c.join(api.Role_ROLE_MANAGER, "b"), c.join(api.Role_ROLE_MANAGER, "d")
 	worker := c.join(api.Role_ROLE_WORKER, "w")
+	t.Run("WorkersDoors", func(t *testing.T) { testWorkersDoors(t, c.in(t), b, d, worker) })
+	t.Run("ForwardedCaller", func(t *testing.T) { testForwardedCaller(t, c.in(t), b, d, worker) })
+	t.Run("DemotedManagersDoors", func(t *testing.T) { testDemotedManagersDoors(t, c.in(t), b, d) })
+}
 
-	// A worker's certificate opens the node door and nothing else, at any manager.
+// follower returns one of b and d that does not lead.
+func (c *cluster) follower(b, d *host) *host {
+	c.t.Helper()
+	if c.leader(c.first, b, d) == b {
+		return d
+	}
+	return b
+}
+
+// A worker's certificate opens the node door and nothing else, at any manager.
+func testWorkersDoors(t *testing.T, c *cluster, b, d, worker *host) {
 	for _, h := range []*host{c.first, b, d} {
 		// The worker's record may not have reached this manager yet.
 		await(t, "a worker is let in at the node door", func() bool {
@@ -38,53 +56,67 @@ func TestThreeManagers(t *testing.T) {
 			}
 		}
 	}
+}
 
-	// A call that a follower forwards runs on the leader.
-	forward := func(req *api.ForwardRequest) (reply *api.ForwardReply, err error) {
+// The leader runs a user's forwarded call, and records the manager that sent it, whichever manager
+// the request names. It refuses a call from a node or without a caller.
+func testForwardedCaller(t *testing.T, c *cluster, b, d, worker *host) {
+	var senders []string // more than one only after an election
+	createZone := func(name string, caller *api.Actor) (reply *api.ForwardReply, err error) {
 		t.Helper()
+		req := &api.ForwardRequest{Method: api.Control_CreateZone_FullMethodName, Caller: caller, RequestId: warden.NewID(),
+			Request: must[[]byte](t)(proto.Marshal(&api.CreateZoneRequest{Name: name}))}
 		err = attempt(t, "a follower forwards a call", func() (err error) {
-			follower := b
-			if c.leader(c.first, b, d) == b {
-				follower = d
-			}
+			follower := c.follower(b, d)
+			senders = append(senders, follower.id)
 			reply, err = follower.m.peers.Forward(t.Context(), api.Clone(req))
 			return err
 		})
 		return reply, err
 	}
-	id := warden.NewID()
-	reply, err := forward(&api.ForwardRequest{
-		Method: api.Control_CreateZone_FullMethodName, Request: []byte("\x0a\x03pci"), Caller: &api.Actor{Kind: "uid", Name: "0", Via: "liar"}, RequestId: id,
-	})
-	if err != nil || len(reply.Reply) == 0 {
-		t.Fatalf("forward = %v, %v", reply, err)
+	if reply, err := createZone("pci", &api.Actor{Kind: "uid", Name: "1000", Via: "liar"}); err != nil || len(reply.Reply) == 0 {
+		t.Fatalf("Forward(a user's call) = %v, %v, want a reply", reply, err)
 	}
-	if _, err := forward(&api.ForwardRequest{
-		Method: api.Control_CreateZone_FullMethodName, Request: []byte("\x0a\x03dmz"), Caller: &api.Actor{Kind: "node", Name: worker.id}, RequestId: warden.NewID(),
-	}); warden.CodeOf(err) != warden.CodeDenied {
-		t.Errorf("a node's call was forwarded: %v", err)
+	record := c.awaitRecord("the user's call", func(r *api.AuditRecord) bool { return r.Action == "create zone" && r.ActorName == "1000" })
+	if record.Code != "" || !slices.Contains(senders, record.Via) {
+		t.Errorf("the audit record = %v, want a success via one of %q", record, senders)
 	}
-	if _, err := forward(&api.ForwardRequest{Method: api.Control_CreateZone_FullMethodName, RequestId: id}); warden.CodeOf(err) != warden.CodeInvalid {
-		t.Errorf("a call of nobody was forwarded: %v", err)
+	if _, err := createZone("dmz", &api.Actor{Kind: "node", Name: worker.id}); warden.CodeOf(err) != warden.CodeDenied {
+		t.Errorf("Forward(a node's call) = %v, want [denied]", err)
 	}
+	if _, err := createZone("dmz", nil); warden.CodeOf(err) != warden.CodeInvalid {
+		t.Errorf("Forward(a call without a caller) = %v, want [invalid]", err)
+	}
+}
 
-	// A manager's peer and raft connections end when its demotion is committed.
-	demoted := d
-	if c.leader(c.first, b, d) == d {
-		demoted = b
-	}
-	open := func(h *host) (conns []*tls.Conn) {
-		t.Helper()
-		for _, name := range []string{warden.DoorPeer, warden.DoorRaft} {
-			conn, err := c.dial(c.first, h.cert, name)
-			if err != nil {
-				t.Fatalf("%s: %v", name, err)
+// awaitRecord waits until the first manager's audit log has a matching record, and returns it.
+func (c *cluster) awaitRecord(what string, matches func(*api.AuditRecord) bool) (found *api.AuditRecord) {
+	c.t.Helper()
+	await(c.t, "the audit log names "+what, func() bool {
+		err := c.first.m.store.Audit().Scan(c.t.Context(), auditlog.Range{}, func(_ uint64, line []byte) error {
+			r, err := audit.ParseRecord(line)
+			if err == nil && matches(r) {
+				found = r
 			}
-			conns = append(conns, conn)
+			return err
+		})
+		return err == nil && found != nil
+	})
+	return found
+}
+
+// A manager's peer and raft connections end when its demotion is committed. From then on, its
+// certificate opens only the node door.
+func testDemotedManagersDoors(t *testing.T, c *cluster, b, d *host) {
+	demoted := c.follower(b, d)
+	var conns []*tls.Conn
+	for _, name := range []string{warden.DoorPeer, warden.DoorRaft} {
+		conn, err := c.dial(c.first, demoted.cert, name)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
 		}
-		return conns
+		conns = append(conns, conn)
 	}
-	conns := open(demoted)
 	n := c.record(demoted)
 	n.DesiredRole = api.Role_ROLE_WORKER
 	c.propose(store.Put(n, n.Meta.Version))
@@ -167,8 +199,12 @@ func TestEvictedManager(t *testing.T) {
 	}
 	storetest.Reveals(t, c.first.m.keys.OpenSecret, sv, "hunter2")
 	v := c.first.m.store.View().SecretVersion(sv.SecretId, 1)
-	if _, err := secrets.OpenVersion(must[*secrets.Keyset](t)(secrets.ParseKeyset(old.Keyset)), c.id, sv.SecretId, 1, v.Ciphertext, v.WrappedKey); err == nil {
-		t.Error("the old keyset opens the resealed secret")
+	oldKeys := must[*secrets.Keyset](t)(secrets.ParseKeyset(old.Keyset))
+	if _, err := secrets.OpenVersion(oldKeys, c.id, sv.SecretId, 1, sv.Ciphertext, sv.WrappedKey); err != nil {
+		t.Errorf("OpenVersion(the old keyset, the secret before the rotation) = %v", err)
+	}
+	if _, err := secrets.OpenVersion(oldKeys, c.id, sv.SecretId, 1, v.Ciphertext, v.WrappedKey); warden.CodeOf(err) != warden.CodeCorrupt {
+		t.Errorf("OpenVersion(the old keyset, the resealed secret) = %v, want [corrupt]", err)
 	}
 	ks := must[*secrets.Keyset](t)(secrets.ParseKeyset(now.Keyset))
 	if primary := must[[]byte](t)(must[*secrets.Keyset](t)(ks.OnlyPrimary()).Bytes()); len(primary) != len(now.Keyset) {
@@ -179,11 +215,12 @@ func TestEvictedManager(t *testing.T) {
 	}
 	c.join(api.Role_ROLE_WORKER, "after") // under the new CA
 
-	// The same again, as where the answer was lost: it says the same, and new leaves for all would
-	// lose the next answer, too.
+	// A repeat after a lost answer reports as many steps, and rotates nothing: new leaves for all
+	// nodes would lose the next answer, too.
 	again, _, err := c.first.m.keys.RotateKeys(t.Context(), &api.Actor{Kind: "uid", Name: "0"}, since)
 	if n := c.first.m.store.View().Cluster(); err != nil || len(again) != len(done) || n.IssuingGeneration != 2 || n.KeysetGeneration != 2 {
-		t.Errorf("RotateKeys for an eviction after which keys were rotated = %q, %v: generations %d and %d, want 2", again, err, n.IssuingGeneration, n.KeysetGeneration)
+		t.Errorf("the repeated RotateKeys = %q, %v with generations %d and %d, want %d steps and generation 2",
+			again, err, n.IssuingGeneration, n.KeysetGeneration, len(done))
 	}
 }
 

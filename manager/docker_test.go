@@ -19,11 +19,9 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/audit"
 	"warden/ca"
 	"warden/dockertls"
 	"warden/door"
-	"warden/store/auditlog"
 	"warden/test/testca"
 )
 
@@ -116,14 +114,9 @@ func (c dockerCluster) update(r *api.UpdateOperatorRequest) {
 
 // wantAudited waits for the record of a secret that the operator has created with this key.
 func (c dockerCluster) wantAudited(name, key string) {
-	await(c.t, "the audit log names "+key, func() bool {
-		found := false
-		err := c.first.m.store.Audit().Scan(c.t.Context(), auditlog.Range{}, func(_ uint64, line []byte) error {
-			r, err := audit.ParseRecord(line)
-			found = found || r.GetAction() == "create secret" && r.ActorName == name && r.KeyId == key && strings.HasPrefix(r.Address, "127.") && r.Via == c.first.id
-			return err
-		})
-		return err == nil && found
+	c.awaitRecord(key, func(r *api.AuditRecord) bool {
+		return r.Action == "create secret" && r.Code == "" && r.ActorName == name && r.KeyId == key &&
+			strings.HasPrefix(r.Address, "127.") && r.Via == c.first.id
 	})
 }
 

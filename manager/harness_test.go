@@ -54,6 +54,11 @@ type cluster struct {
 	logged atomic.Pointer[func(message string)]
 }
 
+// in returns the cluster for use in a subtest, so that failures are reported to t.
+func (c *cluster) in(t testing.TB) *cluster {
+	return &cluster{t: t, id: c.id, root: c.root, first: c.first}
+}
+
 // logHook passes the messages of the managers to cluster.logged.
 type logHook struct{ c *cluster }
 

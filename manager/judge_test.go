@@ -60,6 +60,10 @@ func TestJudge(t *testing.T) {
 		{"removed", ca.Identity{NodeID: gone.Id, Role: ca.RoleManager, KeyHash: current}, false, verdict{in, warden.CodeEvicted, warden.CodeEvicted, warden.CodeEvicted}},
 		{"removed, live", ca.Identity{NodeID: gone.Id, Role: ca.RoleManager, KeyHash: current}, true, verdict{warden.CodeEvicted, warden.CodeEvicted, warden.CodeEvicted, warden.CodeEvicted}},
 	} {
+		elsewhere := warden.CodeDenied // at a door that is not for nodes
+		if v.Tombstone(c.id.NodeID) != nil {
+			elsewhere = warden.CodeEvicted
+		}
 		for _, d := range []struct {
 			door  string
 			fresh bool
@@ -67,18 +71,11 @@ func TestJudge(t *testing.T) {
 		}{
 			{warden.DoorNode, true, c.want.node}, {warden.DoorPeer, true, c.want.peer}, {warden.DoorPeer, false, c.want.peer},
 			{warden.DoorRaft, true, c.want.raft}, {warden.DoorRaft, false, c.want.staleRaft},
-			{"warden-new/1", true, warden.CodeDenied},
+			{warden.DoorControl, true, elsewhere}, {"warden-new/1", true, elsewhere},
 		} {
-			want := d.want
-			if d.door == "warden-new/1" && (c.id.NodeID == gone.Id || c.id.NodeID == left.Id) {
-				want = warden.CodeEvicted
+			if got := warden.CodeOf(judge(v, d.door, c.id, c.live, d.fresh)); got != d.want {
+				t.Errorf("%s at %s, fresh %t: [%s], want [%s]", c.what, d.door, d.fresh, got, d.want)
 			}
-			if got := warden.CodeOf(judge(v, d.door, c.id, c.live, d.fresh)); got != want {
-				t.Errorf("%s at %s, fresh %t: [%s], want [%s]", c.what, d.door, d.fresh, got, want)
-			}
-		}
-		if judge(v, warden.DoorControl, c.id, c.live, true) == nil {
-			t.Errorf("%s is let in at the operators' door", c.what)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package manager
 
 import (
-	"context"
 	"testing"
 
 	"warden"
@@ -35,14 +34,12 @@ func TestAskPeers(t *testing.T) {
 	if got := AskLock(t.Context(), cfg, false); got != nil {
 		t.Errorf("from one with another key than its list's: %v", got)
 	}
-	known.Managers[0].NodeId = second.id // itself
+	known.Managers[0] = peers.Info(c.record(second)) // It would answer if it were asked.
 	if got := AskLock(t.Context(), cfg, false); got != nil {
 		t.Errorf("from itself: %v", got)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	known.Managers[0] = &api.ManagerInfo{NodeId: warden.NewID(), Address: "192.0.2.1:2377"}
-	if got := AskLock(ctx, cfg, false); got != nil {
+	known.Managers[0] = &api.ManagerInfo{NodeId: warden.NewID(), Address: newAddress()}
+	if got := AskLock(t.Context(), cfg, false); got != nil {
 		t.Errorf("from nobody: %v", got)
 	}
 }

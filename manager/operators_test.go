@@ -122,7 +122,7 @@ func TestOperators(t *testing.T) {
 	c.leads(c.first, b)
 	run := func(name string, f func(t *testing.T, c *cluster, b *host)) {
 		t.Run(name, func(t *testing.T) {
-			f(t, &cluster{t: t, id: c.id, root: c.root, first: c.first}, b)
+			f(t, c.in(t), b)
 		})
 	}
 	run("Login", testLogin)
@@ -259,18 +259,18 @@ func testRenewal(t *testing.T, c *cluster, b *host) {
 	v := b.m.store.View()
 	oldHash, later := must[[32]byte](t)(ca.KeyHash(old.Public())), time.Now().Add(replacedGrace+time.Minute)
 	for _, tc := range []struct {
-		what   string
-		hash   [32]byte
-		now    time.Time
-		served bool
+		what string
+		hash [32]byte
+		now  time.Time
+		want warden.Code
 	}{
-		{"the new key", hash, later, true},
-		{"the old key after the grace period", oldHash, later, false},
-		{"any earlier key", [32]byte{1}, time.Now(), false},
+		{"the new key", hash, later, ""},
+		{"the old key after the grace period", oldHash, later, warden.CodeUnavailable},
+		{"any earlier key", [32]byte{1}, time.Now(), warden.CodeUnavailable},
 	} {
 		err := judgeCall(v, door.Operator{ID: v.OperatorByName("eve").Id, KeyID: invitation.ID, KeyHash: tc.hash}, tc.now)
-		if (err == nil) != tc.served {
-			t.Errorf("judgeCall(%s) = %v, want served = %v", tc.what, err, tc.served)
+		if warden.CodeOf(err) != tc.want {
+			t.Errorf("judgeCall(%s) = %v, want [%s]", tc.what, err, tc.want)
 		}
 	}
 }
