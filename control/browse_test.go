@@ -120,8 +120,8 @@ func TestBrowseOnFollower(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	lines, err := browse(ctx, s.As(root), &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE})
-	if len(lines) > 0 || err == nil {
-		t.Errorf("Browse on a follower that is behind = %v, %v, want an error", lines, err)
+	if len(lines) > 0 || !api.Transient(err) {
+		t.Errorf("Browse on a follower that is behind = %v, %v, want a transient error", lines, err)
 	}
 }
 

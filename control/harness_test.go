@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 
 	"warden"
@@ -305,6 +306,40 @@ func wantError(t *testing.T, what string, err error, code warden.Code, texts ...
 			t.Errorf("%s = %q, want %q in it", what, all, s)
 		}
 	}
+}
+
+// wantUnchanged ends the test if the state differs from an earlier result of contents.
+func (w *world) wantUnchanged(t *testing.T, what string, before []proto.Message) {
+	t.Helper()
+	after := w.contents(t)
+	for i := range before { // The header comes first, and has the number of records.
+		if !proto.Equal(before[i], after[i]) {
+			t.Fatalf("%s changed {%v} to {%v}, want no change", what, before[i], after[i])
+		}
+	}
+}
+
+// contents returns a copy of the state: the header and the records of a snapshot. It omits only the
+// traces of a refused command: the index, the time, the stored results and the audit log.
+func (w *world) contents(t *testing.T) (contents []proto.Message) {
+	t.Helper()
+	var snapshot bytes.Buffer
+	if err := w.store.View().Write(&snapshot); err != nil {
+		t.Fatal(err)
+	}
+	read := func(m proto.Message) {
+		if err := protodelim.UnmarshalFrom(&snapshot, m); err != nil {
+			t.Fatal(err)
+		}
+		contents = append(contents, m)
+	}
+	h := &api.SnapshotHeader{}
+	read(h)
+	h.Index, h.TimeNs, h.Results, h.Audit, h.AuditAge = 0, 0, 0, nil, nil
+	for range h.Objects {
+		read(&api.Object{})
+	}
+	return contents
 }
 
 func worker(hostname string) *api.Node {

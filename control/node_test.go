@@ -115,8 +115,9 @@ func TestManagerLosesItsVoteFirst(t *testing.T) {
 		s := control.New(w.config)
 
 		_, err := s.As(&api.Actor{Kind: "uid", Name: "0", Via: m2.Id}).RemoveNode(t.Context(), &api.RemoveNodeRequest{Reference: m2.Id, Force: true})
-		if err == nil || until != nil {
-			t.Errorf("a manager that removes itself = %v, want a refusal that leaves its vote alone", err)
+		wantError(t, "a manager that removes itself", api.FromError(err), warden.CodeInvalid, "cannot remove itself")
+		if until != nil {
+			t.Error("a manager that tried to remove itself lost its vote")
 		}
 		_, err = call(t.Context(), s, method, req)
 		wantError(t, method+" where the vote cannot be taken", err, warden.CodeClock)

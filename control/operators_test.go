@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store/storetest"
+	"warden/tokens"
 )
 
 // typedGrants parses grants as users type them, such as "viewer:a,b admin".
@@ -53,8 +55,10 @@ func TestInviteOperator(t *testing.T) {
 		{&api.InviteOperatorRequest{Name: "alice", StaticNs: int64(warden.StaticKeyMax) + 1}, warden.CodeInvalid, "397 days"},
 		{&api.InviteOperatorRequest{Name: "alice", TtlNs: -1}, warden.CodeInvalid, "out of range"},
 	} {
+		before := w.contents(t)
 		_, err := call(t.Context(), w.Server, "InviteOperator", c.request)
 		wantError(t, c.request.String(), err, c.code, c.text)
+		w.wantUnchanged(t, c.request.String(), before)
 	}
 	if v := w.store.View(); len(v.Operators()) != 1 || len(v.Tokens()) != 3 {
 		t.Errorf("there are %d operators and %d invitations, want 1 and 3", len(v.Operators()), len(v.Tokens()))
@@ -77,7 +81,15 @@ func TestInviteOperatorRepeated(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		seen[reply.(*api.InviteOperatorReply).Invitation] = true
+		text := reply.(*api.InviteOperatorReply).Invitation
+		seen[text] = true
+		invitation, err := tokens.ParseInvitation(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if key := invitation.Key(); !slices.Equal(w.store.View().Token(invitation.ID).GetKey(), key[:]) {
+			t.Errorf("the state lacks the key of the newest invitation, %s", invitation.ID)
+		}
 	}
 	if v := w.store.View(); len(seen) != 3 || len(v.Tokens()) != 1 {
 		t.Errorf("three calls give %d texts and leave %d invitations, want 3 and 1", len(seen), len(v.Tokens()))
@@ -101,7 +113,7 @@ func TestUpdateOperator(t *testing.T) {
 	} {
 		r := &api.UpdateOperatorRequest{Reference: "alice", Grants: typedGrants(c.set), Add: typedGrants(c.add), Remove: typedGrants(c.remove)}
 		reply := do[*api.ChangeReply](t, w.Server, "UpdateOperator", r)
-		if got := api.GrantsText(w.store.View().OperatorByName("alice").Grants); got != c.want || len(reply.SilentManagers) != 1 {
+		if got := api.GrantsText(w.store.View().OperatorByName("alice").Grants); got != c.want || !slices.Equal(reply.SilentManagers, w.cluster.silent) {
 			t.Errorf("UpdateOperator(%v) gives %q and the silent managers %v, want %q and m3", r, got, reply.SilentManagers, c.want)
 		}
 	}
@@ -114,7 +126,7 @@ func TestUpdateOperator(t *testing.T) {
 	if n := len(w.store.View().Tokens()); n != 0 {
 		t.Errorf("%d invitations are left, want none", n)
 	}
-	if reply := do[*api.ChangeReply](t, w.Server, "RemoveOperator", &api.ReferenceRequest{Reference: "alice"}); len(reply.SilentManagers) != 1 || len(w.store.View().Operators()) != 0 {
+	if reply := do[*api.ChangeReply](t, w.Server, "RemoveOperator", &api.ReferenceRequest{Reference: "alice"}); !slices.Equal(reply.SilentManagers, w.cluster.silent) || len(w.store.View().Operators()) != 0 {
 		t.Errorf("RemoveOperator = %v, want the operator gone and the silent manager named", reply)
 	}
 }
@@ -128,7 +140,7 @@ func TestUpdateOperatorRepeated(t *testing.T) {
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(api.RequestIDKey, "once"))
 	for try := range 2 {
 		reply, err := call(ctx, w.Server, "UpdateOperator", &api.UpdateOperatorRequest{Reference: "alice", Remove: typedGrants("auditor")})
-		if err != nil || len(reply.(*api.ChangeReply).SilentManagers) != 1 {
+		if err != nil || !slices.Equal(reply.(*api.ChangeReply).SilentManagers, w.cluster.silent) {
 			t.Fatalf("try %d of UpdateOperator = %v, %v, want success and the silent manager", try, reply, err)
 		}
 	}

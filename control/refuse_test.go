@@ -65,7 +65,7 @@ func secretRefs(refs ...*api.SecretReference) *api.CreateServiceRequest {
 	return task(func(t *api.TaskSpec) { t.Secrets = refs })
 }
 
-// Each bad request is refused with the code and text of its row, and leaves no new object. Every
+// Each bad request is refused with the code and text of its row, and changes no record. Every
 // unary method needs a row, apart from those listed at the end.
 func TestRefusals(t *testing.T) {
 	up, down, leaving := worker("up"), worker("down"), worker("leaving")
@@ -236,7 +236,7 @@ func TestRefusals(t *testing.T) {
 		{method: "CreateService", req: secretRefs(&api.SecretReference{SecretName: "db", Target: "a\x1b"}), code: warden.CodeInvalid},
 		{method: "CreateService", req: secretRefs(&api.SecretReference{SecretName: "db", Mode: 0o4755}), code: warden.CodeInvalid, text: "0777"},
 		{method: "CreateService", req: secretRefs(&api.SecretReference{SecretName: "db"}, &api.SecretReference{SecretId: db.Id}), code: warden.CodeInvalid, text: "two secrets"},
-		{method: "CreateService", req: secretRefs(make([]*api.SecretReference, 65)...), code: warden.CodeInvalid, text: "the limit is 64"},
+		{method: "CreateService", req: secretRefs(slices.Repeat([]*api.SecretReference{{SecretName: "db"}}, 65)...), code: warden.CodeInvalid, text: "the limit is 64"},
 		{method: "CreateService", req: secretRefs(bigRefs...), code: warden.CodeInvalid, text: "together"},
 		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Update = &api.UpdatePolicy{Parallelism: warden.ReplicasMax + 1} }), code: warden.CodeTooLarge, text: "at once"},
 		{method: "CreateService", req: spec(func(s *api.ServiceSpec) { s.Update = &api.UpdatePolicy{DelayNs: -1} }), code: warden.CodeInvalid, text: "delay"},
@@ -324,33 +324,21 @@ func TestRefusals(t *testing.T) {
 		{method: "UpdateService", req: update("web", 1, func(s *api.ServiceSpec) { s.Task.Configs = []*api.SecretReference{{SecretName: "db"}} }), code: warden.CodeNotFound, text: "no config"},
 	}
 	methods := map[string]bool{}
+	before := w.contents(t)
 	for _, r := range rows {
 		methods[r.method] = true
-		if r.req != nil && r.method == "CreateService" {
-			for i, s := range r.req.(*api.CreateServiceRequest).GetSpec().GetTask().GetSecrets() {
-				if s == nil {
-					r.req.(*api.CreateServiceRequest).Spec.Task.Secrets[i] = &api.SecretReference{SecretName: "db"}
-				}
-			}
-		}
 		w.cluster.stays = r.stays
-		index := w.store.View().Node(up.Id).Meta.Index
 		_, err := call(t.Context(), w.Server, r.method, r.req)
 		text := fmt.Sprint(r.req)
-		wantError(t, r.method+"("+text[:min(len(text), 120)]+")", err, r.code, r.text)
-		if w.store.View().Node(up.Id).Meta.Index != index {
-			t.Errorf("%s changed something", r.method)
-		}
+		what := r.method + "(" + text[:min(len(text), 120)] + ")"
+		wantError(t, what, err, r.code, r.text)
+		w.wantUnchanged(t, what, before)
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
 		if !slices.Contains([]string{"Status", "IdentityStatus", "RotateDEK", "ResetTime", "Resume", "RotateTunnelKeys",
 			"ResolveImage", "WhoAmI", "CheckAudit", "ReportRefusal"}, m.MethodName) && !methods[m.MethodName] {
 			t.Errorf("no refusal of %s is in the table", m.MethodName)
 		}
-	}
-	v := w.store.View()
-	if len(v.Services()) != 1 || len(v.Secrets()) != 11 || len(v.Zones()) != 2 || len(v.Tokens()) != 1 || len(v.Tombstones()) != 1 {
-		t.Error("a refused request left something")
 	}
 }
 
@@ -422,9 +410,11 @@ func TestDenied(t *testing.T) {
 			_, err := m.Handler(as, t.Context(), func(any) error { return nil }, nil)
 			wantError(t, c.name+" calls "+m.MethodName, api.FromError(err), warden.CodeDenied)
 			_, err = w.Run(t.Context(), service+m.MethodName, nil, c.actor, "r")
-			if m.MethodName != "Status" {
-				wantError(t, c.name+" runs "+m.MethodName, err, warden.CodeDenied)
+			want := warden.CodeDenied
+			if m.MethodName == "Status" { // It is never forwarded.
+				want = warden.CodeUnsupported
 			}
+			wantError(t, c.name+" runs "+m.MethodName, err, want)
 		}
 		for _, m := range api.Control_ServiceDesc.Streams {
 			err := m.Handler(as, untouched{ctx: t.Context()})
@@ -494,7 +484,7 @@ func TestForwards(t *testing.T) {
 		t.Fatalf("CreateZone by way of another manager = %v after %d attempts", reply, len(got))
 	}
 	for _, f := range got {
-		if f.RequestId != got[0].RequestId || f.Caller.Name != "0" || f.Method != service+"CreateZone" {
+		if f.RequestId != got[0].RequestId || !proto.Equal(f.Caller, root) || f.Method != service+"CreateZone" {
 			t.Errorf("forwarded %v, want the same request ID and the caller each time", f)
 		}
 	}
