@@ -59,8 +59,13 @@ func TestOldTLSIsRefused(t *testing.T) {
 
 // Each door with each kind of certificate: "" is let in.
 func TestDoorsAndCertificates(t *testing.T) {
-	w := onLoopback(t, nil)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
 	now := time.Now()
+	longAgo := now.Add(-2 * warden.ExpiredKept)
+	w := newWorld(t, l, longAgo, nil)
 	kinds := map[string]*tls.Certificate{"none": nil}
 	make1 := func(kind, role string, ttl time.Duration, at time.Time, recorded bool) {
 		cert, id := w.leaf(t, role, warden.NewID(), ttl, at)
@@ -73,13 +78,13 @@ func TestDoorsAndCertificates(t *testing.T) {
 	make1("distrusted", ca.RoleManager, warden.LeafTTLDefault, now, false)
 	make1("distrusted and expired, pinned", ca.RoleManager, warden.LeafTTLMin, now.Add(-500*time.Hour), true)
 	w.distrust(w.issuingDER)
-	w.generation(t, 2, now.Add(-900*time.Hour))
+	w.generation(t, 2, longAgo)
 	make1("worker", ca.RoleWorker, warden.LeafTTLDefault, now, true)
 	make1("manager", ca.RoleManager, warden.LeafTTLDefault, now, true)
 	make1("manager, not recorded", ca.RoleManager, warden.LeafTTLDefault, now, false)
 	make1("expired, pinned", ca.RoleManager, warden.LeafTTLMin, now.Add(-500*time.Hour), true)
 	make1("expired", ca.RoleManager, warden.LeafTTLMin, now.Add(-500*time.Hour), false)
-	make1("expired longer than kept, pinned", ca.RoleManager, warden.LeafTTLMin, now.Add(-850*time.Hour), true)
+	make1("expired longer than kept, pinned", ca.RoleManager, warden.LeafTTLMin, longAgo, true)
 	make1("not yet valid", ca.RoleManager, warden.LeafTTLDefault, now.Add(100*time.Hour), true)
 	other := newPKI(t, w.id, now.Add(-time.Hour)) // says the same cluster ID
 	otherCert, otherID := other.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, now)
@@ -106,7 +111,7 @@ func TestDoorsAndCertificates(t *testing.T) {
 		"manager, not recorded":            {warden.DoorNode: in, warden.DoorPeer: in, warden.DoorRaft: in},
 		"expired, pinned":                  {warden.DoorNode: in, warden.DoorPeer: warden.CodeExpired, warden.DoorRaft: in},
 		"expired":                          {warden.DoorNode: warden.CodeExpired, warden.DoorPeer: warden.CodeExpired, warden.DoorRaft: warden.CodeExpired},
-		"expired longer than kept, pinned": {warden.DoorNode: in}, // 850 h are under 90 days
+		"expired longer than kept, pinned": {warden.DoorNode: in, warden.DoorPeer: warden.CodeExpired, warden.DoorRaft: in},
 		"not yet valid":                    {warden.DoorNode: warden.CodeClock, warden.DoorPeer: warden.CodeClock, warden.DoorRaft: warden.CodeClock},
 		"distrusted, pinned":               {warden.DoorNode: in, warden.DoorPeer: in, warden.DoorRaft: in},
 		"distrusted":                       {warden.DoorNode: warden.CodeRevoked, warden.DoorPeer: warden.CodeRevoked, warden.DoorRaft: warden.CodeRevoked},
@@ -182,7 +187,10 @@ func TestI4CommitDuringTheHandshakeCutsTheConnection(t *testing.T) {
 	select {
 	case <-w.entered:
 		t.Error("a handler ran")
-	case <-w.refused:
+	case r := <-w.refused:
+		if warden.CodeOf(r.err) != warden.CodeEvicted {
+			t.Errorf("refused with %v, want [evicted]", r.err)
+		}
 	}
 }
 
@@ -225,6 +233,9 @@ func TestRejudgeCutsTheNodeAloneAndSaysWhy(t *testing.T) {
 	}
 	w.set(func() { w.shut[aid.NodeID] = warden.Errorf(warden.CodeWrongRole, "", "demoted") })
 	w.server.Rejudge("nobody")
+	if conn.Context().Err() != nil {
+		t.Fatal("cut by Rejudge of another ID")
+	}
 	w.server.Rejudge(aid.NodeID)
 	ended(t, client)
 	if cause := context.Cause(conn.Context()); warden.CodeOf(cause) != warden.CodeWrongRole {
@@ -573,15 +584,9 @@ func TestAHangUpIsNoFailedProof(t *testing.T) {
 	}
 }
 
-// Bytes that are no TLS hello are reported without a door. A client that only connects and hangs up
-// is not reported.
+// Bytes that are no TLS hello are reported without a door.
 func TestAMalformedHelloIsReported(t *testing.T) {
 	w := onLoopback(t, nil)
-	looks, err := net.Dial("tcp", w.addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	looks.Close()
 	for _, said := range []string{"GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\xff\xff", "\x17\x03\x03\x00\x05hello", "\x16\x03\x01\x00\x04\x02\x00\x00\x00"} {
 		c, err := net.Dial("tcp", w.addr())
 		if err != nil {

@@ -160,8 +160,8 @@ func TestOperatorsConnectionsEnd(t *testing.T) {
 			t.Errorf("after the removal of alice, her connection has ended with %v, and bob's with %v", cause, bob.Check())
 		}
 		w.set(func() { delete(w.shut, "alice") })
-		if alice.Check() == nil {
-			t.Error("a connection that was cut is usable again")
+		if err := alice.Check(); warden.CodeOf(err) != warden.CodeDenied {
+			t.Errorf("Check of a connection that was cut = %v, want [denied] for good", err)
 		}
 		start := time.Now()
 		time.AfterFunc(time.Minute, release)

@@ -64,6 +64,17 @@ func TestSlowClientEndsAtTheHandshakeTimeout(t *testing.T) {
 	})
 }
 
+// A client that only connects and hangs up is not reported.
+func TestAProbeOfThePortIsNotReported(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, w *world, l *pipes) {
+		l.dial().Close()
+		synctest.Wait()
+		if len(w.refused) > 0 {
+			t.Errorf("the probe is reported with %v, want no report", (<-w.refused).err)
+		}
+	})
+}
+
 func TestConnectionEndsAtNotAfter(t *testing.T) {
 	const life = 2 * warden.LeafTTLMin
 	inBubble(t, nil, func(t *testing.T, w *world, l *pipes) {
