@@ -10,7 +10,6 @@ import (
 	"math/big"
 	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -116,7 +115,6 @@ func TestRelayInTheMiddle(t *testing.T) {
 	c := newCluster(t)
 	realManager := c.serve(t, c.manager(t))
 	evicted := c.manager(t)
-	var relayed atomic.Int64
 	addr := listen(t, func(conn net.Conn) {
 		in := tls.Server(conn, serverConfig(evicted))
 		out, err := tls.Dial("tcp", realManager, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{warden.DoorJoin}})
@@ -124,10 +122,7 @@ func TestRelayInTheMiddle(t *testing.T) {
 			return
 		}
 		defer out.Close()
-		go func() {
-			n, _ := io.Copy(out, in)
-			relayed.Add(n)
-		}()
+		go io.Copy(out, in)
 		io.Copy(in, out)
 		in.Close()
 	})

@@ -3,7 +3,10 @@ package join_test
 import (
 	"bytes"
 	"crypto"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -224,15 +227,24 @@ func TestI10NothingSecretInLogsAndErrors(t *testing.T) {
 // private key.
 func TestI3TheKeyStays(t *testing.T) {
 	c := newCluster(t)
-	addr := c.serve(t, c.manager(t))
-	req := newRequest(t)
-	if _, err := join.Join(t.Context(), addr, c.mint(t, tokens.Rule{}), req, nil); err != nil {
-		t.Fatal(err)
+	cert, req := c.manager(t), newRequest(t)
+	received := make(chan []byte, 1)
+	// The server ends its side without a reply, and reads until the joiner hangs up.
+	addr := listen(t, func(raw net.Conn) {
+		conn := tls.Server(raw, serverConfig(cert))
+		var all bytes.Buffer
+		io.CopyN(&all, conn, 1)
+		conn.CloseWrite()
+		io.Copy(&all, conn)
+		received <- all.Bytes()
+	})
+	_, err := join.Join(t.Context(), addr, c.mint(t, tokens.Rule{}), req, nil)
+	wantCode(t, "a join without a reply", err, warden.CodeUnavailable)
+	sent := <-received
+	if !bytes.Contains(sent, must[[]byte](t)(x509.MarshalPKIXPublicKey(req.Key.Public()))) {
+		t.Fatalf("the %d bytes that were sent lack the public key", len(sent))
 	}
-	pkcs8 := must[[]byte](t)(ca.MarshalKey(req.Key))
-	scalar := privateScalar(t, req.Key)
-	a := c.admitted[0]
-	if sent := fmt.Appendf(nil, "%s%s%s%s", a.CSR, a.Hostname, a.Advertise, a.Version); bytes.Contains(sent, scalar) || bytes.Contains(sent, pkcs8) {
+	if bytes.Contains(sent, privateScalar(t, req.Key)) || bytes.Contains(sent, must[[]byte](t)(ca.MarshalKey(req.Key))) {
 		t.Error("the private key was sent")
 	}
 }
