@@ -66,8 +66,8 @@ func TestOneWrongCharacterIsToldOffline(t *testing.T) {
 			if s == tok {
 				continue
 			}
-			if _, err := tokens.Parse(s); err == nil {
-				t.Fatalf("Parse accepts a token changed at %d", i)
+			if _, err := tokens.Parse(s); warden.CodeOf(err) != warden.CodeInvalid {
+				t.Fatalf("Parse(a token changed at %d) = %v, want [invalid]", i, err)
 			}
 		}
 	})
@@ -156,6 +156,10 @@ func TestProofsBindEverything(t *testing.T) {
 		{"bytes moved between parts", tokens.CheckProof(key, []byte("exporterc"), []byte("sr"), proof)},
 		{"truncated", tokens.CheckProof(key, exporter, csr, proof[:31])},
 		{"empty", tokens.CheckProof(key, exporter, csr, nil)},
+		{"grant with another key", tokens.CheckGrant([32]byte{2}, exporter, csr, grant)},
+		{"grant with another exporter", tokens.CheckGrant(key, []byte("exporteR"), csr, grant)},
+		{"grant with other contents", tokens.CheckGrant(key, exporter, []byte("csR"), grant)},
+		{"truncated grant", tokens.CheckGrant(key, exporter, csr, grant[:31])},
 		{"grant as proof", tokens.CheckProof(key, exporter, csr, grant)},
 		{"proof as grant", tokens.CheckGrant(key, exporter, csr, proof)},
 	} {
