@@ -57,6 +57,13 @@ func TestWhoMayCallWhat(t *testing.T) {
 		"backup admin":                       "CreateBackup",
 		"":                                   "ResetTime Info Init Join Leave Reconnect Unlock SetGuard RemoveLocalVolume",
 	}
+	for _, names := range want {
+		for name := range strings.FieldsSeq(names) {
+			if !slices.ContainsFunc(policy.Actions(), func(action string) bool { return strings.HasSuffix(action, "/"+name) }) {
+				t.Errorf("%s is listed, but is no action", name)
+			}
+		}
+	}
 	for _, action := range policy.Actions() {
 		var allowed []string
 		for _, text := range []string{"none", "viewer:prod", "observer:prod", "drainer:prod", "deployer:prod", "maintainer:prod", "backup", "auditor", "admin"} {
@@ -80,8 +87,8 @@ func TestWhoMayCallWhat(t *testing.T) {
 			t.Errorf("%s for the views of zones: %+v", name, views)
 		}
 	}
-	if policy.Permit("alice", []*api.Grant{grant("admin")}, "/warden.v1.Control/Destroy", "") == nil {
-		t.Error("an admin may make an unknown call")
+	if err := policy.Permit("alice", []*api.Grant{grant("admin")}, "/warden.v1.Control/Destroy", ""); warden.CodeOf(err) != warden.CodeDenied {
+		t.Errorf("Permit(an admin's unknown call) = %v, want [denied]", err)
 	}
 }
 
@@ -107,6 +114,9 @@ func TestARefusalNamesTheGrantThatHelps(t *testing.T) {
 	}
 	for _, zone := range []string{"prod", ""} {
 		for _, right := range rights {
+			if policy.Require("alice", nil, right, zone) == nil {
+				t.Errorf("Require(no grants, %s, %q) = nil, want a refusal", right, zone)
+			}
 			helps(func(g []*api.Grant) error { return policy.Require("alice", g, right, zone) })
 		}
 		for _, action := range policy.Actions() {
