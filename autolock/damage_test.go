@@ -40,8 +40,7 @@ func open(file []byte, unlock autolock.UnlockKey) (autolock.Identity, error) {
 	return f.Identity()
 }
 
-// Every flipped bit of a file is refused or leaves its meaning; of a sealed one also where the
-// digest was made to fit.
+// A file with a flipped bit is refused. A sealed file is refused even if its digest was repaired.
 func TestEveryBitFlipIsRefused(t *testing.T) {
 	unlock := newUnlockKey(t)
 	to := unlock.Recipient()
@@ -62,14 +61,14 @@ func TestEveryBitFlipIsRefused(t *testing.T) {
 				if c.repair {
 					flipped = redigest(flipped)
 				}
-				id, err := open(flipped, unlock)
-				if err == nil && !same(id, n) {
-					t.Fatalf("with bit %d of byte %d flipped the file has another meaning", bit, at)
+				if bytes.Equal(flipped, c.file) {
+					continue // The bit was in the digest, and the repair has restored it.
 				}
+				_, err := open(flipped, unlock)
 				switch warden.CodeOf(err) {
-				case "", warden.CodeCorrupt, warden.CodeForeign, warden.CodeUnsupported, warden.CodeWrongUnlock:
+				case warden.CodeCorrupt, warden.CodeForeign, warden.CodeUnsupported, warden.CodeWrongUnlock:
 				default:
-					t.Fatalf("with bit %d of byte %d flipped: %v", bit, at, err)
+					t.Fatalf("with bit %d of byte %d flipped: %v, want a refusal", bit, at, err)
 				}
 			}
 		})
@@ -79,8 +78,8 @@ func TestEveryBitFlipIsRefused(t *testing.T) {
 func TestEveryTruncationIsRefused(t *testing.T) {
 	_, file := write(t, newNode(t, testCluster, "manager"), nil)
 	for n := range file {
-		if _, err := autolock.ParseKeyFile(file[:n]); err == nil {
-			t.Fatalf("ParseKeyFile of the first %d of %d bytes succeeded", n, len(file))
+		if _, err := autolock.ParseKeyFile(file[:n]); warden.CodeOf(err) != warden.CodeCorrupt {
+			t.Fatalf("ParseKeyFile(the first %d of %d bytes) = %v, want code corrupt", n, len(file), err)
 		}
 	}
 }
@@ -294,8 +293,8 @@ func TestForgedBoxesAreRefused(t *testing.T) {
 		t.Errorf("with a trailing byte: %v, want code corrupt", err)
 	}
 	for i := range plaintext {
-		if err := forge(plaintext[:i]); err == nil {
-			t.Errorf("the first %d of %d bytes pass", i, len(plaintext))
+		if err := forge(plaintext[:i]); warden.CodeOf(err) != warden.CodeForeign && warden.CodeOf(err) != warden.CodeCorrupt {
+			t.Errorf("with the first %d of %d bytes: %v, want code foreign or corrupt", i, len(plaintext), err)
 		}
 	}
 	end := bytes.Index(plaintext, n.key) + len(n.key)

@@ -79,11 +79,22 @@ func TestI9PlantedKeysAreRefused(t *testing.T) {
 
 // The file holds the identity of v1-sealed.key, and a host key.
 func TestFilesOfVersion2StayReadable(t *testing.T) {
-	file, err := os.ReadFile("testdata/v2-sealed.key")
-	if err == nil {
-		_, err = openByHost(file)
+	read := func(name string) []byte {
+		data, err := os.ReadFile("testdata/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return data
 	}
+	unlock, err := autolock.ParseUnlockKey(read("v1-unlock.txt"))
 	if err != nil {
-		t.Error(err)
+		t.Fatal(err)
+	}
+	want, err := open(read("v1-sealed.key"), unlock)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := openByHost(read("v2-sealed.key")); err != nil || !same(got, node{id: want, key: []byte(reveal(t, want.Key))}) {
+		t.Errorf("UnlockWith = %v, want the identity of v1-sealed.key", err)
 	}
 }

@@ -65,15 +65,18 @@ func TestKeyringRotates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := old.Open(resealed, []byte("aad")); err == nil {
-		t.Error("the old keyring opens what is sealed after the rotation")
+	if _, err := old.Open(resealed, []byte("aad")); warden.CodeOf(err) != warden.CodeCorrupt {
+		t.Errorf("Open(a new record) with the old keyring = %v, want code corrupt", err)
 	}
 	last, err := both.OnlyPrimary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Swap(last)
-	if _, err := s.Open(record, []byte("aad")); err == nil || last.Keys() != 1 || !s.UnderPrimary(resealed) {
+	if got, err := s.Open(resealed, []byte("aad")); err != nil || string(got) != "x" {
+		t.Errorf("after OnlyPrimary, Open(a new record) = %q, %v, want x", got, err)
+	}
+	if _, err := s.Open(record, []byte("aad")); warden.CodeOf(err) != warden.CodeCorrupt || last.Keys() != 1 || !s.UnderPrimary(resealed) {
 		t.Errorf("after OnlyPrimary the old record opens: %v, %d keys", err, last.Keys())
 	}
 }

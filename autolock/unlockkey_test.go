@@ -3,6 +3,7 @@ package autolock_test
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -127,8 +128,12 @@ func TestI10UnlockKeyDoesNotPrint(t *testing.T) {
 		t.Error(err)
 	}
 	shown := strings.ToLower(out.String())
-	for _, s := range []string{body, fmt.Sprintf("%x", private), strings.Trim(fmt.Sprint(private), "[]"), fmt.Sprintf("%x", text)} {
-		if strings.Contains(shown, s) {
+	for _, s := range []string{
+		body, fmt.Sprintf("%x", text),
+		string(private), fmt.Sprintf("%x", private), strings.Trim(fmt.Sprint(private), "[]"),
+		strings.TrimPrefix(fmt.Sprintf("%#v", private), "[]byte"), base64.StdEncoding.EncodeToString(private),
+	} {
+		if strings.Contains(shown, strings.ToLower(s)) {
 			t.Errorf("the key prints as %.16s…", s)
 		}
 	}

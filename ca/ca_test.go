@@ -154,7 +154,8 @@ func TestIssueAndVerify(t *testing.T) {
 func TestI1CSRNames(t *testing.T) {
 	c := newCluster(t, now)
 	key, _ := ca.NewKey()
-	csr, err := x509.CreateCertificateRequest(rand.Reader, hostileTemplate(c.id), key)
+	hostile := hostileTemplate(c.id)
+	csr, err := x509.CreateCertificateRequest(rand.Reader, hostile, key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +170,10 @@ func TestI1CSRNames(t *testing.T) {
 	}
 	// The random IDs may contain a short word by chance.
 	withoutIDs := strings.NewReplacer(c.id, "", req.NodeID, "").Replace(string(der))
-	for _, planted := range []string{"evil", "pci", ca.RoleManager, "10.9.8.7"} {
+	for _, planted := range []string{"evil", "pci", ca.RoleManager, string(hostile.IPAddresses[0].To4())} {
+		if !strings.Contains(string(csr), planted) {
+			t.Errorf("the search does not find %q even in the CSR", planted)
+		}
 		if strings.Contains(withoutIDs, planted) {
 			t.Errorf("the leaf contains %q from the CSR", planted)
 		}

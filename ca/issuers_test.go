@@ -113,12 +113,8 @@ func TestVerdictsAreNotRemembered(t *testing.T) {
 		// Nor does it vouch for others' signatures, or under another root.
 		broken := append([]byte(nil), leaf.Raw...)
 		broken[len(broken)-1] ^= 1
-		if bad, err := x509.ParseCertificate(broken); err == nil {
-			_, err = ca.Verify([]*x509.Certificate{bad, i, r}, r, o)
-			if err == nil {
-				t.Errorf("%s: a broken signature passes", tt.name)
-			}
-		}
+		_, err = ca.Verify([]*x509.Certificate{got(x509.ParseCertificate(broken)), i, r}, r, ca.VerifyOptions{Now: now.Add(20 * time.Minute)})
+		wantCode(t, tt.name+", with a broken signature", err, warden.CodeUnauthentic)
 		twin, _ := caUnder(t, root(same), nil, nil)
 		_, err = ca.Verify(chain, twin, ca.VerifyOptions{Now: now.Add(20 * time.Minute)})
 		wantCode(t, tt.name+", under a root of the same name", err, warden.CodeUnauthentic)

@@ -187,7 +187,7 @@ func TestVerifyWantsTheProfile(t *testing.T) {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
 		leaf, err := x509.ParseCertificate(der)
-		if err != nil && tt.want != "" {
+		if err != nil && tt.name == "two zones" {
 			continue // crypto/x509 refuses to parse it
 		} else if err != nil {
 			t.Fatalf("%s: %v", tt.name, err)
@@ -208,8 +208,11 @@ func TestVerifyWantsTheProfile(t *testing.T) {
 func TestI2FindPinned(t *testing.T) {
 	c, other := newCluster(t, now), newCluster(t, now)
 	chain := c.issue(t, ca.RoleManager, "default", warden.LeafTTLDefault, now)
-	if root, err := ca.FindPinned(chain, c.authority.RootHash()); err != nil || !root.Equal(c.root) {
-		t.Errorf("FindPinned = %v, %v, want the root", root, err)
+	for at := range chain {
+		moved := slices.Insert(slices.Clone(chain[:2]), at, c.root)
+		if root, err := ca.FindPinned(moved, c.authority.RootHash()); err != nil || !root.Equal(c.root) {
+			t.Errorf("FindPinned(the root at position %d) = %v, %v, want the root", at, root, err)
+		}
 	}
 	_, err := ca.FindPinned(chain, other.authority.RootHash())
 	wantCode(t, "another root", err, warden.CodeWrongRoot)

@@ -104,7 +104,7 @@ func TestI8VersionsAreBoundToTheirPlace(t *testing.T) {
 	refused := func(what string, ks *secrets.Keyset, cluster, secret string, version uint64, ciphertext, wrapped []byte) {
 		t.Helper()
 		_, err := secrets.OpenVersion(ks, cluster, secret, version, ciphertext, wrapped)
-		if warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(err.Error(), secret) {
+		if warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(err.Error(), "of secret "+secret) {
 			t.Errorf("OpenVersion with %s = %v, want code corrupt and the secret's ID", what, err)
 		}
 	}
@@ -190,11 +190,17 @@ func TestI10ErrorsAndVerbsShowNothing(t *testing.T) {
 	value := must[sensitive.Bytes](t)(secrets.OpenVersion(ks, "c", "s", 1, ciphertext, wrapped))
 	_, parseErr := secrets.ParseKeyset(append(bytes.Clone(data), "canary-value"...))
 	_, openErr := secrets.OpenVersion(ks, "c", "s", 2, ciphertext, wrapped)
-	for _, verb := range strings.Split("v +v #v s q x X d", " ") {
-		out := fmt.Sprintf("%"+verb, []any{ks, *ks, value, parseErr, openErr})
-		for _, s := range []string{"canary-value", fmt.Sprintf("%x", "canary-value"), string(secret), fmt.Sprintf("%x", secret), strings.Trim(fmt.Sprint(secret), "[]")} {
-			if strings.Contains(strings.ToLower(out), s) {
-				t.Errorf("Sprintf(%%%s) = %s shows %q", verb, out, s)
+	if parseErr == nil || openErr == nil {
+		t.Fatalf("ParseKeyset = %v and OpenVersion = %v, want two errors to print", parseErr, openErr)
+	}
+	for _, verb := range strings.Fields("%v %+v %#v %s %q %x %X %d") {
+		out := fmt.Sprintf(verb, []any{ks, *ks, value, parseErr, openErr})
+		for _, hidden := range [][]byte{[]byte("canary-value"), secret} {
+			asByVerb := strings.Trim(strings.TrimPrefix(fmt.Sprintf(verb, hidden), "[]byte"), `[]{}"`)
+			for _, s := range []string{asByVerb, string(hidden), fmt.Sprintf("%x", hidden), strings.Trim(fmt.Sprint(hidden), "[]")} {
+				if strings.Contains(out, s) || strings.Contains(strings.ToLower(out), s) {
+					t.Errorf("Sprintf(%s) = %s shows %q", verb, out, s)
+				}
 			}
 		}
 	}
