@@ -73,6 +73,9 @@ func problemOf(err error) Problem {
 	if p, ok := errors.AsType[*Problem](err); ok {
 		return *p
 	}
+	if err != nil { // Without a fault, the error would pass for a success.
+		return Problem{Fault: "not a Problem", text: err.Error()}
+	}
 	return Problem{text: fmt.Sprint(err)}
 }
 
@@ -334,6 +337,7 @@ func TestSplicedExportsHaveOneHistory(t *testing.T) {
 	}
 	o := trusting(signer1)
 	o.Kept = kept
+	var extending, refuted int // verified files, by the verdict of Extends
 	for _, a := range pieces {
 		for _, b := range pieces {
 			for _, last := range []history{h, forged} {
@@ -342,7 +346,12 @@ func TestSplicedExportsHaveOneHistory(t *testing.T) {
 				if err != nil {
 					continue
 				}
-				if isTrue := last[3] == h[3]; !isTrue && r.Extends() == nil {
+				switch isTrue := slices.Equal(last, h); {
+				case r.Extends() != nil:
+					refuted++
+				case isTrue:
+					extending++
+				default:
 					t.Fatalf("Extends(a rewritten log) = nil\n%s", text)
 				}
 				for line := range strings.Lines(text) {
@@ -352,6 +361,9 @@ func TestSplicedExportsHaveOneHistory(t *testing.T) {
 				}
 			}
 		}
+	}
+	if extending == 0 || refuted == 0 {
+		t.Errorf("%d verified files extend the checkpoint and %d do not, want some of each", extending, refuted)
 	}
 }
 

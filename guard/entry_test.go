@@ -108,22 +108,23 @@ func TestBadRules(t *testing.T) {
 	wantCode(t, "NewSignerFromKey", err, "")
 	cert := &ssh.Certificate{Key: z.Signer.PublicKey(), CertType: ssh.UserCert}
 	wantCode(t, "SignCert", cert.SignCert(rand.Reader, z.Signer), "")
-	for name, change := range map[string]func(*api.CharterRules){
-		"no owners":                func(r *api.CharterRules) { r.Owners = nil },
-		"a threshold of 0":         func(r *api.CharterRules) { r.Deployers.Threshold = 0 },
-		"an impossible threshold":  func(r *api.CharterRules) { r.Owners.Threshold = 2 },
-		"one key twice":            func(r *api.CharterRules) { r.Owners = guardtest.Signers(2, z.Signer, z.Signer) },
-		"a weak key":               func(r *api.CharterRules) { r.Owners = guardtest.Signers(1, weak) },
-		"a certificate":            func(r *api.CharterRules) { r.Owners.Keys[0].Key = cert.Marshal() },
-		"an escape code in a name": func(r *api.CharterRules) { r.Owners.Keys[0].Name = "\x1b[2J" },
-		"a short zone key":         func(r *api.CharterRules) { r.Key.Verifying = r.Key.Verifying[1:] },
-		"no pool":                  func(r *api.CharterRules) { r.AddressPools = nil },
-		"an audience":              func(r *api.CharterRules) { r.TaskPolicy = &api.TaskPolicy{Audiences: []string{"vault"}} },
-		"an address as a pool":     func(r *api.CharterRules) { r.AddressPools = []string{"10.0.0.1/8"} },
+	for cause, change := range map[string]func(*api.CharterRules){
+		"would have no owner":     func(r *api.CharterRules) { r.Owners = nil },
+		"of the deployers is 0":   func(r *api.CharterRules) { r.Deployers.Threshold = 0 },
+		"of the owners is 2":      func(r *api.CharterRules) { r.Owners.Threshold = 2 },
+		"is listed twice":         func(r *api.CharterRules) { r.Owners = guardtest.Signers(2, z.Signer, z.Signer) },
+		"an RSA key of at least":  func(r *api.CharterRules) { r.Owners = guardtest.Signers(1, weak) },
+		"not a plain Ed25519 key": func(r *api.CharterRules) { r.Owners.Keys[0].Key = cert.Marshal() },
+		"the name of a signer":    func(r *api.CharterRules) { r.Owners.Keys[0].Name = "\x1b[2J" },
+		"zone key is malformed":   func(r *api.CharterRules) { r.Key.Verifying = r.Key.Verifying[1:] },
+		"has 0 address pools":     func(r *api.CharterRules) { r.AddressPools = nil },
+		"cannot have audiences":   func(r *api.CharterRules) { r.TaskPolicy = &api.TaskPolicy{Audiences: []string{"vault"}} },
+		"is not an IPv4 prefix":   func(r *api.CharterRules) { r.AddressPools = []string{"10.0.0.1/8"} },
 	} {
 		rules := api.Clone(z.Charter.Rules())
 		change(rules)
-		wantCode(t, "Append("+name+")", z.Charter.Append(propose(t, z.Charter, func(d *guard.Draft) { d.SetRules(rules) }, z.Signer).Entry), warden.CodeInvalid)
+		p := propose(t, z.Charter, func(d *guard.Draft) { d.SetRules(rules) }, z.Signer)
+		wantRefusal(t, "Append", z.Charter.Append(p.Entry), warden.CodeInvalid, cause)
 	}
 }
 

@@ -23,12 +23,13 @@ func TestOnlyTheListedValueOpens(t *testing.T) {
 	wantCode(t, "Rotated", err, "")
 	value, err := rotated.Open(line, stored)
 	wantCode(t, "Open", err, "")
-	_ = value.Use(func(b []byte) error {
+	err = value.Use(func(b []byte) error {
 		if string(b) != "s3cret" || bytes.Contains(stored, b) {
 			t.Errorf("Open = %q, want a value that the ciphertext hides", b)
 		}
 		return nil
 	})
+	wantCode(t, "Use", err, "")
 	_, err = z.Keys.Open(line, forged)
 	wantCode(t, "Open(a value that somebody else has sealed)", err, warden.CodeUnauthentic)
 	for _, other := range []*api.ValueLine{{Name: "other", Version: 1, Hash: line.Hash}, {Name: "token", Version: 2, Hash: line.Hash}} {
@@ -37,10 +38,14 @@ func TestOnlyTheListedValueOpens(t *testing.T) {
 	}
 	_, err = guardtest.New(t, "pci").Keys.Open(line, stored)
 	wantCode(t, "Open with another key", err, warden.CodeWrongKey)
+}
 
-	most := warden.SecretBytesMax - (len(stored) - len("s3cret"))
+func TestTheLimitOfAValueIncludesItsSeal(t *testing.T) {
+	z := guardtest.New(t, "pci")
+	overhead := len(z.Value(&api.ValueLine{Name: "small"}, "x")) - len("x")
+	most := warden.SecretBytesMax - overhead
 	z.Value(&api.ValueLine{Name: "large"}, strings.Repeat("x", most))
-	_, err = z.Charter.Draft().AddValue(&api.ValueLine{Name: "large"}, make([]byte, most+1))
+	_, err := z.Charter.Draft().AddValue(&api.ValueLine{Name: "large"}, make([]byte, most+1))
 	wantCode(t, "AddValue(one byte too many)", err, warden.CodeTooLarge)
 }
 

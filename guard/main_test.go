@@ -1,6 +1,7 @@
 package guard_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -19,6 +20,14 @@ func wantCode(t testing.TB, what string, err error, code warden.Code) {
 	t.Helper()
 	if got := warden.CodeOf(err); got != code {
 		t.Fatalf("%s = %v (code %q), want code %q", what, err, got, code)
+	}
+}
+
+// wantRefusal fails unless err has the code and names the cause.
+func wantRefusal(t testing.TB, what string, err error, code warden.Code, cause string) {
+	t.Helper()
+	if got := warden.CodeOf(err); got != code || !strings.Contains(err.Error(), cause) {
+		t.Errorf("%s = %v (code %q), want %q with code %q", what, err, got, cause, code)
 	}
 }
 

@@ -93,7 +93,7 @@ func TestOnlyOneOfConcurrentEntriesIsStored(t *testing.T) {
 
 func TestStoreRefusesUnsignedEntriesAndPlaintext(t *testing.T) {
 	g := guardtest.New(t, "pci")
-	_, z := folderOf(t, g)
+	dir, z := folderOf(t, g)
 	p := branch(g).Sign(network("a"))
 	p.Entry.Signatures = nil
 	wantCode(t, "Store(no signature)", z.Store(t.Context(), p), warden.CodeUnauthentic)
@@ -102,6 +102,12 @@ func TestStoreRefusesUnsignedEntriesAndPlaintext(t *testing.T) {
 		d.AddStored(&api.ValueLine{Name: "a", Version: 1, Hash: guard.Sum(plain).Bytes()}, plain)
 	})
 	wantCode(t, "Store(a plaintext)", z.Store(t.Context(), p), warden.CodeInvalid)
+	z = must(OpenZone(dir, "pci"))
+	if n := z.Charter().Length(); n != 1 {
+		t.Errorf("after the refusals, the folder has %d entries, want only the first", n)
+	}
+	_, err := z.Value(guard.Sum(plain))
+	wantCode(t, "Value(the refused plaintext)", err, warden.CodeNotFound)
 }
 
 func TestACrashLeavesAWholeCharter(t *testing.T) {
@@ -119,6 +125,7 @@ func TestACrashLeavesAWholeCharter(t *testing.T) {
 // crashAt runs change with a failure at the given step of its writes.
 func crashAt(t *testing.T, step int, change func() error) error {
 	t.Helper()
+	first := step == 1
 	defer durable.SetFault(func(string) error {
 		if step--; step == 0 {
 			return os.ErrClosed
@@ -126,6 +133,9 @@ func crashAt(t *testing.T, step int, change func() error) error {
 		return nil
 	})()
 	err := change()
+	if first && err == nil {
+		t.Fatal("a failure at the first step has no effect, so no crash is tested")
+	}
 	if step > 0 {
 		wantCode(t, "a change without a crash", err, "")
 	}
