@@ -27,3 +27,10 @@ func (a *Agent) Vet(claimed *api.Task) (*api.Task, error) { return a.vet(claimed
 func (a *Agent) Collect(taskID string) (*api.CollectReply, error) {
 	return newSession(a, "manager").Collect(atOnce, &api.CollectRequest{TaskId: taskID})
 }
+
+// HeldSecrets returns the number of values that the node has in memory.
+func (a *Agent) HeldSecrets() int {
+	a.secrets.mu.Lock()
+	defer a.secrets.mu.Unlock()
+	return len(a.secrets.values)
+}

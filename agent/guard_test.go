@@ -162,7 +162,7 @@ func TestARunningTaskKeepsItsService(t *testing.T) {
 	relabelled := taskOf(db)
 	relabelled.Id, relabelled.Refreshes = task.Id, 1
 	g.want(relabelled, "", password)
-	if s := g.statement(); s.Tasks[0].Order.Service != "web" || s.Report.Refusal == "" {
+	if s := g.statement(); s.Tasks[0].Order.Service != "web" || !strings.Contains(s.Report.Refusal, "service web") {
 		t.Errorf("Attest = %v, want a task of web, and a refusal", s)
 	}
 }
@@ -231,7 +231,7 @@ func TestOnlyTheCharterAllowsAServer(t *testing.T) {
 
 	task := taskOf(spec)
 	task.Spec.Mounts[0].DriverOptions["device"] = "other:/data"
-	g.want(task, "order")
+	g.want(task, "have not signed this spec")
 
 	g.Rules(func(r *api.CharterRules) { r.TaskPolicy = nil })
 	g.sendCharter()

@@ -393,6 +393,9 @@ func TestEvictOrders(t *testing.T) {
 		if _, err := client.Evict(t.Context(), &api.EvictRequest{NodeId: strings.Repeat("o", 25)}); warden.CodeOf(api.FromError(err)) != warden.CodeForeign {
 			t.Errorf("evict of another node = %v", err)
 		}
+		if synctest.Wait(); !h.exec.has(stubborn.Id) || hasEnded(h.exec.task(stubborn.Id)) {
+			t.Error("the order for another node has ended the task")
+		}
 		start := time.Now()
 		if _, err := client.Evict(t.Context(), &api.EvictRequest{NodeId: self, Index: 7}); err != nil {
 			t.Errorf("Evict = %v", err)
@@ -486,8 +489,8 @@ func TestInstall(t *testing.T) {
 		if reply, err := client.Renew(t.Context(), &api.RenewRequest{}); err != nil || string(reply.Csr) != "csr" {
 			t.Errorf("Renew = %v, %v", reply, err)
 		}
-		if _, err := client.Install(t.Context(), &api.InstallRequest{}); err == nil {
-			t.Error("a bad chain was installed")
+		if _, err := client.Install(t.Context(), &api.InstallRequest{}); err == nil || !strings.Contains(err.Error(), "bad chain") {
+			t.Errorf("Install(a bad chain) = %v, want the node's refusal", err)
 		}
 		if _, err := client.Install(t.Context(), &api.InstallRequest{Chain: [][]byte{{1}}}); err != nil {
 			t.Errorf("Install = %v", err)

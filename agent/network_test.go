@@ -188,9 +188,12 @@ func TestConnectedTask(t *testing.T) {
 	if err != nil || reply.GetFindings()[0].GetText() != "address 10.192.0.3" {
 		t.Errorf("CheckNetwork = %v, %v", reply, err)
 	}
-	for _, bad := range []*api.CheckNetworkRequest{{TaskId: warden.NewID()}, {Address: "x"}} {
-		if _, err := c.dispatcher.CheckNetwork(t.Context(), c.node.Id, bad); err == nil {
-			t.Errorf("CheckNetwork(%v) = nil", bad)
+	for want, bad := range map[warden.Code]*api.CheckNetworkRequest{
+		warden.CodeNotFound: {TaskId: warden.NewID()},
+		warden.CodeInvalid:  {Address: "x"},
+	} {
+		if _, err := c.dispatcher.CheckNetwork(t.Context(), c.node.Id, bad); warden.CodeOf(err) != want {
+			t.Errorf("CheckNetwork(%v) = %v, want [%s]", bad, err, want)
 		}
 	}
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"warden"
@@ -91,7 +92,11 @@ func TestOfflineLimit(t *testing.T) {
 	c.mu.Unlock()
 	c.agent.Redial()
 	c.await("the end of the session", func() bool { manager, _ := c.agent.Session(); return manager == "" })
+	if n := c.agent.HeldSecrets(); n != 1 {
+		t.Errorf("before the limit, the node holds %d secrets, want 1", n)
+	}
 	offline.reach()
+	c.await("the secret to be wiped", func() bool { return c.agent.HeldSecrets() == 0 })
 	ran := c.exec.task(task.Id)
 	<-ran.ended
 	c.exec.mu.Lock()
@@ -138,39 +143,47 @@ func TestOfflineLimitInASession(t *testing.T) {
 // It distinguishes tasks that were stopped because of the limit from a task that had failed
 // earlier.
 func TestOfflineLimitAcrossRestarts(t *testing.T) {
-	var runs, stopped, failed *api.Task
-	c := newCluster(t, func(c *cluster) []*api.Object {
-		runs, stopped, failed = c.task("host"), c.task("host"), c.task("host")
-		runs.Spec.StopGraceNs = int64(3 * time.Second)
-		return []*api.Object{store.Wrap(runs), store.Wrap(stopped), store.Wrap(failed)}
-	})
-	stop := c.run()
-	for _, task := range []*api.Task{runs, stopped, failed} {
-		c.awaitState(task.Id, api.TaskState_TASK_RUNNING)
-	}
-	stop()
-	c.exec.task(failed.Id).end(executor.Exit{Code: 3, At: time.Now().Add(-time.Minute)})
-	offline := newFakeOffline()
-	offline.reach()
-	c.exec.task(stopped.Id).end(executor.Exit{Code: 143, Signal: "SIGTERM", At: time.Now()})
-	c.offline = offline
-	c.agent = c.newAgent()
-	c.runAgent()
-	for _, task := range []*api.Task{runs, stopped} {
-		c.awaitState(task.Id, api.TaskState_TASK_SHUTDOWN)
-		if got := c.store.View().Task(task.Id).Reason(); !strings.Contains(got, cutReason) {
-			t.Errorf("the task ended because %q, want %q in it", got, cutReason)
+	synctest.Test(t, func(t *testing.T) {
+		var runs, stopped, failed *api.Task
+		c := newCluster(t, func(c *cluster) []*api.Object {
+			runs, stopped, failed = c.task("host"), c.task("host"), c.task("host")
+			runs.Spec.StopGraceNs = int64(3 * time.Second)
+			return []*api.Object{store.Wrap(runs), store.Wrap(stopped), store.Wrap(failed)}
+		})
+		stop := c.run()
+		for _, task := range []*api.Task{runs, stopped, failed} {
+			c.awaitState(task.Id, api.TaskState_TASK_RUNNING)
 		}
-	}
-	c.exec.mu.Lock()
-	if got := c.exec.tasks[runs.Id].grace; got != 3*time.Second {
-		t.Errorf("the task got %s to stop, want its own 3s", got)
-	}
-	c.exec.mu.Unlock()
-	c.awaitState(failed.Id, api.TaskState_TASK_FAILED)
-	if got := c.store.View().Task(failed.Id).Reason(); got != "exit code 3" {
-		t.Errorf("a task that had failed before ended because %q, want its exit code", got)
-	}
+		stop()
+		c.exec.task(failed.Id).end(executor.Exit{Code: 3, At: time.Now().Add(-time.Minute)})
+		offline := newFakeOffline()
+		offline.reach()
+		c.exec.task(stopped.Id).end(executor.Exit{Code: 143, Signal: "SIGTERM", At: time.Now()})
+		c.offline = offline
+		c.agent = c.newAgent()
+		c.setAway(true)
+		c.runAgent()
+		synctest.Wait()
+		if !hasEnded(c.exec.task(runs.Id)) {
+			t.Error("the new daemon waits for a manager before it stops the task")
+		}
+		c.setAway(false)
+		for _, task := range []*api.Task{runs, stopped} {
+			c.awaitState(task.Id, api.TaskState_TASK_SHUTDOWN)
+			if got := c.store.View().Task(task.Id).Reason(); !strings.Contains(got, cutReason) {
+				t.Errorf("the task ended because %q, want %q in it", got, cutReason)
+			}
+		}
+		c.exec.mu.Lock()
+		if got := c.exec.tasks[runs.Id].grace; got != 3*time.Second {
+			t.Errorf("the task got %s to stop, want its own 3s", got)
+		}
+		c.exec.mu.Unlock()
+		c.awaitState(failed.Id, api.TaskState_TASK_FAILED)
+		if got := c.store.View().Task(failed.Id).Reason(); got != "exit code 3" {
+			t.Errorf("a task that had failed before ended because %q, want its exit code", got)
+		}
+	})
 }
 
 // If a manager falls silent, the node has enough time to find another one before the shortest

@@ -20,5 +20,5 @@ func TestOnlyAProtectedServiceGetsItsAllowance(t *testing.T) {
 	})
 	c.run()
 	c.awaitState(agent.Id, api.TaskState_TASK_RUNNING)
-	c.awaitState(web.Id, api.TaskState_TASK_REJECTED)
+	c.awaitRejection(web.Id, "does not allow tasks to mount /var/log")
 }

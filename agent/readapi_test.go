@@ -135,13 +135,13 @@ func TestEngineSocketKeepsItsMeaning(t *testing.T) {
 
 // A node that cannot or may not serve the API never mounts the engine's socket instead.
 func TestNoSocketInPlaceOfReadAPI(t *testing.T) {
-	for name, change := range map[string]func(*cluster){
-		"turned off": func(c *cluster) { c.taskPolicy.ReadApi = false },
-		"not served": func(c *cluster) { c.readAPI = nil },
+	for cause, change := range map[string]func(*cluster){
+		"does not allow tasks to mount":    func(c *cluster) { c.taskPolicy.ReadApi = false },
+		"does not serve the read-only API": func(c *cluster) { c.readAPI = nil },
 	} {
 		c, proxy, _ := proxied(t, change)
-		if c.awaitState(proxy.Id, api.TaskState_TASK_REJECTED); c.exec.starts() > 0 {
-			t.Errorf("%s: the task was started", name)
+		if c.awaitRejection(proxy.Id, cause); c.exec.starts() > 0 {
+			t.Errorf("%s: the task was started", cause)
 		}
 	}
 }

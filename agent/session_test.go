@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"warden"
@@ -227,6 +228,15 @@ func (c *cluster) awaitState(id string, state api.TaskState) {
 	c.await("task in state "+state.Word(), func() bool { return c.store.View().Task(id).GetStatus().GetState() == state })
 }
 
+// awaitRejection waits until the node has rejected the task, and checks the cause.
+func (c *cluster) awaitRejection(id, cause string) {
+	c.t.Helper()
+	c.awaitState(id, api.TaskState_TASK_REJECTED)
+	if got := c.store.View().Task(id).GetStatus().GetError(); !strings.Contains(got, cause) {
+		c.t.Errorf("the task's error is %q, want %q in it", got, cause)
+	}
+}
+
 // put commits the objects, replacing the stored versions.
 func (c *cluster) put(objects ...store.Record) {
 	c.t.Helper()
@@ -389,11 +399,15 @@ func TestI6SecretsStayInTheirZone(t *testing.T) {
 	if got := c.agent.Tasks(); !slices.Equal(got, []string{good.Id}) {
 		t.Fatalf("the node has %v, want %v alone", got, good.Id)
 	}
+	if n := c.agent.HeldSecrets(); n != 1 {
+		t.Errorf("the node holds %d secrets, want only that of its task", n)
+	}
 	node := api.Clone(c.store.View().Node(c.node.Id))
 	node.Zone, node.LeafZone = "pci", "pci"
 	c.put(node)
 	c.await("the task of the old zone to go", func() bool { return !slices.Contains(c.agent.Tasks(), good.Id) })
 	c.awaitState(good.Id, api.TaskState_TASK_SHUTDOWN)
+	c.await("the secret of that task to go", func() bool { return c.agent.HeldSecrets() == 0 })
 	if got := c.agent.Tasks(); slices.Contains(got, moved.Id) {
 		t.Errorf("the node has %v before its leaf names the zone", got)
 	}
@@ -526,21 +540,24 @@ func TestEvict(t *testing.T) {
 
 // Without the lease, the dispatcher sends no tasks but keeps the session open.
 func TestLease(t *testing.T) {
-	var web *api.Task
-	c := newCluster(t, func(c *cluster) []*api.Object {
-		web = c.task("host")
-		return []*api.Object{store.Wrap(web)}
+	synctest.Test(t, func(t *testing.T) {
+		var web *api.Task
+		c := newCluster(t, func(c *cluster) []*api.Object {
+			web = c.task("host")
+			return []*api.Object{store.Wrap(web)}
+		})
+		c.lease = false
+		c.run()
+		c.await("the session", func() bool { return len(c.dispatcher.Claims()) == 1 })
+		synctest.Wait()
+		if n := len(c.agent.Tasks()); n != 0 {
+			t.Errorf("%d tasks were sent without the lease", n)
+		}
+		c.mu.Lock()
+		c.lease = true
+		c.mu.Unlock()
+		c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
 	})
-	c.lease = false
-	c.run()
-	c.await("the session", func() bool { return len(c.dispatcher.Claims()) == 1 })
-	if n := len(c.agent.Tasks()); n != 0 {
-		t.Errorf("%d tasks were sent without the lease", n)
-	}
-	c.mu.Lock()
-	c.lease = true
-	c.mu.Unlock()
-	c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
 }
 
 // The node keeps receiving assignments while the maximum number of logs is being followed.

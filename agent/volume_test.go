@@ -89,9 +89,11 @@ func TestVolumeChangesHands(t *testing.T) {
 // A node deletes a volume only if its record is marked for removal and no task uses it.
 func TestDeleteVolume(t *testing.T) {
 	var task *api.Task
+	absent := warden.NewID() // a node without a session
 	c := newCluster(t, func(c *cluster) []*api.Object {
 		task = c.mounted("host")
-		objects := []*api.Object{store.Wrap(task)}
+		objects := []*api.Object{store.Wrap(task),
+			store.Wrap(&api.Volume{Id: store.VolumeID(absent, "old"), NodeId: absent, Name: "old", Removing: true})}
 		for name, removing := range map[string]bool{"data": true, "old": true, "kept": false} {
 			objects = append(objects, store.Wrap(&api.Volume{Id: store.VolumeID(c.node.Id, name), NodeId: c.node.Id, Name: name, Removing: removing}))
 		}
@@ -107,8 +109,8 @@ func TestDeleteVolume(t *testing.T) {
 	if !slices.Equal(c.exec.deleted, []string{"old"}) {
 		t.Errorf("the node deleted %v", c.exec.deleted)
 	}
-	if err := c.dispatcher.DeleteVolume(t.Context(), warden.NewID(), "old"); err == nil {
-		t.Error("a node that is not there deleted a volume")
+	if err := c.dispatcher.DeleteVolume(t.Context(), absent, "old"); warden.CodeOf(err) != warden.CodeUnavailable {
+		t.Errorf("DeleteVolume(on a node without a session) = %v, want [unavailable]", err)
 	}
 }
 

@@ -72,6 +72,9 @@ func TestWaitsForApproval(t *testing.T) {
 		defer cancel()
 		took, err := m.serve(ctx, n)
 		wantEnd(t, err, took, warden.CodeUnavailable, wait+10*time.Second)
+		if !n.toldToWait.Load() {
+			t.Error("the node was not told that it needs an approval")
+		}
 		if len(m.issued) != 1 {
 			t.Errorf("issued at %v", m.issued)
 		}

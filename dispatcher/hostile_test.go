@@ -307,6 +307,9 @@ func TestRenewOnly(t *testing.T) {
 				return nil
 			},
 			renew: func(*api.RenewRequest) ([]byte, error) {
+				if got := m.Claims(); len(got) != 0 {
+					t.Errorf("Claims() = %v, want none for a session that cannot take tasks", got)
+				}
 				asked = append(asked, time.Since(start))
 				switch len(asked) {
 				case 1:
@@ -322,9 +325,6 @@ func TestRenewOnly(t *testing.T) {
 		wantEnd(t, err, took, warden.CodeUnavailable, 3500*time.Millisecond+10*time.Second)
 		if len(asked) != 4 || asked[1] != 500*time.Millisecond || asked[2] != 1500*time.Millisecond || len(m.issued) != 1 {
 			t.Errorf("asked at %v, issued at %v", asked, m.issued)
-		}
-		if len(m.Claims()) != 0 {
-			t.Error("a session that can't take tasks is claimed")
 		}
 	})
 }

@@ -52,7 +52,9 @@ func TestNetworkIsFed(t *testing.T) {
 			end()
 			return nil
 		}}
-		m.serve(ctx, n)
+		if _, err := m.serve(ctx, n); ctx.Err() == nil {
+			t.Errorf("Serve = %v before the node had got both sets", err)
+		}
 	})
 }
 

@@ -36,6 +36,8 @@ type node struct {
 	usage    *api.NodeUsage // nil if the node is too old for the call
 	charter  error          // the answer to each call of Charter
 	network  func(grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error
+
+	toldToWait atomic.Bool // whether Describe has said that the node needs an approval
 }
 
 func (n *node) Network(s grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
@@ -45,7 +47,10 @@ func (n *node) Network(s grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck
 	return n.UnimplementedSessionServer.Network(s) // as a node that knows no networks
 }
 
-func (n *node) Describe(ctx context.Context, _ *api.DescribeRequest) (*api.DescribeReply, error) {
+func (n *node) Describe(ctx context.Context, r *api.DescribeRequest) (*api.DescribeReply, error) {
+	if r.GetNeedsApproval() {
+		n.toldToWait.Store(true)
+	}
 	if n.describe != nil {
 		return n.describe(ctx)
 	}

@@ -207,10 +207,12 @@ func TestDataOfAnotherZoneStays(t *testing.T) {
 	a := newHost(t, "a", nil)
 	a.write("old")
 	file, err := a.backUp()
+	a.write("of the other zone")
 	must(t, err, os.WriteFile(filepath.Join(a.node.Volumes, "data/zone"), []byte("c/other"), 0o600))
 	_, err = a.backUp()
 	wantCode(t, "backUp()", err, warden.CodeInvalid)
 	wantCode(t, "restore()", a.restore(file, true), warden.CodeInvalid)
+	a.want("of the other zone")
 }
 
 func allow(z *guardtest.Zone, line *api.VolumeLine, valid time.Duration) {
