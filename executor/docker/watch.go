@@ -28,7 +28,6 @@ var ErrPodman = errors.New("it is Podman, which does not run containers as a Doc
 
 // facts describes the features of an engine.
 type facts struct {
-	version           string
 	memory, cpu, pids bool // which limits the engine enforces
 	swap              bool // whether the engine can limit swap
 	cpus              int
@@ -51,7 +50,7 @@ func (e *engine) facts(ctx context.Context) (facts, error) {
 	return e.learn(ctx)
 }
 
-// learn queries the engine's version and features and caches them. It returns the errors of call,
+// learn queries the engine's features and caches them. It returns the errors of call,
 // or ErrPodman with CodeUnsupported.
 func (e *engine) learn(ctx context.Context) (f facts, err error) {
 	const op = "querying the engine's features"
@@ -67,7 +66,7 @@ func (e *engine) learn(ctx context.Context) (f facts, err error) {
 		if err != nil {
 			return err
 		}
-		f = facts{version: v.Version, memory: i.Info.MemoryLimit, cpu: i.Info.CPUCfsQuota && i.Info.CPUCfsPeriod, pids: i.Info.PidsLimit, swap: i.Info.SwapLimit, cpus: i.Info.NCPU}
+		f = facts{memory: i.Info.MemoryLimit, cpu: i.Info.CPUCfsQuota && i.Info.CPUCfsPeriod, pids: i.Info.PidsLimit, swap: i.Info.SwapLimit, cpus: i.Info.NCPU}
 		f.root = i.Info.DockerRootDir
 		if driver := i.Info.LoggingDriver; !slices.Contains([]string{"json-file", "local", "none"}, driver) {
 			f.logDriver = driver

@@ -63,6 +63,7 @@ import (
 
 // Config holds the settings of a Server.
 type Config struct {
+	// Log is unused, because the server logs nothing.
 	Log *slog.Logger
 	// Resolvers is the path of the file that lists the node's resolvers, usually /etc/resolv.conf.
 	// The server picks up changes to the file. If Resolvers is empty, queries for external names
@@ -72,7 +73,6 @@ type Config struct {
 
 // Server answers the DNS queries of a node's tasks. It is safe for concurrent use.
 type Server struct {
-	log     *slog.Logger
 	outside *resolvers
 	queries fairshare.Pool // forwarded queries in flight
 	conns   fairshare.Pool // open TCP connections
@@ -88,7 +88,6 @@ type Server struct {
 // New returns a server that has no names and serves no task.
 func New(c Config) *Server {
 	return &Server{
-		log:     c.Log,
 		outside: &resolvers{file: c.Resolvers, port: 53, turn: turn},
 		queries: fairshare.Pool{Size: queriesMax},
 		conns:   fairshare.Pool{Size: connsMax},

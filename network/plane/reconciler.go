@@ -248,7 +248,7 @@ func (rc *reconciler) claim() error {
 	if err := rc.trial.able(); err != nil {
 		return err
 	}
-	m := &made{names: names.New(names.Config{Log: rc.logger, Resolvers: "/etc/resolv.conf"}), ready: ready.New(rc.status.setReady)}
+	m := &made{names: names.New(names.Config{Resolvers: "/etc/resolv.conf"}), ready: ready.New(rc.status.setReady)}
 	dir, err := os.Getwd()
 	if err == nil {
 		m.rules, err = rules.New(rules.Config{Signed: rc.guarded != nil})
