@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"warden/autolock"
 	"warden/identity/workloadapi"
 	"warden/internal/durable"
+	"warden/internal/host"
 )
 
 // offlineLook is the longest interval between two checks of the offline limit. A single long timer
@@ -31,10 +31,7 @@ type instant struct {
 	Wall time.Time     // used only across reboots, because the wall clock can be set
 }
 
-var bootID = sync.OnceValue(func() string {
-	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(b))
-})
+var bootID = sync.OnceValue(host.BootID)
 
 // hostClock returns the current instant. It reads CLOCK_BOOTTIME, which keeps counting while the
 // host is suspended. Go's times and timers use CLOCK_MONOTONIC, which does not.

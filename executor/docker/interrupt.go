@@ -58,7 +58,7 @@ func (t *task) interrupt(ctx context.Context) (err error) {
 		return err
 	}
 	if t.pidfd == nil {
-		if t.record.Boot == bootID() && !t.record.Engine.tookContainers() && !t.marked(interruptedFile) {
+		if t.record.Boot == host.BootID() && !t.record.Engine.tookContainers() && !t.marked(interruptedFile) {
 			t.mark(endedFile)
 		}
 		return nil
@@ -98,7 +98,7 @@ func (t *task) interruption() string {
 			return ""
 		case t.marked(interruptedFile):
 			return executor.HostStopped
-		case t.record.Boot != bootID():
+		case t.record.Boot != host.BootID():
 			return executor.HostRestarted
 		case engine.tookContainers():
 			return engineStopped

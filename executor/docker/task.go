@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -133,16 +132,9 @@ func loadRecord(dir string) (r record, err error) {
 	return r, nil
 }
 
-// bootID returns the ID of the current boot. A PID that was recorded during another boot is
-// meaningless.
-func bootID() string {
-	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(b))
-}
-
 // findProcess returns a pidfd for the container's process 1, or nil if that process has exited.
 func (r *record) findProcess() (*os.File, error) {
-	if r.Boot != bootID() {
+	if r.Boot != host.BootID() {
 		return nil, nil
 	}
 	fd, err := unix.PidfdOpen(r.PID, unix.PIDFD_NONBLOCK)

@@ -1,5 +1,5 @@
-// Package host has the helpers for a shutdown and a boot of this machine that the agent and both
-// executors share.
+// Package host has the helpers for a shutdown and a boot of this machine that the daemon, the agent
+// and both executors share.
 package host
 
 import (
@@ -12,6 +12,13 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+// BootID returns the kernel's ID of the current boot, or "" if it cannot be read. A PID that was
+// recorded during another boot is meaningless.
+func BootID() string {
+	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(b))
+}
 
 // BootTime returns when this host started, by the clock as it is set at the moment. That is the
 // start of process 1, because a host that is a container restarts without its kernel.
