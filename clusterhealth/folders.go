@@ -43,11 +43,8 @@ func FolderOwners(c *api.Cluster, operators []*api.Operator, now time.Time) stri
 }
 
 func keyCount(n int, kind string) []string {
-	switch n {
-	case 0:
+	if n == 0 {
 		return nil
-	case 1:
-		return []string{"1 " + kind + " key"}
 	}
-	return []string{fmt.Sprintf("%d %s keys", n, kind)}
+	return []string{namelist.Plural(n, kind+" key", kind+" keys")}
 }

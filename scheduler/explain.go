@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/namelist"
 	"warden/internal/shellword"
 )
 
@@ -219,10 +220,7 @@ func (r refused) text(g *Group) string {
 	if r.by == elsewhere {
 		return r.say
 	}
-	if r.nodes == 1 {
-		return "1 node " + r.phrase(g)
-	}
-	return strconv.Itoa(r.nodes) + " nodes " + r.phrase(g)
+	return namelist.Plural(r.nodes, "node", "nodes") + " " + r.phrase(g)
 }
 
 // phrase returns why the nodes were rejected, in words that can follow "2 nodes" or "its node is".

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"warden/api"
+	"warden/internal/namelist"
 )
 
 // WireGuard has one endpoint for a peer, and replaces it by the source of each valid packet. This
@@ -206,14 +206,9 @@ func endpointOf(p wgtypes.Peer) netip.AddrPort {
 
 // list formats the first five items, separated by commas, and the number of remaining items.
 func list[T any](items []T) string {
-	const shown = 5
 	var texts []string
-	for _, item := range items[:min(len(items), shown)] {
+	for _, item := range items {
 		texts = append(texts, fmt.Sprint(item))
 	}
-	text := strings.Join(texts, ", ")
-	if len(items) > shown {
-		text += fmt.Sprintf(" and %d more", len(items)-shown)
-	}
-	return text
+	return namelist.Some(texts, 5)
 }

@@ -18,6 +18,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
+	"warden/internal/namelist"
 	"warden/policy"
 	"warden/secrets"
 	"warden/store"
@@ -424,10 +425,7 @@ func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) err
 					noun, secret.Name))
 		}
 		if u.Tasks > 0 {
-			held := "1 task that has not ended"
-			if u.Tasks > 1 {
-				held = fmt.Sprintf("%d tasks that have not ended", u.Tasks)
-			}
+			held := namelist.Plural(int(u.Tasks), "task that has not ended", "tasks that have not ended")
 			who = append(who, "held by "+held)
 			if len(u.Services) == 0 {
 				frees = append(frees, "wait until these tasks are replaced: `wardenctl service ls` shows the progress")

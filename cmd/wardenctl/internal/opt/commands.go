@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"warden"
+	"warden/internal/namelist"
 	"warden/internal/typedflag"
 )
 
@@ -70,18 +71,14 @@ func Takes(least, most int) cobra.PositionalArgs {
 		if len(args) >= least && (most < 0 || len(args) <= most) {
 			return nil
 		}
-		want := fmt.Sprintf("%d arguments", least)
+		want := namelist.Plural(least, "argument", "arguments")
 		switch {
 		case most == 0:
 			want = "no arguments"
-		case most < 0 && least == 1:
-			want = "at least 1 argument"
 		case most < 0:
-			want = fmt.Sprintf("at least %d arguments", least)
+			want = "at least " + want
 		case most > least:
 			want = fmt.Sprintf("%d to %d arguments", least, most)
-		case least == 1:
-			want = "1 argument"
 		}
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q takes %s, got %d", cmd.CommandPath(), want, len(args)),
 			fmt.Sprintf("write `%s`, see `%s --help`", cmd.UseLine(), cmd.CommandPath()))
