@@ -10,10 +10,10 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"warden"
 	"warden/advertise"
+	"warden/internal/invisible"
 	"warden/internal/textfile"
 )
 
@@ -95,7 +95,7 @@ func (l list) add(line string) (list, error) {
 
 // padding reports whether editors, shells or web pages may have put r around an address.
 func padding(r rune) bool {
-	return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) || strings.ContainsRune("\"'\x1a", r)
+	return invisible.Stray(r) || strings.ContainsRune("\"'\x1a", r)
 }
 
 // file is a back end that reads the file at this path.

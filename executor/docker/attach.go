@@ -19,6 +19,7 @@ import (
 	"warden/executor"
 	"warden/executor/internal/gate"
 	"warden/executor/internal/runner"
+	"warden/internal/chans"
 	"warden/taskspec"
 )
 
@@ -131,12 +132,10 @@ func (t *task) copyOutput(ctx context.Context, conn *client.HijackedResponse, s 
 	if err := executor.Await(ctx, t.over); err != nil {
 		return err
 	}
-	select {
-	case <-t.running:
-		return nil
-	default:
+	if !chans.IsClosed(t.running) {
 		return warden.Errorf(warden.CodeConflict, "", "the task failed to start")
 	}
+	return nil
 }
 
 // backlog reads a connection to the engine at the pace of a client until fetch is called. Two

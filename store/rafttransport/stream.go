@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"warden"
+	"warden/internal/chans"
 )
 
 // addr is a node's ID as a net.Addr.
@@ -169,13 +170,8 @@ func (c *inConn) ended() error {
 	const op = "reading raft call"
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	select {
-	case <-c.stop:
-		return nil
-	default:
-	}
 	switch {
-	case c.refused || c.broken:
+	case chans.IsClosed(c.stop) || c.refused || c.broken:
 		return nil
 	case c.left <= 0:
 		return warden.Errorf(warden.CodeTooLarge, op, "the call is longer than %d bytes", c.callMax)

@@ -13,6 +13,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/chans"
 )
 
 // ClientsMax is how many clients can be attached to one program at a time.
@@ -221,11 +222,9 @@ func (c *Console) answer(l *link) {
 func (c *Console) admit(from *client, size *executor.TerminalSize, writes bool) bool {
 	c.mu.Lock()
 	full := len(c.clients) >= ClientsMax
-	select {
-	case <-c.ended:
+	if chans.IsClosed(c.ended) {
 		c.mu.Unlock()
 		return false
-	default:
 	}
 	if full {
 		c.mu.Unlock()
