@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"slices"
@@ -52,9 +53,7 @@ func listenAddress(h advertise.Host, asked string) (string, error) {
 	if err != nil || n == 0 {
 		return "", refuse("the port must be a number from 1 to 65535")
 	}
-	if host == "" {
-		host = "0.0.0.0"
-	}
+	host = cmp.Or(host, "0.0.0.0")
 	port = strconv.FormatUint(n, 10)
 	if ip, err := netip.ParseAddr(host); err == nil && (ip.IsUnspecified() || h.Has(ip)) {
 		return net.JoinHostPort(ip.String(), port), nil

@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -24,10 +25,7 @@ func (s *session) describe(ctx context.Context) error {
 	if err != nil {
 		return warden.Wrap("asking the node for its description", api.FromError(err))
 	}
-	description := reply.GetDescription()
-	if description == nil {
-		description = &api.NodeDescription{}
-	}
+	description := cmp.Or(reply.GetDescription(), &api.NodeDescription{})
 	s.answered(before, reply.GetTimeNs(), description)
 	return nil
 }

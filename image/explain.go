@@ -72,9 +72,7 @@ func explainDownload(ctx context.Context, host string, err error) error {
 		why := warden.Errorf(code, "", format, args...)
 		return &backoff.Failure{Err: warden.Hint(warden.Errorf(code, asking(host), "%w: %w", ErrDownload, why), hint)}
 	}
-	if server == "" {
-		server = host
-	}
+	server = cmp.Or(server, host)
 	allow := "let the node's firewall and proxy allow " + server
 	switch {
 	case late:

@@ -3,6 +3,7 @@
 package image
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -111,9 +112,7 @@ func (f *folders) enter(name string) error {
 // open opens a path below the root and returns its depth. The depth is measured after resolving
 // symlinks, because a layer could use them to nest folders deeper than its paths show.
 func (f *folders) open(name string, flags uint64) (fd, depth int, err error) {
-	if name == "" {
-		name = "."
-	}
+	name = cmp.Or(name, ".")
 	how := &unix.OpenHow{Flags: flags | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS}
 	fd, err = unix.Openat2(f.root, name, how)
 	if !errors.Is(err, unix.ELOOP) {

@@ -114,10 +114,7 @@ func Check(s Spec) error {
 	if s.Image == "" {
 		return invalid("it names no image")
 	}
-	p := s.Placement
-	if p == nil {
-		p = &Placement{RestartKnown: true}
-	}
+	p := cmp.Or(s.Placement, &Placement{RestartKnown: true})
 	delayMax := warden.RestartDelayMax
 	if p.ApplyVersion >= warden.RestartDelayVersion {
 		delayMax = warden.RestartPauseMax

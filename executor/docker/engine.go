@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -190,9 +192,7 @@ func (e *engine) lookUp(ctx context.Context, ref string) (img image, err error) 
 		img.ID, img.platform, img.tags, img.digests = r.ID, r.Os+"/"+r.Architecture, onlyTags(r.RepoTags), r.RepoDigests
 		if c := r.Config; c != nil {
 			img.user, img.entrypoint, img.command, img.env = c.User, c.Entrypoint, c.Cmd, c.Env
-			for v := range c.Volumes {
-				img.volumes = append(img.volumes, v)
-			}
+			img.volumes = slices.AppendSeq(img.volumes, maps.Keys(c.Volumes))
 			img.shell, img.health = c.Shell, health.OfImage(c.Healthcheck)
 		}
 		return nil

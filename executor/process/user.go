@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -58,9 +59,7 @@ func findUser(root *os.File, text string, groups []string) (user, error) {
 // the user joins every group that lists the user as a member.
 func userOf(passwd, group, text string, groups []string) (user, error) {
 	name, groupName, hasGroup := strings.Cut(text, ":")
-	if name == "" {
-		name = "0"
-	}
+	name = cmp.Or(name, "0")
 	u := user{UID: -1, Home: "/"}
 	login := ""
 	for line := range strings.Lines(passwd) { // name:password:uid:gid:comment:home:shell

@@ -1,6 +1,7 @@
 package refresh
 
 import (
+	"cmp"
 	"errors"
 	"path/filepath"
 	"strings"
@@ -51,9 +52,7 @@ func find(path string) (place, error) {
 	rest := path
 	for range linksMax {
 		dir, name := filepath.Split(strings.TrimRight(rest, "/"))
-		if dir == "" {
-			dir = "."
-		}
+		dir = cmp.Or(dir, ".")
 		parent, err := unix.Openat2(p.parent, dir, &unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_MAGICLINKS})
 		if p.parent >= 0 {
 			unix.Close(p.parent)

@@ -505,8 +505,5 @@ func (w *world) follows(id string) []string {
 		return nil
 	}
 	out := []string{network.PeersScope(n.zone), network.PortsScope(n.zone)}
-	for net := range w.uses[id] {
-		out = append(out, net)
-	}
-	return out
+	return slices.AppendSeq(out, maps.Keys(w.uses[id]))
 }

@@ -27,6 +27,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -145,11 +146,7 @@ func (h *Host) Close() error {
 func (h *Host) Tasks() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	ids := make([]string, 0, len(h.cluster.locals))
-	for id := range h.cluster.locals {
-		ids = append(ids, id)
-	}
-	return ids
+	return slices.AppendSeq([]string{}, maps.Keys(h.cluster.locals))
 }
 
 // Apply updates the host with the entries of s that d lists. It is a no-op until the node has an

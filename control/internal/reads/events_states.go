@@ -1,6 +1,7 @@
 package reads
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -93,10 +94,7 @@ func (w *stateWatch) events(ctx context.Context, v *store.View) (events []*api.E
 	}
 	if w.told != nil {
 		for _, n := range v.Nodes() {
-			was := w.told[n.Id]
-			if was == nil {
-				was = &api.NodeState{} // The state of a new node is unknown.
-			}
+			was := cmp.Or(w.told[n.Id], &api.NodeState{}) // The state of a new node is unknown.
 			if changes := api.StateChanges(was, states[n.Id]); len(changes) > 0 {
 				events = append(events, &api.Event{TimeNs: time.Now().UnixNano(), Index: v.Index(),
 					Kind: api.Kind_KIND_NODE, Id: n.Id, Name: n.Hostname, Action: "update", Changes: changes})

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -48,10 +49,7 @@ func (l *logChange) apply(t *api.TaskSpec) error {
 	if l.driver != "" {
 		t.Logs, t.LogForward = nil, dockerspec.ForwardingDriver(l.driver)
 	}
-	limits := t.GetLogs()
-	if limits == nil {
-		limits = &api.LogLimits{}
-	}
+	limits := cmp.Or(t.GetLogs(), &api.LogLimits{})
 	refuse := func(what, why, hint string) error {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s is refused: %s", what, why), hint)
 	}

@@ -3,7 +3,7 @@ package ui
 import (
 	"fmt"
 	"io"
-	"sort"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -104,7 +104,7 @@ func LabelText(labels map[string]string) string {
 	for k, v := range labels {
 		words = append(words, k+"="+v)
 	}
-	sort.Strings(words)
+	slices.Sort(words)
 	return strings.Join(words, ",")
 }
 
