@@ -24,6 +24,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -49,7 +50,6 @@ import (
 	"warden/cmd/wardenctl/internal/zones"
 	"warden/internal/manpage"
 	"warden/internal/typedflag"
-	"warden/remote"
 )
 
 func main() {
@@ -62,6 +62,11 @@ func main() {
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	c := cli.New(stdin, stdout, stderr)
 	root := newRoot(c)
+	// Only a shell needs the completions. Registering them is slow, and makes cobra keep the tree
+	// in a global map, which would grow with each command in the test build.
+	if slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd) {
+		cli.CompleteFlags(c, root)
+	}
 	args = stacks.ContextBeforeStack(args)
 	root.SetArgs(args)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return c.CheckEmpty(cmd, args) }
@@ -108,7 +113,6 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		help(cmd, args)
 	})
 	c.AddFlags(root)
-	root.RegisterFlagCompletionFunc("context", cli.ContextNames(-1, remote.Default))
 	root.AddCommand(cluster.Command(c), nodes.Command(c), services.Command(c), stacks.Command(c), secrets.Command(c), secrets.ConfigCommand(c),
 		volumes.Command(c), secrets.RegistryCommand(c), services.ImageCommand(c), networks.Command(c), zones.Command(c), tasks.Command(c),
 		access.LoginCommand(c), access.WhoamiCommand(c), access.ContextCommand(c), docker.Command(c, version), access.OperatorCommand(c),
@@ -117,7 +121,6 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		docker.DashboardCommand(c), versionCommand(c), cli.DialStdioCommand(c), manpage.Command("wardenctl", version))
 	addDockerFlags(root)
 	c.KeepToHosts(root)
-	cli.CompleteFlags(c, root)
 	opt.WrapLong(root)
 	root.SetHelpCommand(opt.HelpCommand())
 	root.InitDefaultCompletionCmd()

@@ -104,7 +104,6 @@ To log in to a registry of images, use "wardenctl registry login".
 	flags.StringVar(&fromFile, "invitation-file", "", "`FILE` with the invitation, \"-\" for the terminal or standard input")
 	flags.StringVar(&name, "name", "", "`NAME` of the new context (default: the operator's name)")
 	cmd.MarkFlagsMutuallyExclusive("invitation", "invitation-file")
-	cmd.RegisterFlagCompletionFunc("invitation-file", opt.FileNames)
 	oidc.add(cmd)
 	// These flags of `docker login` lead to the hint about registries.
 	flags.StringP("username", "u", "", "")

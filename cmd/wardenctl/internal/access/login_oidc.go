@@ -44,7 +44,6 @@ func (f *oidcFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.rootHash, "root-hash", "", "with --oidc, the SHA-256 `HASH` of the cluster's root certificate")
 	flags.StringVar(&f.tokenFile, "id-token-file", "", "with --oidc, `FILE` with the ID token, \"-\" for standard input")
 	flags.BoolVar(&f.noOpen, "no-open", false, "with --oidc, print the provider's address without opening a browser")
-	cmd.RegisterFlagCompletionFunc("id-token-file", opt.FileNames)
 	for _, own := range []string{"oidc", "as", "root-hash", "id-token-file", "no-open"} {
 		cmd.MarkFlagsMutuallyExclusive(own, "invitation", "invitation-file")
 	}

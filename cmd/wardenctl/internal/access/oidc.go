@@ -108,7 +108,6 @@ command when the keys change. Repeating it with the same name and URL replaces a
 	flags.StringVar(&keyFile, "keys", "", "`FILE` with the provider's JSON Web Key Set, for managers that cannot reach it")
 	opt.Var(flags, &ttl, "ttl", "duration", "lifetime of a login, at most 12h (default 12h for people, 15m for jobs)", opt.ParseDuration)
 	addEmailProof(cmd, &issuer.EmailProof)
-	cmd.RegisterFlagCompletionFunc("keys", opt.FileNames)
 	return cmd
 }
 

@@ -24,10 +24,11 @@ var CompletionTimeout = time.Second
 
 // CompleteFlags registers completions for the flags of every command below root. The values are
 // chosen by the flag's name, or by its type if the type lists them, as in "active|pause|drain".
+// A flag whose help calls its value FILE gets the names of files.
 func CompleteFlags(c *Run, root *cobra.Command) {
 	root.CompletionOptions.SetDefaultShellCompDirective(opt.NoFiles)
 	values := map[string]cobra.CompletionFunc{
-		"zone": c.Names(api.Kind_KIND_ZONE), "token-file": opt.FileNames, "key-file": opt.FileNames,
+		"zone": c.Names(api.Kind_KIND_ZONE), "context": ContextNames(-1, remote.Default),
 		"secret": c.Names(api.Kind_KIND_SECRET), "secret-add": c.Names(api.Kind_KIND_SECRET), "secret-rm": c.Names(api.Kind_KIND_SECRET),
 		"config": c.Names(api.Kind_KIND_CONFIG), "config-add": c.Names(api.Kind_KIND_CONFIG), "config-rm": c.Names(api.Kind_KIND_CONFIG),
 		"node":    c.Names(api.Kind_KIND_NODE),
@@ -36,8 +37,11 @@ func CompleteFlags(c *Run, root *cobra.Command) {
 	for _, cmd := range root.Commands() {
 		CompleteFlags(c, cmd)
 	}
-	root.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
+	root.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		value := values[f.Name]
+		if takes, _ := pflag.UnquoteUsage(f); takes == "FILE" {
+			value = opt.FileNames
+		}
 		if words := strings.Split(f.Value.Type(), "|"); value == nil && len(words) > 1 {
 			// "N" stands for a number
 			value = cobra.FixedCompletions(slices.DeleteFunc(words, func(w string) bool { return w == strings.ToUpper(w) }), opt.NoFiles)

@@ -13,7 +13,6 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/namelist"
-	"warden/remote"
 	"warden/stack"
 	"warden/stack/compose"
 )
@@ -30,9 +29,6 @@ func (f *stackFiles) add(c *cli.Run, cmd *cobra.Command) {
 		"stack `FILE`, or - for standard input (repeatable; later files override earlier ones)")
 	flags.StringArrayVar(&f.EnvFiles, "env-file", nil, "`FILE` with variables for ${NAME} (repeatable); the environment overrides it")
 	flags.StringArrayVar(&f.Profiles, "profile", nil, "also include the services of the profile `NAME` (repeatable)")
-	cmd.RegisterFlagCompletionFunc("context", cli.ContextNames(-1, remote.Default))
-	cmd.RegisterFlagCompletionFunc("compose-file", opt.FileNames)
-	cmd.RegisterFlagCompletionFunc("env-file", opt.FileNames)
 }
 
 // ContextBeforeStack spells out a -c that comes before the command "stack". The parser would
