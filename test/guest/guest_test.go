@@ -47,9 +47,9 @@ func build(t *testing.T, dir string, all programs) {
 	for name, pkg := range all {
 		args := []string{"build"}
 		if strings.HasSuffix(name, ".test") {
-			args = []string{"test", "-c"}
+			args = []string{"test", "-c", "-vet=off"}
 		}
-		cmd := exec.Command("go", append(args, "-trimpath", "-o", filepath.Join(dir, name), "warden/"+pkg)...)
+		cmd := exec.Command("go", append(args, "-trimpath", "-ldflags", "-s -w", "-o", filepath.Join(dir, name), "warden/"+pkg)...)
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("building %s: %v\n%s", name, err, out)

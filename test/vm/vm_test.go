@@ -67,8 +67,8 @@ func boot(t *testing.T, kernel string, env ...string) {
 		t.Skipf("needs a stock kernel, which `make setup-vm` and `make vm` get: %v", err)
 	}
 	programs := t.TempDir()
-	build(t, "test", "-c", "-o", programs+"/readme.test", "warden")
-	build(t, "test", "-c", "-o", programs+"/story.test", "warden/test/vm")
+	build(t, "test", "-c", "-vet=off", "-o", programs+"/readme.test", "warden")
+	build(t, "test", "-c", "-vet=off", "-o", programs+"/story.test", "warden/test/vm")
 	build(t, "build", "-o", programs+"/echo", "warden/test/bed/echo")
 	env = append(env, "WARDEN_TEST_BIN="+testcluster.Bin(t), bed.EchoVar+"="+programs+"/echo")
 	const script = `uname -r
@@ -97,7 +97,7 @@ func boot(t *testing.T, kernel string, env ...string) {
 // build runs the go command without cgo, which also leaves out the race detector.
 func build(t *testing.T, verb string, args ...string) {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{verb, "-trimpath"}, args...)...)
+	cmd := exec.Command("go", append([]string{verb, "-trimpath", "-ldflags", "-s -w"}, args...)...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go %s %s: %v\n%s", verb, strings.Join(args, " "), err, out)
