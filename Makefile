@@ -57,11 +57,8 @@ kms: ## bin/warden-kms, which a manager needs for a key in an HSM. It needs a C 
 CLIENTS := darwin/arm64 windows/amd64
 clients: ## wardenctl for macOS and Windows, into bin/SYSTEM-ARCHITECTURE/
 	@set -ex; for c in $(CLIENTS); do CGO_ENABLED=0 GOOS=$${c%/*} GOARCH=$${c#*/} $(GO) build -ldflags '$(LDFLAGS)' -o bin/$${c%/*}-$${c#*/}/ ./cmd/wardenctl; done
-# `go list -export` compiles without linking, so an unchanged tree costs only a look at the cache.
-# Nothing runs this code, and without optimisation it compiles in half the time.
-check-clients:
-	@set -e; for c in $(CLIENTS); do CGO_ENABLED=0 GOOS=$${c%/*} GOARCH=$${c#*/} $(GO) list -export -gcflags 'all=-N -l -dwarf=false' ./cmd/wardenctl >/dev/null \
-		|| { echo "check: wardenctl does not compile for $$c"; exit 1; }; done
+check-clients: bin/tools/typecheck
+	bin/tools/typecheck ./cmd/wardenctl $(CLIENTS)
 .PHONY: clients check-clients
 
 package: build ## a Debian package, bin/warden_VERSION_ARCHITECTURE.deb
@@ -98,6 +95,8 @@ bin/race/warden: FORCE
 
 # The test build of a released commit, for test/upgrade and test/life. A release never changes,
 # so it is built once. Two packages may ask for it at the same time, so the recipe holds a lock.
+# Compiling a release takes far longer than its tests run it, so its own packages are not optimised.
+bin/released/%/warden: GOFLAGS += '-gcflags=warden/...=-N -l -dwarf=false'
 bin/released/%/warden:
 	@set -e; mkdir -p bin/released; exec 9>bin/released/.$*.lock; flock 9; [ ! -e $@ ] || exit 0; \
 		rm -rf bin/released/$* bin/.released-$*; mkdir bin/.released-$*; git archive $* | tar -x -C bin/.released-$*; \
@@ -201,11 +200,13 @@ flake: $(TESTING) setup setup-engine setup-vm ## the tests RUN of the packages P
 # Without cgo, these targets reuse the packages that `make build` has compiled.
 check compat generate quick: export CGO_ENABLED = 0
 
+# vet gets the files of the test build by name. With the tag, it would compile the whole tree again.
 check: check-clients compat bin/tools/comments bin/commands.md ## formatting, vet, lint, generated code, and compat
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
 	bin/tools/comments
 	$(GO) vet $(PKGS)
-	$(GO) vet -tags wardentest . ./cmd/wardenctl/... ./daemon ./manager
+	for dir in $$(git grep -l '^//go:build wardentest' '*.go' | xargs dirname); do \
+		(cd $$dir && $(GO) vet $$($(GO) list -tags wardentest -f '{{join .GoFiles " "}}')) || exit; done
 	cd tools && $(GO) vet ./...
 	cd test/bench/peers && $(GO) vet ./...
 	cd tools && $(GO) build -o ../bin/tools/ honnef.co/go/tools/cmd/staticcheck && cd .. && bin/tools/staticcheck $(PKGS)
@@ -235,7 +236,10 @@ compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt) ## compares n
 	bin/tools/compat $(RELEASES)
 .PHONY: compat
 
-bin/tools/comments bin/tools/compat bin/tools/testreport: FORCE
+releases: $(RELEASES:%=bin/released/%/warden) ## the test builds of all releases, which tests otherwise wait for
+.PHONY: releases
+
+bin/tools/comments bin/tools/compat bin/tools/testreport bin/tools/typecheck: FORCE
 	cd tools && $(GO) build -o ../bin/tools/ ./$(@F)
 
 # The commands and flags of a release. A release never changes, so they are recorded only if the

@@ -15,9 +15,9 @@
 // It exits 1 if a command or a test failed, if no test ran, if a test of the tiers did not run or
 // called a program of another tier, or if the tests left something on the machine. For root, it
 // also exits 1 if a test skipped itself without an entry in test/skips.txt; the quick tests may
-// skip themselves, because they also run in their tiers. The tests get a temporary folder of their own as TMPDIR,
-// which is kept after a failure. While they run, no Warden daemon can take charge of the machine's
-// network.
+// skip themselves, because they also run in their tiers. The tests get a temporary folder of their
+// own as TMPDIR, which is kept after a failure. While they run, no Warden daemon can take charge of
+// the machine's network.
 package main
 
 import (
@@ -43,9 +43,9 @@ const (
 )
 
 type options struct {
-	tiers, check, wrapper      string
-	goTest                     []string
-	onlyList, isRoot bool
+	tiers, check, wrapper string
+	goTest                []string
+	onlyList, isRoot      bool
 }
 
 func main() {
