@@ -4,8 +4,8 @@ GO      ?= go
 VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 PKGS    := ./...
-# With -trimpath, checkouts in different folders share the build cache. All programs are linked
-# without debug information, so the compiler need not produce it.
+# With -trimpath, checkouts in different folders share the build cache. The product and its tests
+# are linked without debug information, so the compiler need not produce it.
 FLAGS := -trimpath -gcflags=all=-dwarf=false
 export GOFLAGS := $(FLAGS) $(filter-out $(FLAGS),$(shell $(GO) env GOFLAGS))
 
@@ -95,8 +95,6 @@ bin/race/warden: FORCE
 
 # The test build of a released commit, for test/upgrade and test/life. A release never changes,
 # so it is built once. Two packages may ask for it at the same time, so the recipe holds a lock.
-# Compiling a release takes far longer than its tests run it, so its own packages are not optimised.
-bin/released/%/warden: GOFLAGS += '-gcflags=warden/...=-N -l -dwarf=false'
 bin/released/%/warden:
 	@set -e; mkdir -p bin/released; exec 9>bin/released/.$*.lock; flock 9; [ ! -e $@ ] || exit 0; \
 		rm -rf bin/released/$* bin/.released-$*; mkdir bin/.released-$*; git archive $* | tar -x -C bin/.released-$*; \
@@ -200,12 +198,13 @@ flake: $(TESTING) setup setup-engine setup-vm ## the tests RUN of the packages P
 # Without cgo, these targets reuse the packages that `make build` has compiled.
 check compat generate quick: export CGO_ENABLED = 0
 
-# vet gets the files of the test build by name. With the tag, it would compile the whole tree again.
+# The loop passes the test build's files to vet by name, because `vet -tags` would recompile the
+# tree.
 check: check-clients compat bin/tools/comments bin/commands.md ## formatting, vet, lint, generated code, and compat
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
 	bin/tools/comments
 	$(GO) vet $(PKGS)
-	for dir in $$(git grep -l '^//go:build wardentest' '*.go' | xargs dirname); do \
+	for dir in $$(git grep -l '^//go:build.* wardentest' '*.go' | xargs dirname); do \
 		(cd $$dir && $(GO) vet $$($(GO) list -tags wardentest -f '{{join .GoFiles " "}}')) || exit; done
 	cd tools && $(GO) vet ./...
 	cd test/bench/peers && $(GO) vet ./...
@@ -236,7 +235,10 @@ compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt) ## compares n
 	bin/tools/compat $(RELEASES)
 .PHONY: compat
 
-releases: $(RELEASES:%=bin/released/%/warden) ## the test builds of all releases, which tests otherwise wait for
+# Tests run a release only briefly, so this target compiles its own packages without optimisation.
+# Benchmarks refuse such a build.
+releases: GOFLAGS += '-gcflags=warden/...=-N -l -dwarf=false'
+releases: $(RELEASES:%=bin/released/%/warden) ## the test builds of all releases, so that no test waits for one
 .PHONY: releases
 
 bin/tools/comments bin/tools/compat bin/tools/testreport bin/tools/typecheck: FORCE

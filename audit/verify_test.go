@@ -73,7 +73,7 @@ func problemOf(err error) Problem {
 	if p, ok := errors.AsType[*Problem](err); ok {
 		return *p
 	}
-	if err != nil { // Without a fault, the error would pass for a success.
+	if err != nil { // Callers treat an empty Fault as success.
 		return Problem{Fault: "not a Problem", text: err.Error()}
 	}
 	return Problem{text: fmt.Sprint(err)}

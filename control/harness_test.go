@@ -319,8 +319,8 @@ func (w *world) wantUnchanged(t *testing.T, what string, before []proto.Message)
 	}
 }
 
-// contents returns a copy of the state: the header and the records of a snapshot. It omits only the
-// traces of a refused command: the index, the time, the stored results and the audit log.
+// contents returns a copy of the state: the header and the records of a snapshot. It omits what
+// even a refused command changes: the index, the time, the stored results and the audit log.
 func (w *world) contents(t *testing.T) (contents []proto.Message) {
 	t.Helper()
 	var snapshot bytes.Buffer

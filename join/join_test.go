@@ -240,7 +240,12 @@ func TestI3TheKeyStays(t *testing.T) {
 	})
 	_, err := join.Join(t.Context(), addr, c.mint(t, tokens.Rule{}), req, nil)
 	wantCode(t, "a join without a reply", err, warden.CodeUnavailable)
-	sent := <-received
+	var sent []byte
+	select {
+	case sent = <-received:
+	case <-time.After(time.Minute):
+		t.Fatal("the joiner did not connect, or did not hang up")
+	}
 	if !bytes.Contains(sent, must[[]byte](t)(x509.MarshalPKIXPublicKey(req.Key.Public()))) {
 		t.Fatalf("the %d bytes that were sent lack the public key", len(sent))
 	}

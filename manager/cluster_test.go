@@ -215,8 +215,8 @@ func TestEvictedManager(t *testing.T) {
 	}
 	c.join(api.Role_ROLE_WORKER, "after") // under the new CA
 
-	// A repeat after a lost answer reports as many steps, and rotates nothing: new leaves for all
-	// nodes would lose the next answer, too.
+	// A repeated call reports the same number of steps and rotates nothing. Another rotation would
+	// replace all leaves, so its answer would be lost too.
 	again, _, err := c.first.m.keys.RotateKeys(t.Context(), &api.Actor{Kind: "uid", Name: "0"}, since)
 	if n := c.first.m.store.View().Cluster(); err != nil || len(again) != len(done) || n.IssuingGeneration != 2 || n.KeysetGeneration != 2 {
 		t.Errorf("the repeated RotateKeys = %q, %v with generations %d and %d, want %d steps and generation 2",

@@ -160,8 +160,8 @@ func (c nodeCall[T]) ask(ctx context.Context, p *Peers, claimed string) (reply T
 //
 // This manager, and those too old for RelayUsage, are asked with the call itself. They take turns,
 // and the search goes on only if they report no session or lack the call. A session that ends
-// during such a call looks the same, so the node may then get the call again at once. That does no
-// harm, because the caller still waits for the deletion.
+// during such a call looks the same, so the node may then get the call again at once. The repeat
+// arrives before the caller gets its answer, so it cannot delete what the caller creates later.
 func (c nodeCall[T]) askOnce(ctx context.Context, p *Peers, claimed, nodeID string) (reply T, err error) {
 	var turn sync.Mutex // held during the call; guards called
 	called := false

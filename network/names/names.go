@@ -63,7 +63,7 @@ import (
 
 // Config holds the settings of a Server.
 type Config struct {
-	// Log is unused, because the server logs nothing.
+	// Log is unused, because the server logs nothing. The field stays because it is released.
 	Log *slog.Logger
 	// Resolvers is the path of the file that lists the node's resolvers, usually /etc/resolv.conf.
 	// The server picks up changes to the file. If Resolvers is empty, queries for external names

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"debug/buildinfo"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -21,6 +22,15 @@ func Released(t testing.TB, commit string) string {
 	bin := filepath.Join("bin/released", commit)
 	if out, err := exec.Command("make", "-C", root, bin+"/warden").CombinedOutput(); err != nil {
 		t.Fatalf("building the release %s: %v\n%s", commit, err, out)
+	}
+	if _, isBenchmark := t.(*testing.B); isBenchmark {
+		info, err := buildinfo.ReadFile(filepath.Join(root, bin, "warden"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(info.String(), "-N -l") {
+			t.Fatalf("`make releases` has built %s without optimisation, which would skew the comparison: delete that folder", bin)
+		}
 	}
 	return filepath.Join(root, bin)
 }

@@ -34,9 +34,9 @@ export function overview() {
 
 function verdict() {
   const { length } = model.problems();
-  if (length) return { tone: 'bad', text: count(length, 'problem') };
-  if (link.state !== 'live') return { tone: 'warn', text: 'Health unknown' };
   const warned = model.warnings().length;
+  if (length) return { tone: 'bad', text: count(length, 'problem') + (warned ? ` and ${count(warned, 'warning')}` : '') };
+  if (link.state !== 'live') return { tone: 'warn', text: 'Health unknown' };
   return warned ? { tone: 'warn', text: count(warned, 'warning') } : { tone: 'good', text: 'Healthy' };
 }
 
@@ -63,7 +63,7 @@ function attention() {
     ? empty('good', 'Nothing needs your attention',
       h('p', 'A problem would appear here, with the command that mends it.'))
     : empty('warn', 'The last update showed no problem');
-  return panel('Needs attention', urgent.length ? list('problems', urgent) : calm);
+  return panel('Needs attention', urgent.length ? list('urgent', urgent) : calm);
 }
 
 const entry = (key, left, right) => h('li', { key }, h('div', left), h('div.end', right));
