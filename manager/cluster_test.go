@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto"
 	"crypto/tls"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -31,6 +32,26 @@ func TestOnlyManagersActAsPeers(t *testing.T) {
 	t.Run("WorkersDoors", func(t *testing.T) { testWorkersDoors(t, c.in(t), b, d, worker) })
 	t.Run("ForwardedCaller", func(t *testing.T) { testForwardedCaller(t, c.in(t), b, d, worker) })
 	t.Run("DemotedManagersDoors", func(t *testing.T) { testDemotedManagersDoors(t, c.in(t), b, d) })
+}
+
+// The status at a follower includes a change that the leader has just acknowledged.
+func TestStatusOfAFollowerIsCurrent(t *testing.T) {
+	c := newCluster(t)
+	b := c.join(api.Role_ROLE_MANAGER, "b")
+	for i := range 5 {
+		follower := b
+		if c.leader(c.first, b) == b {
+			follower = c.first
+		}
+		c.propose(store.Put(storetest.Service(fmt.Sprint("web", i), warden.DefaultZone), 0))
+		began, knowsLeader := time.Now(), follower.m.store.Leader() != ""
+		status, err := follower.m.control.As(&api.Actor{Kind: "uid", Name: "0"}).Status(t.Context(), &api.StatusRequest{})
+		// During an election, and after a second, the status rightly answers from the old state.
+		isExcused := !knowsLeader || follower.m.store.IsLeader() || time.Since(began) >= time.Second
+		if err != nil || int(status.Services) != i+1 && !isExcused {
+			t.Errorf("Status() = %d services, %v, want %d", status.GetServices(), err, i+1)
+		}
+	}
 }
 
 // follower returns one of b and d that does not lead.

@@ -30,6 +30,12 @@ import (
 // gets the health of these zones, and learns whether the managers have a majority.
 func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.StatusReply, error) {
 	st := s.Store
+	if st.Leader() != "" && !st.IsLeader() {
+		// The caller may have just made a change, which a follower applies a moment later.
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		_ = s.CatchUp(brief) // The status must also answer without the leader.
+		cancel()
+	}
 	v := s.Seen()
 	c := v.Cluster()
 	r := &api.StatusReply{
