@@ -358,13 +358,15 @@ func TestWarningNeedsAttention(t *testing.T) {
 	m.Ctl("swarm", "init")
 	w.Join(m.Token("worker"), m)
 	m.CtlIn(testcluster.Canary, "secret", "create", "web-key", "-")
-	m.Ctl("service", "create", "--name", "web", "--mode", "global", "--secret", "web-key", "host", "sleep", "1000")
-	testcluster.AwaitRunning(t, m, "web", 2)
+	m.Ctl("service", "create", "--name", "web", "--mode", "global", "--constraint", "node.role==worker", "--secret", "web-key",
+		"host", "sleep", "1000")
+	testcluster.AwaitRunning(t, m, "web", 1)
 	p := open(t, atSocket(t, m.Sock))
 	p.see("main", "Healthy .*Nothing needs your attention")
 
 	m.Ctl("node", "rm", "--compromised", "mule")
-	p.see("main", "1 warning .*Needs attention Warning .*web-key")
+	// The other warning is about credentials that Warden does not manage.
+	p.see("main", "2 warnings .*Needs attention .*Warning A thief can still use secret web-key")
 	p.checkReadable("overview", 1440)
 	p.shot("warning")
 }
