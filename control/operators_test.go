@@ -126,8 +126,9 @@ func TestUpdateOperator(t *testing.T) {
 	if n := len(w.store.View().Tokens()); n != 0 {
 		t.Errorf("%d invitations are left, want none", n)
 	}
-	if reply := do[*api.ChangeReply](t, w.Server, "RemoveOperator", &api.ReferenceRequest{Reference: "alice"}); !slices.Equal(reply.SilentManagers, w.cluster.silent) || len(w.store.View().Operators()) != 0 {
-		t.Errorf("RemoveOperator = %v, want the operator gone and the silent manager named", reply)
+	removed := do[*api.ChangeReply](t, w.Server, "RemoveOperator", &api.ReferenceRequest{Reference: "alice"})
+	if !slices.Equal(removed.SilentManagers, w.cluster.silent) || len(w.store.View().Operators()) != 0 {
+		t.Errorf("RemoveOperator = %v, want the operator gone and the silent manager named", removed)
 	}
 }
 

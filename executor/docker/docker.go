@@ -353,7 +353,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the image's user %.100q is root on the host", img.user),
 			"give the image a user other than root, or none: then the task gets a user of its own")
 	}
-	t.record = record{Container: id, Service: spec.ServiceName, PID: g.pid, Boot: host.BootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, Setuid: spec.RunsSetuid(), StopGrace: spec.StopGrace,
+	t.record = record{Container: id, Service: spec.ServiceName, PID: g.pid, Boot: host.BootID(), StartedAt: c.State.StartedAt, UID: g.uid,
+		StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty,
+		Setuid: spec.RunsSetuid(), StopGrace: spec.StopGrace,
 		Stdin: c.Config.OpenStdin, StdinOnce: c.Config.StdinOnce, LogFileSize: spec.Logs.FileBytes}
 	can, err := e.engine.facts(ctx) // the engine may have restarted during the pull
 	if err != nil {
