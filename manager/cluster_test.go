@@ -17,6 +17,7 @@ import (
 	"warden/ca"
 	"warden/clusterkeys"
 	"warden/door"
+	"warden/internal/clients/finding"
 	"warden/join"
 	"warden/secrets"
 	"warden/store"
@@ -34,7 +35,7 @@ func TestOnlyManagersActAsPeers(t *testing.T) {
 	t.Run("DemotedManagersDoors", func(t *testing.T) { testDemotedManagersDoors(t, c.in(t), b, d) })
 }
 
-// The status at a follower includes a change that the leader has just acknowledged.
+// The status at a follower includes a node that the leader has just admitted.
 func TestStatusOfAFollowerIsCurrent(t *testing.T) {
 	c := newCluster(t)
 	b := c.join(api.Role_ROLE_MANAGER, "b")
@@ -43,13 +44,18 @@ func TestStatusOfAFollowerIsCurrent(t *testing.T) {
 		if c.leader(c.first, b) == b {
 			follower = c.first
 		}
-		c.propose(store.Put(storetest.Service(fmt.Sprint("web", i), warden.DefaultZone), 0))
-		began, knowsLeader := time.Now(), follower.m.store.Leader() != ""
+		token := storetest.Token(api.Role_ROLE_WORKER)
+		c.propose(store.Put(token, 0))
+		c.propose(storetest.Join(storetest.Node(fmt.Sprint("w", i), token))...)
+		knowsLeader := follower.m.store.Leader() != ""
 		status, err := follower.m.control.As(&api.Actor{Kind: "uid", Name: "0"}).Status(t.Context(), &api.StatusRequest{})
-		// During an election, and after a second, the status rightly answers from the old state.
-		isExcused := !knowsLeader || follower.m.store.IsLeader() || time.Since(began) >= time.Second
-		if err != nil || int(status.Services) != i+1 && !isExcused {
-			t.Errorf("Status() = %d services, %v, want %d", status.GetServices(), err, i+1)
+		// On a busy machine, the status may answer from the old state, if it says so.
+		saysOld := slices.ContainsFunc(status.GetFindings(), func(f *api.Finding) bool {
+			return f.Code == finding.ManagerBehind.Code || f.Code == finding.LocalCopy.Code
+		})
+		isElection := !knowsLeader || follower.m.store.IsLeader()
+		if want := 3 + i; err != nil || len(status.Nodes) != want && !saysOld && !isElection {
+			t.Errorf("Status() = %d nodes, %v, want %d", len(status.GetNodes()), err, want)
 		}
 	}
 }

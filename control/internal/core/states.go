@@ -67,30 +67,43 @@ func NodeIDs(nodes []*api.Node) []string {
 
 // StatesOf is like NodeStates, for some of the nodes.
 func (s *Call) StatesOf(ctx context.Context, ids []string) ([]*api.NodeState, error) {
+	states, _, err := s.StatesAndIndex(ctx, ids)
+	return states, err
+}
+
+// StatesAndIndex is like StatesOf, and also returns the index of the leader's state. The index is 0
+// if this manager is the leader.
+func (s *Call) StatesAndIndex(ctx context.Context, ids []string) (_ []*api.NodeState, index uint64, _ error) {
 	local := s.Cluster.NodeStates(ids)
 	if s.Store.IsLeader() {
 		_, err := s.Fresh(ctx)
-		return local, err
+		return local, 0, err
 	}
 	// After a start, the replica is empty until a leader is elected, so there are no IDs to ask
 	// for.
 	if len(ids) == 0 && s.Store.Leader() == "" {
-		return local, warden.Errorf(warden.CodeNoLeader, "asking the leader", "the managers have no leader")
+		return local, 0, warden.Errorf(warden.CodeNoLeader, "asking the leader", "the managers have no leader")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
+	asked := ids
+	if len(ids) == 0 {
+		asked = []string{s.NodeID} // An empty replica also needs the leader's index.
+	}
 	// Try only once, because a status request should return quickly.
-	known, err := StatesAt(ctx, ids, func(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
+	known, err := StatesAt(ctx, asked, func(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
 		reply := new(api.ListReply)
-		return reply, s.forward(ctx, api.Control_List_FullMethodName, warden.NewID(), r, reply)
+		err := s.forward(ctx, api.Control_List_FullMethodName, warden.NewID(), r, reply)
+		index = max(index, reply.Index)
+		return reply, err
 	})
 	if err != nil {
-		return local, err
+		return local, 0, err
 	}
 	for i, id := range ids {
 		if n := known[id]; n != nil {
 			local[i] = n
 		}
 	}
-	return local, nil
+	return local, index, nil
 }

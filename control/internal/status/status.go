@@ -30,13 +30,7 @@ import (
 // gets the health of these zones, and learns whether the managers have a majority.
 func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.StatusReply, error) {
 	st := s.Store
-	if st.Leader() != "" && !st.IsLeader() {
-		// The caller may have just made a change, which a follower applies a moment later.
-		brief, cancel := context.WithTimeout(ctx, time.Second)
-		_ = s.CatchUp(brief) // The status must also answer without the leader.
-		cancel()
-	}
-	v := s.Seen()
+	v, in := askLeader(ctx, s)
 	c := v.Cluster()
 	r := &api.StatusReply{
 		ClusterId: s.ClusterID, NodeId: s.NodeID, LeaderId: st.Leader(), AppliedIndex: st.AppliedIndex(), CommitIndex: st.CommitIndex(),
@@ -58,11 +52,8 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	if s.Facts != nil && v.SeesAllZones() {
 		r.Facts = s.Facts()
 	}
-	visible := v.Nodes()
-	var in inputs
-	in.states, in.leaderErr = s.StatesOf(ctx, core.NodeIDs(slices.Concat(visible, hiddenManagers(v))))
 	in.hasObstacle = in.leaderErr != nil && s.Obstacle != nil && s.Obstacle() != nil
-	r.Nodes, in.now = in.states[:len(visible)], time.Now()
+	r.Nodes, in.now = in.states[:len(v.Nodes())], time.Now()
 	in.charters, in.renewals = zones.CharterNotes(s, v), renewal.Describe(ctx, s, v).Findings()
 	if v.SeesAllZones() && in.leaderErr == nil {
 		in.logins = cluster.KeyAlarms(ctx, s, v)
@@ -73,12 +64,37 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	return out.Reply(v.SeesAllZones()), nil
 }
 
+// catchUpFor is how long a follower waits for the leader's latest changes.
+const catchUpFor = time.Second
+
+// askLeader returns a view, and the leader's answer about the nodes in that view. The caller may
+// have just made a change, so a follower briefly waits until it has the leader's state.
+func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
+	nodeIDs := func(v *store.View) []string { return core.NodeIDs(slices.Concat(v.Nodes(), hiddenManagers(v))) }
+	v = s.Seen()
+	asked := nodeIDs(v)
+	in.states, in.leaderIndex, in.leaderErr = s.StatesAndIndex(ctx, asked)
+	if v.Index() >= in.leaderIndex {
+		return v, in
+	}
+	brief, cancel := context.WithTimeout(ctx, catchUpFor)
+	defer cancel()
+	in.isBehind = s.Store.WaitApplied(brief, in.leaderIndex) != nil
+	v = s.Seen()
+	if ids := nodeIDs(v); !slices.Equal(ids, asked) {
+		in.states, in.leaderErr = s.StatesOf(ctx, ids)
+	}
+	return v, in
+}
+
 // inputs holds what the status needs beside the view: the answers of the leader, and what this
 // manager keeps in memory.
 type inputs struct {
 	now                        time.Time
 	states                     []*api.NodeState // of the visible nodes, then of the hidden managers
 	leaderErr                  error
+	leaderIndex                uint64
+	isBehind                   bool // this manager did not reach leaderIndex in time
 	hasObstacle                bool // the daemon knows why this manager has no leader
 	charters, renewals, logins finding.List
 }
@@ -100,6 +116,9 @@ func find(r report.Status, v *store.View, in inputs) {
 			r.Add(finding.MajorityLost)
 		}
 		r.Add(finding.LocalCopy, r.AppliedIndex)
+	}
+	if in.isBehind {
+		r.Add(finding.ManagerBehind, r.AppliedIndex, in.leaderIndex)
 	}
 	reportNodes(r, v, in.states[len(visible):], in.leaderErr == nil, now)
 	r.Join(cluster.Brakes(v, r.Nodes))
