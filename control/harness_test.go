@@ -223,8 +223,15 @@ func newWorldOf(t *testing.T, version uint32, records ...store.Record) *world {
 // goes to forward.
 func follower(t *testing.T, forward func(context.Context, *api.ForwardRequest) (*api.ForwardReply, error), records ...store.Record) *control.Server {
 	t.Helper()
-	self := warden.NewID()
-	_, transport := raft.NewInmemTransport(raft.ServerAddress(self))
+	_, transport := raft.NewInmemTransport(raft.ServerAddress(warden.NewID()))
+	return followerOn(t, transport, forward, records...)
+}
+
+// followerOn is like follower. The transport's address becomes the node's ID.
+func followerOn(t *testing.T, transport store.Transport, forward func(context.Context, *api.ForwardRequest) (*api.ForwardReply, error),
+	records ...store.Record) *control.Server {
+	t.Helper()
+	self := string(transport.LocalAddr())
 	snapshots, logs := raft.NewInmemSnapshotStore(), raft.NewInmemStore()
 	var servers []raft.Server
 	for _, id := range []string{self, warden.NewID()} {

@@ -4,13 +4,21 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 
+	"github.com/hashicorp/raft"
+
+	"warden"
 	"warden/api"
 	"warden/internal/clients/finding"
 )
 
-// A follower asks the leader once for a status. If it cannot reach the leader's index, it still
-// answers, and says that it lags.
+func saysLag(r *api.StatusReply) bool {
+	return slices.ContainsFunc(r.Findings, func(f *api.Finding) bool { return f.Code == finding.ManagerBehind.Code })
+}
+
+// One call gives a follower both the nodes' states and the leader's index. If the follower cannot
+// reach that index, it still answers, and says that it lags.
 func TestStatusOfAFollowerThatLags(t *testing.T) {
 	box := worker("box")
 	leader := newWorld(t, box)
@@ -24,8 +32,7 @@ func TestStatusOfAFollowerThatLags(t *testing.T) {
 		t.Helper()
 		asked = 0
 		r := do[*api.StatusReply](t, s, "Status", &api.StatusRequest{})
-		hasNote := slices.ContainsFunc(r.Findings, func(f *api.Finding) bool { return f.Code == finding.ManagerBehind.Code })
-		if hasNote != wantsNote {
+		if saysLag(r) != wantsNote {
 			t.Errorf("Status() has the notes %q, want a note of the lag: %t", r.Notes, wantsNote)
 		}
 		if asked != 1 || r.WorkersReady != 1 {
@@ -35,4 +42,25 @@ func TestStatusOfAFollowerThatLags(t *testing.T) {
 	check(false)
 	do[*api.ChangeReply](t, leader.Server, "CreateZone", &api.CreateZoneRequest{Name: "lab"}) // This follower receives no log.
 	check(true)
+}
+
+// A manager that has just started can know the leader before it has any record. Its status must not
+// pass for that of an empty cluster.
+func TestStatusOfAnEmptyFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := newWorld(t)
+		do[*api.ChangeReply](t, leader.Server, "CreateZone", &api.CreateZoneRequest{Name: "lab"})
+		address, transport := raft.NewInmemTransport(raft.ServerAddress(warden.NewID()))
+		s := followerOn(t, transport, leader.runOn)
+		_, sender := raft.NewInmemTransport("")
+		sender.Connect(address, transport)
+		heartbeat := &raft.AppendEntriesRequest{Term: 2,
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.self), Addr: []byte(leader.self)}}
+		if err := sender.AppendEntries(raft.ServerID(address), address, heartbeat, new(raft.AppendEntriesResponse)); err != nil {
+			t.Fatal(err)
+		}
+		if r := do[*api.StatusReply](t, s, "Status", &api.StatusRequest{}); !saysLag(r) {
+			t.Errorf("Status() has the notes %q, want a note of the lag", r.Notes)
+		}
+	})
 }

@@ -35,27 +35,32 @@ func TestOnlyManagersActAsPeers(t *testing.T) {
 	t.Run("DemotedManagersDoors", func(t *testing.T) { testDemotedManagersDoors(t, c.in(t), b, d) })
 }
 
-// The status at a follower includes a node that the leader has just admitted.
+// The status at a follower includes a change that the leader has just acknowledged.
 func TestStatusOfAFollowerIsCurrent(t *testing.T) {
 	c := newCluster(t)
 	b := c.join(api.Role_ROLE_MANAGER, "b")
-	for i := range 5 {
+	services, nodes := 0, 2
+	for i := range 6 {
 		follower := b
 		if c.leader(c.first, b) == b {
 			follower = c.first
 		}
-		token := storetest.Token(api.Role_ROLE_WORKER)
-		c.propose(store.Put(token, 0))
-		c.propose(storetest.Join(storetest.Node(fmt.Sprint("w", i), token))...)
-		knowsLeader := follower.m.store.Leader() != ""
+		if i%2 == 0 {
+			c.propose(store.Put(storetest.Service(fmt.Sprint("web", i), warden.DefaultZone), 0))
+			services++
+		} else { // The follower must also ask the leader about a new node.
+			token := storetest.Token(api.Role_ROLE_WORKER)
+			c.propose(store.Put(token, 0))
+			c.propose(storetest.Join(storetest.Node(fmt.Sprint("w", i), token))...)
+			nodes++
+		}
+		began, knowsLeader := time.Now(), follower.m.store.Leader() != ""
 		status, err := follower.m.control.As(&api.Actor{Kind: "uid", Name: "0"}).Status(t.Context(), &api.StatusRequest{})
-		// On a busy machine, the status may answer from the old state, if it says so.
-		saysOld := slices.ContainsFunc(status.GetFindings(), func(f *api.Finding) bool {
-			return f.Code == finding.ManagerBehind.Code || f.Code == finding.LocalCopy.Code
-		})
-		isElection := !knowsLeader || follower.m.store.IsLeader()
-		if want := 3 + i; err != nil || len(status.Nodes) != want && !saysOld && !isElection {
-			t.Errorf("Status() = %d nodes, %v, want %d", len(status.GetNodes()), err, want)
+		// During an election, and after a second, the status rightly answers from the old state.
+		lostLeader := slices.ContainsFunc(status.GetFindings(), func(f *api.Finding) bool { return f.Code == finding.NoLeader.Code })
+		isExcused := !knowsLeader || lostLeader || follower.m.store.IsLeader() || time.Since(began) >= time.Second
+		if err != nil || (int(status.Services) != services || len(status.Nodes) != nodes) && !isExcused {
+			t.Errorf("Status() = %d services, %d nodes, %v, want %d and %d", status.GetServices(), len(status.GetNodes()), err, services, nodes)
 		}
 	}
 }

@@ -68,18 +68,21 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 const catchUpFor = time.Second
 
 // askLeader returns a view, and the leader's answer about the nodes in that view. The caller may
-// have just made a change, so a follower briefly waits until it has the leader's state.
+// have just made a change, so a follower briefly waits until it has the leader's state. It asks
+// again only if nodes were added or removed meanwhile.
 func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
 	nodeIDs := func(v *store.View) []string { return core.NodeIDs(slices.Concat(v.Nodes(), hiddenManagers(v))) }
 	v = s.Seen()
 	asked := nodeIDs(v)
-	in.states, in.leaderIndex, in.leaderErr = s.StatesAndIndex(ctx, asked)
-	if v.Index() >= in.leaderIndex {
+	var latest uint64
+	in.states, latest, in.leaderErr = s.StatesAndIndex(ctx, asked)
+	if v.Index() >= latest {
 		return v, in
 	}
 	brief, cancel := context.WithTimeout(ctx, catchUpFor)
 	defer cancel()
-	in.isBehind = s.Store.WaitApplied(brief, in.leaderIndex) != nil
+	_ = s.Store.WaitApplied(brief, latest) // A failure shows as lag.
+	in.lag = latest - min(latest, s.Store.AppliedIndex())
 	v = s.Seen()
 	if ids := nodeIDs(v); !slices.Equal(ids, asked) {
 		in.states, in.leaderErr = s.StatesOf(ctx, ids)
@@ -93,9 +96,8 @@ type inputs struct {
 	now                        time.Time
 	states                     []*api.NodeState // of the visible nodes, then of the hidden managers
 	leaderErr                  error
-	leaderIndex                uint64
-	isBehind                   bool // this manager did not reach leaderIndex in time
-	hasObstacle                bool // the daemon knows why this manager has no leader
+	lag                        uint64 // how many of the leader's log entries the view lacks
+	hasObstacle                bool   // the daemon knows why this manager has no leader
 	charters, renewals, logins finding.List
 }
 
@@ -117,8 +119,8 @@ func find(r report.Status, v *store.View, in inputs) {
 		}
 		r.Add(finding.LocalCopy, r.AppliedIndex)
 	}
-	if in.isBehind {
-		r.Add(finding.ManagerBehind, r.AppliedIndex, in.leaderIndex)
+	if in.lag > 0 {
+		r.Add(finding.ManagerBehind, in.lag)
 	}
 	reportNodes(r, v, in.states[len(visible):], in.leaderErr == nil, now)
 	r.Join(cluster.Brakes(v, r.Nodes))

@@ -27,8 +27,8 @@ var (
 	LocalCopy = declare(Note, "local-copy", Kind{
 		Text: "only the leader knows which nodes are up; everything else here is this manager's copy of the state, at index $Index"})
 	ManagerBehind = declare(Note, "manager-behind", Kind{
-		Text:   "this manager lags behind the leader, so this status may lack the latest changes (index $Index of $Latest)",
-		Advice: ". Ask again, or ask another manager"})
+		Text: "this manager lags behind the leader (missing log entries: $Count), so its status may lack the latest changes. " +
+			"Ask again, or ask another manager"})
 	ManagersUnreachable = declare(Problem, "managers-unreachable", Kind{Alert: "WardenManagerUnreachable",
 		Text:     "$Count; unreachable: $Hosts",
 		Advice:   ". $How",
