@@ -181,7 +181,7 @@ test-rest: test-all ## what `make test` leaves out; the same as test-all
 # These packages run real tasks, devices or daemons in most of their tests.
 HEAVY := test/% executor/docker executor/process network/tunnel network/plane network/rules
 # These tests take long, or need the programs built, or more property cases than -short draws.
-NOT_QUICK := ^Test(Script|FullSize|Tour|FirstScreen|DocumentedCommandsExist|LawsAreReached)$$
+NOT_QUICK := ^Test(Script|FullSize|Tour|FirstScreen|DocumentedCommandsExist|CommandsInMessagesExist|LawsAreReached)$$
 quick: ## the unit tests, without the race detector; Go skips the packages that have not changed
 	@$(SEEDS) $(GO) test -short -vet=off -p 6 -skip '$(NOT_QUICK)' $(filter-out $(HEAVY:%=warden/%),$(shell $(GO) list ./...))
 .PHONY: quick

@@ -322,16 +322,7 @@ func TestDependenciesAreExplained(t *testing.T) {
 // help.
 func TestDocumentedCommandsExist(t *testing.T) {
 	t.Parallel()
-	bin := testcluster.Bin(t)
-	helps := map[string]string{} // of each command that was asked
-	help := func(call ...string) string {
-		key := strings.Join(call, " ")
-		if _, asked := helps[key]; !asked {
-			out, _ := exec.Command(filepath.Join(bin, call[0]), append(call[1:], "--help")...).Output()
-			helps[key] = string(out)
-		}
-		return helps[key]
-	}
+	help := helpOfPrograms(t)
 	seen := 0
 	for _, path := range documents(t) {
 		if slices.Contains(generated, path) {
@@ -347,6 +338,21 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	}
 	if seen < 15 {
 		t.Errorf("%d command lines found, want those of the transcript", seen)
+	}
+}
+
+// helpOfPrograms returns a function that returns the help of a command of warden or wardenctl.
+func helpOfPrograms(t *testing.T) func(call ...string) string {
+	t.Helper()
+	bin := testcluster.Bin(t)
+	helps := map[string]string{} // of each command that was asked
+	return func(call ...string) string {
+		key := strings.Join(call, " ")
+		if _, asked := helps[key]; !asked {
+			out, _ := exec.Command(filepath.Join(bin, call[0]), append(call[1:], "--help")...).Output()
+			helps[key] = string(out)
+		}
+		return helps[key]
 	}
 }
 

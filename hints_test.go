@@ -50,8 +50,10 @@ var fragments = regexp.MustCompile(strings.Join([]string{
 	`the node was removed at`, // the harm is done
 }, "|"))
 
-func TestHintsLeadTheSafeWay(t *testing.T) {
-	texts := map[string]string{} // the folder of each message
+// productMessages maps each message of the product to its folder.
+func productMessages(t *testing.T) map[string]string {
+	t.Helper()
+	texts := map[string]string{}
 	productFiles(t, func(dir string, file *ast.File) {
 		if top, _, _ := strings.Cut(dir, "/"); top != "demo" && top != "tools" {
 			messages(file, func(text string) { texts[text] = dir })
@@ -60,6 +62,30 @@ func TestHintsLeadTheSafeWay(t *testing.T) {
 	if len(texts) < 1000 {
 		t.Fatalf("found %d messages, want all those of the product", len(texts))
 	}
+	return texts
+}
+
+// Many findings and errors compute their advice, so this test reads the commands from the source.
+func TestCommandsInMessagesExist(t *testing.T) {
+	t.Parallel()
+	help, seen := helpOfPrograms(t), 0
+	isComputed := func(w string) bool { return strings.ContainsAny(w, "_%") }
+	for text, dir := range productMessages(t) {
+		for _, call := range commandLines(text) {
+			if i := slices.IndexFunc(call, isComputed); i >= 0 && strings.Contains(help(call[:i:i]...), "Available Commands:") {
+				call = call[:i] // The subcommand is computed, so its flags are unknown.
+			}
+			seen++
+			checkCommandLine(t, help, dir, slices.DeleteFunc(call, isComputed))
+		}
+	}
+	if seen < 100 {
+		t.Errorf("found %d commands, want all those of the messages", seen)
+	}
+}
+
+func TestHintsLeadTheSafeWay(t *testing.T) {
+	texts := productMessages(t)
 	for _, h := range harms {
 		command, cost, safer := regexp.MustCompile(h.command), regexp.MustCompile("(?i)"+h.cost), regexp.MustCompile("(?i)"+h.safer)
 		for text, dir := range texts {

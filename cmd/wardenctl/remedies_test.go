@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,23 +14,6 @@ import (
 	"warden/cmd/wardenctl/internal/clitest"
 	"warden/internal/clients/finding"
 )
-
-// A text may name a command without its arguments, so this test checks only commands and flags.
-func TestCommandsInTheTextsOfFindingsExist(t *testing.T) {
-	root := newRoot(cli.New(nil, io.Discard, io.Discard))
-	for _, k := range finding.Kinds() {
-		for _, m := range regexp.MustCompile("`wardenctl ([^`]+)`").FindAllStringSubmatch(k.Text+k.Advice, -1) {
-			cmd, rest, err := root.Find(strings.Fields(m[1]))
-			isUnknown := func(word string) bool {
-				name, isFlag := strings.CutPrefix(word, "--")
-				return isFlag && cmd.Flag(name) == nil || !isFlag && cmd.HasSubCommands()
-			}
-			if err != nil || slices.ContainsFunc(rest, isUnknown) {
-				t.Errorf("%s names %s, which does not exist: %v", k.Code, m[0], err)
-			}
-		}
-	}
-}
 
 // TestRemediesParse runs each remedy of a finding through the tree of commands, with all checks of
 // flags and arguments, but without the command's action.
