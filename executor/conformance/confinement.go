@@ -346,7 +346,7 @@ func testIsolation(t *testing.T, s suite) {
 // refuse.
 func testSystemCalls(t *testing.T, s suite) {
 	if _, err := os.Stat("/usr/bin/perl"); err != nil {
-		t.Skip("no perl on this host")
+		t.Skip(needsPerl)
 	}
 	script := "use Errno; my $bad = 0; sub call { my ($name, $want, @args) = @_; $! = 0; my $r = syscall($args[0], @args[1..$#args]);" +
 		" my $e = $r == -1 ? $!+0 : 0; if ($e != $want) { print \"$name: $e, want $want\\n\"; $bad = 1 } }\n"

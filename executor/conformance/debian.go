@@ -68,7 +68,7 @@ func NewImagesIn(t testing.TB, dir string) *Images {
 	t.Helper()
 	status, err := os.ReadFile("/var/lib/dpkg/status")
 	if err != nil {
-		t.Skipf("images are made of Debian's packages: %v", err)
+		t.Skipf("needs Debian's packages (%v): `make test-all` runs the test on Debian", err)
 	}
 	return &Images{dir: cmp.Or(os.Getenv(ImagesVar), dir), known: parsePackages(status), made: map[string]Image{}}
 }
@@ -319,3 +319,5 @@ func (l layer) add(path string) error {
 	}
 	return err
 }
+
+const needsPerl = "needs the package perl-base: `make test-all` runs the test on Debian"

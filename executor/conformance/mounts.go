@@ -120,7 +120,7 @@ func testVolumeFill(t *testing.T, s suite) {
 	s.needsMounts(t)
 	found, err := filepath.Glob("/usr/lib/*/perl-base/File")
 	if err != nil || len(found) == 0 {
-		t.Skip("no perl-base")
+		t.Skip(needsPerl)
 	}
 	dir := found[0]
 	name := s.newVolume(t)
@@ -189,7 +189,7 @@ func testEmptyFolder(t *testing.T, s suite) {
 	s.needsMounts(t)
 	found, err := filepath.Glob("/usr/lib/*/perl-base/File")
 	if err != nil || len(found) == 0 {
-		t.Skip("no perl-base")
+		t.Skip(needsPerl)
 	}
 	dir := publicDir(t)
 	list := func(name string, mode os.FileMode) executor.Spec {

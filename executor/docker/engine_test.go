@@ -118,7 +118,7 @@ func newEngine(t *testing.T, live bool, options ...string) *ownEngine {
 		t.Fatal(err)
 	}
 	if testing.Short() {
-		t.Skip("starts an engine of its own")
+		t.Skip("starts an engine, which takes too long for -short: `make test-engine` runs it")
 	}
 	// The directory has a short path because the length of a socket's path is limited.
 	dir, err := os.MkdirTemp("", "warden-engine-")

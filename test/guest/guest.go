@@ -64,7 +64,7 @@ func Missing() string {
 		return "a guest needs root, to see this machine's files"
 	}
 	if _, err := exec.LookPath(kernel); err != nil {
-		return "no " + kernel + ": install Debian's package user-mode-linux"
+		return "needs " + kernel + ": `make test-kernels` installs it and runs the test"
 	}
 	runtime.LockOSThread() // which traces the process
 	defer runtime.UnlockOSThread()

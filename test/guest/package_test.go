@@ -21,7 +21,7 @@ const sourceVar = "WARDEN_TEST_SOURCE"
 func pack(t *testing.T, bin, out string, env ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath("dpkg-deb"); err != nil {
-		t.Skip("no dpkg-deb: ", err)
+		t.Skip("needs dpkg-deb: `make test-kernels` runs the test on Debian")
 	}
 	cmd := exec.Command("sh", "-c", "umask $UMASK; exec ../../dist/debian/package.sh "+bin+" "+out)
 	cmd.Env = append(append(os.Environ(), "UMASK=022", "PACKAGE_COMPRESSION=1"), env...)

@@ -126,7 +126,7 @@ func needEngine(t *testing.T) {
 		t.Skip("an engine of its own needs root")
 	}
 	if _, err := exec.LookPath("dockerd"); err != nil {
-		t.Skip("no dockerd is installed")
+		t.Skip("needs dockerd: `make setup-engine` installs it")
 	}
 }
 

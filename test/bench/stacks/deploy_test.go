@@ -68,7 +68,7 @@ type contender struct {
 func BenchmarkDeploy(b *testing.B) {
 	bed.NeedEngine(b)
 	if _, err := exec.LookPath("docker"); err != nil {
-		b.Skip("needs the docker command")
+		b.Skip("needs the docker command: `make setup-engine` installs it")
 	}
 	all, program := bed.New(quiet{b}), testcluster.Program(b, "test/bench/network/load")
 	reference := newSwarm(b, all, program)
