@@ -1,5 +1,6 @@
 // Package older recovers findings from the sentences that managers up to release 0.4 send. It knows
-// only the kinds that a caller treats specially. No other code may read a finding's text back.
+// only the kinds that a caller treats specially. No other code may take a finding's meaning from
+// its text.
 package older
 
 import (
