@@ -40,7 +40,8 @@ func TestStatusOfAFollowerThatLags(t *testing.T) {
 		}
 	}
 	check(false)
-	do[*api.ChangeReply](t, leader.Server, "CreateZone", &api.CreateZoneRequest{Name: "lab"}) // This follower receives no log.
+	// This follower receives no log.
+	do[*api.ChangeReply](t, leader.Server, "CreateZone", &api.CreateZoneRequest{Name: "lab"})
 	check(true)
 }
 

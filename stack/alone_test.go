@@ -20,10 +20,10 @@ import (
 )
 
 // ofTheCluster reports whether a problem of a plan depends on the cluster's zones, nodes or
-// objects.
+// objects. The warning about a suspended job does, because only the deploy that suspends it warns.
 func ofTheCluster(p Problem) bool {
 	return slices.Contains([]warden.Code{warden.CodeNotFound, warden.CodeDenied, warden.CodeWrongZone}, p.Code) ||
-		p.Warning && strings.Contains(p.Text, "there is no service")
+		p.Warning && (strings.Contains(p.Text, "there is no service") || strings.Contains(p.Text, "is suspended"))
 }
 
 // agree checks that `stack config` and the first deploy judge the files alike, and that the output

@@ -88,7 +88,8 @@ func (s *Call) StatesAndIndex(ctx context.Context, ids []string) (_ []*api.NodeS
 	defer cancel()
 	asked := ids
 	if len(ids) == 0 {
-		asked = []string{s.NodeID} // Without an ID, StatesAt would not ask the leader for its index.
+		// Without an ID, StatesAt would not ask the leader for its index.
+		asked = []string{s.NodeID}
 	}
 	// Try only once, because a status request should return quickly.
 	known, err := StatesAt(ctx, asked, func(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
