@@ -492,6 +492,10 @@ func (c *controlled) wantSame(first, again *call) {
 	}
 }
 
+// reusedIDs lists the kinds whose IDs are not random, so that a new record may get the ID of a
+// removed one.
+var reusedIDs = []api.Kind{api.Kind_KIND_EXPOSURE, api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_VOLUME}
+
 // follow checks what a change may be: versions only grow, what is gone stays gone, no secret gets
 // out of its zones.
 func (c *controlled) follow(changed map[store.Key]bool, was, is map[store.Key]store.Record, v *store.View) {
@@ -505,8 +509,7 @@ func (c *controlled) follow(changed map[store.Key]bool, was, is map[store.Key]st
 		case to == nil:
 			c.gone[key] = true
 			continue
-		case c.gone[key] && key.Kind != api.Kind_KIND_EXPOSURE && key.Kind != api.Kind_KIND_ADDRESS_BLOCK:
-			// addresses are given out again
+		case c.gone[key] && !slices.Contains(reusedIDs, key.Kind):
 			t.Fatalf("%v is back", key)
 		case from != nil && key.Kind != api.Kind_KIND_TOKEN && to.GetMeta().GetVersion() <= from.GetMeta().GetVersion() && !noted(from, to):
 			t.Fatalf("%v had version %d, and has %d", key, from.GetMeta().GetVersion(), to.GetMeta().GetVersion())

@@ -712,7 +712,13 @@ func removeNode(c *controlled) proto.Message {
 func checkRemoveNode(c *controlled, k *call, before, after *store.View) {
 	reply := k.reply.(*api.RemoveNodeReply)
 	n, tomb := before.Node(reply.Id), after.Tombstone(reply.Id)
-	if n == nil || after.Node(reply.Id) != nil || tomb == nil || len(after.NodesByKey(n.KeyHash)) > 0 || after.TombstoneByKey(n.KeyHash) == nil {
+	// The theft was noticed after the removal.
+	if earlier := before.Tombstone(reply.Id); earlier != nil {
+		if earlier.Compromised || !tomb.GetCompromised() || !k.req.(*api.RemoveNodeRequest).Compromised {
+			c.t.Fatalf("RemoveNode(%v) changed the tombstone %v to %v, want it newly marked on request", k.req, earlier, tomb)
+		}
+		n = store.RemovedNode(earlier)
+	} else if n == nil || after.Node(reply.Id) != nil || tomb == nil || len(after.NodesByKey(n.KeyHash)) > 0 || after.TombstoneByKey(n.KeyHash) == nil {
 		c.t.Fatalf("RemoveNode(%v) = %v", k.req, reply)
 	}
 	for _, t := range after.Tokens() {
