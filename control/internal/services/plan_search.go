@@ -16,7 +16,8 @@ import (
 
 // A call stops at its first refusal, and names no field. The search finds the field by leaving out
 // parts of the spec until the refusal goes away. It then continues without that field to find the
-// next refusal. The search therefore needs to know none of the rules.
+// next refusal. The search therefore needs to know none of the rules, only which parts rely on
+// others.
 
 // Bounds of the search. Beyond them, a service gets only its first refusal, without a field.
 const (
@@ -33,6 +34,10 @@ type part struct {
 
 // listParts are the lists whose entries can be left out one by one.
 var listParts = []string{"ports", "task.mounts", "task.secrets", "task.configs", "task.constraints", "task.network.networks"}
+
+// reliedOnBy names the list whose entries may become invalid when an entry of the key's list is
+// left out. Ports need a network that is not internal, and templates name secrets and configs.
+var reliedOnBy = map[string]string{"task.network.networks": "ports", "task.secrets": "task.configs", "task.configs": "task.configs"}
 
 // imagePart cannot be left out. Another image shows whether the image is at fault, and the search
 // ends there.
@@ -55,6 +60,7 @@ func (p *rehearsal) search(ctx context.Context, step *api.PlanStep, o outcome, r
 		return p.try(ctx, less)
 	}
 	reported := map[string]bool{}
+	inDoubt := map[string]bool{} // the lists that the search itself may have made invalid
 	for o.err != nil && len(refused) < refusalsMax {
 		text, at := o.err.Error(), part{}
 		if p.work > 0 && ctx.Err() == nil && warden.CodeOf(o.err) != warden.CodeDenied {
@@ -71,12 +77,17 @@ func (p *rehearsal) search(ctx context.Context, step *api.PlanStep, o outcome, r
 		if hint := warden.HintOf(o.err); warden.CodeOf(o.err) == warden.CodeTooLarge && hint != "" {
 			text = hint
 		}
-		if !reported[text] {
+		isInvalid := warden.CodeOf(o.err) == warden.CodeInvalid
+		if !reported[text] && !(isInvalid && inDoubt[at.field]) {
 			reported[text] = true
 			report(o.err, at)
 		}
 		if at.field == "" || at == imagePart {
 			break
+		}
+		// One invalid template must not hide the next one.
+		if list, ok := reliedOnBy[at.field]; ok && !(isInvalid && list == at.field) {
+			inDoubt[list] = true
 		}
 		refused = append(refused, at)
 		o = try(nil)
