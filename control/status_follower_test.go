@@ -51,17 +51,48 @@ func TestStatusOfAnEmptyFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := newWorld(t)
 		do[*api.ChangeReply](t, leader.Server, "CreateZone", &api.CreateZoneRequest{Name: "lab"})
-		address, transport := raft.NewInmemTransport(raft.ServerAddress(warden.NewID()))
+		_, transport := raft.NewInmemTransport(raft.ServerAddress(warden.NewID()))
 		s := followerOn(t, transport, leader.runOn)
-		_, sender := raft.NewInmemTransport("")
-		sender.Connect(address, transport)
-		heartbeat := &raft.AppendEntriesRequest{Term: 2,
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.self), Addr: []byte(leader.self)}}
-		if err := sender.AppendEntries(raft.ServerID(address), address, heartbeat, new(raft.AppendEntriesResponse)); err != nil {
-			t.Fatal(err)
-		}
+		announce(t, transport, leader.self, 2)
 		if r := do[*api.StatusReply](t, s, "Status", &api.StatusRequest{}); !saysLag(r) {
 			t.Errorf("Status() has the notes %q, want a note of the lag", r.Notes)
 		}
 	})
+}
+
+// If the leader changes during a status, the new leader answers. The reply must not say that there
+// is none, because its notes would suggest a recovery.
+func TestStatusDuringAFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		box := worker("box")
+		leader := newWorld(t, box)
+		leader.cluster.liveness[box.Id] = api.Liveness_LIVENESS_READY
+		_, transport := raft.NewInmemTransport(raft.ServerAddress(warden.NewID()))
+		isElected := false
+		s := followerOn(t, transport, func(ctx context.Context, f *api.ForwardRequest) (*api.ForwardReply, error) {
+			if isElected {
+				return leader.runOn(ctx, f)
+			}
+			announce(t, transport, leader.self, 3)
+			isElected = true
+			return nil, warden.Errorf(warden.CodeUnavailable, "asking the leader", "another manager became the leader")
+		}, box)
+		announce(t, transport, warden.NewID(), 2)
+		if r := do[*api.StatusReply](t, s, "Status", &api.StatusRequest{}); r.WorkersReady != 1 {
+			t.Errorf("Status() = %d ready workers and the problems %q, want the new leader's count of 1", r.WorkersReady, r.Unwell)
+		}
+	})
+}
+
+// announce sends a follower one heartbeat of a leader.
+func announce(t *testing.T, transport *raft.InmemTransport, leaderID string, term uint64) {
+	t.Helper()
+	address := transport.LocalAddr()
+	_, sender := raft.NewInmemTransport("")
+	sender.Connect(address, transport)
+	heartbeat := &raft.AppendEntriesRequest{Term: term,
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leaderID), Addr: []byte(leaderID)}}
+	if err := sender.AppendEntries(raft.ServerID(address), address, heartbeat, new(raft.AppendEntriesResponse)); err != nil {
+		t.Fatal(err)
+	}
 }

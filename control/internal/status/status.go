@@ -69,13 +69,16 @@ const catchUpFor = time.Second
 
 // askLeader returns a view, and the leader's answer about the nodes in that view. The caller may
 // have just made a change, so a follower briefly waits until it has the leader's state. It asks
-// again only if nodes were added or removed meanwhile.
+// again only if the leader or the set of nodes has changed meanwhile.
 func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
 	nodeIDs := func(v *store.View) []string { return core.NodeIDs(slices.Concat(v.Nodes(), hiddenManagers(v))) }
 	v = s.Seen()
-	asked := nodeIDs(v)
+	asked, leader := nodeIDs(v), s.Store.Leader()
 	var latest uint64
 	in.states, latest, in.leaderErr = s.StatesAndIndex(ctx, asked)
+	if next := s.Store.Leader(); in.leaderErr != nil && next != "" && next != leader {
+		in.states, latest, in.leaderErr = s.StatesAndIndex(ctx, asked)
+	}
 	if v.Index() >= latest {
 		return v, in
 	}
