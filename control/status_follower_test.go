@@ -60,8 +60,8 @@ func TestStatusOfAnEmptyFollower(t *testing.T) {
 	})
 }
 
-// If the leader changes during a status, the new leader answers. The reply must not say that there
-// is none, because its notes would suggest a recovery.
+// If the leader changes during a status, the new leader answers. The reply must not report
+// no-leader, whose notes suggest `warden recover`.
 func TestStatusDuringAFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		box := worker("box")

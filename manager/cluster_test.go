@@ -58,7 +58,7 @@ func TestStatusOfAFollowerIsCurrent(t *testing.T) {
 		status, err := follower.m.control.As(&api.Actor{Kind: "uid", Name: "0"}).Status(t.Context(), &api.StatusRequest{})
 		// During an election, and after a second, the status rightly answers from the old state.
 		lostLeader := slices.ContainsFunc(status.GetFindings(), func(f *api.Finding) bool { return f.Code == finding.NoLeader.Code })
-		isExcused := !knowsLeader || lostLeader || follower.m.store.IsLeader() || time.Since(began) >= time.Second
+		isExcused := !knowsLeader || lostLeader || time.Since(began) >= time.Second
 		if err != nil || (int(status.Services) != services || len(status.Nodes) != nodes) && !isExcused {
 			t.Errorf("Status() = %d services, %d nodes, %v, want %d and %d", status.GetServices(), len(status.GetNodes()), err, services, nodes)
 		}

@@ -71,13 +71,15 @@ func (s *Call) StatesOf(ctx context.Context, ids []string) ([]*api.NodeState, er
 	return states, err
 }
 
-// StatesAndIndex is like StatesOf, and also returns the index of the leader's state. The index is 0
-// if this manager is the leader.
+// StatesAndIndex is like StatesOf, and also returns the index of the leader's state.
 func (s *Call) StatesAndIndex(ctx context.Context, ids []string) (_ []*api.NodeState, index uint64, _ error) {
 	local := s.Cluster.NodeStates(ids)
 	if s.Store.IsLeader() {
-		_, err := s.Fresh(ctx)
-		return local, 0, err
+		v, err := s.Fresh(ctx)
+		if err != nil {
+			return local, 0, err
+		}
+		return local, v.Index(), nil
 	}
 	// After a start, the replica is empty until a leader is elected, so there are no IDs to ask
 	// for.

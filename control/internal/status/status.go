@@ -72,13 +72,17 @@ const catchUpFor = time.Second
 // again only if the leader or the set of nodes has changed meanwhile.
 func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
 	nodeIDs := func(v *store.View) []string { return core.NodeIDs(slices.Concat(v.Nodes(), hiddenManagers(v))) }
-	v = s.Seen()
-	asked, leader := nodeIDs(v), s.Store.Leader()
-	var latest uint64
-	in.states, latest, in.leaderErr = s.StatesAndIndex(ctx, asked)
-	if next := s.Store.Leader(); in.leaderErr != nil && next != "" && next != leader {
-		in.states, latest, in.leaderErr = s.StatesAndIndex(ctx, asked)
+	ask := func(ids []string) (index uint64) {
+		leader := s.Store.Leader()
+		in.states, index, in.leaderErr = s.StatesAndIndex(ctx, ids)
+		if next := s.Store.Leader(); in.leaderErr != nil && next != "" && next != leader {
+			in.states, index, in.leaderErr = s.StatesAndIndex(ctx, ids)
+		}
+		return index
 	}
+	v = s.Seen()
+	asked := nodeIDs(v)
+	latest := ask(asked)
 	if v.Index() >= latest {
 		return v, in
 	}
@@ -88,7 +92,7 @@ func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
 	in.lag = latest - min(latest, s.Store.AppliedIndex())
 	v = s.Seen()
 	if ids := nodeIDs(v); !slices.Equal(ids, asked) {
-		in.states, in.leaderErr = s.StatesOf(ctx, ids)
+		ask(ids)
 	}
 	return v, in
 }
