@@ -51,4 +51,7 @@ type Call struct {
 	// Trial is set while services.CheckPlan makes the call. The call then reads and changes only
 	// this copy of the state.
 	Trial *store.Trial
+	// WholeTask is set while CheckPlan tries a service without some of its parts. It is the task's
+	// spec with all parts.
+	WholeTask *api.TaskSpec
 }

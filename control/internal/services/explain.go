@@ -48,7 +48,7 @@ func ExplainPlacement(ctx context.Context, s *core.Call, r *api.ExplainPlacement
 		if _, err := secrets.NameLogins(v, op, service.Spec.Task, func(string) string { return warden.NewID() }); err != nil {
 			return nil, err
 		}
-		if err := checkService(v, op, service.Spec, nil); err != nil {
+		if err := checkService(v, op, service.Spec, nil, nil); err != nil {
 			return nil, err
 		}
 		if err := s.Authorise(v, store.Put(service, 0)); err != nil {

@@ -87,7 +87,7 @@ type outcome struct {
 // judge returns the verdict on a step, and adds the step's effect to the state.
 func (p *rehearsal) judge(ctx context.Context, step *api.PlanStep) *api.StepVerdict {
 	verdict := &api.StepVerdict{}
-	o := p.try(ctx, step)
+	o := p.try(ctx, step, nil)
 	if o.err != nil {
 		verdict.Effect = api.StepEffect_STEP_EFFECT_REFUSED
 		o = p.search(ctx, step, o, func(err error, at part) {
@@ -141,10 +141,12 @@ func callOf(step *api.PlanStep) (*callrule.Rule, proto.Message) {
 	return core.RuleOf(strings.ToUpper(name[:1]) + name[1:]), m.Get(field).Message().Interface()
 }
 
-// try makes the call of a step, and leaves the rehearsal's state as it is.
-func (p *rehearsal) try(ctx context.Context, step *api.PlanStep) outcome {
+// try makes the call of a step, and leaves the rehearsal's state as it is. For whole, see
+// core.Call.WholeTask.
+func (p *rehearsal) try(ctx context.Context, step *api.PlanStep, whole *api.TaskSpec) outcome {
 	rule, _ := callOf(step)
 	s := p.real.OnTrial(p.state, rule)
+	s.WholeTask = whole
 	// value returns the value to use for a secret or config.
 	value := func(given []byte, generate *api.SecretRecipe) []byte {
 		if len(given) > 0 || generate != nil {

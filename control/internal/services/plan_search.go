@@ -16,8 +16,9 @@ import (
 
 // A call stops at its first refusal, and names no field. The search finds the field by leaving out
 // parts of the spec until the refusal goes away. It then continues without that field to find the
-// next refusal. The search therefore needs to know none of the rules, only which parts rely on
-// others.
+// next refusal. The search therefore needs to know none of the rules. It must only avoid refusals
+// that it causes itself: templates may insert files that it has left out, and ports may need a
+// network that it has left out.
 
 // Bounds of the search. Beyond them, a service gets only its first refusal, without a field.
 const (
@@ -34,10 +35,6 @@ type part struct {
 
 // listParts are the lists whose entries can be left out one by one.
 var listParts = []string{"ports", "task.mounts", "task.secrets", "task.configs", "task.constraints", "task.network.networks"}
-
-// reliedOnBy names the list whose entries may become invalid when an entry of the key's list is
-// left out. Ports need a network that is not internal, and templates name secrets and configs.
-var reliedOnBy = map[string]string{"task.network.networks": "ports", "task.secrets": "task.configs", "task.configs": "task.configs"}
 
 // imagePart cannot be left out. Another image shows whether the image is at fault, and the search
 // ends there.
@@ -57,10 +54,9 @@ func (p *rehearsal) search(ctx context.Context, step *api.PlanStep, o outcome, r
 		p.work -= cost
 		less := proto.CloneOf(step)
 		leaveOut(specOf(less), slices.Concat(refused, also))
-		return p.try(ctx, less)
+		return p.try(ctx, less, spec.Task)
 	}
 	reported := map[string]bool{}
-	inDoubt := map[string]bool{} // the lists that the search itself may have made invalid
 	for o.err != nil && len(refused) < refusalsMax {
 		text, at := o.err.Error(), part{}
 		if p.work > 0 && ctx.Err() == nil && warden.CodeOf(o.err) != warden.CodeDenied {
@@ -77,17 +73,15 @@ func (p *rehearsal) search(ctx context.Context, step *api.PlanStep, o outcome, r
 		if hint := warden.HintOf(o.err); warden.CodeOf(o.err) == warden.CodeTooLarge && hint != "" {
 			text = hint
 		}
-		isInvalid := warden.CodeOf(o.err) == warden.CodeInvalid
-		if !reported[text] && !(isInvalid && inDoubt[at.field]) {
+		// A refused network may be the only one that is not internal.
+		mayBeFalse := at.field == "ports" && warden.CodeOf(o.err) == warden.CodeInvalid &&
+			slices.ContainsFunc(refused, func(p part) bool { return p.field == "task.network.networks" })
+		if !reported[text] && !mayBeFalse {
 			reported[text] = true
 			report(o.err, at)
 		}
 		if at.field == "" || at == imagePart {
 			break
-		}
-		// One invalid template must not hide the next one.
-		if list, ok := reliedOnBy[at.field]; ok && !(isInvalid && list == at.field) {
-			inDoubt[list] = true
 		}
 		refused = append(refused, at)
 		o = try(nil)

@@ -61,7 +61,7 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 		if err != nil {
 			return c, err
 		}
-		if err := checkService(v, op, spec, nil); err != nil {
+		if err := checkService(v, op, spec, nil, s.WholeTask); err != nil {
 			return c, err
 		}
 		service.FollowsData = v.ApplyVersion() >= warden.DataElsewhereVersion && spec.Run == nil
@@ -111,7 +111,7 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 		if err != nil {
 			return c, err
 		}
-		if err := checkService(v, op, next.Spec, now.Spec.Task); err != nil {
+		if err := checkService(v, op, next.Spec, now.Spec.Task, s.WholeTask); err != nil {
 			return c, err
 		}
 		if proto.Equal(now.Spec, next.Spec) && !now.UpdateStatus.GetState().Paused() {
@@ -265,8 +265,8 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 
 // checkService normalizes spec in place, resolves the objects that it names, and refuses values
 // that are out of bounds. now is the task spec that the service has before the change, or nil for a
-// new service.
-func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.TaskSpec) error {
+// new service. For whole, see core.Call.WholeTask.
+func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *api.TaskSpec) error {
 	servicespec.Normalize(spec, v.ApplyVersion())
 	t := spec.Task
 	if err := taskspec.CheckService(spec.Orders(), warden.ApplyVersion); err != nil {
@@ -355,7 +355,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if now != nil {
 		has = new(now.Values(rules))
 	}
-	sample, err := specrule.CheckPlaceholders(spec, rules, secrets.Values(v))
+	sample, err := specrule.CheckPlaceholdersOfPart(spec, whole, rules, secrets.Values(v))
 	if err != nil {
 		return warden.Wrap(op, err)
 	}

@@ -27,6 +27,12 @@ func SampleTask(spec *api.ServiceSpec, applyVersion uint32) (sample taskspec.Spe
 // CheckPlaceholders refuses a spec whose placeholders or templates cannot work. It returns the
 // values of the spec as one of its tasks would get them.
 func CheckPlaceholders(spec *api.ServiceSpec, applyVersion uint32, values Values) (taskspec.Spec, error) {
+	return CheckPlaceholdersOfPart(spec, nil, applyVersion, values)
+}
+
+// CheckPlaceholdersOfPart is like CheckPlaceholders, for a spec that lacks some secrets and configs
+// of whole. Templates may still insert these files, which count as empty.
+func CheckPlaceholdersOfPart(spec *api.ServiceSpec, whole *api.TaskSpec, applyVersion uint32, values Values) (taskspec.Spec, error) {
 	t := spec.Task
 	if !t.Expands() {
 		return t.Values(applyVersion), nil
@@ -35,15 +41,19 @@ func CheckPlaceholders(spec *api.ServiceSpec, applyVersion uint32, values Values
 	if err != nil || !t.HasTemplatedFiles() {
 		return sample, err
 	}
-	byTarget := func(kind api.Kind, refs []*api.SecretReference) map[string][]byte {
+	byTarget := func(kind api.Kind, refs, ofWhole []*api.SecretReference) map[string][]byte {
 		all := map[string][]byte{}
+		for _, ref := range ofWhole {
+			all[ref.GetTarget()] = nil
+		}
 		for _, ref := range refs {
 			all[ref.Target] = values(kind, ref)
 		}
 		return all
 	}
 	const secret, config = api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG
-	from := taskspec.Sources{Facts: facts, Env: sample.Env, Secrets: byTarget(secret, t.Secrets), Configs: byTarget(config, t.Configs)}
+	from := taskspec.Sources{Facts: facts, Env: sample.Env,
+		Secrets: byTarget(secret, t.Secrets, whole.GetSecrets()), Configs: byTarget(config, t.Configs, whole.GetConfigs())}
 	return sample, cmp.Or(checkTemplates(secret, t.Secrets, from.Secrets, from), checkTemplates(config, t.Configs, from.Configs, from))
 }
 
