@@ -342,8 +342,9 @@ func (c *controlled) do(k *call) {
 			c.outcomes["limited "+k.method+" "+map[bool]string{true: "changed", false: string(code)}[len(changed) > 0]]++
 		}
 	}
-	// A request ID has its effect only once. PushCharter uses none, because it recognises a
-	// repeated call by the entries. For that method, old is the result of an unrelated call.
+	// A request ID has its effect only once. PushCharter ignores request IDs, and recognises a
+	// repeated call by its charter entries. For that method, old is the result of an unrelated
+	// call.
 	if old != nil && old.Code == "" && k.method != "PushCharter" {
 		made, _ := k.reply.(*api.CreateTokenReply)
 		for key := range changed {

@@ -20,7 +20,8 @@ import (
 )
 
 // ofTheCluster reports whether a problem of a plan depends on the cluster's zones, nodes or
-// objects. The warning about a suspended job does, because only the deploy that suspends it warns.
+// objects. The warning about a suspended job is such a problem: it appears only if the job was not
+// already suspended.
 func ofTheCluster(p Problem) bool {
 	return slices.Contains([]warden.Code{warden.CodeNotFound, warden.CodeDenied, warden.CodeWrongZone}, p.Code) ||
 		p.Warning && (strings.Contains(p.Text, "there is no service") || strings.Contains(p.Text, "is suspended"))
