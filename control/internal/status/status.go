@@ -53,7 +53,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 		r.Facts = s.Facts()
 	}
 	in.hasObstacle = in.leaderErr != nil && s.Obstacle != nil && s.Obstacle() != nil
-	r.Nodes, in.now = in.states[:len(v.Nodes())], time.Now()
+	r.Nodes, in.now = in.states[:len(in.visible)], time.Now()
 	in.charters, in.renewals = zones.CharterNotes(s, v), renewal.Describe(ctx, s, v).Findings()
 	if v.SeesAllZones() && in.leaderErr == nil {
 		in.logins = cluster.KeyAlarms(ctx, s, v)
@@ -71,7 +71,11 @@ const catchUpFor = time.Second
 // have just made a change, so a follower briefly waits until it has the leader's state. It asks
 // again only if the leader or the set of nodes has changed meanwhile.
 func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
-	nodeIDs := func(v *store.View) []string { return core.NodeIDs(slices.Concat(v.Nodes(), hiddenManagers(v))) }
+	takeView := func() (nodeIDs []string) {
+		v = s.Seen()
+		in.visible = v.Nodes()
+		return core.NodeIDs(slices.Concat(in.visible, hiddenManagers(v)))
+	}
 	ask := func(ids []string) (index uint64) {
 		leader := s.Store.Leader()
 		in.states, index, in.leaderErr = s.StatesAndIndex(ctx, ids)
@@ -80,8 +84,7 @@ func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
 		}
 		return index
 	}
-	v = s.Seen()
-	asked := nodeIDs(v)
+	asked := takeView()
 	latest := ask(asked)
 	if v.Index() >= latest {
 		return v, in
@@ -90,8 +93,7 @@ func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
 	defer cancel()
 	_ = s.Store.WaitApplied(brief, latest) // A failure shows as lag.
 	in.lag = latest - min(latest, s.Store.AppliedIndex())
-	v = s.Seen()
-	if ids := nodeIDs(v); !slices.Equal(ids, asked) {
+	if ids := takeView(); !slices.Equal(ids, asked) {
 		ask(ids)
 	}
 	return v, in
@@ -101,6 +103,7 @@ func askLeader(ctx context.Context, s *core.Call) (v *store.View, in inputs) {
 // manager keeps in memory.
 type inputs struct {
 	now                        time.Time
+	visible                    []*api.Node      // the nodes of the view
 	states                     []*api.NodeState // of the visible nodes, then of the hidden managers
 	leaderErr                  error
 	lag                        uint64 // how many of the leader's log entries the view lacks
@@ -110,7 +113,7 @@ type inputs struct {
 
 // find adds the counts and the findings to r. Causes come before what follows from them. Pure.
 func find(r report.Status, v *store.View, in inputs) {
-	c, visible, now := v.Cluster(), v.Nodes(), in.now
+	c, visible, now := v.Cluster(), in.visible, in.now
 	outdated := finding.Outdated
 	if v.Held() {
 		r.Add(finding.Held, report.HeldText)
