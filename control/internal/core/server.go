@@ -51,7 +51,7 @@ type Call struct {
 	// Trial is set while services.CheckPlan makes the call. The call then reads and changes only
 	// this copy of the state.
 	Trial *store.Trial
-	// WholeTask is set while CheckPlan tries a service without some of its parts. It is the task's
-	// spec with all parts.
+	// CheckPlan finds the cause of a refusal by leaving out parts of a service. During that search,
+	// WholeTask is the original task spec. Otherwise it is nil.
 	WholeTask *api.TaskSpec
 }

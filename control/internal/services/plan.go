@@ -141,8 +141,8 @@ func callOf(step *api.PlanStep) (*callrule.Rule, proto.Message) {
 	return core.RuleOf(strings.ToUpper(name[:1]) + name[1:]), m.Get(field).Message().Interface()
 }
 
-// try makes the call of a step, and leaves the rehearsal's state as it is. For whole, see
-// core.Call.WholeTask.
+// try makes the call of a step, and leaves the rehearsal's state as it is. If the search has left
+// parts out of the step, the parameter whole is the original task spec. Otherwise it is nil.
 func (p *rehearsal) try(ctx context.Context, step *api.PlanStep, whole *api.TaskSpec) outcome {
 	rule, _ := callOf(step)
 	s := p.real.OnTrial(p.state, rule)

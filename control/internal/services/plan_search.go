@@ -16,9 +16,10 @@ import (
 
 // A call stops at its first refusal, and names no field. The search finds the field by leaving out
 // parts of the spec until the refusal goes away. It then continues without that field to find the
-// next refusal. The search therefore needs to know none of the rules. It must only avoid refusals
-// that it causes itself: templates may insert files that it has left out, and ports may need a
-// network that it has left out.
+// next refusal. The search therefore needs to know none of the rules.
+//
+// Leaving out a part must not cause a false refusal. A template may need the missing secret or
+// config, and a port may need the missing network.
 
 // Bounds of the search. Beyond them, a service gets only its first refusal, without a field.
 const (

@@ -265,7 +265,8 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 
 // checkService normalizes spec in place, resolves the objects that it names, and refuses values
 // that are out of bounds. now is the task spec that the service has before the change, or nil for a
-// new service. For whole, see core.Call.WholeTask.
+// new service. If a plan has left parts out of spec, the parameter whole is the original task spec.
+// Otherwise it is nil.
 func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *api.TaskSpec) error {
 	servicespec.Normalize(spec, v.ApplyVersion())
 	t := spec.Task

@@ -30,8 +30,9 @@ func CheckPlaceholders(spec *api.ServiceSpec, applyVersion uint32, values Values
 	return CheckPlaceholdersOfPart(spec, nil, applyVersion, values)
 }
 
-// CheckPlaceholdersOfPart is like CheckPlaceholders, for a spec that lacks some secrets and configs
-// of whole. Templates may still insert these files, which count as empty.
+// CheckPlaceholdersOfPart is like CheckPlaceholders, for a spec from which secrets or configs were
+// removed. The parameter whole is the original task spec, or nil. Templates may still insert the
+// removed files, which count as empty.
 func CheckPlaceholdersOfPart(spec *api.ServiceSpec, whole *api.TaskSpec, applyVersion uint32, values Values) (taskspec.Spec, error) {
 	t := spec.Task
 	if !t.Expands() {
