@@ -10,7 +10,7 @@ import (
 )
 
 // ipBatch runs commands of the ip program, one per line, in a namespace.
-func ipBatch(t *testing.T, netns, commands string) {
+func ipBatch(t testing.TB, netns, commands string) {
 	t.Helper()
 	testcluster.Need(t, "ip")
 	within(t, netns, func() error {

@@ -48,17 +48,7 @@ func (h *Host) findings() ([]*api.NetworkFinding, error) {
 	} else if f != nil {
 		all = append(all, f)
 	}
-	for _, p := range h.foreign {
-		all = append(all, &api.NetworkFinding{
-			Class: api.FindingPool,
-			Text: fmt.Sprintf("a route of this host overlaps an address pool or the subnet of a network: %s. "+
-				"Tasks on this node cannot reach the hosts behind this route. "+
-				"The node itself cannot reach those whose addresses the cluster uses", p),
-			Hint: "if `wardenctl network ls --format '{{.Name}} {{.Subnet}}'` shows these addresses, create that network again with another subnet. " +
-				"Otherwise change the route, or give these hosts other addresses",
-		})
-	}
-	return all, nil
+	return append(all, h.overlapFindings()...), nil
 }
 
 // mendDevices recreates or reconfigures missing and broken devices. It skips a task whose namespace

@@ -81,8 +81,8 @@ func (h *Host) recoverPathMTUs() error {
 	all, err := h.rt.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: tableNodes}, netlink.RT_FILTER_TABLE)
 	h.inherited = map[netip.Prefix]int{}
 	for _, r := range all {
-		if block, err := netip.ParsePrefix(r.Dst.String()); err == nil && r.MTU > tunnelMTU {
-			h.inherited[block] = r.MTU
+		if r.MTU > tunnelMTU {
+			h.inherited[destinationOf(r)] = r.MTU
 		}
 	}
 	return err

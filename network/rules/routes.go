@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -324,6 +323,16 @@ func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
 }
 
+// destinationOf returns the prefix that an IPv4 route covers.
+func destinationOf(r netlink.Route) netip.Prefix {
+	if r.Dst == nil {
+		return everywhere
+	}
+	a, _ := netip.AddrFromSlice(r.Dst.IP)
+	bits, _ := r.Dst.Mask.Size()
+	return netip.PrefixFrom(a.Unmap(), bits)
+}
+
 // sync compares all routes, neighbours and policy rules with those in the kernel, and writes the
 // differences.
 func (h *Host) sync() error {
@@ -351,12 +360,7 @@ func (h *Host) sync() error {
 		return fmt.Errorf("listing routes: %w", err)
 	}
 	for _, o := range old {
-		at := route{table: o.Table}
-		if o.Dst != nil {
-			a, _ := netip.AddrFromSlice(o.Dst.IP)
-			bits, _ := o.Dst.Mask.Size()
-			at.prefix = netip.PrefixFrom(a.Unmap(), bits)
-		}
+		at := route{o.Table, destinationOf(o)}
 		want, ok := r.has[at]
 		via, _ := netip.AddrFromSlice(o.Gw)
 		if ok && names[want.device] == o.LinkIndex && want.via == via.Unmap() && o.MTU == h.routeMTU(want) &&
@@ -394,84 +398,6 @@ func (h *Host) sync() error {
 		err = h.policy()
 	}
 	return errors.Join(err, h.update())
-}
-
-// look finds the host's own routes that overlap the address pools, and gives them precedence over
-// the routes for whole pools. The host thus still reaches everything that it reached before, except
-// addresses that the cluster actually uses. A host may have very many routes, so look limits itself
-// to 1 % of the time.
-func (h *Host) look() error {
-	begun := time.Now()
-	if begun.Before(h.nextLook) {
-		return nil
-	}
-	all, err := h.hostRoutes()
-	if err != nil {
-		return fmt.Errorf("listing the host's routes: %w", err)
-	}
-	for _, p := range h.foreign {
-		if h.routes.isLeft(p) {
-			h.routes.del(route{tableNodes, p})
-		}
-	}
-	h.foreign = overlaps(all, h.routes.pools)
-	for _, pool := range h.routes.pools {
-		// Packets for unused addresses take this route, and are refused; see the function nowhere.
-		h.routes.put(route{tableNodes, pool}, hop{device: passing})
-	}
-	for _, p := range h.foreign {
-		if _, used := h.routes.has[route{tableNodes, p}]; !used || slices.Contains(h.routes.pools, p) {
-			h.routes.put(route{tableNodes, p}, hop{})
-		}
-	}
-	h.nextLook = time.Now().Add(part * time.Since(begun))
-	return nil
-}
-
-// hostRoutes returns the routes of the main table, and of the tables whose rules Warden overtakes.
-func (h *Host) hostRoutes() ([]netlink.Route, error) {
-	rules, err := h.rt.RuleList(netlink.FAMILY_V4)
-	if err != nil {
-		return nil, err
-	}
-	tables := map[int]bool{unix.RT_TABLE_MAIN: true}
-	for _, r := range overtaken(rules) {
-		tables[r.Table] = true
-	}
-	all, err := h.rt.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
-	return slices.DeleteFunc(all, func(r netlink.Route) bool {
-		return !tables[r.Table] || r.Type == unix.RTN_THROW || r.Protocol == protocolOurs
-	}), err
-}
-
-// isLeft reports whether the prefix has a throw route, which defers to the host's own routes.
-func (r *routes) isLeft(p netip.Prefix) bool {
-	h, ok := r.has[route{tableNodes, p}]
-	return ok && h == hop{}
-}
-
-// overlaps returns the parts of the pools that the routes cover. It ignores default routes.
-func overlaps(routes []netlink.Route, pools []netip.Prefix) (found []netip.Prefix) {
-	for _, r := range routes {
-		if r.Dst == nil {
-			continue
-		}
-		a, _ := netip.AddrFromSlice(r.Dst.IP)
-		bits, _ := r.Dst.Mask.Size()
-		for _, pool := range pools {
-			p := netip.PrefixFrom(a.Unmap(), bits)
-			if bits == 0 || !pool.Overlaps(p) {
-				continue
-			}
-			if bits < pool.Bits() {
-				p = pool
-			}
-			if !slices.Contains(found, p) {
-				found = append(found, p)
-			}
-		}
-	}
-	return found
 }
 
 // removeRoutes deletes all of Warden's routes and policy rules.
