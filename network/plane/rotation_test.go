@@ -15,7 +15,7 @@ import (
 
 // unattended returns a reconciler in the tests' own network namespace. It checks the host only when
 // the test calls look.
-func unattended(t *testing.T) *reconciler {
+func unattended(t testing.TB) *reconciler {
 	t.Helper()
 	rc := &reconciler{logger: slog.New(slog.NewTextHandler(t.Output(), nil)), status: newStatus("1"), news: make(chan struct{}),
 		attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
@@ -35,7 +35,7 @@ func unattended(t *testing.T) *reconciler {
 }
 
 // give sends the reconciler the default test settings, after applying change to them.
-func give(t *testing.T, rc *reconciler, change func(*api.NetworkSettings)) {
+func give(t testing.TB, rc *reconciler, change func(*api.NetworkSettings)) {
 	t.Helper()
 	settings := api.Clone(address)
 	change(settings)

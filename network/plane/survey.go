@@ -75,8 +75,8 @@ func (rc *reconciler) survey(ctx context.Context) {
 	}
 }
 
-// surveyRound returns the present faults. Those of the host come last, because any number of routes
-// can overlap the pools, and the report is cut.
+// surveyRound returns the present faults. Those of the host come last, because the report is cut,
+// and they end with the overlaps of routes, which matter least.
 func (rc *reconciler) surveyRound(ctx context.Context, s *survey) []*api.NetworkFinding {
 	if !rc.opened() {
 		return nil

@@ -73,8 +73,9 @@ func TestSurveyFindsAHostWithoutBPF(t *testing.T) {
 	}
 }
 
-// A peer without a ready task may be down, or may not have opened its tunnel yet.
-func TestSurveySkipsPeersWithoutAReadyTask(t *testing.T) {
+// surveyed returns an unattended reconciler that has set up the host's network.
+func surveyed(t testing.TB) *reconciler {
+	t.Helper()
 	wire.NeedRoot(t)
 	t.Chdir(t.TempDir())
 	rc := unattended(t)
@@ -82,17 +83,58 @@ func TestSurveySkipsPeersWithoutAReadyTask(t *testing.T) {
 	if err := rc.open(); err != nil {
 		t.Fatal(err)
 	}
-	peers := map[string]*api.NetworkPeer{"b": {Number: 99, Blocks: []string{"10.192.99.0/24"}}}
-	for _, isReady := range []bool{false, true} {
-		rc.state.Scopes = map[string]*network.Scope{
-			network.PeersScope(rc.state.Settings.Zone): {Peers: peers},
-			"backend": {Tasks: map[string]*api.TaskEndpoint{"b1": {Address: "10.192.99.2", Ready: isReady}}},
+	return rc
+}
+
+// givePeers tells the reconciler of other nodes and their tasks. The nodes have no keys, so a ping
+// fails without sending a packet.
+func givePeers(t testing.TB, rc *reconciler, nodes, tasksEach int, isReady bool) {
+	t.Helper()
+	peers := &api.NetworkScope{Id: network.PeersScope(address.Zone), Whole: true}
+	tasks := &api.NetworkScope{Id: network.PortsScope(address.Zone), Whole: true}
+	for n := range nodes {
+		block := fmt.Sprintf("10.%d.%d.", 193+n/256, n%256)
+		peers.PutPeers = append(peers.PutPeers,
+			&api.NetworkPeer{NodeId: fmt.Sprint("peer", n), Number: uint32(n + 2), Address: block + "1", Blocks: []string{block + "0/24"}})
+		for i := range tasksEach {
+			tasks.PutTasks = append(tasks.PutTasks,
+				&api.TaskEndpoint{TaskId: fmt.Sprint("task", n*tasksEach+i), Address: fmt.Sprint(block, i+2), Ready: isReady})
 		}
-		found := rc.surveyRound(t.Context(), &survey{})
-		if got := slices.ContainsFunc(found, func(f *api.NetworkFinding) bool { return f.PeerId == "b" }); got != isReady {
+	}
+	if err := rc.take(&api.NetworkSet{Index: rc.state.Index + 1, Scopes: []*api.NetworkScope{peers, tasks}}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// BenchmarkSurvey measures a round without its pings, on a node that may call all tasks of 1,000
+// other nodes.
+func BenchmarkSurvey(b *testing.B) {
+	const nodes = 1000
+	for _, tasks := range []int{10_000, 100_000} {
+		b.Run(fmt.Sprint(tasks), func(b *testing.B) {
+			rc, s := surveyed(b), &survey{}
+			givePeers(b, rc, nodes, tasks/nodes, true)
+			b.ReportAllocs()
+			for b.Loop() {
+				rc.surveyRound(b.Context(), s)
+			}
+			if s.last == "" {
+				b.Error("no round has chosen a peer")
+			}
+		})
+	}
+}
+
+// A peer without a ready task may be down, or may not have opened its tunnel yet.
+func TestSurveySkipsPeersWithoutAReadyTask(t *testing.T) {
+	rc, s := surveyed(t), &survey{}
+	for _, isReady := range []bool{false, true, false} {
+		givePeers(t, rc, 1, 1, isReady)
+		found := rc.surveyRound(t.Context(), s)
+		if got := slices.ContainsFunc(found, func(f *api.NetworkFinding) bool { return f.PeerId == "peer0" }); got != isReady {
 			t.Errorf("surveyRound() = %v, want a finding about the peer: %t", found, isReady)
 		}
-		if got := needed(&rc.state); !slices.Equal(got, []string{"b"}) {
+		if got := needed(&rc.state); !slices.Equal(got, []string{"peer0"}) {
 			t.Errorf("needed() = %v, want the peer", got)
 		}
 	}
