@@ -76,7 +76,7 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 			continue
 		}
 		if f.request.Generate != nil && p.now.version < warden.GenerateVersion {
-			p.report(f.origin, "Generate", warden.CodeUnsupported, "older managers cannot generate secrets", "upgrade all managers first: `wardenctl status` names the others")
+			p.needsUpgrade(f.origin, "Generate", "older managers cannot generate secrets")
 			continue
 		}
 		if p.now.version < warden.RoundsVersion {

@@ -7,6 +7,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/state/fieldrule"
+	"warden/stack/compose"
 )
 
 // refuseNewer reports the settings of a service that the cluster's apply version lacks, and returns
@@ -42,14 +43,37 @@ func (p *planner) refuseNewer(s *serviceChange) bool {
 			what, at = "the secret's environment variable", "task.secrets"
 			index = slices.IndexFunc(t.Secrets, func(r *api.SecretReference) bool { return r.Env != "" })
 		}
-		field, _ := s.dockerField(&api.StepFinding{Field: at, Index: uint32(max(0, index))})
-		p.report(&s.declared.Origin, field, warden.CodeUnsupported, "older managers would ignore "+what,
-			"upgrade all managers first: `wardenctl status` names the others")
+		p.refuseSetting(s, at, index, "older managers would ignore "+what)
 	}
-	if option := t.NewOption(); option != "" && p.now.version < warden.NewOptionsVersion && len(newer) == 0 {
-		p.report(&s.declared.Origin, "", warden.CodeUnsupported, "older managers do not support "+option,
-			"upgrade all managers first: `wardenctl status` names the others")
-		return true
+	return len(newer) > 0 || p.refuseNewOptions(s)
+}
+
+// refuseNewOptions is like refuseNewer, for the new values of fields that older managers know.
+func (p *planner) refuseNewOptions(s *serviceChange) (refused bool) {
+	if p.now.version >= warden.NewOptionsVersion {
+		return false
 	}
-	return len(newer) > 0
+	check := func(part *api.TaskSpec, at string, index int) {
+		if option := part.NewOption(); option != "" {
+			p.refuseSetting(s, at, index, "older managers do not support "+option)
+			refused = true
+		}
+	}
+	check(&api.TaskSpec{LogForward: s.spec.Task.LogForward}, "task.log_forward", 0)
+	for i, m := range s.spec.Task.Mounts {
+		check(&api.TaskSpec{Mounts: []*api.Mount{m}}, "task.mounts", i)
+	}
+	return refused
+}
+
+// refuseSetting calls needsUpgrade for a field of the service's spec, or for an entry of that
+// field.
+func (p *planner) refuseSetting(s *serviceChange, at string, index int, text string) {
+	field, _ := s.dockerField(&api.StepFinding{Field: at, Index: uint32(max(0, index))})
+	p.needsUpgrade(&s.declared.Origin, field, text)
+}
+
+// needsUpgrade reports a key of the file that the cluster can have once all managers are upgraded.
+func (p *planner) needsUpgrade(at *compose.Origin, field, text string) {
+	p.report(at, field, warden.CodeUnsupported, text, "upgrade all managers first: `wardenctl status` names the others")
 }

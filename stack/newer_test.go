@@ -40,6 +40,19 @@ secrets:
 5 services.d.x-warden [unsupported] older managers would ignore the audiences of the identity`)
 }
 
+func TestOptionsThatOlderManagersLack(t *testing.T) {
+	same(t, "the problems", problemsOf(newWorldAt(t, warden.NewOptionsVersion-1).plan(`services:
+  a:
+    image: registry.test/app
+    logging: {driver: syslog, options: {syslog-address: "tcp+lf://logs"}}
+    volumes: ["local:/a", "share:/b"]
+volumes:
+  local:
+  share: {driver_opts: {type: nfs, device: ":/up", o: "addr=nas.example,xprtsec=tls"}}`, Options{})), `
+4 services.a.logging [unsupported] older managers do not support +lf in a destination of logs
+5 services.a.volumes[1] [unsupported] older managers do not support the share's option "xprtsec=tls"`)
+}
+
 func TestTheManagersVersionOnlyRefusesSettingsOfAGuardedStack(t *testing.T) {
 	file := "name: app\nservices: {a: {image: registry.test/a@sha256:" + strings.Repeat("a", 64) + ", tmpfs: '/t:uid=7'}}"
 	for version, refused := range map[uint32]bool{warden.GuardVersion: true, warden.ApplyVersion: false} {

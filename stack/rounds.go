@@ -39,7 +39,7 @@ func (p *planner) checkRounds(v *compose.Service, spec *api.ServiceSpec) {
 // refuseRounds reports a key that a guarded zone or an older cluster cannot have.
 func (p *planner) refuseRounds(at *compose.Origin, field, action, key string) {
 	if p.opt.Guarded == nil {
-		p.report(at, field, warden.CodeUnsupported, "older managers cannot "+action, "upgrade all managers first: `wardenctl status` names the others")
+		p.needsUpgrade(at, field, "older managers cannot "+action)
 		return
 	}
 	p.report(at, field, warden.CodeWrongZone, fmt.Sprintf("zone %s is guarded, so managers cannot %s there", p.opt.Zone, action),
