@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/cgroups"
 )
 
 // Pauses between attempts to reach an engine.
@@ -228,8 +229,8 @@ func (f facts) swapLimit(memory int64) int64 {
 // hasSwap reports whether this machine may have swap. In doubt it says yes, so that a task is
 // refused instead of escaping its memory limit.
 func hasSwap() bool {
-	b, err := os.ReadFile("/proc/swaps")
-	return err != nil || strings.Count(string(b), "\n") > 1 // the first line names the columns
+	has, err := cgroups.HasSwap(os.DirFS("/"))
+	return has || err != nil
 }
 
 // check refuses a task if the engine is unfit for all tasks or cannot enforce the task's limits.

@@ -16,7 +16,7 @@ func CanSwap(host fs.FS) (can, v2 bool) {
 		data, _ := fs.ReadFile(host, name)
 		return strings.TrimSpace(string(data))
 	}
-	if !hasSwap(host) {
+	if has, _ := HasSwap(host); !has {
 		return false, false
 	}
 	for line := range strings.Lines(read("proc/self/cgroup")) {
@@ -42,10 +42,13 @@ func SwapEscapes(host fs.FS, dir string) bool {
 	}
 	limitsMemory := has("memory.max") || has("memory.limit_in_bytes")
 	limitsSwap := has("memory.swap.max") || has("memory.memsw.limit_in_bytes")
-	return limitsMemory && !limitsSwap && hasSwap(host)
+	swaps, _ := HasSwap(host)
+	return limitsMemory && !limitsSwap && swaps
 }
 
-func hasSwap(host fs.FS) bool {
-	swaps, _ := fs.ReadFile(host, "proc/swaps")
-	return strings.Contains(strings.TrimSpace(string(swaps)), "\n") // The first line is a heading.
+// HasSwap reports whether the host uses a swap device or file. host is the root file system.
+func HasSwap(host fs.FS) (bool, error) {
+	swaps, err := fs.ReadFile(host, "proc/swaps")
+	// The first line is a heading.
+	return strings.Contains(strings.TrimSpace(string(swaps)), "\n"), err
 }
