@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"warden"
 	"warden/taskspec"
@@ -41,9 +40,7 @@ const NetworkFindingsMax = 16
 // ValidFindings returns the well-formed findings, as many as a report may have. An older manager
 // stores them without a check.
 func (r *NetworkReport) ValidFindings() (valid []*NetworkFinding) {
-	isBad := func(s string) bool {
-		return len(s) > warden.LabelValueMax || strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c == 0x7f })
-	}
+	isBad := func(s string) bool { return warden.CheckText("", s, warden.LabelValueMax) != nil }
 	for _, f := range r.GetFindings()[:min(len(r.GetFindings()), NetworkFindingsMax)] {
 		if !slices.ContainsFunc([]string{f.GetClass(), f.GetText(), f.GetHint(), f.GetPeerId()}, isBad) {
 			valid = append(valid, f)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -272,9 +271,7 @@ func networkReported(r *api.NetworkReport) bool {
 }
 
 // isText reports whether s has at most bytesMax bytes and no control characters.
-func isText(s string, bytesMax int) bool {
-	return len(s) <= bytesMax && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
-}
+func isText(s string, bytesMax int) bool { return warden.CheckText("", s, bytesMax) == nil }
 
 // news filters the node's reports, and truncates the rest to their limits. It keeps a report only
 // if the report adds something to both the store and this session's earlier reports. A node sends
