@@ -45,7 +45,9 @@ func completeNetwork(ctx context.Context, spec *api.ServiceSpec, opt Options) (w
 	return nil
 }
 
-// lacksBridge reports whether it is known that no node can put the task on an engine's bridge.
+// lacksBridge reports whether it is known that no node can put the task on an engine's bridge. The
+// bridge of a drained node counts, because the maintenance of a host must not change a service's
+// network. The cluster's status counts only active nodes; see MissingBridges in package networks.
 func lacksBridge(ctx context.Context, nodes NodeLister, t *api.TaskSpec) (lacks bool) {
 	if taskspec.IsFile(t.Image) { // Such an image never runs on an engine.
 		return true

@@ -10,6 +10,9 @@ import (
 
 // MissingBridges names the services that cannot start, because they use the default bridge of a
 // Docker Engine, and no active node of their zone would run them on an engine. Pure.
+//
+// Unlike package servicespec, it ignores the bridge of a drained node: the tasks wait for as long
+// as that node is away, and a finding changes nothing.
 func MissingBridges(v *store.View) (found finding.List) {
 	lacks, has := map[string]bool{}, map[string]bool{} // by zone
 	for _, n := range v.Nodes() {
