@@ -19,7 +19,7 @@ func TestFromGitHubOutlastsALostConnection(t *testing.T) {
 	}
 }
 
-func TestOnlyPassingFailuresAreRetried(t *testing.T) {
+func TestOnlyTemporaryFailuresAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := oidctest.New("https://id.example")
 		for status, want := range map[int]int{200: 1, 401: 1, 403: 1, 408: githubTries, 429: githubTries, 503: githubTries} {
