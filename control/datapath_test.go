@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -102,5 +103,29 @@ func TestDiagnosePolicyRule(t *testing.T) {
 	found := do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{}).Findings
 	if len(found) != 1 || found[0].Hostname != "b" || found[0].Finding.Class != api.FindingDiverted {
 		t.Errorf("DiagnoseNetwork() = %v, want only the rule of node b", found)
+	}
+}
+
+// The overlapping routes of a few nodes are enough to fill the reply.
+func TestOneClassOfFindingsHidesNoOther(t *testing.T) {
+	a, b := linked("a", 2), linked("b", 3)
+	w := newWorld(t, a, b, linked("c", 4))
+	storetest.Propose(t, w.store, describe(w.self, "me"))
+	w.cluster.check = func(nodeID string, _ *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
+		var found []*api.NetworkFinding
+		for i := range 90 {
+			found = append(found, &api.NetworkFinding{Class: api.FindingPool, Text: fmt.Sprint("route ", i)})
+		}
+		if nodeID == a.Id {
+			found = append(found, &api.NetworkFinding{Class: api.FindingSilent, Text: "silent", PeerId: b.Id})
+		}
+		return &api.CheckNetworkReply{Findings: found}, nil
+	}
+	counts := map[string]int{}
+	for _, f := range do[*api.DiagnoseNetworkReply](t, w.Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{}).Findings {
+		counts[f.Finding.Class]++
+	}
+	if counts[api.FindingSilent] != 1 || counts[api.FindingPool] != 199 {
+		t.Errorf("DiagnoseNetwork() has the classes %v, want the silent peer and 199 overlaps", counts)
 	}
 }

@@ -59,12 +59,27 @@ func DiagnoseNetwork(ctx context.Context, s *core.Call, r *api.DiagnoseNetworkRe
 		return nil, warden.Wrap(op, err)
 	}
 	found, notes, asked := askNodes(ctx, s, d)
-	reply := &api.DiagnoseNetworkReply{Nodes: asked, Notes: append(d.notes, notes...), Findings: append(d.findings, found...)}
-	reply.Findings = reply.Findings[:min(len(reply.Findings), findingsMax)]
+	reply := &api.DiagnoseNetworkReply{Nodes: asked, Notes: append(d.notes, notes...), Findings: shorten(append(d.findings, found...))}
 	if len(r.Services) == 0 {
 		reply.Notes = append(reply.Notes, unconfirmed(d.v)...)
 	}
 	return reply, nil
+}
+
+// shorten returns at most findingsMax findings. If there are more, it takes one of each class in
+// turn, so that a fault that all nodes share, such as the routes of a VPN, hides no other fault.
+func shorten(all []*api.NodeFinding) []*api.NodeFinding {
+	if len(all) <= findingsMax {
+		return all
+	}
+	counts, turns := map[string]int{}, map[*api.NodeFinding]int{}
+	for _, f := range all {
+		class := f.GetFinding().GetClass()
+		counts[class]++
+		turns[f] = counts[class]
+	}
+	slices.SortStableFunc(all, func(a, b *api.NodeFinding) int { return turns[a] - turns[b] })
+	return all[:findingsMax]
 }
 
 // diagnosisOf diagnoses the current state.
@@ -126,7 +141,7 @@ func askNodes(ctx context.Context, s *core.Call, d *diagnosis) (found, notes []*
 			notes = append(notes, &api.NodeFinding{NodeId: a.nodeID, Hostname: d.v.Node(a.nodeID).GetHostname(), Finding: n})
 		}
 	}
-	return judge(d, answers), notes[:min(len(notes), findingsMax)], uint32(len(nodes))
+	return judge(d, answers), shorten(notes), uint32(len(nodes))
 }
 
 // askNode returns one node's findings. A node without a session gets some time to connect to a
