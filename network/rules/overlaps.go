@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -52,10 +53,11 @@ func (r *routes) isLeft(p netip.Prefix) bool {
 	return ok && h == hop{}
 }
 
-// overlaps returns the sorted parts of the pools that the host's own routes cover. It considers the
-// main table and the tables whose rules Warden overtakes, and ignores default routes.
+// overlaps returns the parts of the pools that the host's own routes cover, the widest first. It
+// considers the main table and the tables whose rules Warden overtakes, and ignores default routes.
+// The caller must repeat the call if the kernel interrupts a list.
 func (h *Host) overlaps() ([]netip.Prefix, error) {
-	rules, err := h.rt.RuleList(netlink.FAMILY_V4)
+	rules, err := h.rt.Handle.RuleList(netlink.FAMILY_V4)
 	if err != nil {
 		return nil, err
 	}
@@ -81,14 +83,15 @@ func (h *Host) overlaps() ([]netip.Prefix, error) {
 		}
 		return true
 	})
-	return slices.SortedFunc(maps.Keys(found), netip.Prefix.Compare), err
+	widestFirst := func(a, b netip.Prefix) int { return cmp.Or(a.Bits()-b.Bits(), a.Addr().Compare(b.Addr())) }
+	return slices.SortedFunc(maps.Keys(found), widestFirst), err
 }
 
 // overlapsNamed is how many overlaps get a finding. Managers cut a node's list of findings, so the
 // many routes of a VPN could otherwise hide a broken tunnel.
 const overlapsNamed = 4
 
-// overlapFindings names the first overlaps, and says if there are more. It leaves out their count,
+// overlapFindings names the widest overlaps, and says if there are more. It leaves out their count,
 // because managers store each change of a finding.
 func (h *Host) overlapFindings() (all []*api.NetworkFinding) {
 	for _, p := range h.foreign[:min(len(h.foreign), overlapsNamed)] {

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,8 +15,8 @@ import (
 	"warden/test/wire"
 )
 
-// routedHost returns a host with routes to that many other nodes, and its network namespace. A VPN
-// has the device vpn0, and a rule that sends all packets to table 52.
+// routedHost returns a host with routes to the given number of nodes, and its network namespace. A
+// VPN has the device vpn0, and a rule that sends all packets to table 52.
 func routedHost(t testing.TB, nodes int) (*Host, string) {
 	t.Helper()
 	wire.NeedRoot(t)
@@ -38,7 +39,7 @@ func routedHost(t testing.TB, nodes int) (*Host, string) {
 	return h, ns
 }
 
-// addOverlaps gives a table routes to that many addresses of the pool, from 10.200.0.0 on.
+// addOverlaps adds count routes to a table, one for each address from 10.200.0.0 on.
 func addOverlaps(t testing.TB, ns string, table, count int) {
 	t.Helper()
 	var commands strings.Builder
@@ -70,6 +71,14 @@ func TestManyOverlapsMakeFewFindings(t *testing.T) {
 		if err != nil || len(kept) != step.wantKept {
 			t.Errorf("the throw routes with %s = %d, %v, want %d", step.what, len(kept), err, step.wantKept)
 		}
+	}
+
+	ipBatch(t, ns, "route add 10.207.0.0/16 dev vpn0")
+	h.nextLook = time.Time{}
+	found, err := h.Mend(t.Context())
+	want := []string{"10.207.0.0/16", "10.200.0.0/32", "10.200.0.1/32", "10.200.0.2/32", "further routes"}
+	if !slices.EqualFunc(found, want, func(f *api.NetworkFinding, text string) bool { return strings.Contains(f.Text, text) }) {
+		t.Errorf("Mend() with a wide route = %v, %v, want %q", found, err, want)
 	}
 }
 
