@@ -87,10 +87,9 @@ const (
 // spec has placeholders that need it.
 //
 // An update that leaves out the zone, the confinement or the edition keeps that of the current
-// spec. A service without a network setting gets one only if the update needs it, and plain text in
-// braces does not become a placeholder. So defaults alone do not replace the tasks of an older
-// service. There is one exception: a service that needs an engine's bridge gets a network of its
-// own if no node can provide that bridge.
+// spec. A service without a network setting gets one only if the update needs it, or if no node can
+// provide an engine's bridge. Plain text in braces does not become a placeholder. Except for a
+// missing bridge, defaults alone therefore never replace the tasks of an older service.
 //
 // Complete is deterministic and idempotent as long as opt.Images and opt.Nodes give the same
 // answers. It does no I/O of its own. Errors: CodeInvalid if the spec has no task,

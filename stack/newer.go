@@ -48,7 +48,8 @@ func (p *planner) refuseNewer(s *serviceChange) bool {
 	return len(newer) > 0 || p.refuseNewOptions(s)
 }
 
-// refuseNewOptions is like refuseNewer, for the new values of fields that older managers know.
+// refuseNewOptions reports the log driver and each mount if older managers would refuse one of its
+// options, and returns whether it has reported any. Other fields are left to the managers' check.
 func (p *planner) refuseNewOptions(s *serviceChange) (refused bool) {
 	if p.now.version >= warden.NewOptionsVersion {
 		return false

@@ -45,12 +45,13 @@ func TestOptionsThatOlderManagersLack(t *testing.T) {
   a:
     image: registry.test/app
     logging: {driver: syslog, options: {syslog-address: "tcp+lf://logs"}}
-    volumes: ["local:/a", "share:/b"]
+    volumes: ["local:/a", "share:/b", "share:/c"]
 volumes:
   local:
   share: {driver_opts: {type: nfs, device: ":/up", o: "addr=nas.example,xprtsec=tls"}}`, Options{})), `
 4 services.a.logging [unsupported] older managers do not support +lf in a destination of logs
-5 services.a.volumes[1] [unsupported] older managers do not support the share's option "xprtsec=tls"`)
+5 services.a.volumes[1] [unsupported] older managers do not support the share's option "xprtsec=tls"
+5 services.a.volumes[2] [unsupported] older managers do not support the share's option "xprtsec=tls"`)
 }
 
 func TestTheManagersVersionOnlyRefusesSettingsOfAGuardedStack(t *testing.T) {

@@ -75,8 +75,8 @@ func (rc *reconciler) survey(ctx context.Context) {
 	}
 }
 
-// surveyRound returns the present faults. Those of the host come last, because the report is cut,
-// and they end with the overlaps of routes, which matter least.
+// surveyRound returns the present faults. A long report is truncated, so the host's faults follow
+// those of peers. Overlapping routes matter least, and come last.
 func (rc *reconciler) surveyRound(ctx context.Context, s *survey) []*api.NetworkFinding {
 	if !rc.opened() {
 		return nil

@@ -101,8 +101,9 @@ func givePeers(t testing.TB, rc *reconciler, nodes, tasksEach int, isReady bool)
 				&api.TaskEndpoint{TaskId: fmt.Sprint("task", n*tasksEach+i), Address: fmt.Sprint(block, i+2), Ready: isReady})
 		}
 	}
-	if err := rc.take(&api.NetworkSet{Index: rc.state.Index + 1, Scopes: []*api.NetworkScope{peers, tasks}}); err != nil {
-		t.Fatal(err)
+	err := rc.take(&api.NetworkSet{Index: rc.state.Index + 1, Scopes: []*api.NetworkScope{peers, tasks}})
+	if trouble := rc.status.trouble(); err != nil || trouble != "" {
+		t.Fatalf("take() = %v, with the trouble %q", err, trouble)
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 // MissingBridges names the services that cannot start, because they use the default bridge of a
 // Docker Engine, and no active node of their zone would run them on an engine. Pure.
 //
-// Unlike package servicespec, it ignores the bridge of a drained node: the tasks wait for as long
-// as that node is away, and a finding changes nothing.
+// It ignores the bridge of a drained node, because tasks cannot start there. lacksBridge in package
+// servicespec counts that bridge, because its answer changes the service.
 func MissingBridges(v *store.View) (found finding.List) {
 	lacks, has := map[string]bool{}, map[string]bool{} // by zone
 	for _, n := range v.Nodes() {
