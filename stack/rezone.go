@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -54,23 +55,50 @@ func (p *planner) filesHaveAll() bool {
 // neverRan reports whether the stack is the caller's, has tasks that wait, and shows no trace of a
 // task on a node. It returns false if the managers do not tell.
 func (p *planner) neverRan(ctx context.Context) bool {
-	worked := map[string]bool{} // by service ID. Tasks leave no record once their node is removed.
-	keeps := map[string]bool{}  // the zones in which a service has volumes
+	services := map[string]*api.Service{} // by ID
+	keeps := map[string]bool{}            // the zones in which a service has volumes
 	for _, name := range p.now.owned(p.stack.Name, api.Kind_KIND_SERVICE) {
 		s := p.now.records[key{api.Kind_KIND_SERVICE, name}].object.GetService()
 		if other, err := p.byAnother(ctx, s.GetAuthor()); other || err != nil || len(s.GetLostVolumes()) > 0 || s.GetVolumesHeld() {
 			return false
 		}
-		worked[s.GetId()] = s.GetPrevious() != nil || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_COMPLETED
+		services[s.GetId()] = s
 		if s.GetSpec().GetTask().KeepsVolumes() {
 			keeps[s.Spec.Task.Zone] = true
 		}
 	}
-	tasks, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: slices.Sorted(maps.Keys(worked))})
-	ran := func(o *api.Object) bool { return o.GetTask().GetNodeId() != "" || worked[o.GetTask().GetServiceId()] }
-	if err != nil || len(tasks) == 0 || slices.ContainsFunc(tasks, ran) {
+	tasks, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: slices.Sorted(maps.Keys(services))})
+	if err != nil || len(tasks) == 0 {
 		return false
+	}
+	byService := map[string][]*api.Task{}
+	for _, o := range tasks {
+		id := o.GetTask().GetServiceId()
+		byService[id] = append(byService[id], o.GetTask())
+	}
+	for id, s := range services {
+		if !onlyWaited(s, byService[id]) {
+			return false
+		}
 	}
 	volumes, err := records(ctx, p.client, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME})
 	return err == nil && !slices.ContainsFunc(volumes, func(o *api.Object) bool { return keeps[o.GetVolume().GetZone()] })
+}
+
+// firstTasksWithin is ample time for a busy leader to create the tasks of a new service.
+const firstTasksWithin = time.Minute
+
+// onlyWaited reports whether the service's tasks have waited for a node since it was created.
+// Removing a node deletes the records of its tasks, so a later task, or the lack of one, may mean
+// that a task ran. The state of the rollout tells nothing: it also completes without a node.
+func onlyWaited(s *api.Service, tasks []*api.Task) bool {
+	if s.GetPrevious() != nil || s.GetUpdateStatus().GetSteady() {
+		return false
+	}
+	if len(tasks) == 0 {
+		return s.GetRounds() != nil && s.Rounds.BegunNs == 0 // A job before its first round.
+	}
+	return !slices.ContainsFunc(tasks, func(t *api.Task) bool {
+		return t.GetNodeId() != "" || t.GetMeta().GetCreatedNs()-s.GetMeta().GetCreatedNs() > int64(firstTasksWithin)
+	})
 }

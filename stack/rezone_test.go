@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"warden/api"
 	"warden/store"
@@ -30,4 +31,34 @@ secrets: {pw: {x-warden: {generate: true}}}
 	check("a secret whose file is gone", strings.Replace(file, "x-warden: {generate: true}", "file: gone", 1), false)
 	storetest.Propose(t, w.store, storetest.Advance(w.service("db"), api.UpdateState_UPDATE_COMPLETED))
 	check("a stack that has worked", file, false)
+}
+
+func TestOnlyWaited(t *testing.T) {
+	// Each service is created at time 0.
+	task := func(created time.Duration, node string) *api.Task {
+		return &api.Task{Meta: &api.Meta{CreatedNs: int64(created)}, NodeId: node}
+	}
+	completed := func(steady bool) *api.Service {
+		return &api.Service{UpdateStatus: &api.UpdateStatus{State: api.UpdateState_UPDATE_COMPLETED, Steady: steady}}
+	}
+	first := task(time.Second, "")
+	for _, tc := range []struct {
+		name    string
+		service *api.Service
+		tasks   []*api.Task
+		want    bool
+	}{
+		{"a rollout that found no node", completed(false), []*api.Task{first}, true},
+		{"a rollout that worked", completed(true), []*api.Task{first}, false},
+		{"an earlier spec that worked", &api.Service{Previous: &api.PreviousSpec{}}, []*api.Task{first}, false},
+		{"a task on a node", completed(false), []*api.Task{first, task(time.Second, "w1")}, false},
+		{"a task that may replace another", completed(false), []*api.Task{first, task(time.Hour, "")}, false},
+		{"a service without tasks", completed(false), nil, false},
+		{"a job before its first round", &api.Service{Rounds: &api.Rounds{}}, nil, true},
+		{"a job after a round", &api.Service{Rounds: &api.Rounds{BegunNs: 1}}, nil, false},
+	} {
+		if got := onlyWaited(tc.service, tc.tasks); got != tc.want {
+			t.Errorf("onlyWaited(%s) = %t, want %t", tc.name, got, tc.want)
+		}
+	}
 }

@@ -6,9 +6,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"warden/api"
 	"warden/test/ptytest"
 	"warden/test/testcluster"
 )
@@ -21,6 +26,22 @@ func firstCommand(t *testing.T, text, marker string) []string {
 		t.Fatalf("the output is %q, want a command after %q", text, marker)
 	}
 	return strings.Fields(m[1])
+}
+
+// awaitRollouts waits until all rollouts have ended. A person takes at least that long to read a
+// hint. Only the records show the end: inspect says "updating" for as long as tasks lack a node.
+func awaitRollouts(t *testing.T, m *testcluster.Host) {
+	t.Helper()
+	conn, err := grpc.NewClient("unix://"+m.Sock, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	ongoing := func(o *api.Object) bool { return o.GetService().GetUpdateStatus().GetEndedNs() == 0 }
+	testcluster.Until(t, "the end of the rollouts", func() bool {
+		reply, err := api.NewControlClient(conn).List(t.Context(), &api.ListRequest{Kind: api.Kind_KIND_SERVICE})
+		return err == nil && !slices.ContainsFunc(reply.GetObjects(), ongoing)
+	})
 }
 
 // TestForgottenZone omits --zone while the only worker is in prod, and pastes the first hints.
@@ -69,6 +90,7 @@ secrets: {pw: {x-warden: {generate: true}}}
 		t.Errorf("status of a deployer of zone default = %s%s, want no word of zone prod", out, stderr)
 	}
 
+	awaitRollouts(t, m)
 	_, stderr, _ := m.Try(strings.Fields(deploy + " --zone prod")...)
 	m.Ctl(firstCommand(t, stderr, "hint:")...)
 	m.Ctl(strings.Fields(deploy + " --zone prod")...)
@@ -112,6 +134,7 @@ secrets: {pw: {file: stack.yml}}
 	deploy := "stack deploy --resolve-image never -c " + file + " shop"
 	m.docker(deploy, "Creating secret")
 	m.await("stack ps --no-trunc shop", "zone default has no worker")
+	awaitRollouts(t, m.Host)
 
 	// The header comes too late to move the stack, and the deploy says so.
 	if err := os.WriteFile(filepath.Join(m.dir, "config.json"), []byte(`{"HttpHeaders": {"Warden-Zone": "prod"}}`), 0o600); err != nil {
