@@ -17,6 +17,7 @@ import (
 	"warden"
 	"warden/internal/sensitive"
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 	"warden/tmpfsmount"
 )
 
@@ -312,24 +313,11 @@ func TestReplace(t *testing.T) {
 func TestBuildBesideForks(t *testing.T) {
 	needsRoot(t)
 	p := plan(t, file("name", strings.Repeat("x", 100_000)))
-	done := make(chan struct{})
-	go func() { // ends after its last program
-		defer close(done)
-		for range 200 {
-			_ = exec.Command("true").Run()
-		}
-	}()
-	defer func() { <-done }()
-	for {
+	testcluster.BesideForks(t, func() error {
 		m, err := tmpfsmount.Build(p)
-		if err != nil {
-			t.Fatal(err)
+		if err == nil {
+			m.Close()
 		}
-		m.Close()
-		select {
-		case <-done:
-			return
-		default:
-		}
-	}
+		return err
+	})
 }

@@ -22,6 +22,7 @@ import (
 	"warden/ca/hsm"
 	"warden/ca/hsm/protocol"
 	"warden/test/softhsm"
+	"warden/test/testcluster"
 )
 
 func token(t *testing.T) (uri func(string) string, remove func()) {
@@ -197,7 +198,7 @@ const anyURI = "pkcs11:object=a?pin-value=" + softhsm.PIN
 // fake puts a shell script in the place of warden-kms, and returns its path.
 func fake(t *testing.T, script string) string {
 	path := filepath.Join(t.TempDir(), "warden-kms")
-	must(t, os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o700))
+	must(t, testcluster.WriteProgram(path, []byte("#!/bin/sh\n"+script)))
 	t.Setenv("PATH", filepath.Dir(path)+":"+os.Getenv("PATH"))
 	return path
 }

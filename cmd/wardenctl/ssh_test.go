@@ -53,8 +53,8 @@ func startSSHD(ts *testscript.TestScript, _ bool, _ []string) {
 		ts.Check(ts.Exec("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key))
 	}
 	ts.Check(os.Mkdir(ts.MkAbs("near"), 0o700))
+	ts.Check(testcluster.WriteProgram(ts.MkAbs("near/ssh"), []byte("#!/bin/sh\nexec "+ssh+" -F "+work+"/ssh_config \"$@\"\n")))
 	for name, text := range map[string]string{
-		"near/ssh":    "#!/bin/sh\nexec " + ssh + " -F $WORK/ssh_config \"$@\"\n",
 		"known_hosts": "m1 " + ts.ReadFile("host.pub"),
 
 		"known_hosts.good":    "m1 " + ts.ReadFile("host.pub"),
@@ -68,7 +68,7 @@ func startSSHD(ts *testscript.TestScript, _ bool, _ []string) {
 			"Banner $WORK/banner\n" + // sshd sends no banner while the file is missing.
 			"SetEnv HOME=$WORK PATH=$WORK/far WARDEN_HOST=unix://$WORK/s.sock GORACE=atexit_sleep_ms=0 REAL=" + wardenctl + "\n",
 	} {
-		ts.Check(os.WriteFile(ts.MkAbs(name), []byte(strings.ReplaceAll(text, "$WORK", work)), 0o700))
+		ts.Check(os.WriteFile(ts.MkAbs(name), []byte(strings.ReplaceAll(text, "$WORK", work)), 0o600))
 	}
 	var running sync.WaitGroup
 	running.Go(func() { // ends with the listener

@@ -34,7 +34,7 @@ func TestNoexec(t *testing.T) {
 	all := topped{sharedImages(t), filepath.Join(dir, "layer")}
 	conformance.Harden(t, dir)
 	cp, err := os.ReadFile("/usr/bin/cp")
-	if err := errors.Join(err, os.MkdirAll(all.layer+"/usr/bin", 0o755), os.WriteFile(all.layer+"/usr/bin/cp", cp, 0o755)); err != nil {
+	if err := errors.Join(err, os.MkdirAll(all.layer+"/usr/bin", 0o755), testcluster.WriteProgram(all.layer+"/usr/bin/cp", cp)); err != nil {
 		t.Fatal(err)
 	}
 	e := openWith(t, self, filepath.Join(dir, "tasks"), process.WithImages(all), process.WithLayerBytes(64<<20))

@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/taskspec"
+	"warden/test/testcluster"
 )
 
 // TestOpt checks that a new service runs a program in the node's /opt and cannot write there, and
@@ -23,7 +24,7 @@ func TestOpt(t *testing.T) {
 	}
 	defer os.RemoveAll(dir)
 	program := filepath.Join(dir, "program")
-	if err := os.WriteFile(program, []byte("#!/bin/sh\ntouch $0.new || exit 7\n"), 0o755); err != nil {
+	if err := testcluster.WriteProgram(program, []byte("#!/bin/sh\ntouch $0.new || exit 7\n")); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Chmod(dir, 0o777); err != nil {

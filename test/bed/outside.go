@@ -146,7 +146,7 @@ func (b *Bed) Echo(hosts ...*Host) string {
 	for _, h := range hosts {
 		err := h.ns.client.Call("Holder.Mount", Disk{Path: echoDir, Bytes: 64 << 20}, nil)
 		dir := filepath.Join(h.Root(), echoDir)
-		if err = errors.Join(err, os.Chmod(dir, 0o755), os.WriteFile(filepath.Join(h.Root(), EchoPath), content, 0o755)); err != nil {
+		if err = errors.Join(err, os.Chmod(dir, 0o755), testcluster.WriteProgram(filepath.Join(h.Root(), EchoPath), content)); err != nil {
 			b.t.Fatalf("giving %s the program echo: %v", h.Name, err)
 		}
 	}

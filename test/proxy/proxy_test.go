@@ -53,7 +53,7 @@ func TestFollow(t *testing.T) {
 	h.Ctl("swarm", "init")
 	dir := t.TempDir()
 	for _, name := range []string{"haproxy.cfg", "follow.sh"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(file(t, name)), 0o755); err != nil {
+		if err := testcluster.WriteProgram(filepath.Join(dir, name), []byte(file(t, name))); err != nil {
 			t.Fatal(err)
 		}
 	}

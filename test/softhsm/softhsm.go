@@ -43,7 +43,7 @@ func Token(t testing.TB) (uri func(object string) string, env []string, remove f
 	}
 	// Overlapping logins fail on SoftHSM, so the daemons that share this token take turns.
 	script := fmt.Sprintf("#!/bin/sh\nexec flock --no-fork '%s' '%s/warden-kms' \"$@\"\n", conf, bin)
-	if err := os.WriteFile(filepath.Join(dir, "warden-kms"), []byte(script), 0o700); err != nil {
+	if err := testcluster.WriteProgram(filepath.Join(dir, "warden-kms"), []byte(script)); err != nil {
 		t.Fatal(err)
 	}
 	env = []string{"SOFTHSM2_CONF=" + conf, "PATH=" + dir + ":" + os.Getenv("PATH")}

@@ -11,7 +11,8 @@
 // Any process can stall for seconds, and any step can be faster than expected, so a test waits for
 // an event with [Await] or [Until]. If a timeout only ends a test that has failed anyway, make it a
 // minute or more. A test that needs root or a program skips with [Root] or [Need]. It gets its
-// programs from [Program], which builds each one once.
+// programs from [Program], which builds each one once. A test writes its own scripts with
+// [WriteProgram].
 //
 // The suite's duration depends on processor time, not on timers. At most three tests per processor
 // run clusters at once, and the Makefile gives GOMAXPROCS=1 to the programs that tests start. The

@@ -58,7 +58,7 @@ func newBed(b *testing.B) (*bed.Bed, func(...*bed.Host)) {
 		b.Helper()
 		all.Echo(hosts...)
 		for _, h := range hosts {
-			if err := os.WriteFile(filepath.Join(h.Root(), loadPath), content, 0o755); err != nil {
+			if err := testcluster.WriteProgram(filepath.Join(h.Root(), loadPath), content); err != nil {
 				b.Fatalf("giving %s the program load: %v", h.Name, err)
 			}
 		}

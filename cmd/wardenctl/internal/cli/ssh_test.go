@@ -3,7 +3,6 @@ package cli
 import (
 	"bufio"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/clitest"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/test/ptytest"
+	"warden/test/testcluster"
 )
 
 func TestSSHArguments(t *testing.T) {
@@ -46,7 +46,7 @@ func TestATerminalIsAskedBeforeAKeyGoesToAnUnknownHost(t *testing.T) {
 	const unknown = "No ED25519 host key is known for w1 and you have requested strict checking. Host key verification failed."
 	dir := t.TempDir()
 	script := "#!/bin/sh\ncase $2 in StrictHostKeyChecking=yes) echo \"$SAYS\" >&2; exit 255;; esac\necho '" + dialMark + "{}'\n"
-	if err := os.WriteFile(filepath.Join(dir, "ssh"), []byte(script), 0o700); err != nil {
+	if err := testcluster.WriteProgram(filepath.Join(dir, "ssh"), []byte(script)); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/test/testcluster"
 )
 
 func TestEachEnterGivesOneAddress(t *testing.T) {
@@ -26,9 +27,7 @@ func TestOpenInBrowser(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	syscall.ForkLock.Lock() // A child of another test must not inherit the open script.
-	err := os.WriteFile(filepath.Join(folder, "xdg-open"), []byte("#!/bin/sh\nprintf %s \"$*\" >'"+pipe+"'\n"), 0o700)
-	syscall.ForkLock.Unlock()
+	err := testcluster.WriteProgram(filepath.Join(folder, "xdg-open"), []byte("#!/bin/sh\nprintf %s \"$*\" >'"+pipe+"'\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
