@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/moby/moby/api/types/mount"
 
@@ -32,6 +33,8 @@ func (e *Executor) configMounts(spec executor.Spec) (all []mount.Mount) {
 
 // writeConfigs writes the configs to the directory of the task.
 func (e *Executor) writeConfigs(spec executor.Spec) error {
+	syscall.ForkLock.RLock() // A config can be a script; see copyFile.
+	defer syscall.ForkLock.RUnlock()
 	for n, f := range spec.Configs {
 		if err := f.Data.Use(func(b []byte) error { return os.WriteFile(e.configFile(spec.TaskID, n), b, 0o600) }); err != nil {
 			return warden.Recode(warden.CodeInternal, "writing the task's configs", err)

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -85,6 +86,10 @@ func copyFile(from, path string) (err error) {
 	defer source.Close()
 	next := path + ".next"
 	_ = os.Remove(next)
+	// A child that was forked meanwhile would keep the copy open for writing until its exec, and
+	// the kernel refuses to run such a file.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

@@ -54,7 +54,7 @@ func fill(volume, image *os.Root, owner Owner, lasts bool) error {
 			return err
 		case mode.IsRegular():
 			files++
-			if err = copyFile(volume, image, path, lasts && files <= syncedMax); st.Nlink > 1 {
+			if err = copyFile(volume, image, path, info, lasts && files <= syncedMax); st.Nlink > 1 {
 				links[inode{uint64(st.Dev), st.Ino}] = path
 			}
 		default:
@@ -92,12 +92,22 @@ func fill(volume, image *os.Root, owner Owner, lasts bool) error {
 // file system is faster.
 const syncedMax = 100
 
-func copyFile(volume, image *os.Root, path string, sync bool) error {
+// programMax is the size in bytes above which copyFile treats an executable file as data. Copying
+// a program delays the starts of other tasks, and this size bounds the delay.
+const programMax = 256 << 20
+
+func copyFile(volume, image *os.Root, path string, info fs.FileInfo, sync bool) error {
 	in, err := image.Open(path)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
+	if info.Mode()&0o111 != 0 && info.Size() <= programMax {
+		// A child that was forked meanwhile would keep the copy open for writing until its exec, so
+		// the task could not run it.
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	out, err := volume.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
