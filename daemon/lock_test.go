@@ -83,9 +83,8 @@ func (c child) run() {
 	panic(err)
 }
 
-// spawning lets only one process start at a time. Until its exec, a child shares the lock and the
-// port of a daemon that a parallel test has just stopped. That test must not start its own child
-// until then.
+// spawning lets only one process start at a time. Until its exec, a child shares the port of a
+// daemon that a parallel test has just stopped. That test must not start its own child until then.
 var spawning sync.Mutex
 
 // spawn runs the place's daemon in a process of its own. ended is closed when it has ended.

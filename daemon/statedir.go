@@ -119,7 +119,11 @@ func lockDir(path string) (unlock func(), err error) {
 		f.Close()
 		return nil, warden.Hint(warden.Recode(warden.CodeInUse, "locking "+path, err), "another daemon runs on this state directory: stop it, or choose another with --state-dir")
 	}
-	return func() { f.Close() }, nil
+	return func() {
+		// Closing alone would leave the lock with any child that has not reached its exec.
+		_ = unix.Flock(int(f.Fd()), unix.LOCK_UN)
+		f.Close()
+	}, nil
 }
 
 // room is the free space in bytes that the state directory needs before a join. A manager's initial

@@ -68,7 +68,7 @@ func (s *Store) held(r *record) (bool, error) {
 	if err != nil {
 		return false, failed("looking who holds image "+r.Digest, err)
 	}
-	defer f.Close()
+	defer unlock(f)
 	return flock(f, unix.LOCK_EX) != nil, nil
 }
 

@@ -23,12 +23,13 @@ import (
 	"warden"
 	"warden/image"
 	"warden/internal/sensitive"
+	"warden/test/testcluster"
 )
 
 // child starts this program to do something else than tests.
 //
 // A test that calls child must not be parallel. Until its exec, a child has all open files of this
-// process, and so keeps the locks of stores and images that other tests have closed.
+// process, and so keeps the locks of images that other tests have closed.
 func child(t *testing.T, do string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command("/proc/self/exe", args...)
@@ -180,6 +181,29 @@ func TestPowerLoss(t *testing.T) {
 		t.Errorf("a layer that may not be on disk: List() = %v, %v, want nothing", all, err)
 	}
 	get(t, s, ref)
+}
+
+// Neither List nor Close leaves a lock with a child that is just starting. Like the callers of
+// child, this test must not be parallel.
+func TestLocksEndBesideForks(t *testing.T) {
+	ref := serve(t).push("app:1", build(t, v1.Config{}, layer(t, pack(t, file("a", "a")))))
+	dir := filepath.Join(t.TempDir(), "images")
+	s := reopen(t, dir)
+	get(t, s, ref).Close()
+	testcluster.BesideForks(t, func() error {
+		if all, err := s.List(); err != nil || len(all) != 1 || all[0].InUse {
+			return fmt.Errorf("List() = %v, %v, want one unused image", all, err)
+		}
+		return nil
+	})
+	empty := filepath.Join(t.TempDir(), "images")
+	testcluster.BesideForks(t, func() error {
+		s, err := image.Open(empty)
+		if err != nil {
+			return err
+		}
+		return s.Close()
+	})
 }
 
 // Prune keeps an image as long as a process uses it, also after a restart of the daemon.
