@@ -17,6 +17,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/internal/durable"
+	"warden/internal/filelock"
 )
 
 // stateDir is the node's state directory. Its methods delete the node's files, but never files that
@@ -119,11 +120,7 @@ func lockDir(path string) (unlock func(), err error) {
 		f.Close()
 		return nil, warden.Hint(warden.Recode(warden.CodeInUse, "locking "+path, err), "another daemon runs on this state directory: stop it, or choose another with --state-dir")
 	}
-	return func() {
-		// Closing alone would leave the lock with any child that has not reached its exec.
-		_ = unix.Flock(int(f.Fd()), unix.LOCK_UN)
-		f.Close()
-	}, nil
+	return func() { filelock.Close(f) }, nil
 }
 
 // room is the free space in bytes that the state directory needs before a join. A manager's initial

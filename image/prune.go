@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/internal/durable"
+	"warden/internal/filelock"
 )
 
 // Info describes an image that is stored on a node.
@@ -68,7 +69,7 @@ func (s *Store) held(r *record) (bool, error) {
 	if err != nil {
 		return false, failed("looking who holds image "+r.Digest, err)
 	}
-	defer unlock(f)
+	defer filelock.Close(f)
 	return flock(f, unix.LOCK_EX) != nil, nil
 }
 

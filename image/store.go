@@ -26,6 +26,7 @@ import (
 	"warden"
 	"warden/internal/backoff"
 	"warden/internal/durable"
+	"warden/internal/filelock"
 )
 
 // The entries of a store's folder.
@@ -121,7 +122,7 @@ func Open(dir string) (*Store, error) {
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		unlock(lock)
+		filelock.Close(lock)
 		return nil, warden.Wrap(op, err)
 	}
 	s := &Store{dir: dir, boot: strings.TrimSpace(string(boot)), lock: lock, most: usual, turns: make(chan struct{}, unpacking),
@@ -130,7 +131,7 @@ func Open(dir string) (*Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.load(); err != nil {
-		unlock(lock)
+		filelock.Close(lock)
 		return nil, warden.Wrap(op, err)
 	}
 	return s, nil
@@ -148,18 +149,11 @@ func canHave(dir string) error {
 
 // Close closes the store. No other call may be in progress. An image remains held while its Hold
 // file is open.
-func (s *Store) Close() error { return unlock(s.lock) }
+func (s *Store) Close() error { return filelock.Close(s.lock) }
 
 // flock locks an open file without blocking. The lock is released when the file's last descriptor
 // is closed.
 func flock(f *os.File, how int) error { return unix.Flock(int(f.Fd()), how|unix.LOCK_NB) }
-
-// unlock releases the file's lock and closes the file. Closing alone would leave the lock with any
-// child that has not reached its exec.
-func unlock(f *os.File) error {
-	_ = flock(f, unix.LOCK_UN) // It fails only for a closed file, which Close reports.
-	return f.Close()
-}
 
 func (s *Store) path(names ...string) string {
 	return filepath.Join(append([]string{s.dir}, names...)...)

@@ -169,7 +169,8 @@ func (s *seeder) copy(path string, _ fs.DirEntry, err error) error {
 }
 
 // write creates the file at path atomically. It returns fs.ErrExist if the path is taken. Unlike
-// copyFile, it lets this process fork meanwhile, because a silent server would block every fork.
+// copyFile, it does not take syscall.ForkLock. If it did, a server that stops answering would keep
+// this process from starting any program.
 func (s *seeder) write(path string, content io.Reader, mode fs.FileMode) error {
 	if _, err := s.folder.Lstat(path); err == nil {
 		return fs.ErrExist

@@ -1,5 +1,5 @@
 // Package filelock lets concurrent runs of wardenctl take turns, on Unix and on Windows. The end of
-// a process releases its locks.
+// a process releases its locks. The daemon uses only [Close].
 package filelock
 
 import (
@@ -28,7 +28,7 @@ func Take(ctx context.Context, file *os.File, exclusive bool) (unlock func(), er
 		taken, err := tryLock(file, exclusive)
 		switch {
 		case taken:
-			return func() { release(file); file.Close() }, nil
+			return func() { Close(file) }, nil
 		case err != nil:
 			file.Close()
 			return nil, warden.Recode(warden.CodeInvalid, op, err)
@@ -37,4 +37,11 @@ func Take(ctx context.Context, file *os.File, exclusive bool) (unlock func(), er
 			return nil, warden.Hint(warden.Errorf(warden.CodeTimeout, op, "another command holds the lock"), "resume or end the other wardenctl, which may be suspended")
 		}
 	}
+}
+
+// Close releases the file's lock and closes the file. file.Close alone may leave the lock in place,
+// because a child process shares all open files between its fork and its exec.
+func Close(file *os.File) error {
+	release(file)
+	return file.Close()
 }
