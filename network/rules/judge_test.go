@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -141,7 +142,11 @@ func TestHostCannotReopenAForbiddenFlow(t *testing.T) {
 		return c
 	}
 	arrives := func(from, to net.Conn, wait time.Duration) bool {
-		hears(to, time.Millisecond) // takes a pending ICMP error
+		// Reading SO_ERROR clears a pending ICMP error, which would fail the next read.
+		raw, err := to.(*net.UDPConn).SyscallConn()
+		must(t, err)
+		must(t, raw.Control(func(fd uintptr) { _, err = syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_ERROR) }))
+		must(t, err)
 		_, _ = from.Write([]byte("?"))
 		return hears(to, wait)
 	}
