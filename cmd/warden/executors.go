@@ -75,6 +75,9 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 	if open[o.executor] == nil && !auto {
 		return nil, warden.Errorf(warden.CodeUsage, "reading --executor", "%q is not auto, docker or process", o.executor)
 	}
+	if os.Geteuid() != 0 {
+		return newNoTasks(dir, logger)
+	}
 	if err := node.Sweep(); err != nil {
 		logger.Warn("could not delete a partly created or partly removed volume", "error", err)
 	}

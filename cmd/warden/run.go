@@ -172,19 +172,20 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	if err := o.configureDocker(&cfg); err != nil {
 		return cfg, err
 	}
+	// A disk counts as new only until the executor has written to it.
+	tasks := filepath.Join(dir, "tasks")
+	durable.ProtectNewDisk(dir)
+	durable.ProtectNewDisk(tasks)
+	cfg.Executor, err = o.newExecutor(cmd.Context(), tasks, cfg.Logger)
+	if err != nil || os.Geteuid() != 0 {
+		return cfg, err
+	}
 	cfg.Network = func(ctx context.Context) (daemon.Network, error) {
 		return plane.Start(ctx, plane.Config{StateDir: dir, Version: version, Logger: cfg.Logger.With("part", "network")})
 	}
 	cfg.GuardedNetwork = func(ctx context.Context, l *ledger.Ledger) (daemon.Network, error) {
 		return plane.Start(ctx, plane.Config{StateDir: dir, Version: version, Logger: cfg.Logger.With("part", "network"), Guard: l})
 	}
-	// A disk counts as new only until the executor has written to it.
-	tasks := filepath.Join(dir, "tasks")
-	durable.ProtectNewDisk(dir)
-	durable.ProtectNewDisk(tasks)
-	cfg.Executor, err = o.newExecutor(cmd.Context(), tasks, cfg.Logger)
-	if err == nil {
-		cfg.EngineVolumes = o.engineVolumes().Watch(cmd.Context())
-	}
-	return cfg, err
+	cfg.EngineVolumes = o.engineVolumes().Watch(cmd.Context())
+	return cfg, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/store"
 )
 
@@ -101,7 +102,7 @@ func (d *diagnosis) find(n *api.Node, class, hint, format string, args ...any) {
 // to report, because its record may be stale.
 func (d *diagnosis) node(n *api.Node) {
 	switch report := n.GetDescription().GetNetwork(); {
-	case n == nil || d.isDown(n.Id):
+	case n == nil || d.isDown(n.Id) || rootless.Is(n):
 	case report == nil && n.GetDescription().GetVersion() != "" && n.GetDescription().GetApplyVersion() < warden.NetworksVersion:
 		d.find(n, "old-node", "upgrade it", "its version has no networks")
 	case len(report.GetKeys()) == 0 && report.GetTrouble() == "":
