@@ -18,19 +18,10 @@ package confine
 import (
 	"runtime"
 	"slices"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
-)
 
-// newestCall is the highest system call number that the deny list was checked against (Linux 6.17).
-// Calls with a higher number fail with ENOSYS.
-const newestCall = 469
-
-const (
-	seccompKill  = 0x80000000 // SECCOMP_RET_KILL_PROCESS
-	seccompErrno = 0x00050000 // SECCOMP_RET_ERRNO
-	seccompAllow = 0x7fff0000 // SECCOMP_RET_ALLOW
+	"warden/internal/seccomp"
 )
 
 // newNamespaces holds the flags of clone(2) that create a namespace. CLONE_NEWTIME is left out
@@ -56,7 +47,7 @@ var deniedCalls = []uint32{
 }
 
 // openTreeAttr is the number of open_tree_attr(2) (Linux 6.15), which x/sys lacks on some
-// architectures. Later calls such as listns need no entry because they are above newestCall.
+// architectures. Later calls such as listns need no entry: they are above seccomp.NewestCall.
 const openTreeAttr = 467
 
 // deniedFamilies lists the socket(2) families that give access to the hypervisor or to the kernel's
@@ -74,118 +65,44 @@ const (
 	markErrno = unix.EOWNERDEAD
 )
 
-// bits matches an argument whose lower 32 bits, limited to mask, equal value. The kernel ignores
-// the upper bits of all arguments that the rules look at. The zero value matches any argument.
-type bits struct{ mask, value uint32 }
-
-func is(value uint32) bits { return bits{^uint32(0), value} }
-
-// arguments matches the first three arguments of a system call.
-type arguments [3]bits
-
-// rule decides about the system calls that it matches. An errno of 0 allows the call.
-type rule struct {
-	call  uint32
-	args  arguments
-	errno unix.Errno
-}
-
 // rules returns the rules for a task whose bounding set is the bit mask capabilities. The first
 // rule that matches a call decides, and a call without such a rule is allowed.
-func rules(capabilities uint64, setuid bool) []rule {
+func rules(capabilities uint64, setuid bool) []seccomp.Rule {
 	has := func(capability int) bool { return capabilities&(1<<capability) != 0 }
-	all := []rule{
+	all := []seccomp.Rule{
 		// A filter cannot read the flags of clone3. With ENOSYS, libraries fall back to clone.
-		{unix.SYS_CLONE3, arguments{}, unix.ENOSYS},
-		{unix.SYS_CLONE, arguments{{mask: newNamespaces}}, 0},
-		{unix.SYS_IOCTL, arguments{1: is(unix.TIOCSTI)}, unix.EPERM},
-		{unix.SYS_IOCTL, arguments{1: is(unix.TIOCLINUX)}, unix.EPERM},
+		{Call: unix.SYS_CLONE3, Errno: unix.ENOSYS},
+		{Call: unix.SYS_CLONE, Args: seccomp.Args{{Mask: newNamespaces}}},
+		{Call: unix.SYS_IOCTL, Args: seccomp.Args{1: seccomp.Is(unix.TIOCSTI)}, Errno: unix.EPERM},
+		{Call: unix.SYS_IOCTL, Args: seccomp.Args{1: seccomp.Is(unix.TIOCLINUX)}, Errno: unix.EPERM},
 	}
 	for _, family := range deniedFamilies {
-		all = append(all, rule{unix.SYS_SOCKET, arguments{is(family)}, unix.EPERM})
+		all = append(all, seccomp.Rule{Call: unix.SYS_SOCKET, Args: seccomp.Args{seccomp.Is(family)}, Errno: unix.EPERM})
 	}
 	if !has(unix.CAP_AUDIT_WRITE) && !has(unix.CAP_AUDIT_READ) && !has(unix.CAP_AUDIT_CONTROL) {
 		// This is the answer of a kernel without an audit log. If sshd finds a log that it may not
 		// write to, it ends every login that has a terminal.
-		all = append(all, rule{unix.SYS_SOCKET, arguments{0: is(unix.AF_NETLINK), 2: is(unix.NETLINK_AUDIT)}, unix.EPROTONOSUPPORT})
+		all = append(all, seccomp.Rule{Call: unix.SYS_SOCKET, Args: seccomp.Args{0: seccomp.Is(unix.AF_NETLINK), 2: seccomp.Is(unix.NETLINK_AUDIT)}, Errno: unix.EPROTONOSUPPORT})
 	}
 	for _, value := range personalities {
-		all = append(all, rule{unix.SYS_PERSONALITY, arguments{is(value)}, 0})
+		all = append(all, seccomp.Rule{Call: unix.SYS_PERSONALITY, Args: seccomp.Args{seccomp.Is(value)}})
 	}
 	if setuid {
-		all = append(all, rule{unix.SYS_GETPGID, arguments{is(markValue)}, markErrno})
+		all = append(all, seccomp.Rule{Call: unix.SYS_GETPGID, Args: seccomp.Args{seccomp.Is(markValue)}, Errno: markErrno})
 	}
 	// A filter cannot tell an adjtimex that reads from one that sets the clock. The kernel can, and
 	// refuses to set the clock without SYS_TIME. glibc implements adjtimex with clock_adjtime.
 	if !has(unix.CAP_SYS_TIME) {
-		all = append(all, rule{call: unix.SYS_ADJTIMEX}, rule{unix.SYS_CLOCK_ADJTIME, arguments{is(unix.CLOCK_REALTIME)}, 0})
+		all = append(all, seccomp.Rule{Call: unix.SYS_ADJTIMEX}, seccomp.Rule{Call: unix.SYS_CLOCK_ADJTIME, Args: seccomp.Args{seccomp.Is(unix.CLOCK_REALTIME)}})
 	}
 	if has(unix.CAP_SYS_CHROOT) {
-		all = append(all, rule{call: unix.SYS_CHROOT})
+		all = append(all, seccomp.Rule{Call: unix.SYS_CHROOT})
 	}
 	otherwise := []uint32{unix.SYS_CLONE, unix.SYS_PERSONALITY, unix.SYS_ADJTIMEX, unix.SYS_CLOCK_ADJTIME, unix.SYS_CHROOT}
 	for _, call := range slices.Concat(otherwise, archDeniedCalls, deniedCalls) {
-		all = append(all, rule{call: call, errno: unix.EPERM})
+		all = append(all, seccomp.Rule{Call: call, Errno: unix.EPERM})
 	}
 	return all
-}
-
-// program compiles rules to a seccomp filter. The filter kills a process that uses the system calls
-// of another architecture. Unknown calls fail with ENOSYS, so that libraries fall back to older
-// calls.
-func program(rules []rule) []unix.SockFilter {
-	const (
-		load  = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
-		and   = unix.BPF_ALU | unix.BPF_AND | unix.BPF_K
-		equal = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
-		above = unix.BPF_JMP | unix.BPF_JGT | unix.BPF_K
-		set   = unix.BPF_JMP | unix.BPF_JSET | unix.BPF_K
-		ret   = unix.BPF_RET | unix.BPF_K
-		nr    = 0 // offsets in struct seccomp_data
-		arch  = 4
-		args  = 16
-	)
-	var p []unix.SockFilter
-	add := func(code uint16, k uint32, jt, jf uint8) {
-		p = append(p, unix.SockFilter{Code: code, K: k, Jt: jt, Jf: jf})
-	}
-
-	add(load, arch, 0, 0)
-	add(equal, auditArch, 1, 0)
-	add(ret, seccompKill, 0, 0)
-	add(load, nr, 0, 0)
-	// x32 system calls report the same architecture as x86-64 and differ only in this bit.
-	if foreignCallBit != 0 {
-		add(set, foreignCallBit, 0, 1)
-		add(ret, seccompKill, 0, 0)
-	}
-	add(above, newestCall, 0, 1)
-	add(ret, seccompErrno|uint32(unix.ENOSYS), 0, 0)
-	for _, r := range rules {
-		tests := []int{len(p)} // the instructions that skip the verdict if the rule does not match
-		add(equal, r.call, 0, 0)
-		for i, b := range r.args {
-			if b.mask != 0 {
-				add(load, uint32(args+8*i), 0, 0)
-				add(and, b.mask, 0, 0)
-				tests = append(tests, len(p))
-				add(equal, b.value, 0, 0)
-			}
-		}
-		verdict := uint32(seccompAllow)
-		if r.errno != 0 {
-			verdict = seccompErrno | uint32(r.errno)
-		}
-		add(ret, verdict, 0, 0)
-		for _, at := range tests {
-			p[at].Jf = uint8(len(p) - at - 1)
-		}
-		if len(tests) > 1 {
-			add(load, nr, 0, 0)
-		}
-	}
-	add(ret, seccompAllow, 0, 0)
-	return p
 }
 
 // Apply installs the seccomp filter and sets no_new_privs on all threads of this process. Child
@@ -198,31 +115,18 @@ func program(rules []rule) []unix.SockFilter {
 //
 // Apply does nothing if ApplyForSetuid or the profile of SetuidProfile has installed the filter.
 func Apply() error {
-	// no_new_privs belongs to a thread, and the thread that installs the filter needs it.
+	// The bounding set belongs to a thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if _, _, errno := unix.RawSyscall(unix.SYS_GETPGID, markValue, 0, 0); errno == markErrno {
 		return nil
 	}
-	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-		return err
-	}
-	return install(rules(bounding(), false))
+	return seccomp.Install(rules(bounding(), false), 0)
 }
 
 // ApplyForSetuid is like Apply, but does not set no_new_privs, so that set-uid programs gain their
 // privileges. The kernel demands the capability SYS_ADMIN for that.
-func ApplyForSetuid() error { return install(rules(bounding(), true)) }
-
-func install(rules []rule) error {
-	filter := program(rules)
-	prog := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC, uintptr(unsafe.Pointer(&prog)))
-	if errno != 0 {
-		return errno
-	}
-	return nil
-}
+func ApplyForSetuid() error { return seccomp.InstallPrivileged(rules(bounding(), true), 0) }
 
 // bounding returns the bounding set of the calling thread as a bit mask.
 func bounding() (capabilities uint64) {

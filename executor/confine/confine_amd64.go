@@ -2,11 +2,7 @@ package confine
 
 import "golang.org/x/sys/unix"
 
-const (
-	auditArch      = unix.AUDIT_ARCH_X86_64
-	profileArch    = "SCMP_ARCH_X86_64"
-	foreignCallBit = 0x40000000 // __X32_SYSCALL_BIT
-)
+const profileArch = "SCMP_ARCH_X86_64"
 
 // foreignMachines lists the ELF machine types (elf(5)) of the 32-bit programs that an amd64 kernel
 // may also run: EM_386, and EM_X86_64 for x32.

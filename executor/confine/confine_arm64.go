@@ -1,12 +1,6 @@
 package confine
 
-import "golang.org/x/sys/unix"
-
-const (
-	auditArch      = unix.AUDIT_ARCH_AARCH64
-	profileArch    = "SCMP_ARCH_AARCH64"
-	foreignCallBit = 0 // none, because 32-bit calls report a different architecture
-)
+const profileArch = "SCMP_ARCH_AARCH64"
 
 // foreignMachines lists the ELF machine types (elf(5)) of the 32-bit programs that an arm64 kernel
 // may also run: EM_ARM.

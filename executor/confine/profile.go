@@ -6,10 +6,12 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"warden/internal/seccomp"
 )
 
 // From the number sharedCallsFirst on, all architectures have the same system calls.
-// sharedCallNames holds their names in the order of their numbers, up to newestCall.
+// sharedCallNames holds their names in the order of their numbers, up to seccomp.NewestCall.
 const (
 	sharedCallsFirst = 424
 	sharedCallNames  = `
@@ -55,7 +57,7 @@ func SetuidProfile(capabilities uint64) string {
 	const allow, refuse = "SCMP_ACT_ALLOW", "SCMP_ACT_ERRNO"
 	all, entries := rules(capabilities, true), []profileRule{{Action: allow}}
 	for _, family := range engineDeniedFamilies {
-		all = append(all, rule{unix.SYS_SOCKET, arguments{is(family)}, unix.EPERM})
+		all = append(all, seccomp.Rule{Call: unix.SYS_SOCKET, Args: seccomp.Args{seccomp.Is(family)}, Errno: unix.EPERM})
 	}
 	for call, name := range callNames() {
 		if name == "" || name == "-" || slices.Contains(engineDenied, name) {
@@ -63,15 +65,15 @@ func SetuidProfile(capabilities uint64) string {
 		}
 		for _, r := range disjoint(all, uint32(call)) {
 			entry := profileRule{Names: []string{name}, Action: allow}
-			for i, b := range r.args {
-				if b.mask != 0 {
-					entry.Args = append(entry.Args, profileArgument{i, "SCMP_CMP_MASKED_EQ", b.mask, b.value})
+			for i, b := range r.Args {
+				if b.Mask != 0 {
+					entry.Args = append(entry.Args, profileArgument{i, "SCMP_CMP_MASKED_EQ", b.Mask, b.Value})
 				}
 			}
 			switch {
-			case r.errno == unix.EPERM: // the profile's default
-			case r.errno != 0:
-				entry.Action, entry.ErrnoRet = refuse, r.errno
+			case r.Errno == unix.EPERM: // the profile's default
+			case r.Errno != 0:
+				entry.Action, entry.ErrnoRet = refuse, r.Errno
 				entries = append(entries, entry)
 			case entry.Args != nil:
 				entries = append(entries, entry)
@@ -95,45 +97,45 @@ func callNames() []string {
 
 // disjoint returns rules that decide about call as the ordered rules do, and of which exactly one
 // matches any arguments. The rules of a profile have no order, so they must not overlap.
-func disjoint(ordered []rule, call uint32) (decided []rule) {
-	open := []arguments{{}}
+func disjoint(ordered []seccomp.Rule, call uint32) (decided []seccomp.Rule) {
+	open := []seccomp.Args{{}}
 	for _, r := range ordered {
-		if r.call != call {
+		if r.Call != call {
 			continue
 		}
-		var rest []arguments
+		var rest []seccomp.Args
 		for _, a := range open {
-			inside, overlaps, outside := a.split(r.args)
+			inside, overlaps, outside := split(a, r.Args)
 			if overlaps {
-				decided = append(decided, rule{call, inside, r.errno})
+				decided = append(decided, seccomp.Rule{Call: call, Args: inside, Errno: r.Errno})
 			}
 			rest = append(rest, outside...)
 		}
 		open = rest
 	}
 	for _, a := range open {
-		decided = append(decided, rule{call, a, 0})
+		decided = append(decided, seccomp.Rule{Call: call, Args: a})
 	}
 	return decided
 }
 
 // split divides the values that a matches into those that by matches too, and all others.
-func (a arguments) split(by arguments) (inside arguments, overlaps bool, outside []arguments) {
+func split(a, by seccomp.Args) (inside seccomp.Args, overlaps bool, outside []seccomp.Args) {
 	for i := range a {
-		if (a[i].value^by[i].value)&a[i].mask&by[i].mask != 0 {
-			return arguments{}, false, []arguments{a}
+		if (a[i].Value^by[i].Value)&a[i].Mask&by[i].Mask != 0 {
+			return seccomp.Args{}, false, []seccomp.Args{a}
 		}
 	}
 	for i := range a {
 		for bit := uint32(1 << 31); bit != 0; bit >>= 1 {
-			if by[i].mask&^a[i].mask&bit == 0 {
+			if by[i].Mask&^a[i].Mask&bit == 0 {
 				continue
 			}
-			a[i].mask |= bit
+			a[i].Mask |= bit
 			other := a
-			other[i].value |= ^by[i].value & bit
+			other[i].Value |= ^by[i].Value & bit
 			outside = append(outside, other)
-			a[i].value |= by[i].value & bit
+			a[i].Value |= by[i].Value & bit
 		}
 	}
 	return a, true, outside

@@ -7,17 +7,19 @@ import (
 
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
+
+	"warden/internal/seccomp"
 )
 
-func (a arguments) matches(values [3]uint32) bool {
-	return values[0]&a[0].mask == a[0].value && values[1]&a[1].mask == a[1].value && values[2]&a[2].mask == a[2].value
+func matches(a seccomp.Args, values [3]uint32) bool {
+	return values[0]&a[0].Mask == a[0].Value && values[1]&a[1].Mask == a[1].Value && values[2]&a[2].Mask == a[2].Value
 }
 
 // verdict returns the errno with which the ordered rules answer a call.
-func verdict(ordered []rule, call uint32, values [3]uint32) unix.Errno {
+func verdict(ordered []seccomp.Rule, call uint32, values [3]uint32) unix.Errno {
 	for _, r := range ordered {
-		if r.call == call && r.args.matches(values) {
-			return r.errno
+		if r.Call == call && matches(r.Args, values) {
+			return r.Errno
 		}
 	}
 	return 0
@@ -34,8 +36,8 @@ func TestClockStaysProtected(t *testing.T) {
 
 func TestCallNames(t *testing.T) {
 	names := callNames()
-	if len(names) != newestCall+1 {
-		t.Errorf("callNames() ends with call %d, want %d", len(names)-1, newestCall)
+	if len(names) != seccomp.NewestCall+1 {
+		t.Errorf("callNames() ends with call %d, want %d", len(names)-1, seccomp.NewestCall)
 	}
 	for name, call := range map[string]int{"read": unix.SYS_READ, "ptrace": unix.SYS_PTRACE, "newfstatat": unix.SYS_NEWFSTATAT, "rseq": unix.SYS_RSEQ,
 		"clone3": unix.SYS_CLONE3, "open_tree_attr": openTreeAttr} {
@@ -55,7 +57,7 @@ func TestProfileEqualsFilter(t *testing.T) {
 	}
 	ordered, notable := rules(capabilities, true), []uint32{unix.CLONE_NEWUSER, unix.AF_ISDN, unix.AF_CAIF}
 	for _, r := range ordered {
-		notable = append(notable, r.args[0].value, r.args[1].value, r.args[2].value)
+		notable = append(notable, r.Args[0].Value, r.Args[1].Value, r.Args[2].Value)
 	}
 	slices.Sort(notable)
 	notable = slices.Compact(notable)
