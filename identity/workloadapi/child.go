@@ -2,44 +2,28 @@ package workloadapi
 
 import (
 	"errors"
-	"fmt"
 	"net"
-	"os"
 
 	"google.golang.org/grpc"
 
 	"warden/internal/fairshare"
+	"warden/internal/sandbox"
 )
 
-// verb is the argument that makes the program run as the child.
-const verb = "internal-workload-api"
+// filesMax bounds the files of a task, and thus each answer. The most and longest DNS names take
+// about 36 KB, and the tokens up to 48 KB.
+const filesMax = 128 << 10
 
-// canServe is true if this program has called Main.
-var canServe bool
+var program = &sandbox.Program{Kind: sandbox.WorkloadAPI, Serve: serveTasks}
 
 // Main runs the child if args ask for it. In this case Main does not return.
-func Main(args []string) (handled bool) {
-	canServe = true
-	if len(args) != 2 || args[1] != verb {
-		return false
-	}
-	fmt.Fprintln(os.Stderr, serveTasks())
-	os.Exit(1)
-	return true
-}
+func Main(args []string) (handled bool) { return program.Main(args) }
 
-// serveTasks is the child's main function. Standard input is the link to the daemon.
-func serveTasks() error {
-	l, err := openLink(os.Stdin)
-	if err != nil {
-		return fmt.Errorf("only the daemon can start this process: %w", err)
-	}
-	if err := isolate(); err != nil {
-		return err
-	}
+// serveTasks is the child's main function.
+func serveTasks(daemon *sandbox.Link) error {
 	c := &child{grpc: newGRPCServer(), endpoints: map[string]*endpoint{}}
 	c.conns.Size, c.calls.Size = connsShared, callsShared
-	return l.answer(c.apply)
+	return daemon.Answer(func(m sandbox.Message) (sandbox.Message, error) { return sandbox.Message{}, c.apply(parseRequest(m)) })
 }
 
 // child holds the state of the child process.
@@ -71,6 +55,9 @@ func (c *child) apply(r request) error {
 	e := c.endpoints[r.task]
 	if e == nil {
 		return errors.New("the task has no socket")
+	}
+	if len(r.files) > filesMax {
+		return errors.New("the files of the identity are too large")
 	}
 	next, err := parseCredentials(r.files)
 	if err != nil {

@@ -5,14 +5,11 @@ import (
 	"sync"
 
 	"warden/executor"
-	"warden/internal/chans"
 	"warden/internal/sensitive"
 )
 
 // table holds the tasks that the child should serve, and tracks what the child has yet to learn.
 type table struct {
-	changed chan struct{} // holds a value after a task became stale
-
 	mu      sync.Mutex // guards the maps and the entries
 	entries map[string]*entry
 	known   map[string]*entry // the entries whose sockets the child has
@@ -23,31 +20,16 @@ type table struct {
 type entry struct {
 	listener *os.File
 	files    sensitive.Bytes // from encodeFiles
-	version  int             // counts the changes of files
-	awaited  *delivery       // nil unless an Update has waited for files
-}
-
-// delivery is the outcome of passing files to the child.
-type delivery struct {
-	done chan struct{}
-	err  error // valid after done is closed
-}
-
-func (e *entry) settle(err error) {
-	if d := e.awaited; d != nil {
-		d.err, e.awaited = err, nil
-		close(d.done)
-	}
+	refusal  error           // the child's answer to the latest request
 }
 
 func (e *entry) release() {
 	e.listener.Close()
 	e.files.Wipe()
-	e.settle(nil)
 }
 
 func newTable() *table {
-	return &table{changed: make(chan struct{}, 1), entries: map[string]*entry{}, known: map[string]*entry{}, stale: map[string]bool{}}
+	return &table{entries: map[string]*entry{}, known: map[string]*entry{}, stale: map[string]bool{}}
 }
 
 // replace sets the entry of a task. If e is nil, replace removes the task.
@@ -63,35 +45,36 @@ func (t *table) replace(id string, e *entry) {
 		t.entries[id] = e
 	}
 	if e != nil || t.known[id] != nil {
-		t.markStale(id)
+		t.stale[id] = true
 	}
 }
 
-// update sets the files of a task. It returns nil if the table lacks the task.
-func (t *table) update(id string, files executor.IdentityFiles) *delivery {
+// update sets the files of a task. It returns false if the table lacks the task.
+func (t *table) update(id string, files executor.IdentityFiles) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.entries[id]
 	if e == nil {
-		return nil
+		return false
 	}
 	e.files.Wipe()
 	e.files = encodeFiles(files)
-	e.version++
-	if e.awaited == nil {
-		e.awaited = &delivery{done: make(chan struct{})}
-	}
-	t.markStale(id)
-	return e.awaited
-}
-
-func (t *table) markStale(id string) {
 	t.stale[id] = true
-	chans.Notify(t.changed)
+	return true
 }
 
-// next returns the request for one stale task, or nil. The caller must clear the request's files,
-// and pass the child's verdict to answered.
+// refusal returns the child's answer to the latest request for a task.
+func (t *table) refusal(id string) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[id]; e != nil {
+		return e.refusal
+	}
+	return nil
+}
+
+// next returns the request for one stale task, or nil. The caller must send the request, and pass
+// the child's verdict to answered.
 func (t *table) next() (r *request, answered func(refusal error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -107,13 +90,10 @@ func (t *table) next() (r *request, answered func(refusal error)) {
 			t.known[id], r.listener = e, e.listener
 		}
 		r.files = reveal(e.files)
-		version := e.version
 		return r, func(refusal error) {
 			t.mu.Lock()
 			defer t.mu.Unlock()
-			if e.version == version {
-				e.settle(refusal)
-			}
+			e.refusal = refusal
 		}
 	}
 	return nil, nil
@@ -126,21 +106,21 @@ func (t *table) forget() {
 	clear(t.known)
 	clear(t.stale)
 	for id := range t.entries {
-		t.markStale(id)
+		t.stale[id] = true
 	}
 }
 
-// each calls f for every entry, with the lock held.
-func (t *table) each(f func(*entry)) {
+// release closes all sockets and wipes all keys. The table must not be used afterwards.
+func (t *table) release() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.entries {
-		f(e)
+		e.release()
 	}
 }
 
-func (t *table) isEmpty() bool {
+func (t *table) hasTasks() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.entries) == 0
+	return len(t.entries) > 0
 }

@@ -15,31 +15,32 @@ package workloadapi
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"sync"
-	"time"
 
 	"warden"
 	"warden/executor"
 	"warden/internal/running/protection"
+	"warden/internal/sandbox"
 )
 
 // Server is the daemon's side of the Workload API. It is safe for concurrent use.
 type Server struct {
 	log     *slog.Logger
-	timing  timing
+	timing  sandbox.Timing
 	dropped *protection.Record
 
-	mu         sync.Mutex  // guards supervisor
-	supervisor *supervisor // nil before the first Serve, and after Close
+	mu         sync.Mutex // guards the fields below, which are nil before the first Serve and after Close
+	supervisor *sandbox.Supervisor
+	tasks      *table
 }
 
 // New returns a server without tasks. The child starts with the first task, and ends a minute after
 // the last one. The program must call Main first, and Close in the end.
 func New(logger *slog.Logger) *Server {
-	return &Server{log: logger, dropped: new(protection.Record),
-		timing: timing{probe: 5 * time.Second, answer: 15 * time.Second, idle: time.Minute}}
+	return &Server{log: logger, dropped: new(protection.Record)}
 }
 
 // Serve answers the calls of a task on listener, which must be a listening Unix socket. It takes
@@ -48,9 +49,36 @@ func (s *Server) Serve(taskID string, listener *os.File, files executor.Identity
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.supervisor == nil {
-		s.supervisor = supervise(s.log, s.timing, s.dropped)
+		s.tasks = newTable()
+		s.supervisor = sandbox.Supervise(program, s.log, s.timing, s.work(s.tasks))
 	}
-	s.supervisor.tasks.replace(taskID, &entry{listener: listener, files: encodeFiles(files)})
+	s.tasks.replace(taskID, &entry{listener: listener, files: encodeFiles(files)})
+	s.supervisor.Wake()
+}
+
+// work returns the functions that keep a child up to date with tasks.
+func (s *Server) work(tasks *table) sandbox.Work {
+	var checkUser sync.Once
+	return sandbox.Work{Needed: tasks.hasTasks, Forget: tasks.forget, Feed: func(c *sandbox.Child) error {
+		checkUser.Do(func() {
+			if why := c.SharedUser(); why != nil {
+				s.dropped.Drop(s.log, protection.WorkloadAPIUser, why)
+			}
+		})
+		for r, answered := tasks.next(); r != nil; r, answered = tasks.next() {
+			err := r.send(c)
+			switch {
+			case errors.Is(err, sandbox.ErrFileClosed):
+				continue // The socket was dropped or replaced, so another request follows.
+			case sandbox.IsRefusal(err):
+				s.log.Warn("the Workload API cannot serve a task", "task_id", r.task, "error", err)
+			case err != nil:
+				return err
+			}
+			answered(err)
+		}
+		return nil
+	}}
 }
 
 // Update copies the new files of a task. It returns when the child has the files and has woken the
@@ -59,22 +87,18 @@ func (s *Server) Serve(taskID string, listener *os.File, files executor.Identity
 // Update fails if ctx ends, if the child cannot start, or if the files are malformed. In the first
 // two cases, the child still gets the files as soon as it runs.
 func (s *Server) Update(ctx context.Context, taskID string, files executor.IdentityFiles) error {
-	var d *delivery
 	s.mu.Lock()
-	if s.supervisor != nil {
-		d = s.supervisor.tasks.update(taskID, files)
-	}
+	supervisor, tasks := s.supervisor, s.tasks
+	isServed := tasks != nil && tasks.update(taskID, files)
 	s.mu.Unlock()
-	if d == nil {
+	if !isServed {
 		return nil
 	}
-	op := "passing the SVID of task " + taskID + " to the Workload API"
-	select {
-	case <-d.done:
-		return warden.Wrap(op, d.err)
-	case <-ctx.Done():
-		return warden.Wrap(op, ctx.Err())
+	err := supervisor.Sync(ctx)
+	if err == nil {
+		err = tasks.refusal(taskID)
 	}
+	return warden.Wrap("passing the SVID of task "+taskID+" to the Workload API", err)
 }
 
 // Drop wipes the key of a task, and has its socket and its connections closed. Drop does not block,
@@ -83,7 +107,8 @@ func (s *Server) Drop(taskID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.supervisor != nil {
-		s.supervisor.tasks.replace(taskID, nil)
+		s.tasks.replace(taskID, nil)
+		s.supervisor.Wake()
 	}
 }
 
@@ -93,10 +118,11 @@ func (s *Server) DroppedProtections() map[string]string { return s.dropped.Reaso
 // Close drops all tasks, and returns when the child has ended. The server can be used again.
 func (s *Server) Close() {
 	s.mu.Lock()
-	old := s.supervisor
-	s.supervisor = nil
+	supervisor, tasks := s.supervisor, s.tasks
+	s.supervisor, s.tasks = nil, nil
 	s.mu.Unlock()
-	if old != nil {
-		old.stop()
+	if supervisor != nil {
+		supervisor.Stop()
+		tasks.release()
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/internal/running/protection"
+	"warden/internal/sandbox"
 	"warden/test/testcluster"
 )
 
@@ -177,7 +178,7 @@ func TestTasksComeAndGo(t *testing.T) {
 func TestChildIsReplaced(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
 		n := newNode(t)
-		n.timing.probe, n.timing.answer = 10*time.Millisecond, 3*time.Second
+		n.timing.Probe, n.timing.Answer = 10*time.Millisecond, 3*time.Second
 		n.start("web")
 		db := n.start("db")
 		testcluster.Until(n.t, "the child answers", func() bool { return n.Update(n.ctx, "web", newFiles("web")) == nil })
@@ -195,7 +196,7 @@ func TestChildIsReplaced(t *testing.T) {
 
 func TestOnlyUpdateWaitsForTheChild(t *testing.T) {
 	n := newNode(t)
-	n.timing.answer = time.Hour
+	n.timing.Answer = time.Hour
 	n.expect("web", n.start("web"))
 	child := must(os.FindProcess(childID()))
 	defer child.Release()
@@ -218,18 +219,19 @@ func TestOnlyUpdateWaitsForTheChild(t *testing.T) {
 
 func TestUpdateFailsIfNoChildStarts(t *testing.T) {
 	n := newNode(t)
-	canServe = false
+	working := program
+	program = &sandbox.Program{Kind: sandbox.WorkloadAPI} // as if Main had not been called
 	n.start("web")
 	if err := n.Update(n.ctx, "web", newFiles("web")); warden.CodeOf(err) != warden.CodeUnavailable || n.ctx.Err() != nil {
 		t.Errorf("Update() = %v, want unavailable", err)
 	}
 	n.Close()
-	canServe = true
+	program = working
 }
 
 func TestIdleChildEnds(t *testing.T) {
 	n := newNode(t)
-	n.timing.probe, n.timing.idle = time.Millisecond, time.Millisecond
+	n.timing.Probe, n.timing.Idle = time.Millisecond, time.Millisecond
 	for range 2 {
 		n.expect("web", n.start("web"))
 		n.Drop("web")

@@ -1,0 +1,72 @@
+package sandbox
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// faults holds an error for each *Kind whose latest child was not fully confined, and for each
+// *Supervisor whose children keep failing. It belongs to the process, so that no caller of Start
+// can forget to report.
+var faults sync.Map
+
+// setFault records a fault, or removes it if err is nil.
+func setFault(of any, err error) {
+	if err == nil {
+		faults.Delete(of)
+	} else {
+		faults.Store(of, err)
+	}
+}
+
+// Faults returns what is wrong with the children of this process, sorted by text.
+func Faults() (all []error) {
+	for _, err := range faults.Range {
+		all = append(all, err.(error))
+	}
+	slices.SortFunc(all, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
+	return all
+}
+
+func (k *Kind) unconfined(why string) error {
+	return fmt.Errorf("the process of %s is not fully confined: %s", k.Name, why)
+}
+
+// SharedUser returns the reason if the child runs as nobody instead of its own user.
+func (c *Child) SharedUser() error {
+	if !hasLine(statusOf(c.Pid), "Uid", uids(nobody)) {
+		return nil
+	}
+	return fmt.Errorf("the daemon's user namespace lacks the uid or gid %d", c.kind.User)
+}
+
+// Check returns an error if a child that another process has started lacks the kind's user, has a
+// capability, or has no filter.
+func (k *Kind) Check(pid int) error {
+	switch status := statusOf(pid); {
+	case !hasLine(status, "Uid", uids(k.User)):
+		return k.unconfined(fmt.Sprintf("it does not have the uid %d", k.User))
+	case !hasLine(status, "CapPrm", "0000000000000000"):
+		return k.unconfined("it has capabilities")
+	case !hasLine(status, "Seccomp", "2"):
+		return k.unconfined("it has no seccomp filter")
+	}
+	return nil
+}
+
+// statusOf returns the status file of a process (proc_pid_status(5)), or "" if it has ended.
+func statusOf(pid int) string {
+	text, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+	return string(text)
+}
+
+func hasLine(status, field, value string) bool {
+	return strings.Contains(status, "\n"+field+":\t"+value+"\n")
+}
+
+// uids returns the value of the field Uid for a process that has only one uid.
+func uids(id int) string { return fmt.Sprintf("%d\t%[1]d\t%[1]d\t%[1]d", id) }
