@@ -11,12 +11,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // Host holds the facts about a host that are used to complete a partial address.
@@ -30,7 +30,7 @@ type Host struct {
 // textMax is the maximum length of an address in a node's record, in bytes.
 const textMax = 300
 
-var namePattern = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9._-]*[A-Za-z0-9_])?$`)
+var namePattern = lazy.Regexp(`^[A-Za-z0-9_]([A-Za-z0-9._-]*[A-Za-z0-9_])?$`)
 
 // Address completes given to HOST:PORT. given is an interface name, an IP address or a host name,
 // each with an optional port. It can also be only a port (":2377"), or empty. Errors: CodeInvalid
@@ -56,7 +56,7 @@ func (h Host) Address(given string) (string, error) {
 		}
 		return join(ip, port), nil
 	}
-	if len(host) > warden.HostnameMax || !namePattern.MatchString(host) {
+	if len(host) > warden.HostnameMax || !namePattern().MatchString(host) {
 		return "", h.Refuse("%.64q is neither an IP address nor a host name", host)
 	}
 	return net.JoinHostPort(host, port), nil

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strconv"
 
 	"golang.org/x/mod/sumdb/tlog"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // Fault is the kind of a Problem.
@@ -78,12 +78,12 @@ func (v *verifier) here(f Fault, from, to uint64, format string, args ...any) *P
 	return problem(f, v.lines.number, from, to, format, args...)
 }
 
-var headerPattern = regexp.MustCompile(`^\{"number":([1-9][0-9]{0,18}),"previous":"([^"]{0,64})",`)
+var headerPattern = lazy.Regexp(`^\{"number":([1-9][0-9]{0,18}),"previous":"([^"]{0,64})",`)
 
 // splitRecord returns the parts of a record's line: its number, the hash of the previous record as
 // text, and what follows. number is 0 if the line does not begin like a record.
 func splitRecord(line []byte) (number uint64, previous string, rest []byte) {
-	m := headerPattern.FindSubmatch(line)
+	m := headerPattern().FindSubmatch(line)
 	if m == nil {
 		return 0, "", nil
 	}

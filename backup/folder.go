@@ -6,9 +6,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"time"
+
+	"warden/internal/lazy"
 )
 
 const (
@@ -33,7 +34,7 @@ type folder struct {
 }
 
 // namePattern finds the fields of an entry, also in the name of a temporary file.
-var namePattern = regexp.MustCompile(`^\.?(warden-[0-9a-z]+-([0-9T]{15}Z)-[0-9a-z]+-([0-9a-f]{16})-([0-9a-f]{8})(-change)?\.age)(\.tmp-[0-9a-f]{16})?$`)
+var namePattern = lazy.Regexp(`^\.?(warden-[0-9a-z]+-([0-9T]{15}Z)-[0-9a-z]+-([0-9a-f]{16})-([0-9a-f]{8})(-change)?\.age)(\.tmp-[0-9a-f]{16})?$`)
 
 func (f folder) name(e entry) string {
 	suffix := ""
@@ -48,7 +49,7 @@ func (f folder) name(e entry) string {
 func (f folder) list(until time.Time) (entries []entry, unfinished []string, _ error) {
 	files, err := os.ReadDir(f.dir)
 	for _, file := range files {
-		m := namePattern.FindStringSubmatch(file.Name())
+		m := namePattern().FindStringSubmatch(file.Name())
 		if m == nil || !file.Type().IsRegular() {
 			continue
 		}

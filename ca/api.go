@@ -6,11 +6,11 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"net/netip"
-	"regexp"
 	"strings"
 	"time"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // The API CA signs the certificates with which managers serve Docker's API. Docker's clients accept
@@ -42,7 +42,7 @@ func NewAPICA(clusterID string) (certDER []byte, key crypto.Signer, err error) {
 }
 
 // plainHost matches host names without wildcards. It allows underscores, as Docker's clients do.
-var plainHost = regexp.MustCompile(`^[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*$`)
+var plainHost = lazy.Regexp(`^[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*$`)
 
 // IssueAPILeaf returns a server's certificate from the API CA for the key pub. hosts are the IP
 // addresses and host names of one manager. A host that is neither is left out.
@@ -57,7 +57,7 @@ func IssueAPILeaf(issuer *x509.Certificate, issuerKey crypto.Signer, pub crypto.
 		switch ip, err := netip.ParseAddr(host); {
 		case err == nil && !ip.IsUnspecified():
 			t.IPAddresses = append(t.IPAddresses, ip.Unmap().AsSlice())
-		case err != nil && len(name) <= 253 && plainHost.MatchString(name):
+		case err != nil && len(name) <= 253 && plainHost().MatchString(name):
 			t.DNSNames = append(t.DNSNames, name)
 		}
 	}

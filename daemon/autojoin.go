@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto"
 	"math/rand/v2"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/internal/durable"
+	"warden/internal/lazy"
 	"warden/internal/textfile"
 	"warden/join"
 	"warden/tokens"
@@ -151,8 +151,8 @@ func (j *autoJoiner) enterAsWorker(grant *api.JoinGrant, request join.Request, g
 }
 
 var (
-	commentPattern = regexp.MustCompile(`#[^\r\n]*`)
-	tokenPattern   = regexp.MustCompile(`(WDN[A-Z]{3}|SWMTKN)-[0-9A-Za-z-]+`)
+	commentPattern = lazy.Regexp(`#[^\r\n]*`)
+	tokenPattern   = lazy.Regexp(`(WDN[A-Z]{3}|SWMTKN)-[0-9A-Za-z-]+`)
 )
 
 // readToken reads the join token in a file. The file may have other text, such as comments or all
@@ -164,7 +164,7 @@ func readToken(ctx context.Context, path string) (tokens.Token, error) {
 		return tokens.Token{}, warden.Hint(err, hint)
 	}
 	op := "reading " + path
-	switch found := slices.Compact(tokenPattern.FindAllString(commentPattern.ReplaceAllString(string(text), ""), -1)); len(found) {
+	switch found := slices.Compact(tokenPattern().FindAllString(commentPattern().ReplaceAllString(string(text), ""), -1)); len(found) {
 	case 0:
 		err = warden.Errorf(warden.CodeInvalid, op, "the file has no join token, which begins with %s", tokens.Prefix)
 	case 1:

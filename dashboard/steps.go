@@ -3,23 +3,23 @@ package dashboard
 import (
 	"cmp"
 	"net"
-	"regexp"
 	"strings"
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 	"warden/policy"
 )
 
 // plainWord matches a word that no shell interprets and that wardenctl cannot take for a flag.
-var plainWord = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z._:/-]*$`)
+var plainWord = lazy.Regexp(`^[0-9A-Za-z][0-9A-Za-z._:/-]*$`)
 
 // step returns a step with a command for this cluster. Each %s in the command stands for one of the
 // words. The cluster accepts only plain words as names. If a word is not plain all the same, the
 // step has no command.
 func (s *scene) step(text, command string, words ...string) step {
 	for _, word := range words {
-		if !plainWord.MatchString(word) {
+		if !plainWord().MatchString(word) {
 			return step{Text: text}
 		}
 		command = strings.Replace(command, "%s", word, 1)
@@ -56,7 +56,7 @@ func atHost(n *api.Node, text, command string) step {
 		return step{Text: text + ": run `wardenctl " + command + "` at that node's socket"}
 	case strings.Contains(host, ":") && net.ParseIP(host) != nil:
 		return step{text, "wardenctl --host 'ssh://[" + host + "]' " + command}
-	case plainWord.MatchString(host):
+	case plainWord().MatchString(host):
 		return step{text, "wardenctl --host ssh://" + host + " " + command}
 	}
 	return step{Text: text}

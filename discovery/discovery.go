@@ -19,7 +19,6 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -27,6 +26,7 @@ import (
 
 	"warden"
 	"warden/internal/invisible"
+	"warden/internal/lazy"
 	"warden/internal/pasted"
 )
 
@@ -65,7 +65,7 @@ type Source struct {
 }
 
 // secret matches the beginning of a join token, an invitation, a key or a share.
-var secret = regexp.MustCompile(`(?i)` + pasted.SecretPrefix + `\d`)
+var secret = lazy.Regexp(`(?i)` + pasted.SecretPrefix + `\d`)
 
 const forms = "give HOST[:PORT], a list with commas, or a URL that begins with file://, dns://, consul://, etcd:// or zk://"
 
@@ -102,7 +102,7 @@ func (s *Source) parse(getenv func(string) string) (finder, error) {
 	switch {
 	case len(s.text) > textMax:
 		return nil, invalid("it has more than %d bytes", textMax)
-	case secret.MatchString(s.text): // A resolver would be asked for the secret.
+	case secret().MatchString(s.text): // A resolver would be asked for the secret.
 		return nil, invalid("a key, invitation or token stands where the address of a manager belongs")
 	case !isURL:
 		return parseList(s.text)

@@ -7,13 +7,13 @@ import (
 	"net/netip"
 	"net/url"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"warden"
 	"warden/advertise"
 	"warden/internal/invisible"
+	"warden/internal/lazy"
 	"warden/internal/textfile"
 )
 
@@ -29,14 +29,14 @@ func parseAddress(text, defaultPort string) (string, error) {
 		}
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
-	if err == nil && n != 0 && host != "" && !secret.MatchString(host) {
+	if err == nil && n != 0 && host != "" && !secret().MatchString(host) {
 		address := net.JoinHostPort(host, strconv.FormatUint(n, 10))
-		if ip, err := netip.ParseAddr(host); err == nil && zonePattern.MatchString(ip.Zone()) {
+		if ip, err := netip.ParseAddr(host); err == nil && zonePattern().MatchString(ip.Zone()) {
 			return address, nil
 		}
 		// A name may end with a dot.
 		name := net.JoinHostPort(strings.TrimSuffix(host, "."), managerPort)
-		if _, err := (advertise.Host{}).Address(name); err == nil && !mistypedIP.MatchString(host) && !strings.Contains(host, ":") {
+		if _, err := (advertise.Host{}).Address(name); err == nil && !mistypedIP().MatchString(host) && !strings.Contains(host, ":") {
 			return address, nil
 		}
 	}
@@ -44,11 +44,11 @@ func parseAddress(text, defaultPort string) (string, error) {
 }
 
 var (
-	zonePattern = regexp.MustCompile(`^[\w.-]{0,32}$`)
+	zonePattern = lazy.Regexp(`^[\w.-]{0,32}$`)
 	// No host name consists of digits and dots.
-	mistypedIP = regexp.MustCompile(`^[0-9.]+$`)
+	mistypedIP = lazy.Regexp(`^[0-9.]+$`)
 	// As in standalone Swarm, 10.0.0.[1:20] and node-[01:12] stand for several hosts.
-	rangePattern = regexp.MustCompile(`^([^\[\]]+)\[(\d{1,5}):(\d{1,5})\]([^\[\]]*)$`)
+	rangePattern = lazy.Regexp(`^([^\[\]]+)\[(\d{1,5}):(\d{1,5})\]([^\[\]]*)$`)
 )
 
 // list is a back end whose addresses are fixed.
@@ -71,7 +71,7 @@ func (l list) add(line string) (list, error) {
 			continue
 		}
 		from, to, spell := 0, 0, func(int) string { return word }
-		if m := rangePattern.FindStringSubmatch(word); m != nil {
+		if m := rangePattern().FindStringSubmatch(word); m != nil {
 			from, _ = strconv.Atoi(m[2])
 			to, _ = strconv.Atoi(m[3])
 			spell = func(n int) string { return fmt.Sprintf("%s%0*d%s", m[1], len(m[2]), n, m[4]) }

@@ -3,13 +3,13 @@ package discovery
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // servers are the endpoints of one back end, all of which have the same data.
@@ -104,7 +104,7 @@ func isOverdue(ctx context.Context) bool {
 // errorMax limits the text of an error, in bytes.
 const errorMax = 1000
 
-var segmentPattern = regexp.MustCompile(`^[\w.:=+~-]+$`)
+var segmentPattern = lazy.Regexp(`^[\w.:=+~-]+$`)
 
 // parseStore reads SERVERS[/PATH] of a key-value store. It returns the folder of the managers'
 // entries, such as "/PATH/warden/managers". variable is where the store's credentials belong.
@@ -114,7 +114,7 @@ func (s *servers) parseStore(text, defaultPort, variable string, t *timing) (fol
 	}
 	hosts, path, _ := strings.Cut(text, "/")
 	segments := strings.FieldsFunc(path, func(r rune) bool { return r == '/' })
-	if slices.ContainsFunc(segments, func(s string) bool { return !segmentPattern.MatchString(s) || s == "." || s == ".." }) {
+	if slices.ContainsFunc(segments, func(s string) bool { return !segmentPattern().MatchString(s) || s == "." || s == ".." }) {
 		return "", warden.Hint(invalid("the path of the URL is malformed"), "use letters, digits and the characters _ . - between the slashes")
 	}
 	return "/" + strings.Join(append(segments, "warden", "managers"), "/"), s.parse(hosts, defaultPort, t)

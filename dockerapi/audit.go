@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"iter"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/lazy"
 )
 
 // Many requests end here before they become the call that they stand for: the object is not found,
@@ -92,7 +92,7 @@ func (r *request) reportRefusal(code warden.Code, reference, zone string, settin
 
 // settingName finds the flag or the path with which the field of a finding begins. The rest of the
 // field can be a key or a value that the client has chosen.
-var settingName = regexp.MustCompile(`^(--[a-z-]+|[A-Z][A-Za-z0-9.]*)`)
+var settingName = lazy.Regexp(`^(--[a-z-]+|[A-Z][A-Za-z0-9.]*)`)
 
 // refuseSettings returns the error of the findings about a container or a service, and reports it.
 func (r *request) refuseSettings(found dockerspec.Findings, op, name string, spec *api.ServiceSpec, opt dockerspec.Options) error {
@@ -102,7 +102,7 @@ func (r *request) refuseSettings(found dockerspec.Findings, op, name string, spe
 	}
 	var settings []string
 	for _, f := range found {
-		if setting := settingName.FindString(f.Field); f.Refusal && setting != "" && !slices.Contains(settings, setting) {
+		if setting := settingName().FindString(f.Field); f.Refusal && setting != "" && !slices.Contains(settings, setting) {
 			settings = append(settings, setting)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"math"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 	"warden/taskspec"
 )
 
@@ -86,7 +86,7 @@ func (p *serviceParser) sampleFacts() taskspec.Facts {
 
 // variableName matches the usual names of variables. Warnings quote no other text, because it may
 // be a password that was typed in place of NAME=VALUE.
-var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]{0,63}$`)
+var variableName = lazy.Regexp(`^[A-Z][A-Z0-9_]{0,63}$`)
 
 // env keeps the last value of each variable, as Docker does.
 func (p *serviceParser) env(env []string) {
@@ -104,7 +104,7 @@ func (p *serviceParser) env(env []string) {
 		switch j, known := at[name]; {
 		case !hasValue:
 			what := "the variable"
-			if variableName.MatchString(name) {
+			if variableName().MatchString(name) {
 				what += " " + name
 			}
 			p.warn(indexed(path, i), what+" has no value, and is left out", "write NAME=VALUE, or NAME= for an empty value")

@@ -3,7 +3,6 @@ package dockerspec
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -12,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 	"warden/servicespec"
 )
 
@@ -70,7 +70,7 @@ func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSp
 	}
 }
 
-var listIndex = regexp.MustCompile(`\[\d+\]`)
+var listIndex = lazy.Regexp(`\[\d+\]`)
 
 // excuse removes each refusal that the current spec gets too, ignoring positions in lists. Managers
 // decide whether a service may keep a setting that a new service cannot get.
@@ -79,7 +79,7 @@ func (p *serviceParser) excuse(had Findings) {
 		return
 	}
 	anywhere := func(f Finding) Finding {
-		f.Field = listIndex.ReplaceAllString(f.Field, "")
+		f.Field = listIndex().ReplaceAllString(f.Field, "")
 		return f
 	}
 	known := map[Finding]bool{}

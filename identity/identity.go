@@ -21,11 +21,11 @@ package identity
 
 import (
 	"cmp"
-	"regexp"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 )
 
 // TrustDomain returns the trust domain of the cluster's tasks.
@@ -34,13 +34,13 @@ func TrustDomain(c *api.Cluster) string {
 }
 
 // domainPattern is stricter than SPIFFE's rule, because crypto/x509 refuses empty labels.
-var domainPattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*$`)
+var domainPattern = lazy.Regexp(`^[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*$`)
 
 // CheckTrustDomain returns CodeInvalid if the cluster's tasks cannot have this trust domain.
 func CheckTrustDomain(c *api.Cluster, domain string) error {
 	const op = "checking the trust domain"
 	switch {
-	case len(domain) > 255 || !domainPattern.MatchString(domain):
+	case len(domain) > 255 || !domainPattern().MatchString(domain):
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q is not a valid name", warden.Clip(domain)),
 			"write a domain name in lower case and without spiffe://, such as prod.example.org")
 	case domain == c.GetId():

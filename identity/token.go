@@ -5,13 +5,13 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
-	"regexp"
 	"slices"
 	"time"
 
 	"warden"
 	"warden/api"
 	"warden/internal/keys/jwtsvid"
+	"warden/internal/lazy"
 	"warden/secrets"
 )
 
@@ -25,7 +25,7 @@ func Issuer(c *api.Cluster) string {
 }
 
 // issuerPattern matches an HTTPS URL without a user, a query or a fragment, as OIDC demands.
-var issuerPattern = regexp.MustCompile(`^https://([A-Za-z0-9][A-Za-z0-9._-]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$`)
+var issuerPattern = lazy.Regexp(`^https://([A-Za-z0-9][A-Za-z0-9._-]*|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$`)
 
 // CheckIssuer returns CodeInvalid or CodeTooLarge if tokens cannot have this issuer.
 func CheckIssuer(issuer string) error {
@@ -33,7 +33,7 @@ func CheckIssuer(issuer string) error {
 	switch {
 	case len(issuer) > warden.IssuerBytes:
 		return warden.Errorf(warden.CodeTooLarge, op, "the URL has %d bytes; the limit is %d", len(issuer), warden.IssuerBytes)
-	case !issuerPattern.MatchString(issuer):
+	case !issuerPattern().MatchString(issuer):
 		// The URL is not quoted, because it may hold a password.
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the issuer must be an HTTPS URL with only a host, a port and a plain path"),
 			"write the address at which verifiers find the keys, such as https://id.example.org/prod")

@@ -2,19 +2,19 @@ package join
 
 import (
 	"net/netip"
-	"regexp"
 
 	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/advertise"
 	"warden/api"
+	"warden/internal/lazy"
 	"warden/tokens"
 )
 
 var (
-	hostnamePattern = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9._-]*[A-Za-z0-9_])?$`)
-	versionPattern  = regexp.MustCompile(`^[A-Za-z0-9.+_~-]*$`)
+	hostnamePattern = lazy.Regexp(`^[A-Za-z0-9_]([A-Za-z0-9._-]*[A-Za-z0-9_])?$`)
+	versionPattern  = lazy.Regexp(`^[A-Za-z0-9.+_~-]*$`)
 )
 
 // ParseRequest parses a JoinRequest from the body of a frame, and checks the length and character
@@ -46,9 +46,9 @@ func ParseRequest(body []byte) (*api.JoinRequest, error) {
 		return bad("the proof is malformed")
 	case r.Login && (r.Approve || r.Withdraw || r.Answers || r.Hostname != "" || r.Advertise != ""):
 		return bad("a login has fields that describe a node")
-	case !r.Login && (len(r.Hostname) > warden.HostnameMax || !hostnamePattern.MatchString(r.Hostname)):
+	case !r.Login && (len(r.Hostname) > warden.HostnameMax || !hostnamePattern().MatchString(r.Hostname)):
 		return bad("the host name is malformed")
-	case len(r.Version) > versionMax || !versionPattern.MatchString(r.Version):
+	case len(r.Version) > versionMax || !versionPattern().MatchString(r.Version):
 		return bad("the version is malformed")
 	}
 	switch r.Availability {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"warden"
 	"warden/api"
@@ -14,13 +15,13 @@ import (
 // table has the rule of each action. An action is the full gRPC method name of a call of Control or
 // Local. A local user may perform all of them, and is authorised by having access to the socket,
 // which the socket's file mode and group control. Nodes may not call anything (I5).
-var table = callrule.Of(api.File_control_proto, api.File_local_proto)
+var table = sync.OnceValue(func() map[string]*callrule.Rule { return callrule.Of(api.File_control_proto, api.File_local_proto) })
 
 // Permit returns nil if the grants let the named operator make the call. For a call that concerns
 // zones, this is only the first check: see Require. zone is the zone that the request names, or
 // empty, and only appears in the refusal. Errors: CodeDenied.
 func Permit(name string, grants []*api.Grant, action, zone string) error {
-	n, known := table[action]
+	n, known := table()[action]
 	right := Right(strings.ToLower(n.GetRight().String()))
 	switch {
 	case !known:

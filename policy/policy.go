@@ -60,13 +60,13 @@ func allow(format string, args ...any) Decision { return Decision{true, fmt.Spri
 func deny(format string, args ...any) Decision  { return Decision{false, fmt.Sprintf(format, args...)} }
 
 // Actions returns all known actions, sorted.
-func Actions() []string { return slices.Sorted(maps.Keys(table)) }
+func Actions() []string { return slices.Sorted(maps.Keys(table())) }
 
 // Decide decides whether s may perform action, such as "/warden.v1.Control/CreateSecret", on
 // resource. resource is a reference to an object, or empty. It only appears in the reason. Decide
 // knows no grants, so it denies every operator: use Permit for them.
 func Decide(s Subject, action, resource string) Decision {
-	_, known := table[action]
+	_, known := table()[action]
 	switch {
 	case !known:
 		return deny("the action %q is unknown", warden.Clip(action))

@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"warden"
 	"warden/internal/durable"
 	"warden/internal/invisible"
+	"warden/internal/lazy"
 	"warden/internal/textfile"
 )
 
@@ -38,7 +38,7 @@ const Default = "default"
 //	sockets/NAME.sock     the socket of `wardenctl docker serve`
 type Folder string
 
-var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@+-]{0,127}$`)
+var validName = lazy.Regexp(`^[A-Za-z0-9][A-Za-z0-9_.@+-]{0,127}$`)
 
 // CheckName refuses a name that a stored context cannot have. Errors: CodeUsage.
 func CheckName(name string) error {
@@ -48,7 +48,7 @@ func CheckName(name string) error {
 	case invisible.First(name) != "":
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "a context cannot have this name: it has %s", invisible.First(name)),
 			"type the name again")
-	case !validName.MatchString(name) || IsPath(name) || !filepath.IsLocal(name):
+	case !validName().MatchString(name) || IsPath(name) || !filepath.IsLocal(name):
 		// Windows reserves names such as "nul".
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "a context cannot have this name"),
 			"use up to 128 letters, digits and the characters _.@+-, begin with a letter or digit, and do not end with .json")

@@ -2,16 +2,16 @@ package servicespec
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 
 	"warden"
 	"warden/api"
 	"warden/internal/invisible"
+	"warden/internal/lazy"
 	"warden/internal/typed"
 )
 
-var zonePrefix = regexp.MustCompile(`^(?i:(?:CRON_)?TZ)=["']?([^ "']+)["']? (.+)`)
+var zonePrefix = lazy.Regexp(`^(?i:(?:CRON_)?TZ)=["']?([^ "']+)["']? (.+)`)
 
 // completeSchedule rewrites the spellings of other crons into those that every manager knows.
 // current is the schedule that an update replaces, or nil.
@@ -23,7 +23,7 @@ func completeSchedule(at, current *api.Schedule) (warnings []warden.Reason) {
 	at.TimeZone = invisible.Trim(at.TimeZone)
 	// A zone that the update has only inherited gives way. Managers refuse two zones that differ.
 	inherited := at.TimeZone == "" || at.TimeZone == current.GetTimeZone()
-	if m := zonePrefix.FindStringSubmatch(text); m != nil && (inherited || at.TimeZone == m[1]) {
+	if m := zonePrefix().FindStringSubmatch(text); m != nil && (inherited || at.TimeZone == m[1]) {
 		at.TimeZone, text = m[1], m[2]
 	}
 	doubts := typed.CronDoubts(text)

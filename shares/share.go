@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"strconv"
 
 	"github.com/cloudflare/circl/group"
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 	"warden/internal/sensitive"
 )
 
@@ -26,8 +26,8 @@ const (
 )
 
 var (
-	header     = regexp.MustCompile(`^` + prefix + `(unlock|backup)-([0-9a-z]{1,32})-([1-9][0-9]?)-([1-9][0-9]?)-`)
-	newerShare = regexp.MustCompile(`^` + mark + `[2-9]-`)
+	header     = lazy.Regexp(`^` + prefix + `(unlock|backup)-([0-9a-z]{1,32})-([1-9][0-9]?)-([1-9][0-9]?)-`)
+	newerShare = lazy.Regexp(`^` + mark + `[2-9]-`)
 )
 
 // Share is one person's part of a key. Its exported fields are not secret.
@@ -77,13 +77,13 @@ func Parse(text []byte) (Share, error) {
 	refuse := func(format string, args ...any) (Share, error) {
 		return Share{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, format, args...), "copy the whole share again, from "+prefix+" to its end")
 	}
-	if newerShare.Match(text) {
+	if newerShare().Match(text) {
 		return refuse("the share is mistyped, or a newer version of Warden made it")
 	}
 	if !Is(text) {
 		return refuse("the text does not begin with %s", prefix)
 	}
-	found := header.FindSubmatch(text)
+	found := header().FindSubmatch(text)
 	if found == nil {
 		return refuse("the share is mistyped: its first parts are wrong or missing")
 	}

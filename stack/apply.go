@@ -156,7 +156,7 @@ func removal(ctx context.Context, c api.ControlClient, of *Change) job {
 		}
 		// The manager knows the object only by its ID.
 		if e := api.FromError(err); !api.Transient(e) {
-			return warden.Hint(warden.Errorf(warden.CodeOf(e), "removing "+of.Noun()+" "+of.Name, "%s", attempt.ReplaceAllString(e.Error(), "")), warden.HintOf(e))
+			return warden.Hint(warden.Errorf(warden.CodeOf(e), "removing "+of.Noun()+" "+of.Name, "%s", attempt().ReplaceAllString(e.Error(), "")), warden.HintOf(e))
 		}
 		return err
 	}}

@@ -3,7 +3,6 @@ package stack
 import (
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -13,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/lazy"
 	"warden/internal/state/fieldrule"
 	"warden/stack/compose"
 )
@@ -20,9 +20,9 @@ import (
 // This file translates the managers' findings into the terms of a stack file.
 
 // attempt matches the beginning of a manager's error, which only repeats the object's name.
-var attempt = regexp.MustCompile(`^(creating|updating|changing|rotating|removing) (service|network|secret|config) \S+: `)
+var attempt = lazy.Regexp(`^(creating|updating|changing|rotating|removing) (service|network|secret|config) \S+: `)
 
-func reason(f *api.StepFinding) string { return attempt.ReplaceAllString(f.Text, "") }
+func reason(f *api.StepFinding) string { return attempt().ReplaceAllString(f.Text, "") }
 
 // flagsAsKeys rewrites the flags of `wardenctl service create` that the managers' hints name.
 var flagsAsKeys = strings.NewReplacer(

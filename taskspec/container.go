@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // Container describes a program's environment and privileges. An empty field takes its value from
@@ -250,7 +251,7 @@ func checkContainer(c Container, network string) error {
 	return nil
 }
 
-var sysctlPattern = lazyPattern(`^[a-z0-9_]+([./-][A-Za-z0-9_-]+)+$`)
+var sysctlPattern = lazy.Regexp(`^[a-z0-9_]+([./-][A-Za-z0-9_-]+)+$`)
 
 // ownSysctls lists the sysctls that the kernel keeps per namespace. An entry that ends in a dot is
 // a prefix.
@@ -279,13 +280,13 @@ func UlimitNumber(name string) int { return slices.Index(ulimits, name) }
 
 // userPattern matches NAME or UID, optionally followed by :GROUP or :GID. Names follow the rules of
 // /etc/passwd and /etc/group.
-var userPattern = lazyPattern(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?(:[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?)?$`)
+var userPattern = lazy.Regexp(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?(:[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?)?$`)
 
-var groupPattern = lazyPattern(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?$`)
+var groupPattern = lazy.Regexp(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*\$?$`)
 
 // hostPattern matches a host name. It allows underscores, which DNS forbids in host names but
 // people use.
-var hostPattern = lazyPattern(`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
+var hostPattern = lazy.Regexp(`^[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?$`)
 
 const hostnameMax = 63 // the kernel has 64 bytes
 

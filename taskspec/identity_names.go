@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // This file decides which names may appear in a task's certificate. Deployers choose these names,
@@ -21,12 +22,12 @@ const (
 
 var (
 	// dnsLabel allows '_', because the names of a stack's services have one.
-	dnsLabel = lazyPattern(`^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
+	dnsLabel = lazy.Regexp(`^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
 	// endsInNumber matches what resolvers read as an IPv4 address, such as 127.1 or 0x7f000001.
-	endsInNumber = lazyPattern(`(^|\.)([0-9]+|0x[0-9a-f]+)$`)
+	endsInNumber = lazy.Regexp(`(^|\.)([0-9]+|0x[0-9a-f]+)$`)
 	// loopbackName matches the names of RFC 6761, section 6.3, and those that the file /etc/hosts
 	// of common systems gives to the loopback address.
-	loopbackName = lazyPattern(`(^|\.)localhost$|^(localhost[46]?(\.localdomain[46]?)?|ipv?6-(localhost|loopback))$`)
+	loopbackName = lazy.Regexp(`(^|\.)localhost$|^(localhost[46]?(\.localdomain[46]?)?|ipv?6-(localhost|loopback))$`)
 )
 
 // CheckIdentityName refuses a service name that must not become the DNS name of a certificate.

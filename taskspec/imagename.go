@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // This file decides which image a reference names, and which images a pattern in a zone's policy
@@ -32,11 +33,11 @@ type imageName struct {
 }
 
 var (
-	digestPattern   = lazyPattern(`^sha256:[0-9a-f]{64}$`)
-	registryPattern = lazyPattern(`^([a-z0-9]([a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:.]+\])(:[0-9]{1,5})?$`)
-	pathPattern     = lazyPattern(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
-	tagPattern      = lazyPattern(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
-	imageIDPattern  = lazyPattern(`^([0-9a-f]+|sha256:.*)$`)
+	digestPattern   = lazy.Regexp(`^sha256:[0-9a-f]{64}$`)
+	registryPattern = lazy.Regexp(`^([a-z0-9]([a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:.]+\])(:[0-9]{1,5})?$`)
+	pathPattern     = lazy.Regexp(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
+	tagPattern      = lazy.Regexp(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
+	imageIDPattern  = lazy.Regexp(`^([0-9a-f]+|sha256:.*)$`)
 )
 
 // nameImage returns the canonical form of a reference.

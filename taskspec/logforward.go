@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // Journald is the destination that stands for the journal of a task's own node.
@@ -114,7 +115,7 @@ func ParseLogFacility(text string) (int, error) {
 	return 0, warden.Hint(invalid("the syslog facility is unknown"), "write a name such as daemon or local0, or a number from 0 to 23")
 }
 
-var logPlaceholder = lazyPattern(`\{\{ *\.(ID|FullID|Name|ImageName|DaemonName) *\}\}`)
+var logPlaceholder = lazy.Regexp(`\{\{ *\.(ID|FullID|Name|ImageName|DaemonName) *\}\}`)
 
 // CheckLogTag refuses a tag that cannot be the APP-NAME of a syslog record. Errors: CodeInvalid,
 // CodeTooLarge.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // Endpoint has the values that say how a service is reached.
@@ -90,7 +91,7 @@ func CheckEndpoint(e Endpoint) error {
 }
 
 // aliasPattern matches a DNS name.
-var aliasPattern = lazyPattern(`^\w([\w-]*\w)?(\.\w([\w-]*\w)?)*$`)
+var aliasPattern = lazy.Regexp(`^\w([\w-]*\w)?(\.\w([\w-]*\w)?)*$`)
 
 // TasksPrefix begins the name that gives the addresses of a service's tasks.
 const TasksPrefix = "tasks."

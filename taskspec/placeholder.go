@@ -5,6 +5,8 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+
+	"warden/internal/lazy"
 )
 
 // Placeholders are written like the actions of Go's text/template, because Docker uses that
@@ -219,7 +221,7 @@ func HasPlaceholder(text string) bool {
 	return false
 }
 
-var nearPlaceholder = lazyPattern(`(?i)\{\{[^{}]*\.(Node|Task|Service)\.`)
+var nearPlaceholder = lazy.Regexp(`(?i)\{\{[^{}]*\.(Node|Task|Service)\.`)
 
 // HasNearPlaceholder reports whether such a setting has braces that name the node, the task or the
 // service, but are not a placeholder. They are probably a mistake. Pure.

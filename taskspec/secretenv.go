@@ -5,12 +5,13 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 	"warden/internal/placing/zonehint"
 )
 
 // secretEnvName matches the name of a variable that gets a secret. Such a name needs no quotes in a
 // shell, or in the value of --secret.
-var secretEnvName = lazyPattern(`^[A-Za-z0-9_.:-]{1,255}$`)
+var secretEnvName = lazy.Regexp(`^[A-Za-z0-9_.:-]{1,255}$`)
 
 // CheckSecretEnv refuses the secrets of a spec that cannot become environment variables. Errors:
 // CodeInvalid.

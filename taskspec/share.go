@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 	"warden/internal/placing/zonehint"
 	"warden/internal/shellword"
 )
@@ -218,7 +219,7 @@ func ShareServer(text string) string {
 
 // serverName matches a host name. Its last label begins with a letter, because some resolvers read
 // a name such as 0x7f.1 as an address.
-var serverName = lazyPattern(`^([a-z0-9_-]+\.)*[a-z][a-z0-9_-]*\.?$`)
+var serverName = lazy.Regexp(`^([a-z0-9_-]+\.)*[a-z][a-z0-9_-]*\.?$`)
 
 func validServer(text string) bool {
 	if addr, err := netip.ParseAddr(text); err == nil {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // Bounds of a stored spec, beside those in package warden.
@@ -270,7 +271,7 @@ func CheckFiles(files []File) error {
 	return nil
 }
 
-var filePattern = lazyPattern(`^[A-Za-z0-9._-]{1,128}$`)
+var filePattern = lazy.Regexp(`^[A-Za-z0-9._-]{1,128}$`)
 
 // CheckTarget refuses a file name that not every executor can create. A valid name has 1 to 128
 // characters from A-Z, a-z, 0-9, '.', '_' and '-'. Errors: CodeInvalid.
@@ -284,7 +285,7 @@ func CheckTarget(name string) error {
 
 // envKey matches the name of an environment variable. It is more lenient than a shell, because
 // images use names such as discovery.type.
-var envKey = lazyPattern(`^[!-<>-~]+$`)
+var envKey = lazy.Regexp(`^[!-<>-~]+$`)
 
 // CheckAsked refuses settings that Check accepts in stored specs, but that no executor can run or
 // no operator should request. now is the service's current spec, or nil for a new service. The

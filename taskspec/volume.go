@@ -7,14 +7,15 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // volumeNameMax is the maximum length of a volume's name in bytes, the same as for a file name.
 const volumeNameMax = 255
 
 var (
-	volumePattern = lazyPattern(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
-	placeholder   = lazyPattern(`\{\{\s*(\.[A-Za-z.]+)\s*\}\}`)
+	volumePattern = lazy.Regexp(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
+	placeholder   = lazy.Regexp(`\{\{\s*(\.[A-Za-z.]+)\s*\}\}`)
 )
 
 var volumeNameHint = fmt.Sprintf("use 2 to %d letters, digits, '_', '.' and '-', and begin with a letter or digit", volumeNameMax)

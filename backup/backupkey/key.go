@@ -6,7 +6,6 @@ package backupkey
 import (
 	"bytes"
 	"errors"
-	"regexp"
 
 	"filippo.io/age"
 	"filippo.io/age/agessh"
@@ -14,6 +13,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 	"warden/internal/sensitive"
 )
 
@@ -48,12 +48,12 @@ func IDOf(key age.Identity) string {
 }
 
 // keyText finds the private keys in a text that may also hold other things, such as an unlock key.
-var keyText = regexp.MustCompile(`(?s)AGE-SECRET-KEY-\S*|-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:PRIVATE KEY-----|$)`)
+var keyText = lazy.Regexp(`(?s)AGE-SECRET-KEY-\S*|-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:PRIVATE KEY-----|$)`)
 
 // Parse returns the private keys of age and SSH in text, and at least one. An encrypted SSH key
 // calls passphrase when a file turns out to need the key. Errors: CodeInvalid.
 func Parse(text []byte, passphrase func() ([]byte, error)) (keys []age.Identity, _ error) {
-	for _, found := range keyText.FindAll(text, -1) {
+	for _, found := range keyText().FindAll(text, -1) {
 		if found[0] == '-' {
 			key, err := parseSSH(bytes.Clone(found), passphrase)
 			if err != nil {

@@ -2,7 +2,6 @@ package backupkey
 
 import (
 	"io"
-	"regexp"
 	"strings"
 
 	"filippo.io/age"
@@ -10,6 +9,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // Recipient is a public key to which age can encrypt.
@@ -20,15 +20,15 @@ type Recipient struct {
 }
 
 var (
-	publicKey  = regexp.MustCompile(`^\s*(?i:age1[0-9a-z\s]{20,}$|(ssh|ecdsa|sk)-\S+\s+AAAA)`)
-	privateKey = regexp.MustCompile(`(?i)AGE-SECRET-KEY-|PRIVATE KEY-----`)
+	publicKey  = lazy.Regexp(`^\s*(?i:age1[0-9a-z\s]{20,}$|(ssh|ecdsa|sk)-\S+\s+AAAA)`)
+	privateKey = lazy.Regexp(`(?i)AGE-SECRET-KEY-|PRIVATE KEY-----`)
 )
 
 // IsRecipient reports whether text looks like a public key, and so not like the path of a file.
-func IsRecipient(text string) bool { return publicKey.MatchString(text) }
+func IsRecipient(text string) bool { return publicKey().MatchString(text) }
 
 // IsPrivate reports whether text contains a private key of age or SSH.
-func IsPrivate(text string) bool { return privateKey.MatchString(text) }
+func IsPrivate(text string) bool { return privateKey().MatchString(text) }
 
 // ParseRecipient reads one public key of age or SSH. It skips lines that begin with #, and an age
 // key may be wrapped. Errors: CodeInvalid.

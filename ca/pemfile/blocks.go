@@ -5,11 +5,11 @@ import (
 	"encoding/asn1"
 	"encoding/base64"
 	"fmt"
-	"regexp"
 	"strings"
 	"unicode"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // block is one PEM block or DER value of a file.
@@ -86,7 +86,7 @@ func split(data []byte) ([]block, error) {
 	if len(bytes.TrimSpace(text)) == 0 {
 		return nil, fail(warden.CodeInvalid, hintCopy, "the file is empty")
 	}
-	if cutMarker.Match(bytes.TrimSpace(text)) {
+	if cutMarker().Match(bytes.TrimSpace(text)) {
 		return nil, fail(warden.CodeInvalid, hintCopy, "the file is cut off: it ends inside a BEGIN line")
 	}
 	return splitPEM(text), nil
@@ -133,16 +133,16 @@ func ascii(data []byte) []byte {
 var (
 	// marker matches a BEGIN or END line even if it has dashes on only one side, so that a block
 	// with a damaged line is not mistaken for a comment.
-	marker    = regexp.MustCompile(`\b(BEGIN|END)[ \t]+([A-Z0-9 \t]+)-|-(BEGIN|END)[ \t]+([A-Z0-9 \t]+)`)
-	cutMarker = regexp.MustCompile(`-----(B|BE|BEG|BEGI|BEGIN[A-Z0-9 ]*)$`)
-	headers   = regexp.MustCompile(`^\s*Proc-Type:\s*4,\s*ENCRYPTED\s+DEK-Info:\s*(\S+)`)
+	marker    = lazy.Regexp(`\b(BEGIN|END)[ \t]+([A-Z0-9 \t]+)-|-(BEGIN|END)[ \t]+([A-Z0-9 \t]+)`)
+	cutMarker = lazy.Regexp(`-----(B|BE|BEG|BEGI|BEGIN[A-Z0-9 ]*)$`)
+	headers   = lazy.Regexp(`^\s*Proc-Type:\s*4,\s*ENCRYPTED\s+DEK-Info:\s*(\S+)`)
 )
 
 // splitPEM returns the PEM blocks of text. It does not use pem.Decode, which silently skips
 // indented and damaged blocks.
 func splitPEM(text []byte) (blocks []block) {
 	line, from, open := 1, 0, false
-	for _, m := range marker.FindAllIndex(text, -1) {
+	for _, m := range marker().FindAllIndex(text, -1) {
 		body := text[from:m[0]]
 		line, from = line+bytes.Count(body, []byte("\n")), m[1]
 		words := strings.Fields(strings.Trim(string(text[m[0]:m[1]]), "-"))
@@ -162,7 +162,7 @@ func splitPEM(text []byte) (blocks []block) {
 
 // decode fills the block from the text between its markers.
 func (b *block) decode(body []byte) {
-	if m := headers.FindSubmatch(body); m != nil {
+	if m := headers().FindSubmatch(body); m != nil {
 		b.dekInfo, body = string(m[1]), body[len(m[0]):]
 	}
 	encoded := bytes.Join(bytes.Fields(body), nil)

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/internal/gate"
+	"warden/internal/lazy"
 	"warden/taskspec"
 	"warden/tmpfsmount"
 )
@@ -45,7 +45,7 @@ const (
 	placeholder = "size=4k,mode=0755,nr_inodes=1024"
 )
 
-var imageRef = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:/@-]*$`)
+var imageRef = lazy.Regexp(`^[A-Za-z0-9][A-Za-z0-9._:/@-]*$`)
 
 // check rejects a spec that can never run, and otherwise returns the plan for its secrets. It does
 // no I/O. Errors: CodeInvalid, CodeTooLarge.
@@ -57,7 +57,7 @@ func check(spec executor.Spec) (plan, error) {
 	switch {
 	case spec.Image == "host":
 		return refuse("use an image from a registry or from the node's engine, or a node with the process executor", `the docker executor cannot run the image "host"`)
-	case len(spec.Image) > imageRefMax || !imageRef.MatchString(spec.Image) || strings.Contains(spec.Image, ".."):
+	case len(spec.Image) > imageRefMax || !imageRef().MatchString(spec.Image) || strings.Contains(spec.Image, ".."):
 		return refuse("write it as for docker run: name, name:tag or name@sha256:…", "%.200q is not the name of an image", spec.Image)
 	}
 	if err := spec.Check(); err != nil {

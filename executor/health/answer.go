@@ -2,12 +2,13 @@ package health
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 	"unicode"
 
 	"golang.org/x/sys/unix"
+
+	"warden/internal/lazy"
 )
 
 // The daemon sends a request to the task's runner, which replies with an answer. Each message is
@@ -52,11 +53,11 @@ func (a answer) failure(timeout time.Duration) string {
 
 // codes matches terminal escape sequences (ECMA-48): control sequences, control strings such as
 // window titles, and single control functions.
-var codes = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|[\]PX^_][^\x07\x1b]*(\x07|\x1b\\)?|[ -/]*[0-~])`)
+var codes = lazy.Regexp(`\x1b(\[[0-?]*[ -/]*[@-~]|[\]PX^_][^\x07\x1b]*(\x07|\x1b\\)?|[ -/]*[0-~])`)
 
 // readable returns the tail of b as one line of printable characters.
 func readable(b []byte) string {
-	s := codes.ReplaceAllString(strings.ToValidUTF8(string(b), ""), "")
+	s := codes().ReplaceAllString(strings.ToValidUTF8(string(b), ""), "")
 	s = strings.Join(strings.Fields(strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r

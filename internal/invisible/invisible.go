@@ -5,11 +5,12 @@ package invisible
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
+
+	"warden/internal/lazy"
 )
 
 var names = map[rune]string{
@@ -70,7 +71,7 @@ func TrimKey(line string) string {
 	return strings.TrimRightFunc(line[:end], func(r rune) bool { return r > unicode.MaxASCII && Stray(r) }) + line[end:]
 }
 
-var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+var quoted = lazy.Regexp(`"(?:[^"\\]|\\.)*"`)
 
 // notesMax is the number of different characters that Explain names in one message.
 const notesMax = 3
@@ -94,7 +95,7 @@ func Explain(message string) string {
 		}
 		b.WriteString(character)
 	}
-	for _, q := range quoted.FindAllString(message, -1) {
+	for _, q := range quoted().FindAllString(message, -1) {
 		text, _ := strconv.Unquote(q) // Quotes that %q has not written give no text.
 		for _, r := range text {
 			if Name(r) != "" {

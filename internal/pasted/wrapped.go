@@ -1,9 +1,10 @@
 package pasted
 
 import (
-	"regexp"
 	"slices"
 	"strings"
+
+	"warden/internal/lazy"
 )
 
 // base64LineMin is the length of the shortest line that base64Line matches. Most lines are shorter,
@@ -12,9 +13,9 @@ const base64LineMin = 60
 
 var (
 	// base64Line matches a full line of wrapped base64, which may start a variable's value.
-	base64Line = regexp.MustCompile(`^([^=]+=["']?)?[A-Za-z0-9+/]{60,}$`)
+	base64Line = lazy.Regexp(`^([^=]+=["']?)?[A-Za-z0-9+/]{60,}$`)
 	// base64End matches the padded last line of base64.
-	base64End = regexp.MustCompile(`^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)["']?$`)
+	base64End = lazy.Regexp(`^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)["']?$`)
 )
 
 // Continuations reports for each line of an env file whether it continues a PEM block or wrapped
@@ -36,7 +37,7 @@ func Continuations(lines []string) []bool {
 			}
 		}
 		// After KEY=VALUE, a line such as "ABC=" is more likely an empty variable.
-		if i > 0 && len(lines[i-1]) >= base64LineMin && base64End.MatchString(line) && base64Line.MatchString(lines[i-1]) {
+		if i > 0 && len(lines[i-1]) >= base64LineMin && base64End().MatchString(line) && base64Line().MatchString(lines[i-1]) {
 			continued[i] = !strings.Contains(lines[i-1], "=") || strings.Contains(line, "==") || strings.ContainsAny(line, `+/"'`)
 		}
 	}

@@ -3,13 +3,13 @@ package typed
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 
 	cron "github.com/netresearch/go-cron"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // As in Unix cron, a schedule that has both a day of the month and a day of the week runs on each
@@ -37,7 +37,7 @@ var cronFields = [...]struct {
 	weekdayField: {"weekday", "0 to 7 or sun to sat", 0, 7, "week"},
 }
 
-var longCronName = regexp.MustCompile(`\b((sun|mon|tues|wednes|thurs|fri|satur)day|tues|thurs?|` +
+var longCronName = lazy.Regexp(`\b((sun|mon|tues|wednes|thurs|fri|satur)day|tues|thurs?|` +
 	`january|february|march|april|june|july|august|sept|september|october|november|december)\b`)
 
 // Cron parses a schedule as managers store it. It must accept no more than release 0.4, because any
@@ -95,7 +95,7 @@ func StoredCron(text string) string {
 			if fitsField(i, item) {
 				continue
 			}
-			items[j] = longCronName.ReplaceAllStringFunc(item, func(name string) string { return name[:3] })
+			items[j] = longCronName().ReplaceAllStringFunc(item, func(name string) string { return name[:3] })
 			if span, step := cutStep(items[j]); step > 1 && fitsField(i, span) && !fitsField(i, items[j]) {
 				if items[j], _, _ = strings.Cut(span, "-"); items[j] == "*" || items[j] == "?" {
 					items[j] = strconv.Itoa(f.first)

@@ -5,18 +5,19 @@ import (
 	"fmt"
 	"math"
 	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/docker/go-units"
+
+	"warden/internal/lazy"
 )
 
 var (
 	// A long exponent would take the exact arithmetic a long time.
-	decimal = regexp.MustCompile(`^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d{1,2})?$`)
+	decimal = lazy.Regexp(`^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d{1,2})?$`)
 	// grouped matches a number whose dot separates thousands in many countries, and its unit.
-	grouped = regexp.MustCompile(`^([1-9]\d{0,2}\.\d{3}) ?([a-z]*)$`)
+	grouped = lazy.Regexp(`^([1-9]\d{0,2}\.\d{3}) ?([a-z]*)$`)
 
 	errTooLarge = errors.New("the number is too large")
 )
@@ -26,7 +27,7 @@ const numberMax = 100
 
 // scaled returns a decimal number times factor, or nil if the text is no such number.
 func scaled(number string, factor int64) *big.Rat {
-	if len(number) > numberMax || !decimal.MatchString(number) {
+	if len(number) > numberMax || !decimal().MatchString(number) {
 		return nil
 	}
 	r, _ := new(big.Rat).SetString(number)
@@ -97,7 +98,7 @@ func CountDoubt(text string) *Doubt {
 	if !strings.Contains(text, ".") {
 		return nil
 	}
-	m := grouped.FindStringSubmatch(lower(text))
+	m := grouped().FindStringSubmatch(lower(text))
 	if m == nil {
 		return nil
 	}

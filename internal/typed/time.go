@@ -3,9 +3,10 @@ package typed
 import (
 	"errors"
 	"math/big"
-	"regexp"
 	"strings"
 	"time"
+
+	"warden/internal/lazy"
 )
 
 const day = 24 * time.Hour
@@ -19,7 +20,7 @@ var (
 		"d": day, "day": day, "days": day, "w": 7 * day, "week": 7 * day, "weeks": 7 * day,
 		"y": 365 * day, "year": 365 * day, "years": 365 * day,
 	}
-	durationPart = regexp.MustCompile(`^([\d.]+) ?(\pL+) ?`)
+	durationPart = lazy.Regexp(`^([\d.]+) ?(\pL+) ?`)
 
 	// ErrDuration is the error for a text that is no duration.
 	ErrDuration = errors.New(`want a duration such as "90m", "12h" or "90d"`)
@@ -34,7 +35,7 @@ func Duration(text string) (time.Duration, error) {
 	}
 	sum, previous := new(big.Rat), time.Duration(0)
 	for text != "" || previous == 0 {
-		m := durationPart.FindStringSubmatch(text)
+		m := durationPart().FindStringSubmatch(text)
 		if m == nil {
 			return 0, ErrDuration
 		}
@@ -67,7 +68,7 @@ func Period(text string) (time.Duration, error) {
 
 // DurationDoubt doubts a duration such as "5.000ms". Seconds often have three decimals.
 func DurationDoubt(text string) *Doubt {
-	if m := grouped.FindStringSubmatch(lower(text)); m == nil || m[2] == "s" {
+	if m := grouped().FindStringSubmatch(lower(text)); m == nil || m[2] == "s" {
 		return nil
 	}
 	return CountDoubt(text)

@@ -7,7 +7,6 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +16,7 @@ import (
 
 	"warden"
 	"warden/internal/invisible"
+	"warden/internal/lazy"
 	"warden/internal/typed"
 )
 
@@ -83,16 +83,16 @@ func Plain(err error) error {
 }
 
 var (
-	flagInUse = regexp.MustCompile(`\[flags\]|\[-- |[ (\[]--?[a-z][a-z-]* [A-Z][^ ]*`)
-	dataInUse = regexp.MustCompile(`FILE|FOLDER|PATH|COMMAND`)
+	flagInUse = lazy.Regexp(`\[flags\]|\[-- |[ (\[]--?[a-z][a-z-]* [A-Z][^ ]*`)
+	dataInUse = lazy.Regexp(`FILE|FOLDER|PATH|COMMAND`)
 )
 
 // trimArguments trims the arguments before the first one that the usage line calls a file or a
 // command.
 func trimArguments(use string, args []string) {
-	words := strings.Fields(flagInUse.ReplaceAllString(use, " "))[1:]
+	words := strings.Fields(flagInUse().ReplaceAllString(use, " "))[1:]
 	for i := range args {
-		if i < len(words) && dataInUse.MatchString(words[i]) {
+		if i < len(words) && dataInUse().MatchString(words[i]) {
 			return
 		}
 		args[i] = invisible.Trim(args[i])

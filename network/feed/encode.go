@@ -2,6 +2,7 @@ package feed
 
 import (
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -104,7 +105,7 @@ func (s *scope) changedFields(from, to place) [][]byte {
 // entryField encodes an entry. A nil m means that the entry was removed. The removal of the
 // network's own record has no field, so the result is nil.
 func entryField(n name, m proto.Message) []byte {
-	switch numbers := fieldNumbers[n.kind]; {
+	switch numbers := fieldNumbers()[n.kind]; {
 	case m != nil:
 		return field(numbers.put, m)
 	case numbers.remove != 0:
@@ -114,12 +115,16 @@ func entryField(n name, m proto.Message) []byte {
 }
 
 // fieldNumbers has the fields of api.NetworkScope that put and remove an entry of each kind.
-var fieldNumbers = [...]struct{ put, remove protowire.Number }{
-	aNetwork: {put: scopeField("network")},
-	aPeer:    {scopeField("put_peers"), scopeField("remove_peers")},
-	aService: {scopeField("put_services"), scopeField("remove_services")},
-	aTask:    {scopeField("put_tasks"), scopeField("remove_tasks")},
-}
+var fieldNumbers = sync.OnceValue(func() []entryFields {
+	return []entryFields{
+		aNetwork: {put: scopeField("network")},
+		aPeer:    {scopeField("put_peers"), scopeField("remove_peers")},
+		aService: {scopeField("put_services"), scopeField("remove_services")},
+		aTask:    {scopeField("put_tasks"), scopeField("remove_tasks")},
+	}
+})
+
+type entryFields struct{ put, remove protowire.Number }
 
 func scopeField(name string) protowire.Number {
 	return new(api.NetworkScope).ProtoReflect().Descriptor().Fields().ByTextName(name).Number()

@@ -2,10 +2,11 @@ package rules
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/vishvananda/netlink"
+
+	"warden/internal/lazy"
 )
 
 // Before version 28, a Docker Engine protects the unpublished ports of its containers only with the
@@ -14,7 +15,7 @@ import (
 
 // engineBridge matches the names that Docker gives its bridges. The names count even without the
 // engine's rules, which a reload of the firewall may have removed.
-var engineBridge = regexp.MustCompile(`^(docker0|docker_gwbridge|br-[0-9a-f]{12})$`)
+var engineBridge = lazy.Regexp(`^(docker0|docker_gwbridge|br-[0-9a-f]{12})$`)
 
 // engineBridges returns the devices that have the rule `-o DEVICE -j DOCKER`. That rule reveals a
 // bridge whose name the operator has chosen.
@@ -40,7 +41,7 @@ func (h *Host) findBridges() error {
 	bridges := map[key]value{}
 	for _, link := range all {
 		name, index := link.Attrs().Name, key{uint32(link.Attrs().Index)}
-		isEngines := engineBridge.MatchString(name) || slices.Contains(named, name) || h.has(setBridges, index)
+		isEngines := engineBridge().MatchString(name) || slices.Contains(named, name) || h.has(setBridges, index)
 		if link.Type() == "bridge" && isEngines && !leadsOutside(link, all) {
 			bridges[index] = value{}
 		}

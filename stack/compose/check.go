@@ -104,7 +104,7 @@ func (c *checker) checkMap(s *shape, n *node) *node {
 	for key, v := range n.entries() {
 		child := s.child(key)
 		switch {
-		case (s.named || child == nil && !strings.HasPrefix(key, "x-")) && variableInKey.MatchString(key):
+		case (s.named || child == nil && !strings.HasPrefix(key, "x-")) && variableInKey().MatchString(key):
 			c.fail(v, "variables are not replaced in a key",
 				"write the key without a variable; to put one into the name of a network, volume, secret or config, set name:")
 		case s.named && invisible.First(key) != "":

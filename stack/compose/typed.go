@@ -1,9 +1,9 @@
 package compose
 
 import (
-	"regexp"
 	"strings"
 
+	"warden/internal/lazy"
 	"warden/internal/pasted"
 	"warden/internal/typed"
 )
@@ -75,7 +75,7 @@ func (l *loader) doubt(n *node, d *typed.Doubt) {
 	l.warn(n, d.About(n.shown()), d.Hint)
 }
 
-var variableInKey = regexp.MustCompile(`\$[${A-Za-z_]`)
+var variableInKey = lazy.Regexp(`\$[${A-Za-z_]`)
 
 // proofreadKeys warns about the free keys of a mapping as the file has written it.
 func (c *checker) proofreadKeys(s *shape, n *node) {
@@ -84,7 +84,7 @@ func (c *checker) proofreadKeys(s *shape, n *node) {
 	}
 	for key, v := range n.entries() {
 		c.warnOfEdit(v, "the key", pasted.Edited(key, true))
-		if !variableInKey.MatchString(key) || s.named {
+		if !variableInKey().MatchString(key) || s.named {
 			continue
 		}
 		hint := "write the key without a variable"

@@ -399,7 +399,7 @@ func (sn *Snapshots) stale(r Rotating) (stale, left []string, err error) {
 	}
 	for _, e := range entries {
 		id, isTmp := strings.CutSuffix(e.Name(), tmpSuffix)
-		if _, open := sn.open[id]; isTmp && !open && snapshotID.MatchString(id) {
+		if _, open := sn.open[id]; isTmp && !open && snapshotID().MatchString(id) {
 			left = append(left, filepath.Join(sn.dir, e.Name()))
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +24,7 @@ import (
 	"github.com/tink-crypto/tink-go/v2/tink"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 const (
@@ -39,7 +39,7 @@ const (
 
 // snapshotID matches the ID of a snapshot, which is also the name of its directory. The ID consists
 // of the term, the index and the Unix time in milliseconds, all in decimal.
-var snapshotID = regexp.MustCompile(`^[0-9]{1,20}-[0-9]{1,20}-[0-9]{1,15}$`)
+var snapshotID = lazy.Regexp(`^[0-9]{1,20}-[0-9]{1,20}-[0-9]{1,15}$`)
 
 // Snapshots is a raft.SnapshotStore. Tink's streaming AEAD encrypts each body under its own key.
 // That key is stored in the metadata, which the Sealer seals. Body and metadata are both bound to
@@ -110,7 +110,7 @@ func OpenSnapshots(dir, clusterID, nodeID string, s Sealer, retain int, logger *
 	for _, e := range entries {
 		id, isTmp := strings.CutSuffix(e.Name(), tmpSuffix)
 		switch {
-		case !snapshotID.MatchString(id):
+		case !snapshotID().MatchString(id):
 			logger.Warn("ignored unknown file among snapshots", "path", filepath.Join(sn.dir, e.Name()))
 		case isTmp:
 			if err := os.RemoveAll(filepath.Join(sn.dir, e.Name())); err != nil {
@@ -166,7 +166,7 @@ func (sn *Snapshots) ids() ([]string, error) {
 	}
 	var ids []string
 	for _, e := range entries {
-		if snapshotID.MatchString(e.Name()) {
+		if snapshotID().MatchString(e.Name()) {
 			ids = append(ids, e.Name())
 		}
 	}
@@ -246,7 +246,7 @@ func (b *body) Close() error { return b.f.Close() }
 // readSealed returns the path and the still sealed metadata of a snapshot, after checking its
 // owner.
 func (sn *Snapshots) readSealed(id string) (path string, sealed []byte, err error) {
-	if !snapshotID.MatchString(id) {
+	if !snapshotID().MatchString(id) {
 		return "", nil, warden.Errorf(warden.CodeNotFound, "opening snapshot", "%.64q is not the ID of a snapshot", id)
 	}
 	path = filepath.Join(sn.dir, id, metaFile)

@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 	"warden/taskspec"
 )
 
@@ -340,7 +340,7 @@ func zoneUsers(x *tx, name string, operators bool) (users []string) {
 	return users
 }
 
-var tokenIDPattern = regexp.MustCompile(`^[0-9a-z]{12}$`)
+var tokenIDPattern = lazy.Regexp(`^[0-9a-z]{12}$`)
 
 func ruleToken(x *tx, old, next *api.Token) error {
 	if old != nil {
@@ -351,7 +351,7 @@ func ruleToken(x *tx, old, next *api.Token) error {
 	}
 	noteMinter(x, next)
 	switch ttl := next.GetExpiresNs() - x.now; {
-	case !tokenIDPattern.MatchString(next.GetId()):
+	case !tokenIDPattern().MatchString(next.GetId()):
 		return invalid("its ID is not 12 characters of 0-9 and a-z")
 	case next.GetUses() != 0 || next.GetRevokedNs() != 0:
 		return invalid("a new token must be unused and not revoked")

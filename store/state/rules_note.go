@@ -2,10 +2,10 @@ package state
 
 import (
 	"cmp"
-	"regexp"
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 )
 
 // actionMax is the greatest length of an action or an error code in a command, in bytes.
@@ -23,7 +23,7 @@ func checkAuthor(a *api.Actor, action string) error {
 	return nil
 }
 
-var fieldNamePattern = regexp.MustCompile(`^[a-z][a-z_]{0,31}$`)
+var fieldNamePattern = lazy.Regexp(`^[a-z][a-z_]{0,31}$`)
 
 // addNote adds a record for something that changed no object. A note cannot pose as a change.
 func addNote(x *tx, n *api.AuditNote) error {
@@ -44,7 +44,7 @@ func addNote(x *tx, n *api.AuditNote) error {
 		}
 		seen := map[string]bool{}
 		for _, f := range o.GetFields() {
-			if seen[f.GetName()] || !fieldNamePattern.MatchString(f.GetName()) {
+			if seen[f.GetName()] || !fieldNamePattern().MatchString(f.GetName()) {
 				return warden.Errorf(warden.CodeInvalid, op, "the names of an object's fields must be distinct words in lower case")
 			}
 			seen[f.GetName()] = true

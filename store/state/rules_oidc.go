@@ -87,7 +87,7 @@ func acceptIDToken(x *tx, a *api.AcceptIDToken) error {
 	switch {
 	case actor.GetKind() != policy.KindOperator || old == nil:
 		return warden.Errorf(warden.CodeDenied, "", "only an existing operator can log in with an ID token")
-	case !tokenIDPattern.MatchString(actor.GetKeyId()):
+	case !tokenIDPattern().MatchString(actor.GetKeyId()):
 		return invalid("the key's ID is not 12 characters of 0-9 and a-z")
 	case slices.ContainsFunc(old.GetKeys(), func(k *api.OperatorKey) bool {
 		return k.GetOidc() != nil && k.Accepts(actor.GetKeyHash()) && bytes.Equal(k.Oidc.TokenHash, hash)

@@ -2,16 +2,16 @@ package audits
 
 import (
 	"context"
-	"regexp"
 	"slices"
 
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/internal/lazy"
 )
 
 // settingPattern matches a flag of the docker command, or the path of a field in Docker's API.
-var settingPattern = regexp.MustCompile(`^(--[a-z-]{1,30}|[A-Z][A-Za-z0-9.]{0,79})$`)
+var settingPattern = lazy.Regexp(`^(--[a-z-]{1,30}|[A-Z][A-Za-z0-9.]{0,79})$`)
 
 const settingsMax = 16 // names of settings in one record
 
@@ -19,7 +19,7 @@ const settingsMax = 16 // names of settings in one record
 // always a refusal of the caller, and it counts against the caller's budget of notes. The reply
 // does not depend on the state. Errors: CodeInvalid.
 func ReportRefusal(_ context.Context, s *core.Call, r *api.ReportRefusalRequest) (*api.ReportRefusalReply, error) {
-	rule := core.Rules[r.Method]
+	rule := core.Rules()[r.Method]
 	if code := warden.Code(r.Code); !rule.GetReportable() || code != warden.CodeDenied && code != warden.CodeInvalid {
 		return nil, warden.Errorf(warden.CodeInvalid, "reporting a refusal", "Docker's API does not refuse this method with this code")
 	}
@@ -31,7 +31,7 @@ func ReportRefusal(_ context.Context, s *core.Call, r *api.ReportRefusalRequest)
 		}
 		o := s.Named(kind, req)
 		settings := slices.Clone(r.Settings[:min(len(r.Settings), settingsMax)])
-		if settings = slices.DeleteFunc(settings, func(name string) bool { return !settingPattern.MatchString(name) }); len(settings) > 0 {
+		if settings = slices.DeleteFunc(settings, func(name string) bool { return !settingPattern().MatchString(name) }); len(settings) > 0 {
 			o.Fields = []*api.AuditField{{Name: "refused", Values: settings}}
 		}
 		note.Objects = append(note.Objects, o)

@@ -16,7 +16,7 @@ func (s *Server) decide(a *api.Actor, method string, req any) (*Call, error) {
 	if a == nil {
 		return nil, warden.Errorf(warden.CodeDenied, "calling "+method, "the caller is not authenticated")
 	}
-	c := &Call{Server: s, Actor: a, Rule: Rules[method]}
+	c := &Call{Server: s, Actor: a, Rule: Rules()[method]}
 	if a.Kind == policy.KindOperator {
 		if err := c.permit(method, req); err != nil {
 			return nil, c.recordDenial(req, Denied(err))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"path"
+	"sync"
 
 	"warden/api"
 	"warden/control/internal/lookup"
@@ -11,11 +12,11 @@ import (
 )
 
 // Rules has the rule of each call, by its full method name.
-var Rules = callrule.Of(api.File_control_proto, api.File_local_proto)
+var Rules = sync.OnceValue(func() map[string]*callrule.Rule { return callrule.Of(api.File_control_proto, api.File_local_proto) })
 
 // RuleOf returns the rule of a call of Control, or nil. It ignores the service's name in method.
 func RuleOf(method string) *callrule.Rule {
-	return Rules["/"+api.Control_ServiceDesc.ServiceName+"/"+path.Base(method)]
+	return Rules()["/"+api.Control_ServiceDesc.ServiceName+"/"+path.Base(method)]
 }
 
 // KindOf returns the kind of object that a call's request names. The rule may be nil.

@@ -1,13 +1,13 @@
 package core
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
+	"warden/internal/lazy"
 	"warden/internal/pasted"
 )
 
@@ -37,9 +37,9 @@ func (s *Call) Named(kind api.Kind, req any) *api.AuditObject {
 }
 
 var (
-	hostPattern = regexp.MustCompile(`^[0-9a-z-]+(\.[0-9a-z-]+)*(\.[a-z]+|:[0-9]+)$`)
+	hostPattern = lazy.Regexp(`^[0-9a-z-]+(\.[0-9a-z-]+)*(\.[a-z]+|:[0-9]+)$`)
 	// longWord finds the words that are long enough to be a random value.
-	longWord = regexp.MustCompile(`[0-9A-Za-z]{16,}`)
+	longWord = lazy.Regexp(`[0-9A-Za-z]{16,}`)
 )
 
 // fitsNew reports whether a record may hold the name that the request has for a new object. The
@@ -49,11 +49,11 @@ func fitsNew(kind api.Kind, req any, name string) bool {
 	random := func(word string) bool {
 		return strings.ContainsAny(word, "0123456789") || word != strings.ToLower(word)
 	}
-	if pasted.Redact(name) != name || slices.ContainsFunc(longWord.FindAllString(name, -1), random) {
+	if pasted.Redact(name) != name || slices.ContainsFunc(longWord().FindAllString(name, -1), random) {
 		return false
 	}
 	if _, login := req.(*api.LogInRequest); login {
-		return len(name) <= warden.NameMax && hostPattern.MatchString(name)
+		return len(name) <= warden.NameMax && hostPattern().MatchString(name)
 	}
 	return kind != api.Kind_KIND_SECRET && kind != api.Kind_KIND_CONFIG && warden.CheckNameAnyCase("object", name) == nil
 }

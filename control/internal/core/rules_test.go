@@ -14,7 +14,7 @@ import (
 )
 
 func TestRulesFitTheAuditLogAndTheVersions(t *testing.T) {
-	for method, rule := range Rules {
+	for method, rule := range Rules() {
 		if strings.HasPrefix(method, "/warden.v1.Control/") && rule.Action == "" {
 			t.Errorf("%s has no action for the record of its refusal", method)
 		}
@@ -35,7 +35,7 @@ func TestANewCallStatesItsFirstVersion(t *testing.T) {
 	// withoutMax is the number of older calls whose rule lacks `since`. Never raise it.
 	const withoutMax = 50
 	without := 0
-	for method, rule := range Rules {
+	for method, rule := range Rules() {
 		if strings.HasPrefix(method, "/warden.v1.Control/") && rule.Since == 0 {
 			without++
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/clients/browse"
+	"warden/internal/lazy"
 	"warden/internal/network/egress"
 	"warden/internal/shellword"
 	"warden/policy"
@@ -306,12 +306,12 @@ func around(v *store.View, ways map[way]*api.NetworkFinding, centre string, othe
 		Hint: "check the firewall of this node: it must accept packets from and to the devices wd*"}
 }
 
-var anID = regexp.MustCompile(fmt.Sprintf(`\b[0-9a-z]{%d}\b`, warden.IDLength))
+var anID = lazy.Regexp(fmt.Sprintf(`\b[0-9a-z]{%d}\b`, warden.IDLength))
 
 // named replaces the node and task IDs in a node's message with names, because nodes know only the
 // IDs. Pure.
 func named(v *store.View, text string) string {
-	return anID.ReplaceAllStringFunc(text, func(id string) string {
+	return anID().ReplaceAllStringFunc(text, func(id string) string {
 		if t := v.Task(id); t != nil {
 			return t.Name()
 		}

@@ -1,14 +1,14 @@
 package networks
 
 import (
-	"regexp"
 	"slices"
 
 	"warden/api"
+	"warden/internal/lazy"
 	"warden/store"
 )
 
-var aService = regexp.MustCompile(`\bservice ([\w.-]*\w)`)
+var aService = lazy.Regexp(`\bservice ([\w.-]*\w)`)
 
 // withoutHidden replaces a node's findings about hidden records with a single finding, which says
 // only that there is a problem. Such findings exist because a node also talks to nodes of other
@@ -35,8 +35,8 @@ const otherZoneFinding = "this node has a problem with the traffic of another zo
 // Nodes send their findings as text, so the text is searched.
 func namesHidden(v *store.View, f *api.NetworkFinding) bool {
 	text := f.GetPeerId() + " " + f.GetText() + " " + f.GetHint()
-	return slices.ContainsFunc(anID.FindAllString(text, -1), func(id string) bool { return v.Node(id) == nil && v.Task(id) == nil }) ||
-		slices.ContainsFunc(aService.FindAllStringSubmatch(text, -1), func(m []string) bool {
+	return slices.ContainsFunc(anID().FindAllString(text, -1), func(id string) bool { return v.Node(id) == nil && v.Task(id) == nil }) ||
+		slices.ContainsFunc(aService().FindAllStringSubmatch(text, -1), func(m []string) bool {
 			return v.ServiceByName(m[1]) == nil && v.Whole().ServiceByName(m[1]) != nil
 		})
 }

@@ -3,23 +3,23 @@ package secrets
 import (
 	"bytes"
 	"encoding/asn1"
-	"regexp"
 
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
+	"warden/internal/lazy"
 	"warden/store"
 )
 
 // This file keeps random values out of the secrets that hold keys and certificates.
 
 // clientsRandom matches the random values that `node rm --rotate` sends, in every release.
-var clientsRandom = regexp.MustCompile(`^[A-Za-z0-9_-]{42}[AEIMQUYcgkosw048]$`)
+var clientsRandom = lazy.Regexp(`^[A-Za-z0-9_-]{42}[AEIMQUYcgkosw048]$`)
 
 // keepForm refuses a random value for a secret that holds PEM or a keystore. New tasks could not
 // read that value, and the old tasks would keep running with the old key.
 func keepForm(v *store.View, op string, s *api.Secret, r *api.RotateSecretRequest) error {
-	if s.Config || s.Guarded || s.Recipe != nil || s.CurrentVersion == 0 || r.Generate == nil && !clientsRandom.Match(r.Data) {
+	if s.Config || s.Guarded || s.Recipe != nil || s.CurrentVersion == 0 || r.Generate == nil && !clientsRandom().Match(r.Data) {
 		return nil
 	}
 	value, err := lookup.StoredValue(v, v.SecretVersion(s.Id, s.CurrentVersion))

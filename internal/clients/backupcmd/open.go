@@ -10,7 +10,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -21,6 +20,7 @@ import (
 	"warden/backup/backupkey"
 	"warden/ca/pemfile"
 	"warden/internal/keys/keyio"
+	"warden/internal/lazy"
 	"warden/internal/pasted"
 	"warden/internal/prompt"
 	"warden/internal/state/backupfile"
@@ -36,7 +36,7 @@ const (
 )
 
 // keyArgument finds a key or share that was given as a path. No error may quote such a path.
-var keyArgument = regexp.MustCompile(pasted.SecretPrefix + `[-\w]{40}`)
+var keyArgument = lazy.Regexp(pasted.SecretPrefix + `[-\w]{40}`)
 
 // Flags holds the flags of the commands that open a backup.
 type Flags struct {
@@ -61,7 +61,7 @@ func IdentityFlag(cmd *cobra.Command, files *[]string) {
 
 // CheckPaths fails if path or one of the others is a key or a share instead of a file name.
 func CheckPaths(path string, others []string) error {
-	if slices.ContainsFunc(append([]string{path}, others...), keyArgument.MatchString) {
+	if slices.ContainsFunc(append([]string{path}, others...), keyArgument().MatchString) {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "the command line has a key or share where the name of a file belongs"),
 			"other users can read command lines: give the key at the prompt, on standard input or in a file")
 	}

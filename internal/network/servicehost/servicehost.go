@@ -11,9 +11,10 @@ package servicehost
 import (
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"warden/internal/lazy"
 )
 
 // Domain ends every host name. ICANN has reserved the top-level domain for private use.
@@ -22,7 +23,7 @@ const Domain = "svc.warden.internal"
 // hashed begins the label of a name whose parts cannot be labels.
 const hashed = "x--"
 
-var label = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+var label = lazy.Regexp(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 // Of returns the host name of a service. The parts between the underscores become labels in reverse
 // order, so shop_api has api.shop.svc.warden.internal. A hyphen could not replace the underscore,
@@ -32,7 +33,7 @@ func Of(service string) string {
 	parts := strings.Split(name, "_")
 	for _, part := range parts {
 		// Clients decode a label with "xn--" as Punycode, and refuse it if that fails.
-		if !label.MatchString(part) || strings.HasPrefix(part, hashed) || strings.HasPrefix(part, "xn--") {
+		if !label().MatchString(part) || strings.HasPrefix(part, hashed) || strings.HasPrefix(part, "xn--") {
 			sum := sha256.Sum256([]byte(name))
 			return fmt.Sprintf("%s%x.%s", hashed, sum[:16], Domain)
 		}

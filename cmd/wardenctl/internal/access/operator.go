@@ -154,7 +154,7 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 func shellWords(addresses []string) (words []string) {
 	for _, a := range addresses {
 		switch {
-		case !opt.PlainWord.MatchString(strings.NewReplacer("[", "0", "]", "0", ":", "0").Replace(a)):
+		case !opt.PlainWord().MatchString(strings.NewReplacer("[", "0", "]", "0", ":", "0").Replace(a)):
 		case strings.ContainsAny(a, "[]"):
 			words = append(words, `"`+a+`"`)
 		default:

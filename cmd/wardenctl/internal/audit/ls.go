@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/lazy"
 )
 
 func auditLsCommand(c *cli.Run) *cobra.Command {
@@ -219,7 +219,7 @@ func auditRow(r *api.AuditRecord, o *api.AuditObject, hostnames map[string]strin
 }
 
 // longHash matches an ID or a hash, and its group is the part that a table shows.
-var longHash = regexp.MustCompile(`\b([0-9a-z]{12})(?:[0-9a-z]{13}|[0-9a-f]{52})\b`)
+var longHash = lazy.Regexp(`\b([0-9a-z]{12})(?:[0-9a-z]{13}|[0-9a-f]{52})\b`)
 
 // changeFields lists the fields that describe a change itself, and so have no old value.
 var changeFields = []string{"changed", "variables", "labels", "removed_keys", "egress_added", "egress_removed", "run", "commit"}
@@ -247,7 +247,7 @@ func auditDetails(o *api.AuditObject, whole bool) string {
 			continue
 		}
 		if !whole && len(value) >= 25 && name != "hostname" {
-			value = longHash.ReplaceAllString(value, "$1")
+			value = longHash().ReplaceAllString(value, "$1")
 		}
 		parts = append(parts, name+"="+value)
 	}

@@ -73,7 +73,7 @@ func (c *Run) Completing(find func(ctx context.Context, d *Daemon, begun string)
 // Names completes any number of references to objects of a kind.
 func (c *Run) Names(kind api.Kind) cobra.CompletionFunc {
 	return c.Completing(func(ctx context.Context, d *Daemon, begun string) []string {
-		return slices.DeleteFunc(d.references(ctx, kind, begun), func(w string) bool { return !opt.PlainWord.MatchString(w) })
+		return slices.DeleteFunc(d.references(ctx, kind, begun), func(w string) bool { return !opt.PlainWord().MatchString(w) })
 	})
 }
 
@@ -113,7 +113,7 @@ func (d *Daemon) references(ctx context.Context, kind api.Kind, begun string) (w
 		}
 		word := cmp.Or(o.GetNode().GetHostname(), o.GetService().GetSpec().GetName(), o.GetSecret().GetName(), o.GetConfig().GetName(),
 			o.GetVolume().GetName(), o.GetTask().GetId())
-		if !opt.PlainWord.MatchString(word) {
+		if !opt.PlainWord().MatchString(word) {
 			word = o.GetNode().GetId()
 		}
 		words = append(words, word)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -13,14 +12,15 @@ import (
 	"warden"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/discovery"
+	"warden/internal/lazy"
 )
 
 // nextHost matches a comma between two addresses. Any other comma is part of a socket's path.
-var nextHost = regexp.MustCompile(`\s*,\s*([a-z]+://)`)
+var nextHost = lazy.Regexp(`\s*,\s*([a-z]+://)`)
 
 // splitHosts returns the addresses in a value of --host. Pure.
 func splitHosts(value string) []string {
-	return strings.Split(nextHost.ReplaceAllString(value, "\x00$1"), "\x00")
+	return strings.Split(nextHost().ReplaceAllString(value, "\x00$1"), "\x00")
 }
 
 // SeveralHosts returns the addresses if --host or WARDEN_HOST is a list, and nil otherwise. Errors:

@@ -173,7 +173,7 @@ func checkText(message any) error {
 	what := "the argument"
 	if key, _, ok := strings.Cut(bad, "="); ok && utf8.ValidString(key) {
 		what, bad = "the value of", key
-	} else if at := ui.SecretText.FindStringIndex(bad); at != nil {
+	} else if at := ui.SecretText().FindStringIndex(bad); at != nil {
 		bad = bad[:at[1]]
 	}
 	return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s %q is not UTF-8 text", what, warden.Clip(bad)),

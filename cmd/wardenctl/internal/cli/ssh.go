@@ -14,7 +14,6 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +22,7 @@ import (
 
 	"warden"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/lazy"
 )
 
 const (
@@ -39,7 +39,7 @@ const (
 
 // sshWord matches a safe user or host. ssh cannot mistake such a word for an option, and a shell
 // cannot run it if ssh's configuration puts it into a ProxyCommand.
-var sshWord = regexp.MustCompile(`^\w[\w.@-]*$`)
+var sshWord = lazy.Regexp(`^\w[\w.@-]*$`)
 
 // sshArguments returns the arguments of ssh for ssh://[USER@]HOST[:PORT][/SOCKET]. Errors:
 // CodeUsage. Pure.
@@ -62,7 +62,7 @@ func sshArguments(address string) ([]string, error) {
 		if _, has := u.User.Password(); has {
 			return bad("the address must not contain a password")
 		}
-		if !sshWord.MatchString(u.User.Username()) {
+		if !sshWord().MatchString(u.User.Username()) {
 			return bad("the user name is not valid")
 		}
 		args = append(args, "-l", u.User.Username())
@@ -74,7 +74,7 @@ func sshArguments(address string) ([]string, error) {
 		args = append(args, "-p", u.Port())
 	}
 	ip, err := netip.ParseAddr(u.Hostname())
-	if !sshWord.MatchString(u.Hostname()) && (err != nil || ip.Zone() != "" && !sshWord.MatchString(ip.Zone())) {
+	if !sshWord().MatchString(u.Hostname()) && (err != nil || ip.Zone() != "" && !sshWord().MatchString(ip.Zone())) {
 		return bad("the host is neither a name nor an IP address")
 	}
 	command := "wardenctl dial-stdio"

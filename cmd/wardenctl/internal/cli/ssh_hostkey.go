@@ -4,11 +4,11 @@ import (
 	"context"
 	"net"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // The host key is the only proof of which host gets a key over ssh://. ssh's configuration may
@@ -20,10 +20,10 @@ var knownHostsOnly = []string{"-o", "StrictHostKeyChecking=yes", "-o", "LogLevel
 
 // unknownHost matches the end of ssh's message about a host that known_hosts lacks. The text before
 // that end may come from the host.
-var unknownHost = regexp.MustCompile(`host key is known for \S+ and you have requested strict checking\. Host key verification failed\.$`)
+var unknownHost = lazy.Regexp(`host key is known for \S+ and you have requested strict checking\. Host key verification failed\.$`)
 
 // strictSetting matches `StrictHostKeyChecking yes` in the output of `ssh -G`.
-var strictSetting = regexp.MustCompile(`(?m)^stricthostkeychecking (true|yes)\s*$`)
+var strictSetting = lazy.Regexp(`(?m)^stricthostkeychecking (true|yes)\s*$`)
 
 // WillSendKey must precede the first call of a command that sends a key to the daemon. Over ssh://,
 // a host whose host key has changed is then refused. A host that ssh does not know is refused if
@@ -57,7 +57,7 @@ func (d *sshDialer) logInChecked(ctx context.Context) (net.Conn, error) {
 	switch {
 	case err == nil || !strings.Contains(err.Error(), "Host key verification failed"):
 		return conn, err
-	case !unknownHost.MatchString(err.Error()):
+	case !unknownHost().MatchString(err.Error()):
 		return nil, warden.Hint(err, "another host may be posing as that host, so no key was sent. "+
 			"If the host was installed anew, check its new host key, and remove the old one with `ssh-keygen -R HOST`. "+
 			"For a port other than 22, use `ssh-keygen -R '[HOST]:PORT'`")
@@ -73,5 +73,5 @@ func (d *sshDialer) logInChecked(ctx context.Context) (net.Conn, error) {
 // isStrict reports whether ssh's own configuration refuses an unknown host. It connects to no host.
 func (d *sshDialer) isStrict(ctx context.Context) bool {
 	settings, _ := exec.CommandContext(ctx, "ssh", slices.Concat([]string{"-G"}, d.args)...).Output()
-	return strictSetting.Match(settings)
+	return strictSetting().Match(settings)
 }

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"net"
-	"regexp"
 	"strings"
 
 	"warden"
+	"warden/internal/lazy"
 )
 
 // pipeFolder is where Windows has the named pipes of this machine.
@@ -20,14 +20,14 @@ func isPipe(address string) bool {
 }
 
 // pipeAddress matches no name with a slash, because ".." would lead out of pipeFolder.
-var pipeAddress = regexp.MustCompile(`^(?i:npipe:(?://)?)?[/\\]{2}\.[/\\](?i:pipe)[/\\](\w[\w.-]{0,199})$`)
+var pipeAddress = lazy.Regexp(`^(?i:npipe:(?://)?)?[/\\]{2}\.[/\\](?i:pipe)[/\\](\w[\w.-]{0,199})$`)
 
 // listenPipe calls create to open the named pipe at an address such as npipe:////./pipe/NAME. It
 // also returns the address for DOCKER_HOST. Errors: CodeUsage, CodeInUse, CodeUnsupported,
 // CodeUnavailable.
 func listenPipe(address string, create func(path string) (net.Listener, error)) (net.Listener, string, error) {
 	op := "opening the pipe " + warden.Clip(address)
-	match := pipeAddress.FindStringSubmatch(address)
+	match := pipeAddress().FindStringSubmatch(address)
 	if match == nil {
 		return nil, "", warden.Hint(warden.Errorf(warden.CodeUsage, op, "this is not the address of a pipe on this machine"),
 			"write npipe:////./pipe/NAME, with letters, digits, '.', '_' and '-' in the name")

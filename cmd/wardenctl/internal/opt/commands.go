@@ -5,7 +5,6 @@ package opt
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"warden"
+	"warden/internal/lazy"
 	"warden/internal/namelist"
 	"warden/internal/typedflag"
 )
@@ -136,7 +136,7 @@ const (
 
 // PlainWord matches text that every shell treats as one literal word and that cannot be mistaken
 // for a flag. Only such names are offered, because host names come from untrusted nodes.
-var PlainWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+var PlainWord = lazy.Regexp(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 func FileNames(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	return nil, Files

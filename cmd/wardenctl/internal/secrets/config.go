@@ -3,7 +3,6 @@ package secrets
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
 	"warden/internal/clients/browse"
+	"warden/internal/lazy"
 )
 
 func ConfigCommand(c *cli.Run) *cobra.Command {
@@ -133,10 +133,10 @@ func configVersion(c *cli.Run, ctx context.Context, d *cli.Daemon, ref, format s
 }
 
 // otherField matches an action that prints one field of a config other than its data.
-var otherField = regexp.MustCompile(`\{\{ *(json +)?\.` +
+var otherField = lazy.Regexp(`\{\{ *(json +)?\.` +
 	`(ID|Version|Versions|CreatedAt|UpdatedAt|CurrentVersion|DataVersion|Spec\.(Name|Labels|Zones|Templating))(\.\w+)* *\}\}`)
 
 // showsData reports whether a --format can show a config's data. In doubt it says yes. Pure.
 func showsData(format string) bool {
-	return !otherField.MatchString(format) || strings.Contains(otherField.ReplaceAllString(format, ""), "{{")
+	return !otherField().MatchString(format) || strings.Contains(otherField().ReplaceAllString(format, ""), "{{")
 }

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/lazy"
 	"warden/internal/typed"
 	"warden/taskspec"
 )
@@ -54,7 +54,7 @@ mount's target:
 Other text in braces stays as it is. {{"{{"}} stands for two braces.`
 
 // inlinePassword matches a password that is not empty. In a password, two commas stand for one.
-var inlinePassword = regexp.MustCompile(`(?is)volume-opt.*[=,"\s]pass(word2?)?=([^,"]|,,|"[^,])`)
+var inlinePassword = lazy.Regexp(`(?is)volume-opt.*[=,"\s]pass(word2?)?=([^,"]|,,|"[^,])`)
 
 // mountKeys maps the aliases of keys to their canonical names.
 var mountKeys = map[string]string{"src": "source", "dst": "target", "destination": "target", "ro": "readonly"}
@@ -63,7 +63,7 @@ var mountKeys = map[string]string{"src": "source", "dst": "target", "destination
 // in Docker, a source that is "." or starts with "./" is relative to the current directory.
 func parseMount(text string) (*api.Mount, error) {
 	// This check comes first, because the flag parser prints the whole value with any other error.
-	if inlinePassword.MatchString(text) {
+	if inlinePassword().MatchString(text) {
 		return nil, opt.Refuse("mount", "the options have a password, which everyone who sees the service could read",
 			"give the service the password with --secret NAME, and write volume-opt="+taskspec.SecretOption+"=NAME")
 	}

@@ -145,7 +145,7 @@ func stackNames(c *cli.Run, most int) cobra.CompletionFunc {
 		return c.Completing(func(ctx context.Context, d *cli.Daemon, _ string) (words []string) {
 			stacks, _ := stack.List(ctx, d.Control, true)
 			for _, s := range stacks {
-				if opt.PlainWord.MatchString(s.Name) {
+				if opt.PlainWord().MatchString(s.Name) {
 					words = append(words, s.Name)
 				}
 			}

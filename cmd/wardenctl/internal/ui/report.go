@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +11,7 @@ import (
 	"warden"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/internal/invisible"
+	"warden/internal/lazy"
 	"warden/internal/pasted"
 )
 
@@ -93,12 +93,12 @@ func Report(stderr io.Writer, cmd *cobra.Command, err error) int {
 	return ExitFailed
 }
 
-var SecretText = regexp.MustCompile(pasted.SecretPrefix + `[0-9A-Za-z-]+`)
+var SecretText = lazy.Regexp(pasted.SecretPrefix + `[0-9A-Za-z-]+`)
 
 // Redact removes join tokens, invitations, unlock keys and shares from a message, because a user
 // may have typed one in place of a name. It keeps their fixed prefix.
 func Redact(s string) string {
-	return SecretText.ReplaceAllStringFunc(s, func(found string) string {
+	return SecretText().ReplaceAllStringFunc(s, func(found string) string {
 		kind, rest, _ := strings.Cut(found, "-")
 		if rest == "1-" {
 			return found

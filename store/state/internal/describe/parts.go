@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -21,15 +22,15 @@ import (
 // The parts of each kind of object whose names an audit record lists if they changed. The facts of
 // the other kinds cover all that can change in them.
 var (
-	clusterParts   = partsOf(&api.Cluster{})
-	nodeParts      = partsOf(&api.Node{})
-	serviceParts   = partsOf(&api.ServiceSpec{})
-	taskParts      = partsOf(&api.TaskSpec{})
-	containerParts = partsOf(&api.Container{})
-	secretParts    = partsOf(&api.Secret{})
-	versionParts   = partsOf(&api.SecretVersion{})
-	networkParts   = partsOf(&api.Network{})
-	volumeParts    = partsOf(&api.Volume{})
+	clusterParts   = lazyParts(&api.Cluster{})
+	nodeParts      = lazyParts(&api.Node{})
+	serviceParts   = lazyParts(&api.ServiceSpec{})
+	taskParts      = lazyParts(&api.TaskSpec{})
+	containerParts = lazyParts(&api.Container{})
+	secretParts    = lazyParts(&api.Secret{})
+	versionParts   = lazyParts(&api.SecretVersion{})
+	networkParts   = lazyParts(&api.Network{})
+	volumeParts    = lazyParts(&api.Volume{})
 )
 
 // part is an audited field.
@@ -44,6 +45,10 @@ type part struct {
 }
 
 type parts []part
+
+func lazyParts(m proto.Message) func() parts {
+	return sync.OnceValue(func() parts { return partsOf(m) })
+}
 
 // partsOf returns the audited fields of a message, in the order of audit records.
 func partsOf(m proto.Message) (list parts) {
@@ -134,24 +139,24 @@ func ChangedParts(old, next proto.Message, version uint32) []string {
 	switch next := next.(type) {
 	case *api.Service:
 		a, b := old.(*api.Service).GetSpec(), next.GetSpec()
-		names := changedInSpec(serviceParts, nil, a, b, version)
-		names = changedInSpec(taskParts, names, a.GetTask(), b.GetTask(), version)
+		names := changedInSpec(serviceParts(), nil, a, b, version)
+		names = changedInSpec(taskParts(), names, a.GetTask(), b.GetTask(), version)
 		if proto.Equal(a.GetTask().GetContainer(), b.GetTask().GetContainer()) {
 			return names
 		}
-		return containerParts.changed(names, a.GetTask().GetContainer(), b.GetTask().GetContainer(), version)
+		return containerParts().changed(names, a.GetTask().GetContainer(), b.GetTask().GetContainer(), version)
 	case *api.Cluster:
-		list = clusterParts
+		list = clusterParts()
 	case *api.Node:
-		list = nodeParts
+		list = nodeParts()
 	case *api.Secret:
-		list = secretParts
+		list = secretParts()
 	case *api.SecretVersion:
-		list = versionParts
+		list = versionParts()
 	case *api.Network:
-		list = networkParts
+		list = networkParts()
 	case *api.Volume:
-		list = volumeParts
+		list = volumeParts()
 	}
 	return list.changed(nil, old, next, version)
 }

@@ -25,7 +25,7 @@ func TestReleasedPartsNeverChange(t *testing.T) {
 	const released = warden.HostMountsVersion
 	var got strings.Builder
 	for _, list := range []parts{
-		clusterParts, nodeParts, serviceParts, taskParts, containerParts, secretParts, versionParts, networkParts, volumeParts,
+		clusterParts(), nodeParts(), serviceParts(), taskParts(), containerParts(), secretParts(), versionParts(), networkParts(), volumeParts(),
 	} {
 		fmt.Fprint(&got, list[0].field.Parent().Name(), ":")
 		for _, p := range list {

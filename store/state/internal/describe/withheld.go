@@ -1,23 +1,23 @@
 package describe
 
 import (
-	"regexp"
 	"slices"
 
 	"warden"
 	"warden/api"
+	"warden/internal/lazy"
 )
 
 // pastedKey matches the tokens, keys and shares of Warden, age and Docker Swarm. It repeats
 // pasted.SecretPrefix, because a change of this pattern needs a new apply version.
-var pastedKey = regexp.MustCompile(`(?i)(?:WDNTKN|WDNINV|WDNKEY|WDNSHR|AGE-SECRET-KEY(?:-PQ)?|SWMTKN|SWMKEY)-\d[-+/\w]*`)
+var pastedKey = lazy.Regexp(`(?i)(?:WDNTKN|WDNINV|WDNKEY|WDNSHR|AGE-SECRET-KEY(?:-PQ)?|SWMTKN|SWMKEY)-\d[-+/\w]*`)
 
 // hasPastedKey tries the slow pattern only if a digit follows a dash, because every record passes
 // here.
 func hasPastedKey(s string) bool {
 	for i := len("WDNKEY"); i+1 < len(s); i++ {
 		if s[i] == '-' && s[i+1]-'0' <= 9 {
-			return pastedKey.MatchString(s)
+			return pastedKey().MatchString(s)
 		}
 	}
 	return false
@@ -33,7 +33,7 @@ func WithoutKeys(records []*api.AuditRecord, version uint32) []*api.AuditRecord 
 	inObject := func(o *api.AuditObject) bool {
 		return hasPastedKey(o.GetName()) || slices.ContainsFunc(o.GetZones(), hasPastedKey) || slices.ContainsFunc(o.GetFields(), inField)
 	}
-	withhold := func(s string) string { return pastedKey.ReplaceAllLiteralString(s, "[withheld]") }
+	withhold := func(s string) string { return pastedKey().ReplaceAllLiteralString(s, "[withheld]") }
 	withholdAll := func(texts []string) {
 		for i, s := range texts {
 			texts[i] = withhold(s)
