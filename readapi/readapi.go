@@ -4,7 +4,11 @@
 // Package agent decides which tasks get a socket, and passes on the sets that managers push.
 // Package zoneview holds the view, and package dockerapi speaks Docker's API.
 //
+// One confined child answers all tasks, from a copy of the view. The daemon keeps each listening
+// socket open, so a client that connects while the child is being replaced waits.
+//
 // Invariants:
+//   - A daemon that calls Main never reads a byte that a task has sent.
 //   - No request leads to a call of a manager or of an engine.
 //   - Each socket has a server of its own, so one task cannot use up the bounds of another.
 //   - The node has a view, in memory or on disk, only while a task has a socket or a manager
@@ -17,14 +21,13 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"warden"
 	"warden/api"
-	"warden/dockerapi"
 	"warden/executor"
 	"warden/internal/unixsocket"
 	"warden/zoneview"
@@ -43,12 +46,14 @@ type Server struct {
 	cfg  Config
 	view zoneview.Copy
 
-	// mu guards the fields below, and the files. Requests of tasks never take it.
+	// mu guards the fields below, and the files. Nobody waits for the child with it.
 	mu       sync.Mutex
-	sockets  map[string]func() // by task ID; the function stops serving the socket
-	receiver *Receiver         // the newest, until it is closed
+	sockets  map[string]*os.File // listening, by task ID
+	zone     string              // of the view
+	receiver *Receiver           // the newest, until it is closed
 	refusal  error
 	journal  journal
+	feed     feed
 }
 
 // New returns a server without sockets.
@@ -56,7 +61,7 @@ func New(cfg Config) *Server {
 	if abs, err := filepath.Abs(cfg.Dir); err == nil {
 		cfg.Dir = abs // The processes of an executor have another working directory.
 	}
-	return &Server{cfg: cfg, sockets: map[string]func(){}, journal: journal{path: filepath.Join(cfg.Dir, journalFile)}}
+	return &Server{cfg: cfg, sockets: map[string]*os.File{}, journal: journal{path: filepath.Join(cfg.Dir, journalFile)}}
 }
 
 // Open serves a new socket for the task until Close or Stop, and returns its path.
@@ -69,49 +74,34 @@ func (s *Server) Open(taskID string) (path string, err error) {
 func (s *Server) open(taskID string) (path string, err error) {
 	s.stopServing(taskID)
 	dir := filepath.Join(s.cfg.Dir, taskID)
-	l, name, err := listen(dir)
+	socket, name, err := listen(dir)
 	if err != nil {
 		return "", warden.Recode(warden.CodeInternal, "creating the socket of the read-only API", err)
 	}
-	caller := &dockerapi.Caller{ID: "task:" + taskID, Source: &s.view, Self: s.self}
-	logger := s.cfg.Logger.With("task_id", taskID)
-	server := dockerapi.NewServer(dockerapi.Config{Version: s.cfg.Version, Logger: logger,
-		Accept: func(ctx context.Context, _ net.Conn) (context.Context, *dockerapi.Caller, error) {
-			return ctx, caller, nil
-		}})
-	ctx, cancel := context.WithCancel(context.Background())
-	var serving sync.WaitGroup
-	serving.Go(func() { // ends with ctx
-		if err := server.Serve(ctx, l); err != nil {
-			logger.Error("failed to serve the read-only API", "error", err)
-		}
-	})
-	s.sockets[taskID] = func() { cancel(); serving.Wait() }
+	s.sockets[taskID] = socket
+	s.supervise()
+	s.feed.say(saySocket, []byte(taskID), socket)
 	return filepath.Join(dir, name), nil
 }
 
 // listen creates a socket with a random name in dir. Every user of a task may connect to the
 // socket, but of the node's users only root can enter dir. Earlier sockets stay in dir, because a
 // running task has them mounted.
-func listen(dir string) (l *net.UnixListener, name string, err error) {
+func listen(dir string) (socket *os.File, name string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, "", err
 	}
 	name = warden.NewID() + ".sock"
-	if l, err = unixsocket.ListenWithin("unix", dir, name); err != nil {
+	l, err := unixsocket.ListenWithin("unix", dir, name)
+	if err != nil {
 		return nil, "", err
 	}
+	defer l.Close()
 	if err := os.Chmod(filepath.Join(dir, name), 0o666); err != nil {
-		l.Close()
 		return nil, "", err
 	}
-	return l, name, nil
-}
-
-// self describes this node as far as the view does.
-func (s *Server) self() *api.InfoReply {
-	n := s.view.Node(s.cfg.NodeID)
-	return &api.InfoReply{NodeId: s.cfg.NodeID, ClusterId: s.cfg.ClusterID, Role: n.GetRole(), Hostname: n.GetHostname(), Description: n.GetDescription()}
+	socket, err = l.File()
+	return socket, name, err
 }
 
 // Close removes the sockets of a task that has ended, if it has any.
@@ -126,8 +116,9 @@ func (s *Server) Close(taskID string) {
 }
 
 func (s *Server) stopServing(taskID string) {
-	if stop := s.sockets[taskID]; stop != nil {
-		stop()
+	if socket := s.sockets[taskID]; socket != nil {
+		socket.Close()
+		s.feed.say(saySocket, []byte(taskID))
 		delete(s.sockets, taskID)
 	}
 }
@@ -150,18 +141,28 @@ func (s *Server) tidy() {
 
 func (s *Server) forget() {
 	s.view.Clear(s.refusal)
+	s.feed.sayClear(s.refusal)
 	s.journal.close()
 	s.remove(journalFile)
 }
 
+// refuseWait is how long Refuse waits for the child. A child that hangs is replaced anyway.
+const refuseWait = 5 * time.Second
+
 // Refuse forgets the view at once, and answers all reads with refusal. Refuse(nil) ends that.
 func (s *Server) Refuse(refusal error) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if refusal != s.refusal {
+	changed := refusal != s.refusal
+	if changed {
 		s.refusal, s.receiver = refusal, nil
 		s.forget()
 		s.tidy()
+	}
+	s.mu.Unlock()
+	if changed {
+		ctx, cancel := context.WithTimeout(context.Background(), refuseWait)
+		defer cancel()
+		s.awaitChild(ctx)
 	}
 }
 
@@ -174,7 +175,7 @@ func (s *Server) Resume(ctx context.Context, zone string, tasks []executor.Task)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	if s.refusal == nil {
+	if s.zone = zone; s.refusal == nil {
 		if err := s.journal.load(func(set *api.ViewSet) error { return s.view.Apply(set, zone) }); err != nil {
 			s.cfg.Logger.Warn("discarded the stored view of the zone: the read-only API answers again when a manager has sent the view", "error", err)
 			s.forget()
@@ -203,10 +204,14 @@ func (s *Server) Resume(ctx context.Context, zone string, tasks []executor.Task)
 // Stop stops serving all sockets. It keeps the files for Resume.
 func (s *Server) Stop() {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	for id := range s.sockets {
 		s.stopServing(id)
 	}
-	s.receiver = nil
+	supervisor := s.feed.supervisor
+	s.receiver, s.feed.supervisor = nil, nil
 	s.journal.close()
+	s.mu.Unlock()
+	if supervisor != nil {
+		supervisor.Stop()
+	}
 }

@@ -157,6 +157,24 @@ func TestViewLastsWhileItIsNeeded(t *testing.T) {
 	wantNothingLeft(t, s)
 }
 
+// A child that starts in the middle of a full copy serves the old view, and then the whole new one.
+func TestChildStartsDuringACopy(t *testing.T) {
+	s := newServer(t)
+	r := push(t, s)
+	begin, end := network(warden.NewID(), "third"), network(warden.NewID(), "fourth")
+	begin.Begins, end.Completes = true, true
+	if err := r.Take(begin); err != nil {
+		t.Fatal(err)
+	}
+	task := open(t, s)
+	task.want(t, "GET /networks/second", "200", "second")
+	if err := r.Take(end); err != nil {
+		t.Fatal(err)
+	}
+	task.want(t, "GET /networks/third", "200", "third")
+	task.want(t, "GET /networks/second", "404", "")
+}
+
 func TestRefuse(t *testing.T) {
 	s := newServer(t)
 	task := open(t, s)

@@ -1,6 +1,8 @@
 package readapi
 
 import (
+	"context"
+
 	"warden"
 	"warden/api"
 )
@@ -30,6 +32,7 @@ func (s *Server) Receive(zone string) (*Receiver, error) {
 func (r *Receiver) Take(set *api.ViewSet) error {
 	const op = "taking the view of the zone"
 	s := r.s
+	defer s.awaitChild(context.Background()) // so that sets cannot pile up before a slow child
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -46,11 +49,18 @@ func (r *Receiver) Take(set *api.ViewSet) error {
 		return nil
 	}
 	var err error
-	if set.GetCompletes() || s.journal.isFull() {
+	news := []*api.ViewSet{set}
+	switch {
+	case set.GetCompletes(): // The child gets only whole copies, because it may start at any time.
+		s.zone, news = r.zone, s.view.Sets(r.zone)
+		news[len(news)-1].Index = set.GetIndex()
+		err = s.journal.rewrite(news)
+	case s.journal.isFull():
 		err = s.journal.rewrite(s.view.Sets(r.zone))
-	} else {
+	default:
 		err = s.journal.add(set)
 	}
+	s.feed.saySets(news...)
 	if err != nil {
 		s.cfg.Logger.Warn("failed to store the view of the zone: after a restart of the daemon, the read-only API needs a manager", "error", err)
 		s.journal.close()

@@ -25,6 +25,7 @@ import (
 	"warden/internal/releases"
 	"warden/internal/typedflag"
 	"warden/network/plane"
+	"warden/readapi"
 )
 
 // version is set by the build.
@@ -35,7 +36,7 @@ var nameFlags = []string{"advertise", "crl", "docker-listen", "executor", "gener
 	"log-level", "metrics", "registry-mirror"}
 
 func main() {
-	if process.Main(os.Args) || docker.Main(os.Args) || plane.Main(os.Args) || workloadapi.Main(os.Args) {
+	if process.Main(os.Args) || docker.Main(os.Args) || plane.Main(os.Args) || workloadapi.Main(os.Args) || readapi.Main(os.Args) {
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)

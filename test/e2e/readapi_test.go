@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -60,8 +61,8 @@ func (s taskSocket) await(line string, status, n int, text string) {
 }
 
 // TestReadAPI: a task on a worker reads its zone through the socket that it mounts as Docker's. The
-// socket answers without managers, even after the worker's daemon was killed, until the zone's
-// setting is turned off.
+// socket answers without managers, even after the worker's daemon or its child was killed, until
+// the zone's setting is turned off.
 func TestReadAPI(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -92,6 +93,8 @@ func TestReadAPI(t *testing.T) {
 	m1.Kill()
 	m2.Kill()
 	socket.await("GET /services", http.StatusOK, 1, `"route":"b"`)
+	signalChild(t, w, "internal-read-api", syscall.SIGKILL)
+	socket.await("GET /services", http.StatusOK, 1, `"route":"b"`) // through the root of the same task
 	w.Kill()
 	w.Start()
 	socket.await("GET /services", http.StatusOK, 1, `"route":"b"`)

@@ -107,16 +107,16 @@ func awaitOtherWorkloadCA(t *testing.T, m *testcluster.Host, old *x509.Certifica
 // workloadAPIProcesses returns the IDs of all processes of the Workload API on this machine.
 func workloadAPIProcesses() []int { return taskPid("warden\x00internal-workload-api") }
 
-// signalWorkloadAPI signals the process that serves the host's Workload API, and returns its ID.
-func signalWorkloadAPI(t *testing.T, h *testcluster.Host, signal syscall.Signal) int {
+// signalChild signals the child of the host's daemon that has the verb, and returns its ID.
+func signalChild(t *testing.T, h *testcluster.Host, verb string, signal syscall.Signal) int {
 	t.Helper()
-	for _, pid := range workloadAPIProcesses() {
+	for _, pid := range taskPid("warden\x00" + verb) {
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 		if bytes.Contains(status, fmt.Appendf(nil, "\nPPid:\t%d\n", h.Pid())) && syscall.Kill(pid, signal) == nil {
 			return pid
 		}
 	}
-	t.Fatalf("%s has no process for the Workload API", h.Name)
+	t.Fatalf("%s has no child %s", h.Name, verb)
 	return 0
 }
 
@@ -231,8 +231,8 @@ func TestWorkloadAPI(t *testing.T) {
 		}
 		client.awaitConnections(ca)
 	}
-	expectAPIAfter(signalWorkloadAPI(t, w2, syscall.SIGKILL))
-	stopped := signalWorkloadAPI(t, w2, syscall.SIGSTOP) // must die with the daemon all the same
+	expectAPIAfter(signalChild(t, w2, "internal-workload-api", syscall.SIGKILL))
+	stopped := signalChild(t, w2, "internal-workload-api", syscall.SIGSTOP) // must die with the daemon all the same
 	w2.Kill()
 	w2.Start()
 	expectAPIAfter(stopped)
