@@ -12,6 +12,7 @@ import (
 	"warden/api"
 	"warden/internal/cgroups"
 	"warden/internal/running/protection"
+	"warden/internal/sandbox"
 	"warden/tmpfsmount"
 )
 
@@ -66,6 +67,13 @@ func (rep *reporter) droppedProtections() (dropped []*api.DroppedProtection) {
 	}
 	if s := rep.workloadAPI.Load(); s != nil {
 		maps.Copy(reasons, s.DroppedProtections())
+	}
+	for _, fault := range sandbox.Faults() {
+		name := protection.ConfinedChildren
+		if sandbox.IsFailing(fault) {
+			name = protection.WorkingChildren
+		}
+		reasons[name] = strings.TrimPrefix(reasons[name]+"; "+fault.Error(), "; ")
 	}
 	if _, unsaved := rep.offline.Load().failures(); unsaved != "" {
 		reasons[protection.OfflineLimit] = unsaved

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"warden"
 )
 
 // faults holds an error for each *Kind whose latest child was not fully confined, and for each
@@ -31,6 +33,10 @@ func Faults() (all []error) {
 	slices.SortFunc(all, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
 	return all
 }
+
+// IsFailing reports whether a fault is about children that do not work. All other faults are about
+// children that work, but are not fully confined.
+func IsFailing(fault error) bool { return warden.CodeOf(fault) == warden.CodeUnavailable }
 
 func (k *Kind) unconfined(why string) error {
 	return fmt.Errorf("the process of %s is not fully confined: %s", k.Name, why)

@@ -111,8 +111,8 @@ func (s *Supervisor) run(ctx context.Context) {
 	defer s.clearFailures()
 	for ctx.Err() == nil {
 		if release := s.waiters(); !s.work.Needed() {
-			release(nil)
 			s.clearFailures()
+			release(nil)
 			select {
 			case <-s.woken:
 			case <-ctx.Done():

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"warden/api"
+	"warden/internal/sandbox"
 )
 
 // A network check and the survey share the findings of this file, so a fault that is added here
@@ -19,6 +20,12 @@ func (rc *reconciler) hostFaults(crowded func(count, most int) *api.NetworkFindi
 	if trouble := rc.status.trouble(); trouble != "" {
 		found = append(found, &api.NetworkFinding{Class: "trouble", Text: trouble})
 	}
+	for _, fault := range sandbox.Faults() {
+		if sandbox.IsFailing(fault) {
+			found = append(found, &api.NetworkFinding{Class: "trouble", Text: fault.Error(),
+				Hint: "check that the host has free memory and can start processes; the node tries again by itself"})
+		}
+	}
 	if isOpen {
 		found = append(found, rc.made.rules.Diverted(), rc.made.tunnel.Stuck(), crowded(conntrack("count"), conntrack("max")))
 	}
@@ -32,6 +39,10 @@ func isDiverted(f *api.NetworkFinding) bool { return f.GetClass() == api.Finding
 // rc.mu, and rc.made is not nil.
 func (rc *reconciler) unprotected() []*api.NetworkFinding {
 	notes := rc.ports.programs.notes()
+	for _, fault := range slices.DeleteFunc(sandbox.Faults(), sandbox.IsFailing) {
+		notes = append(notes, &api.NetworkFinding{Class: api.FindingUnprotected, Text: fault.Error(),
+			Hint: "let the daemon create namespaces, mount a tmpfs and use every uid, or run it on the host; then restart the host"})
+	}
 	if rc.made.rules.LacksLatch() {
 		notes = append(notes, &api.NetworkFinding{Class: api.FindingUnprotected,
 			Text: "the node cannot load BPF programs, so its tasks are not isolated while a firewall's reload removes Warden's table",

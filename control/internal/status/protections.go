@@ -21,26 +21,35 @@ var protectionKinds = map[string]*finding.Kind{
 	protection.CgroupNamespaces: finding.NoCgroupNamespaces,
 	protection.WorkloadAPIUser:  finding.SharedAPIUser,
 	protection.OfflineLimit:     finding.OfflineLimitUnsaved,
+	protection.ConfinedChildren: finding.ChildUnconfined,
+	protection.WorkingChildren:  finding.ChildFailing,
 }
 
 // droppedProtections names the protections that nodes had to drop. Nodes with the same reason share
-// a finding. A drained node, such as a manager in a container, has no tasks to protect. Pure.
+// a finding. A drained node, such as a manager in a container, has no tasks to protect, but it may
+// still ask registries about tags. Pure.
 func droppedProtections(nodes []*api.Node) (found finding.List) {
-	type drop struct{ name, reason string }
+	type drop struct {
+		kind   *finding.Kind
+		reason string
+	}
 	drops := map[drop][]*api.Node{}
 	for _, n := range nodes {
-		if n.Availability == api.Availability_AVAILABILITY_DRAIN {
-			continue
-		}
 		// An older manager stores the list without checking it.
 		all := n.GetDescription().GetDroppedProtections()
 		for _, p := range all[:min(len(all), protection.DroppedMax)] {
-			d := drop{p.GetName(), warden.Cut(p.GetReason(), warden.LabelValueMax)}
+			d := drop{cmp.Or(protectionKinds[p.GetName()], finding.ProtectionDropped), warden.Cut(p.GetReason(), warden.LabelValueMax)}
+			if n.Availability == api.Availability_AVAILABILITY_DRAIN {
+				if d.kind != finding.ChildUnconfined {
+					continue
+				}
+				d.kind = finding.DrainedChildUnconfined
+			}
 			drops[d] = append(drops[d], n)
 		}
 	}
 	for d, on := range drops {
-		found.Add(cmp.Or(protectionKinds[d.name], finding.ProtectionDropped), report.Hosts(on), strconv.Quote(d.reason))
+		found.Add(d.kind, report.Hosts(on), strconv.Quote(d.reason))
 	}
 	return report.PerNode(found.Sorted())
 }

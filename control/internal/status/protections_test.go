@@ -31,3 +31,16 @@ func TestDroppedProtections(t *testing.T) {
 		t.Errorf("the second finding = %.1000v, want an unknown protection on one short line", f)
 	}
 }
+
+func TestUnconfinedChildIsANoteOnADrainedNode(t *testing.T) {
+	dropped := &api.NodeDescription{DroppedProtections: []*api.DroppedProtection{{Name: protection.ConfinedChildren, Reason: "no tmpfs"}}}
+	for availability, want := range map[api.Availability]*finding.Kind{
+		api.Availability_AVAILABILITY_ACTIVE: finding.ChildUnconfined,
+		api.Availability_AVAILABILITY_DRAIN:  finding.DrainedChildUnconfined,
+	} {
+		found := droppedProtections([]*api.Node{{Hostname: "a", Availability: availability, Description: dropped}})
+		if len(found) != 1 || found[0].Code != want.Code {
+			t.Errorf("droppedProtections(%v) = %v, want %s", availability, found, want.Code)
+		}
+	}
+}

@@ -41,6 +41,19 @@ var (
 		Text:     "on $Hosts, tasks can outlast the offline limit if the daemon restarts, because the limit cannot be stored: $Why",
 		Advice:   ". Make the state directory writable. The daemon tries again by itself",
 		Remedies: []Remedy{seeProtections}})
+	ChildUnconfined = declare(Warning, "child-unconfined", Kind{Hidden: true,
+		Text:     "on $Hosts, a process that reads untrusted input has more privileges than it needs: $Why",
+		Advice:   ". Let the daemon create namespaces, mount a tmpfs and use every uid, or run it on the host. Then restart the daemon",
+		Remedies: []Remedy{seeProtections}})
+	// DrainedChildUnconfined is only a note, because a manager in an ordinary container has it.
+	DrainedChildUnconfined = declare(Note, "child-unconfined-drained", Kind{Hidden: true,
+		Text:     "on $Hosts, where no tasks run, a child of the daemon has more privileges than it needs: $Why",
+		Advice:   ". Run a manager in a container without root, with the option --user of the container",
+		Remedies: []Remedy{seeProtections}})
+	ChildFailing = declare(Warning, "child-failing", Kind{Hidden: true,
+		Text:     "on $Hosts, tasks get no answers from a child of the daemon: $Why",
+		Advice:   ". Check that the host has free memory and can start processes. The daemon tries again by itself",
+		Remedies: []Remedy{seeProtections}})
 	// SecretsSwap is only a note, because a node cannot tell whether its swap is encrypted.
 	SecretsSwap = declare(Note, "secrets-swappable", Kind{Hidden: true,
 		Text:     "on $Hosts, the secrets of tasks can be swapped to the disk: $Why",

@@ -26,6 +26,8 @@ const (
 	CgroupNamespaces = "cgroup-namespaces" // a task sees only its own cgroup
 	WorkloadAPIUser  = "workload-api-user" // no other program has the uid of the Workload API
 	OfflineLimit     = "offline-limit"     // the offline limit survives a restart of the daemon
+	ConfinedChildren = "confined-children" // the daemon's children are fully confined
+	WorkingChildren  = "working-children"  // the confined children start and answer
 )
 
 // DroppedMax is the most protections that a node may report.
