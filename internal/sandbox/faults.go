@@ -51,7 +51,7 @@ func (c *Child) SharedUser() error {
 }
 
 // Check returns an error if a child that another process has started lacks the kind's user, has a
-// capability, or has no filter.
+// capability, has no filter, or sees the files or the processes of the host.
 func (k *Kind) Check(pid int) error {
 	switch status := statusOf(pid); {
 	case !hasLine(status, "Uid", uids(k.User)):
@@ -60,8 +60,17 @@ func (k *Kind) Check(pid int) error {
 		return k.unconfined("it has capabilities")
 	case !hasLine(status, "Seccomp", "2"):
 		return k.unconfined("it has no seccomp filter")
+	case shares(pid, "root"), shares(pid, "ns/pid"):
+		return k.unconfined("it sees the files or the processes of the host")
 	}
 	return nil
+}
+
+// shares reports whether a link in /proc has the same target for a process as for this one.
+func shares(pid int, link string) bool {
+	own, _ := os.Stat("/proc/self/" + link)
+	other, _ := os.Stat(fmt.Sprintf("/proc/%d/%s", pid, link))
+	return os.SameFile(own, other)
 }
 
 // statusOf returns the status file of a process (proc_pid_status(5)), or "" if it has ended.

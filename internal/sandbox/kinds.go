@@ -45,8 +45,9 @@ var ReadAPI = &Kind{Verb: "internal-read-api", Name: "the read-only API", User: 
 // DNS answers the queries of tasks, and asks resolvers.
 var DNS = &Kind{Verb: "internal-dns", Name: "the DNS server", User: firstUser + 2, HostNetwork: true, Calls: internet}
 
-// Tunnel runs wireguard-go.
-var Tunnel = &Kind{Verb: "internal-tunnel", Name: "the tunnel", User: firstUser + 3, Outlives: true}
+// Tunnel runs wireguard-go. It opens its UDP sockets before it is confined, and can open no others.
+var Tunnel = &Kind{Verb: "internal-tunnel", Name: "the tunnel", User: firstUser + 3, Outlives: true, HostNetwork: true,
+	Calls: seccomp.Allow(unix.SYS_RECVMMSG, unix.SYS_SENDMMSG)}
 
 // Download talks to registries, and decompresses layers.
 var Download = &Kind{Verb: "internal-download", Name: "an image download", User: firstUser + 4, HostNetwork: true, Calls: internet}

@@ -21,6 +21,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -179,13 +180,17 @@ func (c *Child) spawn(childEnd *os.File, o Options, namespaces uintptr) error {
 	c.kill = func() { _ = cmd.Process.Kill() }
 	output := &lastWords{flooded: c.kill}
 	cmd.Stderr = output
+	start := sync.OnceValue(cmd.Start)
+	if c.kind.Outlives {
+		_ = start() // such a child can start from the caller's thread, and gets its network namespace
+	}
 	started := make(chan error)
 	go func() { // ends with the child
 		// The kernel kills the child when the thread that started it exits. The lock keeps other
 		// goroutines from ending this thread.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		err := cmd.Start()
+		err := start()
 		if err == nil {
 			c.Pid = cmd.Process.Pid
 		}

@@ -48,10 +48,14 @@ func (rc *reconciler) unprotected() []*api.NetworkFinding {
 			Text: "the node cannot load BPF programs, so its tasks are not isolated while a firewall's reload removes Warden's table",
 			Hint: "use a kernel with the modules cls_bpf and sch_ingress, and let the daemon call bpf(2); then restart the host"})
 	}
-	if rc.made.tunnel.RunsAsRoot() {
+	if err := rc.made.tunnel.Unconfined(); err != nil {
+		notes = append(notes, &api.NetworkFinding{Class: api.FindingUnprotected, Text: err.Error(),
+			Hint: "the node replaces the process as soon as a manager has sent it the network state"})
+	}
+	if rc.privileged != nil {
 		notes = append(notes, &api.NetworkFinding{Class: api.FindingUnprotected,
-			Text: "the process that encrypts the traffic to other nodes runs as root, because other users may not execute warden",
-			Hint: "run `chmod o+x $(command -v warden)` on that host; then restart the host"})
+			Text: fmt.Sprintf("the network process keeps privileges that it does not use: %v", rc.privileged),
+			Hint: "let the daemon call capset(2), prctl(2) and seccomp(2); then restart the host"})
 	}
 	if why := rc.made.tunnel.Free(); why != nil {
 		notes = append(notes, &api.NetworkFinding{Class: "memory",

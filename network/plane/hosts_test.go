@@ -22,6 +22,7 @@ import (
 
 	"warden/api"
 	"warden/internal/netns"
+	"warden/internal/sandbox"
 	"warden/network"
 	"warden/test/testcluster"
 	"warden/test/wire"
@@ -443,8 +444,12 @@ func TestHosts(t *testing.T) {
 	}
 	still("the planes' return")
 
+	checkPrivileges(t, b.process("internal-network"))
 	b.kill("internal-tunnel")
 	still("the death of a tunnel's process")
+	if err := sandbox.Tunnel.Check(b.process("internal-tunnel")); err != nil {
+		t.Errorf("the network process lacks a privilege that its child needs: %v", err)
+	}
 
 	hung := a.process("internal-network")
 	if err := unix.Kill(hung, unix.SIGSTOP); err != nil {

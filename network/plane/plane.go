@@ -122,8 +122,12 @@ func run(ctx context.Context, version string, logger *slog.Logger, ready func())
 	ctx, cancel := socket.whileReachable(ctx, logger)
 	defer cancel()
 	leaveUnit(ctx, logger)
+	privileged := dropPrivileges()
 	rc := newReconciler(version, logger)
 	defer rc.close()
+	rc.mu.Lock()
+	rc.privileged = privileged
+	rc.mu.Unlock()
 	memory := os.NewFile(memoryFD, "memory")
 	_, take := rc.begin()
 	if err := read(memory, take); err != nil {

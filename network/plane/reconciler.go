@@ -78,6 +78,8 @@ type reconciler struct {
 	faults    []*api.NetworkFinding // the result of the survey
 	ports     ports
 	trial     trial
+
+	privileged error // why dropPrivileges failed
 }
 
 // made holds the components that run the host's network.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -15,7 +14,6 @@ import (
 
 	"warden/internal/cgroups"
 	"warden/internal/systemd"
-	"warden/internal/unixsocket"
 )
 
 // groupMax is the memory limit of a tunnel's process in bytes, including kernel memory. Above the
@@ -77,18 +75,4 @@ func Forget(dir string) (failed error) {
 		failed = errors.Join(failed, err)
 	}
 	return failed
-}
-
-// processAt returns the PID and the arguments of the process at the other end of c. It fails unless
-// that process is the tunnel process of the named device.
-func processAt(c net.Conn, name string) (pid int, args []string, err error) {
-	peer, err := unixsocket.Peer(c)
-	if err != nil {
-		return 0, nil, err
-	}
-	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", peer.Pid))
-	if args = strings.Split(string(line), "\x00"); len(args) < 3 || args[1] != verb || args[2] != name {
-		return 0, nil, errors.New("the process belongs to an older version, and keeps running without a cgroup")
-	}
-	return int(peer.Pid), args, nil
 }

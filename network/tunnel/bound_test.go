@@ -82,18 +82,3 @@ func TestCloseWaitsForTheCgroup(t *testing.T) {
 		}
 	})
 }
-
-// A tunnel's process keeps root if other users may not execute the binary.
-func TestRunsAsRoot(t *testing.T) {
-	h := newHost(t, wire.Host{Number: 1, Netns: wire.Space(t)})
-	for _, mode := range []os.FileMode{0o750, 0o755} {
-		if err := os.Chmod("/proc/self/exe", mode); err != nil {
-			t.Fatal(err)
-		}
-		h.in(func() error { return h.Open() })
-		if got, want := h.RunsAsRoot(), mode == 0o750; got != want {
-			t.Errorf("RunsAsRoot() with a binary of mode %o = %t, want %t", mode, got, want)
-		}
-		h.in(func() error { return h.Remove() })
-	}
-}

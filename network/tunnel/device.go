@@ -303,7 +303,7 @@ func (fac factory) find(slot int) (*device, error) {
 	if rt.Type() == "wireguard" {
 		e, err = newKernel(d.name())
 	} else {
-		e, err = fac.findUserspace(d.name())
+		e, err = fac.findUserspace(d.name(), nil)
 	}
 	if err != nil {
 		return d, nil
@@ -353,7 +353,7 @@ func (fac factory) remove(d *device) error {
 		return fmt.Errorf("deleting the device %s: %w", d.name(), err)
 	}
 	if u, ok := d.engine.(*userspace); ok {
-		u.await() // the process holds the port that the next device of this name needs
+		_ = u.stop() // the process holds the port that the next device of this name needs
 		<-u.bounded
 	}
 	if _, ok := d.engine.(*kernel); !ok {

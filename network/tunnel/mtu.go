@@ -10,8 +10,6 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
-
-	"warden/api"
 )
 
 // UsualMTU is the MTU of a tunnel over a link of 1500 bytes. On larger links, the devices have a
@@ -59,17 +57,9 @@ func setMTU(link netlink.Link, mtu int) error {
 	return err
 }
 
-// measure returns the MTU for the devices.
-func (t *Tunnels) measure() int {
-	if t.hasOldProcess() {
-		return min(t.linksMTU(), UsualMTU)
-	}
-	return t.linksMTU()
-}
-
-// linksMTU returns the MTU that the host's routes allow. It returns the present MTU if the host has
+// measure returns the MTU that the host's routes allow. It returns the present MTU if the host has
 // no route to any peer.
-func (t *Tunnels) linksMTU() int {
+func (t *Tunnels) measure() int {
 	var sizes []int
 	for _, to := range t.samples() {
 		if mtu := routeMTU(to); mtu > 0 {
@@ -80,25 +70,6 @@ func (t *Tunnels) linksMTU() int {
 		return t.mtu
 	}
 	return deviceMTU(sizes)
-}
-
-// hasOldProcess reports whether a device has a process that supports no MTU above UsualMTU.
-func (t *Tunnels) hasOldProcess() bool {
-	return slices.ContainsFunc(t.devices, func(d *device) bool {
-		u, ok := d.engine.(*userspace)
-		return ok && !u.takesLarge
-	})
-}
-
-// mtuNotes returns a note if the links allow large packets, but a process is too old for them.
-func (t *Tunnels) mtuNotes() []*api.NetworkFinding {
-	if !t.hasOldProcess() || t.linksMTU() <= UsualMTU {
-		return nil
-	}
-	return []*api.NetworkFinding{{Class: "old-process",
-		Text: fmt.Sprintf("packets of tasks are limited to %d bytes although the links allow more, "+
-			"because the tunnel's process is from an earlier release", UsualMTU),
-		Hint: "for more throughput, replace the process: `wardenctl network rotate-keys`"}}
 }
 
 // deviceMTU returns the smallest size if it is below UsualMTU, and otherwise the largest. Larger

@@ -1,6 +1,7 @@
 package tunnel
 
 import (
+	"net"
 	"os"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"warden/network"
+	"warden/test/testcluster"
 )
 
 func TestTheMTUFollowsTheHost(t *testing.T) {
@@ -31,17 +33,35 @@ func TestTheMTUFollowsTheHost(t *testing.T) {
 	}
 	after("ip link set eth0 mtu 1280", 1200)
 	after("ip link set eth0 mtu 9000", mtuMax)
-	if u, ok := a.newest().engine.(*userspace); ok {
-		u.takesLarge = false // as for a process of an earlier release
-		after("ip link set eth0 mtu 8000", UsualMTU)
-	}
 	after("ip route add "+hosts[1].IP()+" dev eth0 mtu 1400", 1320)
+	testcluster.Until(t, "the engine pads no packet beyond the MTU", func() bool { return sealedSize(a, hosts[1], 1320) == 1320+sealCost })
 	a.Close()
 	a.begin()
 	a.state = network.State{}
 	tell(hosts, 0)
 	after("ip link set eth0 mtu 1300", 1220)
 	after("ip link set eth0 down", 1220) // without a route, the MTU stays unchanged
+}
+
+// sealedSize sends an IP packet of a size, and returns by how much the sender's counter grows.
+func sealedSize(from, to *host, size int) int64 {
+	sent := func() int64 {
+		from.in(from.newest().look)
+		return from.newest().contact(to.newest().key.PublicKey()).sent
+	}
+	before := sent()
+	from.in(func() error {
+		c, err := net.Dial("udp4", to.own()+":9")
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		const headers = 20 + 8
+		_, err = c.Write(make([]byte, size-headers))
+		return err
+	})
+	testcluster.Until(from.t, "the packet is sent", func() bool { return sent() > before })
+	return sent() - before
 }
 
 func TestAnOrdinaryRouteDoesNotLimitTheOthers(t *testing.T) {

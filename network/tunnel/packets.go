@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/tun"
@@ -23,16 +24,25 @@ type packets struct {
 	hasMore func() bool // reports whether a packet can be read without blocking
 	budget  *budget
 	last    int // the number of packets that the last Read returned
+
+	mtu    atomic.Int64   // the device's MTU; the confined process cannot ask the kernel
+	events chan tun.Event // tells wireguard-go that mtu has changed
+}
+
+// Events replaces the events of the device, which is not monitored.
+func (p *packets) Events() <-chan tun.Event { return p.events }
+
+func (p *packets) setMTU(mtu int) {
+	if p.mtu.Swap(int64(mtu)) != int64(mtu) {
+		p.events <- tun.EventMTUUpdate
+	}
 }
 
 // MTU returns at most UsualMTU. wireguard-go uses the result only for padding: it pads the
 // remainder of a packet's size divided by the MTU, but never beyond the MTU. With a larger result,
 // a packet of UsualMTU would grow by 4 bytes, and exceed a link of 1500 bytes over IPv6. The
 // kernel's WireGuard uses the MTU of the packet's route in the same way.
-func (p *packets) MTU() (int, error) {
-	mtu, err := p.Device.MTU()
-	return min(mtu, UsualMTU), err
-}
+func (p *packets) MTU() (int, error) { return min(int(p.mtu.Load()), UsualMTU), nil }
 
 // isReadable reports whether a file has something to read.
 func isReadable(fd int) bool {

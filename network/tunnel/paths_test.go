@@ -72,12 +72,10 @@ func TestARouterThatWouldFragmentLimitsAPath(t *testing.T) {
 	}
 }
 
-type largeDevice struct{ tun.Device }
-
-func (largeDevice) MTU() (int, error) { return mtuMax, nil }
-
 func TestALargeDeviceDoesNotPadUsualPackets(t *testing.T) {
-	if got, _ := (&packets{Device: largeDevice{}}).MTU(); got != UsualMTU {
+	p := &packets{events: make(chan tun.Event, 1)}
+	p.setMTU(mtuMax)
+	if got, _ := p.MTU(); got != UsualMTU {
 		t.Errorf("MTU() = %d, want %d", got, UsualMTU)
 	}
 }

@@ -10,13 +10,20 @@ import (
 	"warden/network"
 )
 
-// kill ends the process of the host's first device.
-func (h *host) kill() {
+// userspace returns the engine of the host's first device.
+func (h *host) userspace() *userspace {
 	h.t.Helper()
 	u, ok := h.devices[0].engine.(*userspace)
 	if !ok {
 		h.t.Skip("needs a kernel without WireGuard")
 	}
+	return u
+}
+
+// kill ends the process of the host's first device.
+func (h *host) kill() {
+	h.t.Helper()
+	u := h.userspace()
 	process := processOf(h, u.name)
 	if process == 0 { // kill(2) with PID 0 would signal the whole process group
 		h.t.Fatal("no process encrypts")

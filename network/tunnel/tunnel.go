@@ -1,5 +1,5 @@
 // Package tunnel encrypts the traffic between nodes with WireGuard. It uses the kernel's WireGuard,
-// or runs wireguard-go in a process of its own if the kernel has none. It creates the node's keys,
+// or runs wireguard-go in a confined process if the kernel has none. It creates the node's keys,
 // and exchanges packets only with the peers that a network.State lists.
 //
 //	t, err := tunnel.New(tunnel.Config{Dir: dir}) // finds the devices of an earlier process
@@ -111,7 +111,7 @@ type peer struct {
 }
 
 // New returns the tunnels of this process's network namespace. It adopts the devices of an earlier
-// process, and changes nothing on the host.
+// process. It changes nothing on the host, except that it kills a tunnel's process that hangs.
 func New(cfg Config) (*Tunnels, error) {
 	t := &Tunnels{cfg: cfg, peers: map[string]*peer{}, mtu: UsualMTU, path: dataPath{DataPath: warden.TunnelPort}}
 	t.factory = factory{dir: cfg.Dir, logger: cfg.Logger, died: cfg.Died, addLink: netlink.LinkAdd}
@@ -190,23 +190,24 @@ func (t *Tunnels) Free() error {
 	return nil
 }
 
-// RunsAsRoot reports whether a tunnel process of this node could not give up root.
-func (t *Tunnels) RunsAsRoot() bool {
+// Unconfined returns an error if New has adopted a process that is not fully confined, and Mend has
+// not replaced it yet.
+func (t *Tunnels) Unconfined() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, d := range t.devices {
-		if u, ok := d.engine.(*userspace); ok && u.isRoot {
-			return true
+		if u, ok := d.engine.(*userspace); ok && u.unconfined != nil {
+			return u.unconfined
 		}
 	}
-	return false
+	return nil
 }
 
 // Notes returns warnings about problems that do not stop the tunnels.
 func (t *Tunnels) Notes() []*api.NetworkFinding {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return append(t.portNotes(), t.mtuNotes()...)
+	return t.portNotes()
 }
 
 // IsOpen reports whether the node has devices, including devices that disappeared and must be
@@ -261,6 +262,11 @@ func (t *Tunnels) repair() error {
 			if !d.engine.isDead() && t.factory.isThere(d) {
 				failed = errors.Join(failed, t.prepare(d))
 				continue
+			}
+			if u, ok := d.engine.(*userspace); ok {
+				if end := u.stop(); end != nil {
+					t.cfg.Logger.Warn("the process of a tunnel has ended", "device", d.name(), "error", end)
+				}
 			}
 			d.engine.close()
 			d.engine = nil
@@ -570,7 +576,9 @@ func portOf(p *peer, epoch uint64) uint16 {
 func (t *Tunnels) Mend() (moved []string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	err = errors.Join(t.repair(), t.followMTU())
+	err = t.followMTU()
+	t.checkProcesses()
+	err = errors.Join(t.repair(), err)
 	if t.settled && time.Since(t.looked) < time.Minute {
 		return nil, err
 	}
@@ -588,6 +596,21 @@ func (t *Tunnels) Mend() (moved []string, err error) {
 	}
 	t.settled = err == nil && len(t.devices) == 1 && !mayRedial && !t.isWaiting()
 	return moved, err
+}
+
+// checkProcesses stops each process that hangs, and each adopted one that is not confined, such as
+// one of release 0.4. The latter runs until the peers are known, because its successor needs them.
+func (t *Tunnels) checkProcesses() {
+	for _, d := range t.devices {
+		switch u, ok := d.engine.(*userspace); {
+		case !ok || u.isDead():
+		case u.unconfined == nil:
+			u.probe(t.mtu)
+		case t.number != 0:
+			_ = d.look() // finds the peers with a session, which the successor must call
+			u.replace(u.unconfined)
+		}
+	}
 }
 
 // isWaiting reports whether a pending timer will change the keepalive setting of any peer.

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/api"
+	"warden/internal/sandbox"
 	"warden/network"
 	"warden/test/testcluster"
 	"warden/test/wire"
@@ -283,7 +284,7 @@ func processOf(h *host, device string) int {
 	for _, path := range all {
 		b, _ := os.ReadFile(path)
 		pid := strings.Split(path, "/")[2]
-		if !strings.Contains(string(b), verb+"\x00"+device) {
+		if !strings.Contains(string(b), sandbox.Tunnel.Verb+"\x00"+device) {
 			continue
 		}
 		own, err := os.Stat(h.Netns)
@@ -374,7 +375,7 @@ func TestDeath(t *testing.T) {
 	hosts := connected(t, 2)
 	a, b := hosts[0], hosts[1]
 	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", processOf(a, devices[0])))
-	if want := fmt.Sprintf("Max data size             %d", memoryMax); err != nil || !strings.Contains(string(limits), want) {
+	if want := fmt.Sprintf("Max data size             %d", 2<<30); err != nil || !strings.Contains(string(limits), want) {
 		t.Errorf("limits of the process = %s, %v; want %q", limits, err, want)
 	}
 	key := a.Keys()[0].String()

@@ -3,8 +3,11 @@ package tunnel
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"strconv"
@@ -13,6 +16,8 @@ import (
 	"time"
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"warden/internal/sandbox"
 )
 
 // This file implements WireGuard's configuration protocol,
@@ -20,41 +25,84 @@ import (
 // devices up by name in a machine-wide folder. Hosts in different network namespaces would find
 // each other's devices there.
 
-const answerTime = 10 * time.Second
+const (
+	// probeKey begins the only operation that Warden adds to the protocol. Its value is the device's
+	// MTU. The answer may have the key "error". A process outlives upgrades, so this must not change.
+	probeKey = "probe="
+
+	answerMax = 16 << 20 // bytes in an answer; a peer takes about 400
+	lineMax   = 2 << 10
+	logPause  = time.Minute // between two errors of a process in the log
+)
+
+// answerTime is how long a process may take to answer. Tests shorten it.
+var answerTime = 10 * time.Second
 
 func (u *userspace) configure(c wgtypes.Config) error {
-	_, err := u.ask(append([]byte("set=1\n"), format(c)...))
-	return err
+	return u.ask(append([]byte("set=1\n"), format(c)...), func(_, _ string) error { return nil })
 }
 
-func (u *userspace) read() (*wgtypes.Device, error) { return u.ask([]byte("get=1\n")) }
-
-// ask sends one operation to the process, and returns the state of the device from its answer.
-func (u *userspace) ask(operation []byte) (*wgtypes.Device, error) {
-	c, err := u.dial()
-	if err != nil {
-		return nil, fmt.Errorf("sending a request to the process of %s: %w", u.name, err)
-	}
-	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(answerTime))
-	if _, err := c.Write(append(operation, '\n')); err != nil {
-		return nil, fmt.Errorf("sending a request to the process of %s: %w", u.name, err)
-	}
+func (u *userspace) read() (*wgtypes.Device, error) {
 	d := &wgtypes.Device{Name: u.name, Type: wgtypes.Userspace}
-	for lines := bufio.NewScanner(c); lines.Scan(); {
-		key, value, _ := strings.Cut(lines.Text(), "=")
-		if key != "errno" {
-			err = parse(d, key, value)
-		} else if n, _ := strconv.Atoi(value); n != 0 {
-			err = fmt.Errorf("the process of %s refused: %w", u.name, syscall.Errno(max(n, -n)))
-		} else {
-			return d, nil
+	if err := u.ask([]byte("get=1\n"), func(key, value string) error { return parse(d, key, value) }); err != nil {
+		return nil, err
+	}
+	d.PublicKey = d.PrivateKey.PublicKey()
+	return d, nil
+}
+
+// probe tells the process the MTU, and logs its latest error. It stops a process that hangs.
+func (u *userspace) probe(mtu int) {
+	_ = u.ask(fmt.Appendf(nil, "%s%d\n", probeKey, mtu), func(key, value string) error {
+		if key == "error" && time.Since(u.logged) > logPause {
+			u.logged = time.Now()
+			u.logger.Warn("wireguard-go reports an error", "device", u.name, "error", sandbox.Text([]byte(value)))
 		}
-		if err != nil {
-			return nil, err
+		return nil
+	})
+}
+
+// ask sends one operation to the process, and passes each line of the answer to take. It stops the
+// process if the answer is late, too long or malformed.
+func (u *userspace) ask(operation []byte, take func(key, value string) error) error {
+	var refusal syscall.Errno
+	c, err := u.dial()
+	// Other errors of dial, such as a deleted socket file, are not the fault of the process.
+	isAtFault := err == nil || errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.ECONNREFUSED)
+	if err == nil {
+		defer c.Close()
+		_ = c.SetDeadline(time.Now().Add(answerTime))
+		if _, err = c.Write(append(operation, '\n')); err == nil {
+			refusal, err = readAnswer(c, take)
 		}
 	}
-	return nil, fmt.Errorf("the process of %s sent an incomplete answer", u.name)
+	if err != nil {
+		if isAtFault {
+			u.replace(err)
+		}
+		return fmt.Errorf("asking the process of %s: %w", u.name, err)
+	}
+	if refusal != 0 {
+		return fmt.Errorf("the process of %s refused: %w", u.name, refusal)
+	}
+	return nil
+}
+
+// readAnswer passes the lines of an answer to take, and returns the errno that ends it.
+func readAnswer(r io.Reader, take func(key, value string) error) (syscall.Errno, error) {
+	lines := bufio.NewScanner(io.LimitReader(r, answerMax))
+	lines.Buffer(make([]byte, lineMax), lineMax)
+	for lines.Scan() {
+		key, value, _ := strings.Cut(lines.Text(), "=")
+		if key == "errno" {
+			n, err := strconv.Atoi(value)
+			return syscall.Errno(max(n, -n)), err
+		}
+		if err := take(key, value); err != nil {
+			return 0, err
+		}
+	}
+	return 0, cmp.Or(lines.Err(), errors.New("the answer is incomplete or too long"))
 }
 
 func format(c wgtypes.Config) []byte {
@@ -114,7 +162,6 @@ func parse(d *wgtypes.Device, key, value string) (err error) {
 	switch {
 	case key == "private_key":
 		err = parseKey(&d.PrivateKey, value)
-		d.PublicKey = d.PrivateKey.PublicKey()
 	case key == "listen_port":
 		d.ListenPort = int(number())
 	case p == nil:
@@ -126,6 +173,7 @@ func parse(d *wgtypes.Device, key, value string) (err error) {
 		var at netip.AddrPort
 		at, err = netip.ParseAddrPort(value)
 		p.Endpoint = net.UDPAddrFromAddrPort(at)
+		p.Endpoint.Zone = sandbox.Text([]byte(p.Endpoint.Zone)) // findings name the endpoint
 	case key == "last_handshake_time_sec":
 		if n := number(); n != 0 {
 			p.LastHandshakeTime = time.Unix(n, 0)
@@ -143,7 +191,7 @@ func parse(d *wgtypes.Device, key, value string) (err error) {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("reading the answer of the tunnel's process: %s: %w", key, err)
+		return fmt.Errorf("the answer has an invalid %s", key) // err would repeat the process's text
 	}
 	return nil
 }

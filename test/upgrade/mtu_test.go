@@ -10,8 +10,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestLargePacketsAfterAnUpgrade follows the hint of `network check` on links of 9000 bytes. A
-// wireguard-go process survives an upgrade, and the third release's does not support large packets.
+// TestLargePacketsAfterAnUpgrade upgrades nodes on links of 9000 bytes. The wireguard-go process of
+// the third release does not support large packets, so each node must replace it.
 func TestLargePacketsAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
@@ -30,13 +30,8 @@ func TestLargePacketsAfterAnUpgrade(t *testing.T) {
 	}
 	b.AwaitReady(m, len(hosts))
 
-	const hint = "wardenctl network rotate-keys"
-	if inKernel, _ := m.Run("ip", "link", "show", "type", "wireguard"); inKernel == "" {
-		testcluster.AwaitOutput(t, m, `(?s)^No problems found.*earlier release.*`+hint, "network", "check")
-		m.Ctl("network", "rotate-keys")
-	}
 	testcluster.Await(t, 3*time.Minute, func() error {
-		if out, stderr, code := m.Try("network", "check"); code != 0 || strings.Contains(out, hint) {
+		if out, stderr, code := m.Try("network", "check"); code != 0 {
 			return fmt.Errorf("network check = exit %d\n%s%s", code, out, stderr)
 		}
 		for _, h := range hosts {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/internal/sandbox"
 	"warden/test/bed"
 	"warden/test/testcluster"
 )
@@ -29,7 +30,7 @@ type networked struct {
 }
 
 // TestUpgradeWithNetworks replaces the daemons of a cluster of the second release one by one. Each
-// new daemon replaces its node's network process, and calls and open connections keep working.
+// new daemon replaces its node's network process and tunnel, and calls and connections keep working.
 func TestUpgradeWithNetworks(t *testing.T) {
 	t.Parallel()
 	c := newNetworked(t)
@@ -170,7 +171,7 @@ func (c *networked) upgrade(h *bed.Host) {
 		if got := networkVersions(h); len(got) != 1 || got[0] == secondRelease {
 			return fmt.Errorf("versions of the network processes on %s = %q, want this one", h.Name, got)
 		}
-		return nil
+		return checkTunnels(h)
 	})
 	c.awaitWell()
 	testcluster.AwaitOutput(c.t, c.m[0], `^No problems found`, "network", "check")
@@ -197,6 +198,21 @@ func networkVersions(h *bed.Host) (versions []string) {
 		}
 	}
 	return versions
+}
+
+// checkTunnels returns an error if a tunnel's process on the host lacks its own user.
+func checkTunnels(h *bed.Host) error {
+	found, _ := filepath.Glob(filepath.Join(h.Root(), "proc/[0-9]*"))
+	for _, process := range found {
+		line, _ := os.ReadFile(process + "/cmdline") // the process may have ended
+		if !strings.HasPrefix(string(line), "warden\x00"+sandbox.Tunnel.Verb) {
+			continue
+		}
+		if status, _ := os.ReadFile(process + "/status"); !strings.Contains(string(status), fmt.Sprint("Uid:\t", sandbox.Tunnel.User)) {
+			return fmt.Errorf("%s still has the tunnel's process of the release:\n%s", h.Name, status)
+		}
+	}
+	return nil
 }
 
 // replicate has a new manager lead the old one through changes, and compares the records that
