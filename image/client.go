@@ -5,8 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/google/go-containerregistry/pkg/v1/remote"
-
 	"warden"
 	"warden/internal/backoff"
 	"warden/internal/sensitive"
@@ -34,7 +32,7 @@ func (c *Client) Resolve(ctx context.Context, ref string, login sensitive.Login)
 	if r.remote == nil {
 		return "", nil, warden.Errorf(warden.CodeUnsupported, "looking for image "+short(ref), "each node has a file of its own")
 	}
-	err = c.Mirrors.ask(ctx, r, login, func(g *registry) error {
+	err = c.Mirrors.ask(ctx, r, target{login: login}, func(g *source) error {
 		var other error
 		limited := c.pauses.Do(ctx, g.pull("", resolvePatience), func() (err error) {
 			pinned, platforms, err = g.resolve(ctx, r)
@@ -65,20 +63,19 @@ func (c *Client) Probe(ctx context.Context, ref string, login sensitive.Login) e
 	if err != nil || r.remote == nil {
 		return err
 	}
-	return Mirrors(nil).ask(ctx, r, login, func(g *registry) error {
-		if err := g.open(remote.WithRetryBackoff(remote.Backoff{Steps: 1})); err != nil {
-			return err
-		}
-		f, err := (&keeping{registry: g, kept: &c.manifests}).find(ctx)
+	server, err := endpoint(r.remote.Context().RegistryStr())
+	if err != nil {
+		return warden.Recode(warden.CodeInvalid, "", err)
+	}
+	return withSource(ctx, server, r, target{login: login, Once: true}, func(g *source) error {
+		f, err := (&keeping{source: g, kept: &c.manifests, layers: job{Kind: touchJob}}).find(ctx)
 		if err != nil {
 			return err
 		}
 		for _, l := range f.layers {
-			body, err := l.open(ctx)
-			if err != nil {
+			if _, err := g.collect(l.open(ctx)); err != nil {
 				return err
 			}
-			body.Close()
 		}
 		return nil
 	})

@@ -1,7 +1,9 @@
 package image
 
 import (
+	"fmt"
 	"net/http"
+	"os"
 	"time"
 )
 
@@ -20,7 +22,8 @@ func CloseConnections() {
 func SetPatience(patience, pause time.Duration) (undo func()) {
 	old := *transports
 	transports.patience, transports.pause = patience, pause
-	return func() { transports.patience, transports.pause = old.patience, old.pause }
+	os.Setenv(patienceVariable, fmt.Sprintf("%d %d", patience, pause))
+	return func() { SetPatience(old.patience, old.pause) }
 }
 
 // SetBounds changes what a layer may take.

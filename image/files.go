@@ -4,11 +4,11 @@ package image
 
 import (
 	"archive/tar"
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"hash"
 	"io"
 	"io/fs"
 	"os"
@@ -29,23 +29,54 @@ type shelf interface {
 	Close() error
 }
 
+// lookOnDisk is like look for a file or a folder.
+func (s *Store) lookOnDisk(ctx context.Context, w worker, r reference, use func(*found) error) error {
+	files, err := s.openShelf(ctx, w, r)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	f, err := local(ctx, r, files)
+	if err != nil {
+		return err
+	}
+	for i, stored := range f.layers {
+		f.layers[i].open = func(ctx context.Context) (io.ReadCloser, error) { return s.openPlain(ctx, w, stored) }
+	}
+	return use(f)
+}
+
+// openPlain opens a layer of a shelf. It needs the worker only if the layer is compressed.
+func (s *Store) openPlain(ctx context.Context, w worker, l layer) (io.ReadCloser, error) {
+	r, err := l.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b := bufio.NewReaderSize(r, 1<<20)
+	// The next read gets any error again.
+	if head, _ := b.Peek(magicMax); !isCompressed(head) {
+		return closing{b, r.Close}, nil
+	}
+	return w.do(ctx, job{Kind: inflateJob, Sure: s.most.sure, input: closing{b, r.Close}})
+}
+
 // openShelf opens the folder or archive that a local reference names. A compressed archive is first
 // decompressed into a temporary file in the store.
-func (s *Store) openShelf(ctx context.Context, r reference) (shelf, error) {
+func (s *Store) openShelf(ctx context.Context, w worker, r reference) (shelf, error) {
 	if r.kind == ociFolder {
 		if st, err := os.Stat(r.path); err != nil || !st.IsDir() {
 			return nil, warden.Errorf(warden.CodeNotFound, "", "this node has no folder %s", short(r.path))
 		}
 		return folderShelf(r.path), nil
 	}
-	f, _, err := openRegular(r.path)
+	f, size, err := openRegular(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "this node has no file %s", short(r.path)), "copy the file to each node that may run the service")
 	}
 	if err != nil {
 		return nil, failed("opening the file", err)
 	}
-	if f, err = s.inflated(ctx, f); err != nil {
+	if f, err = s.inflated(ctx, w, f, size); err != nil {
 		return nil, err
 	}
 	t, err := newTarShelf(ctx, f)
@@ -76,16 +107,16 @@ func openRegular(path string) (*os.File, int64, error) {
 
 // inflated returns f itself if it is not compressed. Otherwise it returns an unlinked temporary
 // file with the decompressed content. It takes ownership of f.
-func (s *Store) inflated(ctx context.Context, f *os.File) (*os.File, error) {
+func (s *Store) inflated(ctx context.Context, w worker, f *os.File, size int64) (*os.File, error) {
 	var head [magicMax]byte
 	if n, _ := f.ReadAt(head[:], 0); !isCompressed(head[:n]) {
 		return f, nil
 	}
-	defer f.Close()
-	z, err := inflate(f, s.most.sure)
+	z, err := w.do(ctx, job{Kind: inflateJob, Sure: s.most.sure, input: f})
 	if err != nil {
 		return nil, err
 	}
+	z = bounded(z, size, s.most.sure)
 	defer z.Close()
 	to, err := os.CreateTemp(s.path(workDir), "archive-")
 	if err != nil {
@@ -352,12 +383,20 @@ func ociImage(ctx context.Context, r reference, s shelf) (*found, error) {
 type layout struct{ shelf }
 
 func (l layout) manifest(ctx context.Context, digest v1.Hash) ([]byte, error) {
+	return l.whole(ctx, digest, "its manifest")
+}
+
+func (l layout) config(ctx context.Context, digest v1.Hash) ([]byte, error) {
+	return l.whole(ctx, digest, "its configuration")
+}
+
+func (l layout) whole(ctx context.Context, digest v1.Hash, what string) ([]byte, error) {
 	r, err := l.blob(ctx, digest)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	return readAll(r, "its manifest")
+	return readAll(r, what)
 }
 
 func (l layout) blob(_ context.Context, digest v1.Hash) (io.ReadCloser, error) {
@@ -366,31 +405,4 @@ func (l layout) blob(_ context.Context, digest v1.Hash) (io.ReadCloser, error) {
 		return nil, missing(digest.String(), err)
 	}
 	return verified(r, digest)
-}
-
-// verifier is a reader that fails at EOF if the bytes do not match the wanted digest.
-type verifier struct {
-	io.ReadCloser
-	sum  hash.Hash
-	want v1.Hash
-}
-
-func verified(r io.ReadCloser, want v1.Hash) (io.ReadCloser, error) {
-	sum, err := v1.Hasher(want.Algorithm)
-	if err != nil {
-		r.Close()
-		return nil, warden.Recode(warden.CodeUnsupported, "", err)
-	}
-	return &verifier{r, sum, want}, nil
-}
-
-func (v *verifier) Read(b []byte) (int, error) {
-	n, err := v.ReadCloser.Read(b)
-	v.sum.Write(b[:n])
-	if errors.Is(err, io.EOF) {
-		if have := (v1.Hash{Algorithm: v.want.Algorithm, Hex: hexSum(v.sum)}); have != v.want {
-			return n, warden.Errorf(warden.CodeCorrupt, "", "its bytes have the digest %s, not %s", have, v.want)
-		}
-	}
-	return n, err
 }

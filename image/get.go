@@ -131,34 +131,26 @@ func (s *Store) have(r reference) (*Image, error) {
 	return s.take(rec)
 }
 
-// look finds the image that a reference names, and calls use, which may open the image's layers. If
-// use fails with a mirror, look calls it again with the next source. old is the node's copy, or
-// nil. If a registry says that the reference still names old, look returns nil without calling use.
+// look finds the image that a reference names, and calls use, which may open the image's layers and
+// gets them decompressed. If use fails with a mirror, or because its worker has failed, look calls
+// it again. old is the node's copy, or nil. If a registry says that the reference still names old,
+// look returns nil without calling use.
 func (s *Store) look(ctx context.Context, r reference, c sensitive.Login, old *Image, use func(*found) error) error {
 	if r.remote == nil {
-		files, err := s.openShelf(ctx, r)
-		if err != nil {
-			return err
-		}
-		defer files.Close()
-		f, err := local(ctx, r, files)
-		if err != nil {
-			return err
-		}
-		return use(f)
+		return withWorker(ctx, target{Image: r.text, logger: s.logger}, func(w worker) error { return s.lookOnDisk(ctx, w, r, use) })
 	}
 	patience := backoff.Patience
 	if old != nil {
 		patience = 0 // The task can start with the node's copy.
 	}
-	return s.mirrors.ask(ctx, r, c, func(g *registry) error {
+	return s.mirrors.ask(ctx, r, target{login: c, logger: s.logger}, func(g *source) error {
 		return s.pauses.Do(ctx, g.pull(r.String(), patience), func() error {
 			if old != nil {
 				if digest, err := g.head(ctx); err != nil || s.leadsTo(digest, old) {
 					return err
 				}
 			}
-			k := &keeping{registry: g, kept: &s.manifests}
+			k := &keeping{source: g, kept: &s.manifests, layers: job{Kind: layerJob, Sure: s.most.sure}}
 			f, err := k.find(ctx)
 			if err == nil {
 				err = use(f)

@@ -28,7 +28,7 @@ func StayOnLoopback() {
 
 // SetNetwork puts something else in the place of the network, until undo is called.
 func SetNetwork(inner http.RoundTripper) (undo func()) {
-	old := transports.inner
+	old, confine := transports.inner, InProcess()
 	transports.inner = inner
-	return func() { transports.inner = old }
+	return func() { transports.inner = old; confine() }
 }

@@ -7,6 +7,10 @@
 //
 // The store needs Linux. The functions that only ask a registry build on every system.
 //
+// If the program has called [Main] and runs as root, a confined child speaks with registries and
+// decompresses. The store distrusts that child: it checks the manifests against the reference, the
+// configuration against the manifest, and the layers against the configuration.
+//
 // Invariants:
 //   - A layer under its final name and an image in List are complete, even after a crash.
 //   - Every byte is checked against the digest of the image.

@@ -2,6 +2,7 @@ package image
 
 import (
 	"context"
+	"io"
 	"sync"
 
 	"github.com/google/go-containerregistry/pkg/name"
@@ -66,12 +67,13 @@ func (k *kept) remove(ref string) {
 // keeping implements blobs for one attempt to pull an image. It downloads only the manifests that
 // earlier attempts have not kept.
 type keeping struct {
-	*registry
-	kept *kept
-	used []string // the references of the manifests of this attempt
+	*source
+	layers job // how layers are opened
+	kept   *kept
+	used   []string // the references of the manifests of this attempt
 }
 
-// find returns the image that the registry was dialled for.
+// find returns the image that the source was made for.
 func (k *keeping) find(ctx context.Context) (*found, error) {
 	m, err := k.lookUp(ctx, k.named)
 	if err != nil {
@@ -83,6 +85,12 @@ func (k *keeping) find(ctx context.Context) (*found, error) {
 func (k *keeping) manifest(ctx context.Context, digest v1.Hash) ([]byte, error) {
 	m, err := k.lookUp(ctx, k.repository.Digest(digest.String()))
 	return m.raw, err
+}
+
+func (k *keeping) blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, error) {
+	j := k.layers
+	j.Digest = digest.String()
+	return k.do(ctx, j)
 }
 
 func (k *keeping) lookUp(ctx context.Context, ref name.Reference) (m keptManifest, err error) {

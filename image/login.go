@@ -15,6 +15,14 @@ import (
 // credentials. Errors: CodeDenied if the registry refuses them; any other code means that the
 // answer is unknown.
 func LogIn(ctx context.Context, registry string, c sensitive.Login) error {
+	return withWorker(ctx, target{Server: registry, login: c}, func(w worker) error {
+		_, err := (&source{worker: w}).collect(w.do(ctx, job{Kind: loginJob}))
+		return err
+	})
+}
+
+// logIn is a worker's part of LogIn.
+func logIn(ctx context.Context, registry string, c sensitive.Login) error {
 	r, err := endpoint(registry)
 	if err != nil {
 		return warden.Errorf(warden.CodeInvalid, "", "%q is not a registry", short(registry))

@@ -20,7 +20,10 @@ import (
 // daemon, too, takes registries' CAs from the host's. Processes that tests start of this program do
 // one thing and end.
 func TestMain(m *testing.M) {
-	image.StayOnLoopback()
+	if os.Getenv(image.OwnNetworkVariable) == "" {
+		image.StayOnLoopback()
+	}
+	image.MainOfTests()
 	if do, ok := children[os.Getenv("IMAGE_TEST_CHILD")]; ok {
 		do()
 		return
@@ -43,7 +46,8 @@ func TestMain(m *testing.M) {
 }
 
 // children are what this program does in the place of tests.
-var children = map[string]func(){"get": childGet, "hold": childHold, "full": childFull, "room": childRoom, "proxied": childProxied}
+var children = map[string]func(){"get": childGet, "hold": childHold, "full": childFull, "room": childRoom, "proxied": childProxied,
+	"names": childNames}
 
 func check(err error) {
 	if err != nil {

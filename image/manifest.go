@@ -23,8 +23,9 @@ const (
 type blobs interface {
 	// manifest returns the manifest with the given digest.
 	manifest(ctx context.Context, digest v1.Hash) ([]byte, error)
-	// blob opens the blob with the given digest. The reader fails at EOF if the bytes do not match
-	// the digest.
+	// config returns the configuration with the given digest.
+	config(ctx context.Context, digest v1.Hash) ([]byte, error)
+	// blob opens the layer with the given digest. The caller must check the layer's diff ID.
 	blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, error)
 }
 
@@ -61,7 +62,7 @@ func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) (_ []byte
 			return nil, digest, false, warden.Errorf(warden.CodeCorrupt, "", "its manifest is damaged: %w", err)
 		}
 		if kind.SchemaVersion == 1 {
-			return nil, digest, false, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "its manifest has the format of before 2016"), "push it again with a newer version of Docker")
+			return nil, digest, false, oldFormat()
 		}
 		if kind.Manifests == nil && !kind.MediaType.IsIndex() {
 			return raw, digest, listed, nil
@@ -92,6 +93,11 @@ func pick(ctx context.Context, raw []byte, digest v1.Hash, from blobs) (_ []byte
 	return nil, digest, false, warden.Errorf(warden.CodeInvalid, "", "its manifest is a list of lists of lists")
 }
 
+func oldFormat() error {
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "its manifest has the format of before 2016"),
+		"push it again with a newer version of Docker")
+}
+
 // find reads the manifest and the configuration of an image. raw is a manifest or an index, and
 // named is its digest. listed says that an index has already named raw for this node's platform.
 func find(ctx context.Context, raw []byte, named v1.Hash, listed bool, from blobs) (*found, error) {
@@ -108,12 +114,7 @@ func find(ctx context.Context, raw []byte, named v1.Hash, listed bool, from blob
 		return nil, warden.Errorf(warden.CodeInvalid, "", "it is no image of a program, but %q", short(string(m.Config.MediaType)))
 	}
 	f := &found{named: named.String(), digest: digest.String(), listed: listed || picked}
-	r, err := from.blob(ctx, m.Config.Digest)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	if f.config, err = readAll(r, "its configuration"); err != nil {
+	if f.config, err = from.config(ctx, m.Config.Digest); err != nil {
 		return nil, err
 	}
 	for _, d := range m.Layers {

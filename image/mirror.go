@@ -64,8 +64,8 @@ func parseMirror(entry string) (of, mirror name.Registry, err error) {
 
 // ask calls try with each mirror of the reference's registry and then with the registry, until a
 // call succeeds. If all calls fail, the error has the code and the hint of the registry's error,
-// and also says why each mirror failed.
-func (m Mirrors) ask(ctx context.Context, r reference, c sensitive.Login, try func(*registry) error) error {
+// and also says why each mirror failed. Only the worker for the registry gets the login of t.
+func (m Mirrors) ask(ctx context.Context, r reference, t target, try func(*source) error) error {
 	origin, err := endpoint(r.remote.Context().RegistryStr())
 	if err != nil {
 		return warden.Recode(warden.CodeInvalid, "", err)
@@ -78,23 +78,16 @@ func (m Mirrors) ask(ctx context.Context, r reference, c sensitive.Login, try fu
 	}
 	var failures string
 	for i, mirror := range mirrors {
-		g, err := dial(mirror, r, sensitive.Login{})
-		if err != nil {
-			return err
-		}
-		g.patience = mirrorPatience
+		patience := mirrorPatience
 		if end, ok := ctx.Deadline(); ok { // Leave an equal share of the time to each later source.
-			g.patience = min(g.patience, time.Until(end)/time.Duration(len(mirrors)-i+1))
+			patience = min(patience, time.Until(end)/time.Duration(len(mirrors)-i+1))
 		}
-		if err = try(g); err == nil || ctx.Err() != nil {
+		if err = withSource(ctx, mirror, r, target{Patience: patience, logger: t.logger}, try); err == nil || ctx.Err() != nil {
 			return err
 		}
 		failures += fmt.Sprintf("; mirror %s failed too: %s", mirror.Name(), strings.Replace(err.Error(), asking(mirror.Name())+": ", "", 1))
 	}
-	g, err := dial(origin, r, c)
-	if err == nil {
-		err = try(g)
-	}
+	err = withSource(ctx, origin, r, t, try)
 	if err == nil || failures == "" || ctx.Err() != nil {
 		return err
 	}

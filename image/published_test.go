@@ -166,7 +166,7 @@ func TestLevelsOfAMD64(t *testing.T) {
 // A folder that a layer only implies keeps its attributes from the lower layers of each image,
 // although images share layers.
 func TestImpliedFolders(t *testing.T) {
-	t.Parallel()
+	// Not parallel: a child that another test starts would hold the images until its exec.
 	private := func(name string) tar.Header { return with(folder(name), 0o700, 5, 6) }
 	low := layer(t, pack(t, with(folder("tmp"), 0o1777, 0, 0), with(folder("var"), 0o751, 1, 1), with(folder("var/db"), 0o2770, 9, 9), file("var/db/low", ""), private("named"), private("late"),
 		private("emptied"), private("emptied/sub"), private("removed"), private("removed-late"), private("gone"), private("real")))

@@ -4,6 +4,7 @@ import (
 	"net"
 	"path/filepath"
 	"strings"
+	"unicode"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -86,6 +87,15 @@ func (r reference) String() string {
 	return r.kind + ":" + r.path
 }
 
+// at returns the repository of a registry reference, and its tag or digest, at the given server.
+func (r reference) at(server name.Registry) (name.Repository, name.Reference) {
+	repository := server.Repo(r.remote.Context().RepositoryStr())
+	if r.digest != "" {
+		return repository, repository.Digest(r.digest)
+	}
+	return repository, repository.Tag(r.remote.Identifier())
+}
+
 // pinned returns a registry reference with the digest appended, as Docker writes it:
 // "nginx:latest@sha256:…". It keeps the caller's spelling of the name.
 func (r reference) pinned(digest string) string {
@@ -117,13 +127,15 @@ func isLoopback(host string) bool {
 
 // short prepares untrusted text for a message. It shortens long text and replaces control
 // characters.
-func short(text string) string {
-	const most = 200
+func short(text string) string { return printable(text, 200) }
+
+// printable is like short, and keeps about most bytes.
+func printable(text string, most int) string {
 	if len(text) > most {
 		text = text[:most/2] + "…" + text[len(text)-most/2:]
 	}
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f || r == 0xfffd {
+		if unicode.IsControl(r) || r == 0xfffd {
 			return '?'
 		}
 		return r

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -48,52 +49,35 @@ func endpoint(host string) (name.Registry, error) {
 	return r, err
 }
 
-// registry implements blobs for one repository of a registry or of its mirror.
+// registry speaks HTTP with one repository of a registry or of its mirror. Only a worker uses it.
 type registry struct {
 	repository name.Repository
 	named      name.Reference // the tag or digest that the caller asks for
 	auth       authn.Authenticator
-	user       string // of the login, if there is one
 	puller     *remote.Puller
-	patience   time.Duration // a mirror's time for a manifest; 0 for the registry itself
+	patience   time.Duration // see target.Patience
 }
 
-// dial prepares the requests to server for the image that r names.
-func dial(server name.Registry, r reference, c sensitive.Login) (*registry, error) {
-	switch {
-	case c.User == "" && c.Password.Len() == 0:
-		return dialAs(server, r, authn.Anonymous)
-	case c.User == "" || c.Password.Len() == 0:
-		return nil, warden.Errorf(warden.CodeInvalid, "", "the credentials for registry %s lack the user or the password", server.Name())
+// dial prepares the requests for the image of a target.
+func dial(t target) (*registry, error) {
+	r, err := parse(t.Image)
+	if err != nil {
+		return nil, err
 	}
-	g, err := dialAs(server, r, (*authenticator)(&c))
-	g.user = c.User
-	return g, err
-}
-
-// dialAs is like dial for credentials of any kind.
-func dialAs(server name.Registry, r reference, auth authn.Authenticator) (g *registry, err error) {
-	g = &registry{repository: server.Repo(r.remote.Context().RepositoryStr()), auth: auth}
-	if g.named = g.repository.Tag(r.remote.Identifier()); r.digest != "" {
-		g.named = g.repository.Digest(r.digest)
+	server, err := endpoint(t.Server)
+	if err != nil {
+		return nil, err
 	}
-	return g, g.open()
-}
-
-// open sets g.puller.
-func (g *registry) open(options ...remote.Option) (err error) {
-	options = append(options, remote.WithAuth(g.auth), remote.WithTransport(transports), remote.WithUserAgent(userAgent))
+	g := &registry{auth: cmp.Or(t.auth, authn.Anonymous), patience: t.Patience}
+	if g.repository, g.named = r.at(server); t.login.User != "" {
+		g.auth = (*authenticator)(&t.login)
+	}
+	options := []remote.Option{remote.WithAuth(g.auth), remote.WithTransport(transports), remote.WithUserAgent(userAgent)}
+	if t.Once {
+		options = append(options, remote.WithRetryBackoff(remote.Backoff{Steps: 1}))
+	}
 	g.puller, err = remote.NewPuller(append(options, remote.WithJobs(2*unpacking))...)
-	return err
-}
-
-// pull describes a pull from this server. Nobody waits for a mirror, because another source
-// follows.
-func (g *registry) pull(image string, patience time.Duration) backoff.Pull {
-	if g.patience != 0 {
-		patience = 0
-	}
-	return backoff.Pull{Registry: g.repository.RegistryStr(), User: g.user, Image: image, Patience: patience}
+	return g, err
 }
 
 const userAgent = "warden"
@@ -138,25 +122,25 @@ func (g *registry) head(ctx context.Context) (digest string, err error) {
 	return digest, err
 }
 
-// top returns the manifest or index that ref names, and its digest.
-func (g *registry) top(ctx context.Context, ref name.Reference) ([]byte, v1.Hash, error) {
+// top returns the manifest or index that ref names.
+func (g *registry) top(ctx context.Context, ref name.Reference) (*remote.Descriptor, error) {
 	var d *remote.Descriptor
 	err := g.request(ctx, func(ctx context.Context) (err error) {
 		d, err = g.puller.Get(ctx, ref)
 		return err
 	})
 	if err != nil {
-		return nil, v1.Hash{}, err
+		return nil, err
 	}
 	if len(d.Manifest) > manifestMax {
-		return nil, v1.Hash{}, warden.Errorf(warden.CodeTooLarge, "", "its manifest has more than %d bytes", manifestMax)
+		return nil, warden.Errorf(warden.CodeTooLarge, "", "its manifest has more than %d bytes", manifestMax)
 	}
 	// A web server in the place of a mirror may answer every path with a page. Its digest must not
 	// end up in a service.
 	if !json.Valid(d.Manifest) {
-		return nil, v1.Hash{}, senseless(asking(g.repository.RegistryStr()), g.repository.RegistryStr())
+		return nil, senseless(asking(g.repository.RegistryStr()), g.repository.RegistryStr())
 	}
-	return d.Manifest, d.Digest, nil
+	return d, nil
 }
 
 func (g *registry) blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, error) {
@@ -204,11 +188,17 @@ func (p *plainHTTP) Error() string {
 	return fmt.Sprintf("%s wants plain HTTP, which is for registries on this host", short(p.host))
 }
 
+// connectTime is how long the lookup of a host and the connection to it may take together.
+const connectTime = 30 * time.Second
+
+// connect opens the connections of transports. A download process replaces it at its start.
+var connect = (&net.Dialer{Timeout: connectTime}).DialContext
+
 // transports is the HTTP transport for all requests to registries.
 var transports = &carrier{inner: &http.Transport{
 	Proxy:                  http.ProxyFromEnvironment,
 	OnProxyConnectResponse: checkTunnel,
-	DialContext:            (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
+	DialContext:            func(ctx context.Context, network, to string) (net.Conn, error) { return connect(ctx, network, to) },
 	ForceAttemptHTTP2:      true,
 	MaxIdleConnsPerHost:    2 * unpacking,
 	IdleConnTimeout:        10 * time.Second,

@@ -32,18 +32,5 @@ func ResolveAsUser(ctx context.Context, ref string) (pinned string, platforms []
 	if err != nil {
 		return "", nil, warden.Recode(warden.CodeInvalid, "reading the credentials of `docker login`", err)
 	}
-	g, err := dialAs(server, r, auth)
-	if err != nil {
-		return "", nil, err
-	}
-	return g.resolve(ctx, r)
-}
-
-// resolve returns the reference with its digest at this registry, and the image's platforms.
-func (g *registry) resolve(ctx context.Context, r reference) (pinned string, platforms []string, err error) {
-	raw, digest, err := g.top(ctx, g.named)
-	if err != nil {
-		return "", nil, err
-	}
-	return r.pinned(digest.String()), platformsOf(raw), nil
+	return (&source{worker: newDirect(target{Server: server.Name(), Image: ref, auth: auth})}).resolve(ctx, r)
 }

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// UseLogger makes the store log the images that it removes for lack of space. Call it before the
-// first Get.
+// UseLogger makes the store log the images that it removes for lack of space, and the download
+// processes that fail. Call it before the first Get.
 func (s *Store) UseLogger(l *slog.Logger) { s.logger = l }
 
 // room is like roomIn for the store's folder, but first removes images that nothing holds, until

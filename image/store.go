@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -315,8 +316,6 @@ func roomIn(dir string, size int64) error {
 	return nil
 }
 
-func megabytes(n int64) string { return strconv.FormatInt((n+1<<20-1)>>20, 10) + " MiB" }
-
 // layer unpacks a layer unless the store has it, and returns when the layer is complete. If several
 // calls need the same layer, one unpacks it and the others wait.
 func (s *Store) layer(ctx context.Context, l layer) error {
@@ -385,17 +384,12 @@ func (s *Store) extract(ctx context.Context, l layer, use func(temp string, size
 	if err := os.Chmod(temp, 0o755); err != nil {
 		return failed("making a folder", err)
 	}
-	in, err := l.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	plain, err := inflate(in, s.most.sure)
+	plain, err := l.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer plain.Close()
-	checked, err := verified(plain, l.id)
+	checked, err := verified(io.NopCloser(bounded(plain, l.size, s.most.sure)), l.id)
 	if err != nil {
 		return err
 	}

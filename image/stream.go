@@ -1,18 +1,15 @@
-//go:build linux
-
 package image
 
 import (
 	"bufio"
 	"bytes"
-	"encoding/hex"
+	"context"
 	"errors"
-	"hash"
 	"io"
+	"strconv"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
-	"golang.org/x/sys/unix"
 
 	"warden"
 )
@@ -61,15 +58,33 @@ func decompress(r io.Reader) (io.ReadCloser, error) {
 const growthMax = 200
 
 // inflate is like decompress, but reading fails once the output exceeds both sure bytes and
-// growthMax times the input.
-func inflate(r io.Reader, sure int64) (io.ReadCloser, error) {
+// growthMax times the input. It takes ownership of r.
+func inflate(r io.ReadCloser, sure int64) (io.ReadCloser, error) {
 	in := &counter{r: r}
 	out, err := decompress(in)
 	if err != nil {
+		r.Close()
 		return nil, err
 	}
-	return &inflating{out, in, 0, sure}, nil
+	return closing{&inflating{out, in, 0, sure}, func() error { return errors.Join(out.Close(), r.Close()) }}, nil
 }
+
+// bounded applies the limit of inflate to the output of a worker, whose input has size bytes. A size
+// of 0 is unknown, and sets no limit.
+func bounded(plain io.ReadCloser, size, sure int64) io.ReadCloser {
+	if size <= 0 {
+		return plain
+	}
+	return &inflating{plain, &counter{n: size}, 0, sure}
+}
+
+// closing is a reader with the function that closes it.
+type closing struct {
+	io.Reader
+	close func() error
+}
+
+func (c closing) Close() error { return c.close() }
 
 // counter counts the bytes that are read from r.
 type counter struct {
@@ -97,36 +112,16 @@ func (i *inflating) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// sparse writes a file sequentially from its start. It leaves holes for blocks of zeros, so that
-// they take no disk space.
-type sparse struct {
-	fd   int
-	at   int64
-	hole bool // the last block was a hole
-}
-
-var zeros [32 << 10]byte
-
-func (s *sparse) Write(b []byte) (done int, err error) {
-	for done < len(b) {
-		piece := b[done:min(len(b), done+len(zeros))]
-		n := len(piece)
-		if s.hole = bytes.Equal(piece, zeros[:n]); !s.hole {
-			if n, err = unix.Pwrite(s.fd, piece, s.at); err != nil {
-				return done, err
-			}
-		}
-		done, s.at = done+n, s.at+int64(n)
-	}
-	return done, nil
-}
-
-// end extends the file to its full size if it ends in a hole.
-func (s *sparse) end() error {
-	if !s.hole {
+// unreadable reports a read error as CodeCorrupt, unless the error already has a code or comes from
+// a context.
+func unreadable(op string, err error) error {
+	if err == nil {
 		return nil
 	}
-	return unix.Ftruncate(s.fd, s.at)
+	if _, known := errors.AsType[*warden.Error](err); known || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return warden.Errorf(warden.CodeCorrupt, op, "it is damaged, or no tar archive: %w", err)
 }
 
-func hexSum(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)) }
+func megabytes(n int64) string { return strconv.FormatInt((n+1<<20-1)>>20, 10) + " MiB" }

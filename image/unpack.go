@@ -108,18 +108,6 @@ func (u *unpacker) all() error {
 	return unreadable("", err)
 }
 
-// unreadable reports a read error as CodeCorrupt, unless the error already has a code or comes from
-// a context.
-func unreadable(op string, err error) error {
-	if err == nil {
-		return nil
-	}
-	if _, known := errors.AsType[*warden.Error](err); known || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return err
-	}
-	return warden.Errorf(warden.CodeCorrupt, op, "it is damaged, or no tar archive: %w", err)
-}
-
 // within returns the cleaned path of an entry, relative to the root. The root itself is "".
 func within(name string) (string, error) {
 	clean := path.Clean("./" + name)
