@@ -13,7 +13,7 @@ export GOFLAGS := $(FLAGS) $(filter-out $(FLAGS),$(shell $(GO) env GOFLAGS))
 
 # The daemon embeds the small binary that its tasks run under (executor/process/helper). That binary
 # is not in the source tree, so an overlay passes it to go build.
-HELPER = CGO_ENABLED=0 $(GO) build $(1) -ldflags '-s -w' -o $(2)/helper ./executor/process/helper \
+HELPER = CGO_ENABLED=0 $(GO) build -tags 'taskhelper $(1)' -ldflags '-s -w' -o $(2)/helper ./executor/process/helper \
 	&& printf '{"Replace":{"%s":"%s"}}' $(CURDIR)/executor/process/payload/helper $(abspath $(2))/helper >$(2)/overlay.json
 
 build: ## static binaries into bin/
@@ -89,7 +89,7 @@ TEST_VERSION ?= test
 TEST_CLOCK := WARDEN_TEST_CLOCK
 bin/test/warden: FORCE
 	@mkdir -p $(TEST_BIN)/.helper
-	$(call HELPER,-tags wardentest,$(TEST_BIN)/.helper)
+	$(call HELPER,wardentest,$(TEST_BIN)/.helper)
 	$(GO) run ./test/bed/clock $(TEST_BIN)/.helper/overlay.json
 	CGO_ENABLED=0 $(GO) build -overlay $(TEST_BIN)/.helper/overlay.json -tags wardentest -ldflags '-s -w -X main.version=$(TEST_VERSION)' -o $(TEST_BIN)/ ./cmd/...
 	@grep -q $(TEST_CLOCK) $(TEST_BIN)/warden && grep -q $(TEST_CLOCK) $(TEST_BIN)/wardenctl || { echo 'bin/test/warden: its clock cannot be skewed'; exit 1; }

@@ -1,3 +1,8 @@
+//go:build !taskhelper
+
+// The helper of executor/process is built without this file. The packages behind its import compile
+// patterns when a program starts, which every supervisor and init would keep in memory.
+
 package health
 
 import (

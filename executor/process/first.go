@@ -69,6 +69,7 @@ func (j *initJob) runFirst(filled func()) (pid int, drained func(), err error) {
 			return 0, nil, warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
 		}
 	}
+	runner.ReserveThreads(j.PidsLimit())
 	if j.secretEnv, err = runner.ReadVariables(j.Variables); err != nil {
 		return 0, nil, err
 	}

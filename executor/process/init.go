@@ -37,6 +37,7 @@ const (
 // the program, forwards signals, reaps children, and runs health checks and commands. It exits when
 // the program exits, and the kernel then kills every other process in the PID namespace.
 func runInit() int {
+	runner.StaySmall()
 	reports := os.NewFile(initReportFD, "report")
 	refuse := func(err error) int {
 		_ = writeFrame(reports, reportOf(err))
@@ -79,7 +80,6 @@ func runInit() int {
 	if j.ProbeOnly {
 		return refuse(j.enter())
 	}
-	runner.ReserveThreads(j.PidsLimit())
 	run := j.run
 	if j.isFirst() {
 		run = j.runFirst
@@ -238,6 +238,8 @@ func (j *initJob) run(filled func()) (pid int, drained func(), err error) {
 	if err := j.retire(); err != nil {
 		return 0, nil, warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
 	}
+	// Each change of privileges interrupts every thread, so the spare ones start afterwards.
+	runner.ReserveThreads(j.PidsLimit())
 	if j.secretEnv, err = runner.ReadVariables(j.Variables); err != nil {
 		return 0, nil, err
 	}

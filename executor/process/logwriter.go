@@ -157,13 +157,15 @@ func (w *logWriter) rotate(files int64) error {
 	return w.open()
 }
 
-// copy reads r to its end and writes its lines as records of stream.
+// copy reads r to its end and writes its lines as records of stream. It reuses its buffers, because
+// garbage would double the memory of a supervisor.
 func (w *logWriter) copy(r io.Reader, stream byte) {
-	chunk, held, records := make([]byte, 32<<10), []byte(nil), []byte(nil)
+	chunk, buffer, records := make([]byte, 32<<10), []byte(nil), []byte(nil)
 	for {
 		n, err := r.Read(chunk)
 		now := time.Now().UnixNano()
-		held = append(held, chunk[:n]...)
+		buffer = append(buffer, chunk[:n]...)
+		held := buffer
 		records = records[:0]
 		for len(held) > 0 {
 			line, rest, whole := bytes.Cut(held, []byte("\n"))
@@ -188,7 +190,7 @@ func (w *logWriter) copy(r io.Reader, stream byte) {
 			// WaitN fails only for more than logRate bytes, which min rules out.
 			_ = w.pace.WaitN(context.Background(), min(cost, logRate))
 		}
-		held = append([]byte(nil), held...)
+		buffer = append(buffer[:0], held...)
 		if err != nil {
 			w.append(nil) // notes a gap at the end of the log
 			return

@@ -46,6 +46,7 @@ const drainTime = 5 * time.Second
 // supervise is the main function of a supervisor. It starts the task's init, waits for the task to
 // end, and records the exit status. It wipes its copy of the secrets once they are mounted.
 func supervise() int {
+	runner.StaySmall()
 	signal.Ignore(unix.SIGHUP, unix.SIGINT, unix.SIGPIPE)
 	orders := make(chan os.Signal, 8)
 	signal.Notify(orders, unix.SIGTERM, scopeSignal)

@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -46,5 +48,21 @@ func TestStopAfterProgramEnded(t *testing.T) {
 		}
 	case <-time.After(time.Minute):
 		t.Error("the stop did not end the task")
+	}
+}
+
+func TestOutputMakesNoGarbage(t *testing.T) {
+	log, err := newLogWriter(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.file.Close()
+	const lines = 1000
+	text := bytes.Repeat([]byte("a line\n"), lines)
+	got := testing.AllocsPerRun(1, func() {
+		log.copy(io.TeeReader(iotest.OneByteReader(bytes.NewReader(text)), new(runner.Console).Stdout()), 'o')
+	})
+	if got > lines/2 {
+		t.Errorf("copy(%d lines) allocates %v times, want nothing for each line", lines, got)
 	}
 }

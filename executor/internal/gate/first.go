@@ -6,8 +6,6 @@ import (
 	"net"
 	"os"
 	"os/signal"
-	"runtime"
-	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -95,7 +93,7 @@ func connOf(fd int) (*net.UnixConn, error) {
 
 // runRunner is the main function of a runner. It returns only on failure.
 func runRunner() error {
-	runtime.GOMAXPROCS(1)
+	runner.StaySmall()
 	mark := health.NewMark() // must come first; see gate
 	// An init sends SIGTERM to all processes when it shuts down. The signals are caught and not
 	// ignored, because commands would inherit that.
@@ -121,7 +119,6 @@ func runRunner() error {
 		return err
 	}
 	conn.Close()
-	debug.FreeOSMemory()
 	_, err = reaper.Until(0)
 	return err
 }

@@ -14,8 +14,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
-	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -62,7 +60,7 @@ func Main(args []string) (handled bool) {
 // variables. The task controls the gate's own environment, and therefore the settings of its Go
 // runtime. On failure, the connection to the daemon is closed by the exit of the process.
 func gate(command []string) (code int, err error) {
-	runtime.GOMAXPROCS(1)
+	runner.StaySmall()
 	// NewMark must come first, because an undumpable process does not own its files in /proc.
 	mark := health.NewMark()
 	// Keep the program from inspecting the gate's open files.
@@ -133,7 +131,6 @@ func gate(command []string) (code int, err error) {
 			os.Exit(gateFailed)
 		}
 		_ = conn.Close()
-		debug.FreeOSMemory()
 	}()
 	go func() { // ends with the process
 		for s := range signals {

@@ -145,6 +145,9 @@ func (o output) Write(b []byte) (int, error) {
 func (c *Console) attached() []*client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if len(c.clients) == 0 {
+		return nil // without garbage
+	}
 	return slices.Collect(maps.Keys(c.clients))
 }
 
