@@ -128,6 +128,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	default:
 		return cfg, usage("reading --log-format", "%q is not text or json", o.logFormat)
 	}
+	if err := dropCapabilities(); err != nil {
+		cfg.Logger.Warn("the daemon keeps capabilities that it does not use", "error", err)
+	}
 	if _, _, err := net.SplitHostPort(o.listen); err != nil {
 		return cfg, usage("reading --listen", "%v", err)
 	}

@@ -3,12 +3,15 @@ package process
 import (
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/internal/cgroups"
@@ -132,19 +135,26 @@ func (c cgroup) add(pid int, paths []string) error {
 	return nil
 }
 
-// outOfMemory reports whether the kernel has killed a process in the cgroup because of the memory
-// limit.
-func (c cgroup) outOfMemory() bool {
-	path, ok := c.paths()["memory"]
-	if !ok {
-		return false
-	}
-	for _, file := range []string{"memory.oom_control", "memory.events"} {
-		b, _ := os.ReadFile(filepath.Join(path, file))
-		for line := range bytes.Lines(b) {
-			if count, ok := bytes.CutPrefix(bytes.TrimSpace(line), []byte("oom_kill ")); ok && string(count) != "0" {
-				return true
+// openOOMCount opens the file in which the kernel counts the processes that it has killed because
+// of the cgroup's memory limit. It returns nil if there is no such file.
+func (c cgroup) openOOMCount() *os.File {
+	if path, ok := c.paths()["memory"]; ok {
+		for _, name := range []string{"memory.oom_control", "memory.events"} {
+			// os.Open would add the file to the poller, which each event would then wake.
+			if fd, err := unix.Open(filepath.Join(path, name), unix.O_RDONLY|unix.O_CLOEXEC, 0); err == nil {
+				return os.NewFile(uintptr(fd), name)
 			}
+		}
+	}
+	return nil
+}
+
+// outOfMemory reads the file from openOOMCount, and reports whether the count is above 0.
+func outOfMemory(file *os.File) bool {
+	b, _ := io.ReadAll(file) // fails for a nil file
+	for line := range bytes.Lines(b) {
+		if count, ok := bytes.CutPrefix(bytes.TrimSpace(line), []byte("oom_kill ")); ok && string(count) != "0" {
+			return true
 		}
 	}
 	return false

@@ -23,6 +23,11 @@ type smallDisk struct{ opened }
 
 func openSmallDisk(t *testing.T, size string) smallDisk {
 	t.Helper()
+	return openSmallDiskWith(t, self, size)
+}
+
+func openSmallDiskWith(t *testing.T, helper, size string) smallDisk {
+	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("the process executor needs root")
 	}
@@ -31,7 +36,7 @@ func openSmallDisk(t *testing.T, size string) smallDisk {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
-	return smallDisk{openWith(t, self, dir, process.WithImages(sharedImages(t)), process.WithLayerBytes(1<<30))}
+	return smallDisk{openWith(t, helper, dir, process.WithImages(sharedImages(t)), process.WithLayerBytes(1<<30))}
 }
 
 // run starts a shell script in an image, with little memory for the cache of its files.

@@ -50,6 +50,9 @@ func interrupt(ctx context.Context, dir string) error {
 	if err := host.KillAt(ctx, supervisor, time.Now().Add(stopTime(r.StopGrace))); err != nil {
 		return err
 	}
+	if r.Cgroup != nil {
+		_ = r.Cgroup.remove() // the next daemon tries again
+	}
 	// An older supervisor does not say why its task ended.
 	var exit executor.Exit
 	if !r.Interruptible && readJSON(dir, exitFile, &exit) == nil && exit.Error == "" {

@@ -42,9 +42,11 @@ func (s *supervisor) setSysctls() error {
 		}
 		// Newer kernels (6.x) allow the write only for root of the task's user namespace, so switch
 		// this thread to that uid and retry.
-		if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, uintptr(s.job.IDBase), uintptr(s.job.IDBase), uintptr(s.job.IDBase)); errno != 0 {
+		if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, uintptr(s.job.IDBase), uintptr(s.job.IDBase), 0); errno != 0 {
 			return err
 		}
+		// The thread may still exist during jail, which needs the same user on all threads.
+		defer unix.RawSyscall(unix.SYS_SETRESUID, 0, 0, 0)
 		return s.writeSysctls(inits)
 	})
 }

@@ -2,7 +2,7 @@
 //
 // Each task consists of a supervisor, an init and the program. The first two are parts of this
 // binary (see Self). The supervisor runs in its own session and outlives the daemon. It owns the
-// task's input, output, exit status and cgroup, serves attached clients (attach.go), and records
+// task's input, output and exit status, serves attached clients (attach.go), and records
 // how the task ended. Init is process 1 of the task. It builds the root, drops its privileges,
 // starts the program as its child, forwards signals and reaps children. It also runs health checks
 // and operators' commands. If the program is to be process 1 itself, init stays outside its PID
@@ -31,6 +31,7 @@
 //     mounted file, and passes the value to its children.
 //   - The task's directory contains no secret, command or environment variable.
 //   - No process of a task has more privileges on the host than the user nobody.
+//   - Once the program runs, its supervisor can open no file outside the task's directory (jail.go).
 //   - Remove leaves no file, mount, cgroup or process behind.
 //
 // If systemd manages cgroup v2, each task gets its own scope (scope.go), so that it survives a
@@ -550,6 +551,8 @@ func (t *task) instruct(ctx context.Context, j job, spec executor.Spec, jobs io.
 		return warden.Recode(warden.CodeInternal, op, sendErr)
 	case err != nil:
 		return warden.Recode(warden.CodeInternal, op, err)
+	case r.Unjailed != "":
+		t.e.dropped.Drop(t.e.logger, protection.Supervisors, errors.New(r.Unjailed))
 	}
 	return r.err()
 }

@@ -2,6 +2,7 @@ package process
 
 import (
 	"cmp"
+	"os"
 
 	"golang.org/x/sys/unix"
 
@@ -52,19 +53,28 @@ func (j initJob) keepSetuid() error {
 	return confine.ApplyForSetuid()
 }
 
-// askToStop has init send the stop signal to the program. If sudo can have made the program root,
-// init may lack the permission, so the supervisor sends the signal itself. The init of a program
-// that is process 1 keeps that permission; see retire.
-func (s *supervisor) askToStop() {
-	if c := s.job.Container; s.job.RunsSetuid() && !c.IsFirst(s.job.Command) {
-		if fd, err := unix.PidfdOpen(s.init.Process.Pid, 0); err == nil {
-			defer unix.Close(fd)
-			if (refresh.Init{PID: s.init.Process.Pid, FD: fd}).Signal(cmp.Or(stopSignal(c), unix.SIGTERM)) == nil {
-				return
-			}
-		}
+// findProgram returns a pidfd of the program if the supervisor must signal it directly, or else
+// nil. If sudo can make the program root, init may lack the permission. The init of a program that
+// is process 1 keeps that permission; see retire.
+func (s *supervisor) findProgram() *os.File {
+	if !s.job.RunsSetuid() || s.job.Container.IsFirst(s.job.Command) {
+		return nil
 	}
-	_ = s.init.Process.Signal(unix.SIGTERM)
+	fd, err := unix.PidfdOpen(s.init.Process.Pid, 0)
+	if err != nil {
+		return nil
+	}
+	defer unix.Close(fd)
+	program, _ := refresh.Init{PID: s.init.Process.Pid, FD: fd}.OpenProgram() // askToStop then asks init
+	return program
+}
+
+// askToStop sends the stop signal to the program, or has init send it.
+func (s *supervisor) askToStop() {
+	signal := cmp.Or(stopSignal(s.job.Container), unix.SIGTERM)
+	if s.program == nil || unix.PidfdSendSignal(int(s.program.Fd()), signal, nil, 0) != nil {
+		_ = s.init.Process.Signal(unix.SIGTERM)
+	}
 }
 
 // stopSignal returns the signal that replaces SIGTERM for the program, or 0 if there is none.

@@ -67,6 +67,9 @@ func supervise() int {
 	}
 	s := &supervisor{job: j, daemon: daemon, answers: jobs}
 	if err == nil {
+		err = os.Chdir(j.Dir)
+	}
+	if err == nil {
 		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase,
 			Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup,
 			StopGrace: j.StopGrace, Exposed: j.Exposed, Interruptible: true})
@@ -88,19 +91,21 @@ func supervise() int {
 		exit.Error = err.Error()
 		_ = writeFrame(daemon, reportOf(err))
 	default:
+		s.job.Dir, s.program, s.oomCount = here, s.findProgram(), j.Cgroup.openOOMCount()
+		running := reportOf(nil)
+		if err := s.jail(); err != nil {
+			running.Unjailed = err.Error()
+		}
 		// The write fails if the daemon has died. The next daemon then finds the task through its
 		// record.
-		_ = writeFrame(daemon, reportOf(nil))
+		_ = writeFrame(daemon, running)
 		daemon.Close()
 		jobs.Close()
 		exit = s.attend(orders)
 		defer s.console.Close()
 	}
 	s.layer.end(&exit)
-	if err := j.Cgroup.remove(); err != nil {
-		fmt.Fprintln(os.Stderr, err) // the next Adopt or Remove tries again
-	}
-	if err := writeJSON(j.Dir, exitFile, exit); err != nil {
+	if err := writeJSON(s.job.Dir, exitFile, exit); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
@@ -120,6 +125,8 @@ type supervisor struct {
 	console   *runner.Console
 	terminals *os.File // delivers the program's terminal; nil if there is none
 	layer     *layer
+	program   *os.File // see findProgram
+	oomCount  *os.File // see openOOMCount
 }
 
 // start sets up the task and returns when its program is running. An error is sent to the daemon,
@@ -149,7 +156,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 		defer configs.Close()
 		ij.SecretsFD, ij.ConfigsFD = secrets != nil, configs != nil
 	}
-	log, err := newLogWriter(s.job.Dir)
+	log, err := newLogWriter(here)
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "opening the task's log", err)
 	}
@@ -393,7 +400,7 @@ func awaitExit(pid int) {
 // exit converts init's report into an Exit. If init reported no exit status, it was killed from
 // outside.
 func (s *supervisor) exit(r report) executor.Exit {
-	e := executor.Exit{At: time.Now().UTC(), OutOfMemory: s.job.Cgroup.outOfMemory()}
+	e := executor.Exit{At: time.Now().UTC(), OutOfMemory: outOfMemory(s.oomCount)}
 	switch {
 	case r.Exit == nil:
 		e.Code, e.Signal = 128+int(unix.SIGKILL), unix.SignalName(unix.SIGKILL)

@@ -112,17 +112,17 @@ func (t *task) end() {
 	t.finish()
 }
 
-// finish deletes the writable layer of a task whose exit status is set, and wakes the callers of
-// Wait.
+// finish deletes the cgroup and the writable layer of a task whose exit status is set, and wakes
+// the callers of Wait.
 func (t *task) finish() {
 	t.meter.Close()
+	_ = t.cgroup.remove() // kills any process that outlived the supervisor; Remove tries again
 	deleteLayer(t.dir, t.e.logger)
 	close(t.done)
 }
 
 // died sets the exit status of a task whose supervisor has not recorded one.
 func (t *task) died(why string, interrupted bool) {
-	_ = t.cgroup.remove() // kills any process that outlived the supervisor
 	t.exit = executor.Exit{Code: 128 + int(unix.SIGKILL), Signal: unix.SignalName(unix.SIGKILL), Error: why, Interrupted: interrupted, At: time.Now().UTC()}
 	// Save the status so that a restarted daemon reports the same time. The write fails if the
 	// directory has been removed.

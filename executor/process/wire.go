@@ -140,6 +140,8 @@ type report struct {
 	Full    bool        `json:",omitempty"` // whether the error is a lack of room on a disk
 	Program int         `json:",omitempty"` // the code of an executor.ProgramError, or 0
 	Exit    *ended      `json:",omitempty"`
+	// Unjailed says why the supervisor of a running task could not give up all its privileges.
+	Unjailed string `json:",omitempty"`
 }
 
 // connected is the daemon's answer to report.Console and report.Netns. It lets the start go on.

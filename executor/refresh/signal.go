@@ -48,40 +48,49 @@ func (i Init) Signal(n unix.Signal) error { return send(context.Background(), i,
 // send sends a signal to the program as soon as the program is ready for it or has reached the age
 // ageMax.
 func send(ctx context.Context, init Init, n unix.Signal, ageMax time.Duration) error {
-	for {
+	p, pidfd, err := openProgram(init)
+	if pidfd == nil {
+		return err
+	}
+	defer pidfd.Close()
+	for ageMax > 0 && p.age() < ageMax && !isReady(p.pid, n) && !host.Exited(pidfd.Fd()) {
+		if !warden.Sleep(ctx, startWait) {
+			return ctx.Err()
+		}
+	}
+	if err = unix.PidfdSendSignal(int(pidfd.Fd()), n, nil, 0); errors.Is(err, unix.ESRCH) {
+		return nil
+	}
+	return warden.Recode(warden.CodeInternal, "", os.NewSyscallError("pidfd_send_signal", err))
+}
+
+// OpenProgram returns a pidfd of the task's program, or nil if the program has exited. The caller
+// must close it.
+func (i Init) OpenProgram() (*os.File, error) {
+	_, pidfd, err := openProgram(i)
+	return pidfd, err
+}
+
+func openProgram(init Init) (process, *os.File, error) {
+	for !init.ended() {
 		p, err := program(init)
 		if err != nil || p.pid == 0 {
-			return err
+			return p, nil, err
 		}
 		pidfd, err := unix.PidfdOpen(p.pid, 0)
 		if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EINVAL) {
-			return nil
+			break
 		} else if err != nil {
-			return warden.Recode(warden.CodeInternal, "", os.NewSyscallError("pidfd_open", err))
+			return p, nil, warden.Recode(warden.CodeInternal, "", os.NewSyscallError("pidfd_open", err))
 		}
 		// Read the process again to verify that the pidfd refers to the program and not to a
 		// process that reused its PID.
-		if again, err := readProcess(p.pid); err != nil || again != p || init.ended() {
-			unix.Close(pidfd)
-			if init.ended() {
-				return nil
-			}
-			continue
+		if again, err := readProcess(p.pid); err == nil && again == p && !init.ended() {
+			return p, os.NewFile(uintptr(pidfd), "pidfd"), nil
 		}
-		if ageMax > 0 && p.age() < ageMax && !isReady(p.pid, n) {
-			unix.Close(pidfd)
-			if !warden.Sleep(ctx, startWait) {
-				return ctx.Err()
-			}
-			continue
-		}
-		err = unix.PidfdSendSignal(pidfd, n, nil, 0)
 		unix.Close(pidfd)
-		if errors.Is(err, unix.ESRCH) {
-			err = nil
-		}
-		return warden.Recode(warden.CodeInternal, "", os.NewSyscallError("pidfd_send_signal", err))
 	}
+	return process{}, nil, nil
 }
 
 // ended reports whether the task's process 1 has exited.

@@ -15,6 +15,7 @@ import (
 var protectionKinds = map[string]*finding.Kind{
 	protection.UserNamespaces:   finding.NoUserNamespaces,
 	protection.Cgroups:          finding.NoCgroups,
+	protection.Supervisors:      finding.UnconfinedSupervisors,
 	protection.WriteLimit:       finding.NoWriteLimit,
 	protection.AppArmor:         finding.HostProfiles,
 	protection.NoSwap:           finding.SecretsSwap,

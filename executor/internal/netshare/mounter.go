@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/internal/chans"
+	"warden/internal/privilege"
+	"warden/internal/seccomp"
 )
 
 // verb is the argument that makes a program a mounter.
@@ -60,6 +62,9 @@ func runMounter(link *os.File) error {
 			return err
 		}
 	}
+	if err := restrict(); err != nil {
+		return errors.Join(err, send(link, []byte("dropping privileges: "+err.Error()), nil))
+	}
 	slices.SortFunc(all, func(a, b *mounted) int { return strings.Compare(a.target, b.target) })
 	for _, m := range all {
 		if err := errors.Join(send(link, []byte(m.target), m.tree), m.tree.Close()); err != nil {
@@ -93,6 +98,19 @@ func runMounter(link *os.File) error {
 	}
 	releasing.Wait()
 	return nil
+}
+
+// restrict takes from the mounter all that it needed only to mount. It can then start no program,
+// make no socket and send no signal. It keeps the host's files, because abort needs a mount point.
+func restrict() error {
+	return privilege.Restrict(seccomp.Allow(
+		unix.SYS_SENDMSG, unix.SYS_RECVMSG, unix.SYS_GETSOCKOPT, // the link
+		unix.SYS_OPENAT, unix.SYS_FSTAT, unix.SYS_NEWFSTATAT, unix.SYS_GETDENTS64, unix.SYS_RENAMEAT, // notes and /proc
+		unix.SYS_FSTATFS, unix.SYS_SYNCFS, // ask and sync
+		unix.SYS_UNSHARE, unix.SYS_MOUNT, unix.SYS_MOVE_MOUNT, unix.SYS_UMOUNT2), // abort
+		unix.CAP_SYS_ADMIN,    // abort
+		unix.CAP_DAC_OVERRIDE, // sync opens a share that belongs to the task's user
+		unix.CAP_SYS_PTRACE)   // isEnding, if /proc has the option hidepid
 }
 
 // serve mounts the share of a request, with the password that follows the request.

@@ -49,7 +49,7 @@ const mountTime = 30 * time.Second
 //
 //	daemon: for each share a request and its password; the mounter answers each with a reply
 //	daemon: a request without a share, with the task's directory
-//	mounter: for each share, sorted by target, the target with the detached mount
+//	mounter: for each share, sorted by target, the target with the detached mount; or an error
 //	daemon or supervisor: the PID of the task's process 1, with its pidfd
 const messageMax = 64 << 10
 
@@ -198,8 +198,10 @@ func Tree(link *os.File, source *mounts.Source, ids mounts.IDs) (*os.File, error
 		return source.Tree(ids)
 	}
 	target, tree, err := receive(link, make([]byte, messageMax))
-	if err == nil && (tree == nil || string(target) != source.Target) {
-		tree.Close() // closing a nil file is harmless
+	if err == nil && tree == nil {
+		err = errors.New("the keeper has failed: " + string(target))
+	} else if err == nil && string(target) != source.Target {
+		tree.Close()
 		err = errors.New("the keeper has sent another mount")
 	}
 	return tree, warden.Recode(warden.CodeInternal, "mounting "+warden.Clip(source.Target), err)

@@ -25,6 +25,10 @@ var (
 		Text:     "on $Hosts, tasks without an engine see the host's cgroup paths, and cannot read their own limits: $Why",
 		Advice:   ". Allow cgroup namespaces with the sysctl user.max_cgroup_namespaces" + thenRestart,
 		Remedies: regainProtection})
+	UnconfinedSupervisors = declare(Warning, "supervisors-unconfined", Kind{Hidden: true,
+		Text:     "on $Hosts, the supervisors of tasks keep privileges that they do not use: $Why",
+		Advice:   ". Give the daemon the capability SYS_CHROOT" + thenRestart,
+		Remedies: regainProtection})
 	NoWriteLimit = declare(Warning, "write-limit-missing", Kind{Hidden: true,
 		Text:     "on $Hosts, a task without an engine can fill the disk, because its writes have no limit: $Why",
 		Advice:   ". Install e2fsprogs, and let the daemon use loop devices" + thenRestart,

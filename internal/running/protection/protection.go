@@ -23,6 +23,7 @@ const (
 	// the host's profiles do not attach to programs in images
 	AppArmor         = "apparmor"
 	NoSwap           = "noswap"            // the files with secrets are never swapped out
+	Supervisors      = "supervisors"       // a supervisor sees only the folder of its task
 	CgroupNamespaces = "cgroup-namespaces" // a task sees only its own cgroup
 	WorkloadAPIUser  = "workload-api-user" // no other program has the uid of the Workload API
 	OfflineLimit     = "offline-limit"     // the offline limit survives a restart of the daemon

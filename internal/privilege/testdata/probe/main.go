@@ -16,6 +16,10 @@ import (
 )
 
 func main() {
+	if os.Args[1] == "jail" {
+		jail(os.Args[2])
+		return
+	}
 	keep(unix.CAP_CHOWN, unix.CAP_KILL)
 	keep(unix.CAP_KILL, unix.CAP_SYS_ADMIN)
 }
