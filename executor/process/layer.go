@@ -130,6 +130,7 @@ func unpack(from, to string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	buffer := make([]byte, 16<<10) // one for all extents, because a supervisor keeps its garbage
 	in, size := bufio.NewReader(source), int64(0)
 	if err = binary.Read(in, binary.LittleEndian, &size); err == nil {
 		err = file.Truncate(size)
@@ -139,10 +140,11 @@ func unpack(from, to string) (*os.File, error) {
 		if err = binary.Read(in, binary.LittleEndian, &e); errors.Is(err, io.EOF) {
 			return file, nil
 		}
+		var n int64
 		if err == nil {
-			_, err = io.CopyN(io.NewOffsetWriter(file, e.Start), in, e.Length)
+			n, err = io.CopyBuffer(io.NewOffsetWriter(file, e.Start), io.LimitReader(in, e.Length), buffer)
 		}
-		if errors.Is(err, io.EOF) {
+		if err == nil && n < e.Length {
 			err = io.ErrUnexpectedEOF
 		}
 	}

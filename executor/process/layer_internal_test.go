@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"warden/test/testcluster"
 )
@@ -63,5 +64,22 @@ func TestBlankIsWhole(t *testing.T) {
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 || left[0].Name() != filepath.Base(path) {
 		t.Errorf("makeBlank() left %v, %v", left, err)
+	}
+}
+
+func TestLookPause(t *testing.T) {
+	for _, c := range []struct {
+		room       int64
+		idle, want time.Duration
+	}{
+		{-1 << 30, time.Hour, lookMin},
+		{3 * fillRate, time.Hour, 3 * time.Second},
+		{1 << 50, 0, lookMax},
+		{1 << 50, 4 * time.Second, 4 * time.Second},
+		{1 << 50, time.Hour, lookIdle},
+	} {
+		if got := lookPause(c.room, c.idle); got != c.want {
+			t.Errorf("lookPause(%d, %s) = %s, want %s", c.room, c.idle, got, c.want)
+		}
 	}
 }

@@ -33,11 +33,14 @@ const (
 	// inodeBytes is the size of an inode in a layer. statfs does not count these bytes as used.
 	inodeBytes = 256
 	// The pause between two looks is the time in which fillRate, in bytes per second, would use up
-	// the room, but at least lookMin and at most lookMax. It is lookBusy during a writeback.
+	// the room, but at least lookMin and at most lookMax. It is lookBusy during a writeback. The
+	// looks are all the CPU time that an idle task costs, so the pause can grow beyond lookMax: up
+	// to the time for which the layer's usage has not changed, and at most to lookIdle.
 	fillRate = 10 << 30
 	lookBusy = 10 * time.Millisecond
 	lookMin  = 100 * time.Millisecond
 	lookMax  = time.Second
+	lookIdle = 10 * time.Second
 	// safeRoom is the room, in bytes, that fillRate uses up in lookMin. With less room, writes are
 	// synchronous. They stay so until the room is twice as large.
 	safeRoom = fillRate / int64(time.Second/lookMin)
@@ -187,6 +190,7 @@ func (l *layer) watch(root *os.File, kill func()) (err error) {
 func (l *layer) look(ctx context.Context, running *sync.WaitGroup) error {
 	var written usage      // the usage at the start of the last writeback
 	var writing chan error // gets the result of the current writeback; nil if there is none
+	changed := time.Now()  // the start of the last writeback
 	timer := time.NewTimer(lookMin)
 	defer timer.Stop()
 	for {
@@ -213,15 +217,21 @@ func (l *layer) look(ctx context.Context, running *sync.WaitGroup) error {
 		}
 		if writing == nil && used != written {
 			result := make(chan error, 1)
-			written, writing = used, result
+			written, writing, changed = used, result, time.Now()
 			running.Go(func() { result <- unix.Syncfs(int(l.top.Fd())) })
 		}
-		pause := min(max(time.Duration(room/(fillRate/1000))*time.Millisecond, lookMin), lookMax)
+		pause := lookPause(room, time.Since(changed))
 		if writing != nil {
 			pause = lookBusy
 		}
 		timer.Reset(pause)
 	}
+}
+
+// lookPause returns the pause before the next look at a layer whose usage has not changed for idle.
+func lookPause(room int64, idle time.Duration) time.Duration {
+	fillTime := time.Duration(room/(fillRate/1000)) * time.Millisecond
+	return min(max(fillTime, lookMin), max(idle, lookMax), lookIdle)
 }
 
 // end releases the file system of a task that has ended. If the task has lost data, end says so in

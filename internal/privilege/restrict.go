@@ -3,7 +3,6 @@ package privilege
 import (
 	"errors"
 	"os"
-	"slices"
 	"syscall"
 	"unsafe"
 
@@ -20,7 +19,7 @@ func Restrict(rules []seccomp.Rule, capabilities ...int) error {
 		return nil
 	}
 	return errors.Join(reduce(maskOf(capabilities)),
-		os.NewSyscallError("seccomp", seccomp.Install(slices.Concat(seccomp.Runtime(), rules), unix.EPERM)))
+		os.NewSyscallError("seccomp", seccomp.Install(append(seccomp.Runtime(), rules...), unix.EPERM)))
 }
 
 // Jail is like Restrict, but also makes the working directory the root. The process can open,
