@@ -81,7 +81,7 @@ func runInit() int {
 		return refuse(j.enter())
 	}
 	run := j.run
-	if j.isFirst() {
+	if j.IsFirst {
 		run = j.runFirst
 	}
 	pid, drained, err := run(filled)
@@ -107,7 +107,7 @@ func runInit() int {
 	go (&runner.Server{Env: j.environment(), Reaper: reaper, Mark: mark, Fork: j.fork}).Serve(os.NewFile(initExecFD, "commands"))
 	if len(j.Check) > 0 {
 		checks := &health.Runner{Start: j.check, Reaper: reaper, Mark: mark}
-		if j.isFirst() {
+		if j.IsFirst {
 			checks.StartParent = j.startFoster
 		}
 		go checks.Serve(os.NewFile(initChecksFD, "checks"))
@@ -143,9 +143,6 @@ func (j initJob) enter() error {
 	return nil
 }
 
-// isFirst reports whether the program is process 1; see runFirst.
-func (j initJob) isFirst() bool { return j.Container.IsFirst(j.Command) }
-
 // giveUp drops the privileges that the program must not have. If init has to become another user,
 // it keeps a few more until retire is called.
 func (j initJob) giveUp() error {
@@ -175,7 +172,7 @@ func (j initJob) retire() error {
 	}
 	// Through sudo, any user's program can become root, and init must still be able to stop it.
 	// Init's children lose KILL when they exec.
-	killsRoot := j.User.UID != 0 && j.RunsSetuid() && j.isFirst()
+	killsRoot := j.User.UID != 0 && j.RunsSetuid() && j.IsFirst
 	if killsRoot {
 		if err := keepCapabilities(); err != nil {
 			return err
@@ -196,7 +193,7 @@ func (j initJob) retire() error {
 	case j.User.UID != 0:
 		left = 0
 	}
-	if err := setCapabilities(left); err != nil || !j.FromImage || j.isFirst() {
+	if err := setCapabilities(left); err != nil || !j.FromImage || j.IsFirst {
 		return err
 	}
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)

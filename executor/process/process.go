@@ -420,7 +420,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	}
 	j.Cgroup, j.OwnProfile = e.cgroupOf(j.TaskID), j.FromImage && e.ownProfile()
 	t := &task{e: e, id: j.TaskID, dir: j.Dir, idBase: j.IDBase, netns: j.ownNetns(), cgroup: j.Cgroup, grace: j.StopGrace, exposed: j.Exposed, done: make(chan struct{})}
-	t.command = j.imageCommand
+	t.command, j.IsFirst = j.imageCommand, j.Container.IsFirst(j.Command)
 	defer func() {
 		if err == nil {
 			return

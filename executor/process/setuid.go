@@ -57,7 +57,7 @@ func (j initJob) keepSetuid() error {
 // nil. If sudo can make the program root, init may lack the permission. The init of a program that
 // is process 1 keeps that permission; see retire.
 func (s *supervisor) findProgram() *os.File {
-	if !s.job.RunsSetuid() || s.job.Container.IsFirst(s.job.Command) {
+	if !s.job.RunsSetuid() || s.job.IsFirst {
 		return nil
 	}
 	fd, err := unix.PidfdOpen(s.init.Process.Pid, 0)

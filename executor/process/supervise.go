@@ -134,6 +134,7 @@ type supervisor struct {
 func (s *supervisor) start(files []tmpfsmount.File) error {
 	ij := initJob{Hostname: cmp.Or(s.job.Container.Hostname, hostname(s.job.TaskID)), Program: s.job.Program, ID: int(s.job.IDBase), ProbeOnly: s.job.ProbeOnly,
 		FromImage: s.job.FromImage, Writable: s.job.Writable, Check: s.job.Check, Limited: s.job.Cgroup.controllers(), Variables: s.job.Variables}
+	ij.IsFirst = s.job.IsFirst
 	if s.job.UserNS {
 		ij.ID = 0
 	}

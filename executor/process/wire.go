@@ -70,6 +70,9 @@ type job struct {
 	Blank string
 	// OwnProfile keeps the host's AppArmor profiles off the task; see apparmor.go.
 	OwnProfile bool
+	// IsFirst says whether the program is process 1; see runFirst. The daemon decides, because the
+	// pattern for that would stay in the memory of every init.
+	IsFirst bool
 }
 
 // hostID translates a uid or gid inside the task to the id on the host. Without a user namespace,
@@ -107,6 +110,7 @@ type initJob struct {
 	SecretsApart int    // how many of the last Configs are secrets
 	ProbeOnly    bool
 	FromImage    bool
+	IsFirst      bool
 	Writable     []string
 	User         user // the user of an image's program
 	Mounted      []mounted
