@@ -42,8 +42,17 @@ var WorkloadAPI = &Kind{Verb: "internal-workload-api", Name: "the Workload API",
 // ReadAPI answers the HTTP requests of tasks.
 var ReadAPI = &Kind{Verb: "internal-read-api", Name: "the read-only API", User: firstUser + 1}
 
-// DNS answers the queries of tasks, and asks resolvers.
-var DNS = &Kind{Verb: "internal-dns", Name: "the DNS server", User: firstUser + 2, HostNetwork: true, Calls: internet}
+// DNS answers the queries of tasks, and asks resolvers on sockets that its parent has connected.
+var DNS = &Kind{Verb: "internal-dns", Name: "the DNS server", User: firstUser + 2, Calls: fixedSockets}
+
+// fixedSockets keeps a child from connecting a TCP socket again with MSG_FASTOPEN, and from
+// spoiling a socket that the next child will get. It can still address a datagram to anyone.
+var fixedSockets = append([]seccomp.Rule{
+	{Call: unix.SYS_SENDTO, Args: seccomp.Args{3: {Mask: unix.MSG_FASTOPEN}}},
+	{Call: unix.SYS_SENDMSG, Args: seccomp.Args{2: {Mask: unix.MSG_FASTOPEN}}},
+	{Call: unix.SYS_SETSOCKOPT, Args: seccomp.Args{1: seccomp.Is(unix.SOL_SOCKET), 2: seccomp.Is(unix.SO_LINGER)}},
+	{Call: unix.SYS_SETSOCKOPT, Args: seccomp.Args{1: seccomp.Is(unix.IPPROTO_TCP), 2: seccomp.Is(unix.TCP_NODELAY)}},
+}, seccomp.Deny(unix.EPERM, unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SETSOCKOPT, unix.SYS_SHUTDOWN)...)
 
 // Tunnel runs wireguard-go. It opens its UDP sockets before it is confined, and can open no others.
 var Tunnel = &Kind{Verb: "internal-tunnel", Name: "the tunnel", User: firstUser + 3, Outlives: true, HostNetwork: true,

@@ -21,8 +21,8 @@ type Bits struct{ Mask, Value uint32 }
 // Is matches one value.
 func Is(value uint32) Bits { return Bits{^uint32(0), value} }
 
-// Args matches the first three arguments of a system call.
-type Args [3]Bits
+// Args matches the first four arguments of a system call.
+type Args [4]Bits
 
 // A Rule decides about the system calls that it matches. An Errno of 0 allows the call.
 type Rule struct {

@@ -53,9 +53,9 @@ func (t *client) judge(query []byte, room int) verdict {
 	t.server.knowing.RLock()
 	defer t.server.knowing.RUnlock()
 	x := &t.server.index
-	found, known := x.lookup(t.service, t.networks, name, most+1)
-	if name == t.host && t.address.IsValid() {
-		found, known = []netip.Addr{t.address}, true
+	found, known := x.lookup(t.Service, t.Networks, name, most+1)
+	if name == t.Host && t.Address.IsValid() {
+		found, known = []netip.Addr{t.Address}, true
 	}
 	if known {
 		r := reply(&q)
@@ -68,9 +68,9 @@ func (t *client) judge(query []byte, room int) verdict {
 		return pack(r)
 	}
 	if a, ok := backwards(name); ok {
-		owner := x.owner(t.networks, a)
-		if a == t.address && owner == "" {
-			owner = t.host
+		owner := x.owner(t.Networks, a)
+		if a == t.Address && owner == "" {
+			owner = t.Host
 		}
 		if owner != "" {
 			r := reply(&q)
@@ -83,10 +83,10 @@ func (t *client) judge(query []byte, room int) verdict {
 			return refuse(&q, dns.RcodeNameError)
 		}
 	}
-	if x.closed(t.networks) {
+	if x.closed(t.Networks) {
 		return refuse(&q, dns.RcodeRefused)
 	}
-	if is := t.server.isReserved; servicehost.Reserved(name) || is != nil && is(name, t.networks, t.searches) {
+	if is := t.server.isReserved; servicehost.Reserved(name) || is != nil && is(name, t.Networks, t.Searches) {
 		return refuse(&q, dns.RcodeNameError)
 	}
 	return verdict{outside: &q}

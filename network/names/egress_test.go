@@ -16,9 +16,9 @@ func TestQueriesGoOnlyToListedResolvers(t *testing.T) {
 	first := newUpstream(t, "127.0.0.1", 0, give(1))
 	second := newUpstream(t, "127.0.0.2", first.port, give(2))
 	c := newCluster(t, resolvConf(t, "127.0.0.1", "127.0.0.2"))
-	c.server.outside.port = first.port
+	c.confined.outside.port = first.port
 	ns := newNamespace(t)
-	if err := c.server.Serve(taskIn("task", "", "front"), ns.path()); err != nil {
+	if err := c.confined.Serve(taskIn("task", "", "front"), ns.path()); err != nil {
 		t.Fatal(err)
 	}
 	ask := func(protocol, name string) string {
@@ -41,7 +41,7 @@ func TestQueriesGoOnlyToListedResolvers(t *testing.T) {
 		if udp != row.udp || tcp != row.tcp || inside != "NOERROR 1" {
 			t.Errorf("with the list %q, the answers = %s, %s, and %s for a service; want %s, %s", row.entries, udp, tcp, inside, row.udp, row.tcp)
 		}
-		if barred := c.server.BarredResolvers(); (barred != nil) != (row.udp == "REFUSED 0") {
+		if barred := c.confined.BarredResolvers(); (barred != nil) != (row.udp == "REFUSED 0") {
 			t.Errorf("with the list %q, BarredResolvers() = %v", row.entries, barred)
 		}
 	}

@@ -6,10 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"warden"
 	"warden/api"
 	"warden/internal/network/servicehost"
-	"warden/network"
 )
 
 // index maps the names in each network to their addresses.
@@ -62,38 +60,39 @@ type task struct {
 	places            [lists]int // the task's index in each list that it is in
 }
 
-func (x *index) update(state *network.State, d network.Delta) {
-	if d.Settings {
+// take applies a result of the function changes.
+func (x *index) take(set *api.NetworkSet) {
+	if set.GetSettings() != nil {
 		x.pools = nil
-		for _, s := range state.Settings.GetPools() {
+		for _, s := range set.GetSettings().GetPools() {
 			if p, err := netip.ParsePrefix(s); err == nil {
 				x.pools = append(x.pools, p)
 			}
 		}
 	}
-	for _, id := range d.Networks {
-		if warden.ValidID(id) { // only the scopes of networks have a valid ID
-			x.setNetwork(id, state.Scopes[id])
+	for _, scope := range set.GetScopes() {
+		if scope.GetDropped() {
+			delete(x.networks, scope.GetId())
+			continue
 		}
-	}
-	for _, e := range d.Services {
-		if m := x.networks[e.Scope]; m != nil {
-			m.setService(e.ID, state.Scopes[e.Scope].Services[e.ID])
+		m := x.setNetwork(scope.GetId(), scope.GetNetwork())
+		for _, id := range scope.GetRemoveServices() {
+			m.setService(id, nil)
 		}
-	}
-	for _, e := range d.Tasks {
-		if m := x.networks[e.Scope]; m != nil {
-			m.setTask(e.ID, state.Scopes[e.Scope].Tasks[e.ID])
+		for _, e := range scope.GetPutServices() {
+			m.setService(e.GetServiceId(), e)
+		}
+		for _, id := range scope.GetRemoveTasks() {
+			m.setTask(id, nil)
+		}
+		for _, e := range scope.GetPutTasks() {
+			m.setTask(e.GetTaskId(), e)
 		}
 	}
 }
 
-// setNetwork adds or updates a network, or removes it if scope is nil.
-func (x *index) setNetwork(id string, scope *network.Scope) {
-	if scope == nil {
-		delete(x.networks, id)
-		return
-	}
+// setNetwork adds or updates a network.
+func (x *index) setNetwork(id string, record *api.Network) *members {
 	m := x.networks[id]
 	if m == nil {
 		m = &members{
@@ -110,8 +109,8 @@ func (x *index) setNetwork(id string, scope *network.Scope) {
 		}
 		x.networks[id] = m
 	}
-	m.name = strings.ToLower(scope.Network.GetName())
-	m.internal = scope.Network == nil || scope.Network.GetInternal()
+	m.name, m.internal = strings.ToLower(record.GetName()), record.GetInternal()
+	return m
 }
 
 // setService adds or updates a service, or removes it if e is nil.

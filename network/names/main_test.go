@@ -11,7 +11,11 @@ import (
 	"warden/test/leaktest"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) {
+	Main(os.Args)
+	probe.Main(os.Args)
+	leaktest.Main(m)
+}
 
 // namespace is a network namespace that a test has created. It disappears once its file is closed
 // and nothing else uses it.

@@ -36,6 +36,9 @@
 // A task may run its own server on port 53, so this server's sockets use another, rarely used port.
 // Two rules in the task's namespace translate between the ports, without connection tracking.
 //
+// Use a [Confined] server in a privileged process. It runs a [Server] in a child, and parses no
+// query and no reply itself.
+//
 // Package network knows which services are in which network. Package executor writes the
 // /etc/resolv.conf of a task.
 //
@@ -46,7 +49,7 @@ package names
 
 import (
 	"context"
-	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -61,9 +64,9 @@ import (
 	"warden/network"
 )
 
-// Config holds the settings of a Server.
+// Config holds the settings of a server.
 type Config struct {
-	// Log is unused, because the server logs nothing. The field stays because it is released.
+	// Log gets the failures of a Confined server's child. It may be nil.
 	Log *slog.Logger
 	// Resolvers is the path of the file that lists the node's resolvers, usually /etc/resolv.conf.
 	// The server picks up changes to the file. If Resolvers is empty, queries for external names
@@ -71,7 +74,8 @@ type Config struct {
 	Resolvers string
 }
 
-// Server answers the DNS queries of a node's tasks. It is safe for concurrent use.
+// Server answers the DNS queries of a node's tasks in the calling process. It is safe for
+// concurrent use.
 type Server struct {
 	outside *resolvers
 	queries fairshare.Pool // forwarded queries in flight
@@ -88,7 +92,7 @@ type Server struct {
 // New returns a server that has no names and serves no task.
 func New(c Config) *Server {
 	return &Server{
-		outside: &resolvers{file: c.Resolvers, port: 53, turn: turn},
+		outside: &resolvers{file: c.Resolvers, port: 53},
 		queries: fairshare.Pool{Size: queriesMax},
 		conns:   fairshare.Pool{Size: connsMax},
 		tasks:   map[string]*client{},
@@ -100,11 +104,15 @@ func New(c Config) *Server {
 func (s *Server) Update(state *network.State, d network.Delta) {
 	s.knowing.Lock()
 	defer s.knowing.Unlock()
-	s.index.update(state, d)
+	s.index.take(changes(state, d))
 	if d.Settings {
 		s.outside.egress.Store(state.Settings.EgressList())
 	}
 }
+
+// BarredResolvers returns the node's resolvers if the zone's egress list allows none of them, and
+// otherwise nil.
+func (s *Server) BarredResolvers() []netip.AddrPort { return s.outside.barred() }
 
 // Serve starts to answer the queries of a task, and brings up the task's loopback device. It is a
 // no-op if the task is already served.
@@ -113,13 +121,39 @@ func (s *Server) Update(state *network.State, d network.Delta) {
 // keep the namespace alive until Stop is called.
 func (s *Server) Serve(task *api.Task, netns string) error {
 	s.mu.Lock()
-	t := s.tasks[task.GetId()]
-	if t == nil {
-		t = newClient(s, task)
-		s.tasks[task.GetId()] = t
+	defer s.mu.Unlock()
+	if s.tasks[task.GetId()] != nil {
+		return nil
 	}
-	s.mu.Unlock()
-	return warden.Wrap("serving DNS to task "+task.GetId(), t.open(netns))
+	op := "serving DNS to task " + task.GetId()
+	files, err := listen(task, netns, s.outside)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
+	return warden.Wrap(op, s.start(profileOf(task, s.outside), files.udp, files.tcp, files.outside.dial, files.outside.close))
+}
+
+// start answers a task's queries on the sockets, which it takes over. It calls release when the
+// task is stopped, or if start fails. The caller holds s.mu.
+func (s *Server) start(p profile, udp, tcp *os.File, dial dialer, release func()) error {
+	defer closeAll(udp, tcp) // package net makes copies
+	packets, err := net.FilePacketConn(udp)
+	if err != nil {
+		release()
+		return err
+	}
+	listener, err := net.FileListener(tcp)
+	if err != nil {
+		packets.Close()
+		release()
+		return err
+	}
+	t := s.newClient(p)
+	t.outside, t.sockets, t.release = forwarder{dial, turn}, []io.Closer{packets, listener}, release
+	t.work.Go(func() { t.datagrams(packets.(*net.UDPConn)) })   // ends when close closes the socket
+	t.work.Go(func() { t.accept(listener.(*net.TCPListener)) }) // ends when close closes the listener
+	s.tasks[p.ID] = t
+	return nil
 }
 
 // Stop stops serving the task, and returns when its sockets are closed. It is a no-op if the task
@@ -145,18 +179,37 @@ func (s *Server) Close() {
 	}
 }
 
+// profile is all that the server knows about a served task.
+type profile struct {
+	ID           string
+	Service      string // the ID of the task's service
+	Host         string // the task's host name
+	Address      netip.Addr
+	Networks     []string // IDs
+	Searches     []string // see resolvers.searchesOf
+	HasResolvers bool     // the task's spec names DNS servers
+}
+
+func profileOf(task *api.Task, node *resolvers) profile {
+	p := profile{ID: task.GetId(), Service: task.GetServiceId(), Host: hostname(task.GetId()), Searches: node.searchesOf(task)}
+	p.HasResolvers = len(task.GetSpec().GetContainer().GetDnsServers()) > 0
+	if h := task.Hostname(); h != "" {
+		p.Host = strings.ToLower(strings.TrimSuffix(h, "."))
+	}
+	p.Address, _ = netip.ParseAddr(task.GetAddress())
+	for _, n := range task.GetSpec().GetNetwork().GetNetworks() {
+		p.Networks = append(p.Networks, n.GetNetworkId())
+	}
+	return p
+}
+
 // client holds the sockets and limits of one served task.
 type client struct {
-	server   *Server
-	id       string
-	service  string     // the ID of the task's service
-	host     string     // the task's host name
-	outside  *resolvers // upstream resolvers; set before the sockets are served
-	servers  []string   // the DNS servers in the task's spec
-	ns       *os.File   // the task's network namespace, if queries are forwarded from there
-	address  netip.Addr
-	networks []string // IDs
-	searches []string // see Server.searchesOf
+	profile
+	server  *Server
+	outside forwarder
+	sockets []io.Closer
+	release func() // frees what the dialer holds for the task
 
 	queries, conns fairshare.Claim
 	pace           pace
@@ -164,73 +217,22 @@ type client struct {
 	ctx  context.Context // cancelled by close
 	end  context.CancelFunc
 	work sync.WaitGroup // counts the client's goroutines
-
-	mu  sync.Mutex // guards the fields below
-	udp *net.UDPConn
-	tcp *net.TCPListener
 }
 
-func newClient(s *Server, task *api.Task) *client {
-	t := &client{server: s, id: task.GetId(), host: hostname(task.GetId()), outside: s.outside, searches: s.searchesOf(task)}
-	t.service = task.GetServiceId()
-	t.servers = task.GetSpec().GetContainer().GetDnsServers()
-	if h := task.Hostname(); h != "" {
-		t.host = strings.ToLower(strings.TrimSuffix(h, "."))
-	}
-	t.address, _ = netip.ParseAddr(task.GetAddress())
-	for _, n := range task.GetSpec().GetNetwork().GetNetworks() {
-		t.networks = append(t.networks, n.GetNetworkId())
-	}
+func (s *Server) newClient(p profile) *client {
+	t := &client{profile: p, server: s, release: func() {}}
 	t.queries.Pool, t.conns.Pool = &s.queries, &s.conns
 	t.ctx, t.end = context.WithCancel(context.Background())
 	return t
 }
 
-func (t *client) open(netns string) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ctx.Err() != nil {
-		return warden.Errorf(warden.CodeUnavailable, "", "the task was stopped during the call")
-	}
-	if t.udp != nil {
-		return nil
-	}
-	if own := t.server.outside.of(t.servers); own != nil {
-		ns, err := os.Open(netns)
-		if err != nil {
-			return err
-		}
-		own.netns = fmt.Sprintf("/proc/self/fd/%d", ns.Fd())
-		t.outside, t.ns = own, ns
-	}
-	udp, tcp, err := listen(netns)
-	if err != nil {
-		t.closeNamespace()
-		return err
-	}
-	t.udp, t.tcp = udp, tcp
-	t.work.Go(func() { t.datagrams(udp) }) // ends when close closes the socket
-	t.work.Go(func() { t.accept(tcp) })    // ends when close closes the listener
-	return nil
-}
-
 func (t *client) close() {
 	t.end()
-	t.mu.Lock()
-	if t.udp != nil {
-		t.udp.Close()
-		t.tcp.Close()
+	for _, socket := range t.sockets {
+		socket.Close()
 	}
-	t.mu.Unlock()
 	t.work.Wait()
-	t.closeNamespace()
-}
-
-func (t *client) closeNamespace() {
-	if t.ns != nil {
-		t.ns.Close()
-		t.ns = nil
-	}
+	t.release()
 }
 
 // hostname returns the default host name of a task. It matches the name that executors set.

@@ -12,23 +12,31 @@ import (
 	"github.com/miekg/dns"
 
 	"warden/api"
+	"warden/internal/sandbox"
 	"warden/network"
 )
 
 // id returns an ID that begins with s.
 func id(s string) string { return s + strings.Repeat("0", 25-len(s)) }
 
-// cluster is a server and its network state: three networks with their services and tasks.
+// cluster is a server of each kind and their network state: three networks with their services and
+// tasks.
 type cluster struct {
-	t      testing.TB
-	state  network.State
-	server *Server
+	t        testing.TB
+	state    network.State
+	server   *Server
+	confined *Confined
 }
 
 func newCluster(t testing.TB, resolvers string) *cluster {
+	return newTimedCluster(t, resolvers, sandbox.Timing{})
+}
+
+func newTimedCluster(t testing.TB, resolvers string, timing sandbox.Timing) *cluster {
 	s := New(Config{Log: slog.New(slog.DiscardHandler), Resolvers: resolvers})
 	t.Cleanup(s.Close)
-	c := &cluster{t: t, server: s}
+	c := &cluster{t: t, server: s, confined: newConfined(Config{Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Resolvers: resolvers}, timing)}
+	t.Cleanup(c.confined.Close)
 	c.take(&api.NetworkSet{
 		Index: 1, Settings: &api.NetworkSettings{Zone: "default", Pools: []string{"10.192.0.0/12"}},
 		Scopes: []*api.NetworkScope{{
@@ -69,7 +77,10 @@ func (c *cluster) take(set *api.NetworkSet) {
 		c.t.Fatal(err)
 	}
 	c.server.Update(&c.state, d)
+	c.confined.Update(&c.state, d)
 }
+
+func newClient(s *Server, task *api.Task) *client { return s.newClient(profileOf(task, s.outside)) }
 
 // taskIn returns a task in these networks.
 func taskIn(name, address string, networks ...string) *api.Task {
@@ -112,7 +123,7 @@ func TestNames(t *testing.T) {
 	c := newCluster(t, "")
 	ns := newNamespace(t)
 	asker := taskIn("asker", "10.192.3.2", "front", "back")
-	if err := c.server.Serve(asker, ns.path()); err != nil {
+	if err := c.confined.Serve(asker, ns.path()); err != nil {
 		t.Fatal(err)
 	}
 	for _, protocol := range []string{"udp", "tcp"} {

@@ -7,120 +7,36 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
-	"net"
-	"net/netip"
 	"os"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
-	"golang.org/x/sys/unix"
-
-	"warden/internal/netns"
-	"warden/internal/network/egress"
 )
-
-// resolvers is a list of upstream DNS servers: either the node's own, or the servers in a task's
-// spec.
-type resolvers struct {
-	file  string // the resolv.conf file to read; if empty, list is fixed
-	port  uint16
-	turn  time.Duration // how long to wait for one server before trying the next
-	netns string        // the network namespace to send from; empty for this process's own
-	// egress limits the resolvers that get queries. It is set only for the node's own resolvers,
-	// because the packet filter sees the queries that are sent from a task's namespace.
-	egress atomic.Pointer[egress.List]
-
-	mu   sync.Mutex // guards the fields below
-	read time.Time
-	list []netip.AddrPort
-}
 
 // These are the timeouts of forwarded queries. patience is shorter than the 5 s after which a
 // task's own resolver gives up.
 const (
 	patience = 4500 * time.Millisecond // total wait for an answer
 	turn     = time.Second             // wait for one resolver before trying the next
-	fresh    = time.Second             // how long the list of resolvers is cached
 )
 
 // outsideMax is the size of the largest upstream answer that is accepted over UDP.
 const outsideMax = 4 << 10
 
-// of returns resolvers for the given servers, with the port and timeout of r. It returns nil if
-// servers is empty. It skips the address of this server, to avoid a loop.
-func (r *resolvers) of(servers []string) *resolvers {
-	own := &resolvers{port: r.port, turn: r.turn}
-	for _, s := range servers {
-		if a, err := netip.ParseAddr(s); err == nil && a.Unmap() != netip.AddrFrom4([4]byte(serverIP)) {
-			own.list = append(own.list, netip.AddrPortFrom(a.Unmap(), r.port))
-		}
-	}
-	if len(servers) == 0 {
-		return nil
-	}
-	return own
-}
+// A dialer returns an unused socket for "udp" or "tcp" that is connected to the resolver at the
+// given place in a task's list, or nil if there is no such socket. count is the length of the list.
+type dialer func(protocol string, place int) (socket *os.File, count int)
 
-// current returns the resolvers to use. As in resolv.conf(5), these are the first three in the
-// file, or 127.0.0.1 if the file lists none.
-func (r *resolvers) current() []netip.AddrPort {
-	if r.file == "" {
-		return r.list
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Since(r.read) < fresh {
-		return r.list
-	}
-	c, err := dns.ClientConfigFromFile(r.file)
-	if err != nil && !errors.Is(err, os.ErrNotExist) && r.list != nil {
-		return r.list // keep the previous list while the file is unreadable
-	}
-	r.read, r.list = time.Now(), nil
-	if c != nil {
-		for _, s := range c.Servers {
-			if a, err := netip.ParseAddr(s); err == nil && len(r.list) < 3 {
-				r.list = append(r.list, netip.AddrPortFrom(a, r.port))
-			}
-		}
-	}
-	if len(r.list) == 0 {
-		r.list = []netip.AddrPort{netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), r.port)}
-	}
-	return r.list
-}
-
-// allowed returns the current resolvers that the zone's egress list allows over "udp" or "tcp".
-func (r *resolvers) allowed(protocol string) []netip.AddrPort {
-	all, list, over := r.current(), r.egress.Load(), egress.UDP
-	if list == nil {
-		return all
-	}
-	if protocol == "tcp" {
-		over = egress.TCP
-	}
-	return slices.DeleteFunc(slices.Clone(all), func(to netip.AddrPort) bool { return !list.Allows(egress.Call(to, over)) })
-}
-
-// BarredResolvers returns the node's resolvers if the zone's egress list allows none of them, and
-// otherwise nil.
-func (s *Server) BarredResolvers() []netip.AddrPort {
-	if len(s.outside.allowed("udp")) > 0 {
-		return nil
-	}
-	return slices.Clone(s.outside.current())
+// forwarder sends a task's queries to its resolvers.
+type forwarder struct {
+	dial dialer
+	turn time.Duration
 }
 
 // ask forwards q to the resolvers and returns their answer, or SERVFAIL if none answers. It uses
 // the same protocol as the task did, so that the task sees a truncated answer and retries over TCP.
-func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte {
-	list := r.allowed(protocol)
-	if len(list) == 0 {
-		return refuse(q, dns.RcodeRefused).answer
-	}
+func (f forwarder) ask(ctx context.Context, protocol string, q *dns.Msg) []byte {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	// Build a new query, so that no extra data from the task's query leaves the node.
@@ -133,11 +49,10 @@ func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte
 	if err != nil {
 		return refuse(q, dns.RcodeFormatError).answer
 	}
-	ask := r.overUDP
-	if protocol == "tcp" {
-		ask = r.overTCP
+	answer, count := f.askFrom(ctx, protocol, 0, query)
+	if count == 0 {
+		return refuse(q, dns.RcodeRefused).answer
 	}
-	answer := ask(ctx, list, query)
 	if answer == nil {
 		return refuse(q, dns.RcodeServerFailure).answer
 	}
@@ -145,95 +60,68 @@ func (r *resolvers) ask(ctx context.Context, protocol string, q *dns.Msg) []byte
 	return answer
 }
 
-// overUDP tries the resolvers in turn. It still accepts a late answer from an earlier resolver.
-func (r *resolvers) overUDP(ctx context.Context, list []netip.AddrPort, query []byte) (answer []byte) {
-	var conn *net.UDPConn
-	err := r.inside(func() (err error) {
-		conn, err = net.ListenUDP("udp", nil)
-		return err
+// askFrom asks the resolver at place. If that one fails or lets its turn pass, askFrom also asks
+// the rest of the list. The first good answer wins. count is the length of the list.
+func (f forwarder) askFrom(ctx context.Context, protocol string, place int, query []byte) (answer []byte, count int) {
+	conn, count := f.dial(protocol, place)
+	if place+1 >= count {
+		return exchange(ctx, protocol, conn, query), count
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	askRest := sync.OnceValue(func() (answer []byte) {
+		if ctx.Err() != nil {
+			return nil
+		}
+		if answer, _ = f.askFrom(ctx, protocol, place+1, query); isGood(answer) {
+			cancel()
+		}
+		return answer
 	})
-	if err != nil {
-		return nil
-	}
-	defer conn.Close()
-	stop := closeAfter(ctx, conn)
-	defer stop()
-	buf := make([]byte, outsideMax)
-	for asked, failed := 0, 0; ; {
-		if asked < len(list) {
-			_, _ = conn.WriteToUDPAddrPort(query, list[asked])
-			asked++
-		}
-		wait := time.Time{}
-		if asked < len(list) {
-			wait = time.Now().Add(r.turn)
-		}
-		_ = conn.SetReadDeadline(wait)
-		for {
-			n, from, err := conn.ReadFromUDPAddrPort(buf)
-			if errors.Is(err, os.ErrDeadlineExceeded) {
-				break
-			}
-			if err != nil {
-				return answer
-			}
-			from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-			if !slices.Contains(list[:asked], from) || !fits(buf[:n], query) {
-				continue
-			}
-			answer = bytes.Clone(buf[:n])
-			if !failure(answer) {
-				return answer
-			}
-			if failed++; failed == len(list) {
-				return answer
-			}
-			if failed == asked {
-				break
-			}
-		}
-	}
-}
-
-// overTCP tries the resolvers in turn.
-func (r *resolvers) overTCP(ctx context.Context, list []netip.AddrPort, query []byte) (answer []byte) {
-	for i, to := range list {
-		one, cancel := ctx, context.CancelFunc(func() {})
-		if i < len(list)-1 {
-			one, cancel = context.WithTimeout(ctx, r.turn)
-		}
-		if a := r.exchange(one, to, query); a != nil {
-			answer = a
-		}
+	defer time.AfterFunc(f.turn, func() { askRest() }).Stop()
+	if answer = exchange(ctx, protocol, conn, query); isGood(answer) {
 		cancel()
-		if answer != nil && !failure(answer) {
-			break
-		}
 	}
-	return answer
+	if other := askRest(); other != nil && !isGood(answer) { // also waits for the timer's call
+		return other, count
+	}
+	return answer, count
 }
 
-// inside calls f in the network namespace from which queries are sent. Sockets that f opens stay in
-// that namespace.
-func (r *resolvers) inside(f func() error) error {
-	if r.netns == "" {
-		return f()
-	}
-	return netns.Do(r.netns, f)
-}
-
-func (r *resolvers) exchange(ctx context.Context, to netip.AddrPort, query []byte) []byte {
-	var conn net.Conn
-	err := r.inside(func() (err error) {
-		conn, err = dial(to)
-		return err
-	})
-	if err != nil {
+// exchange sends the query and closes conn, which may be nil. It returns the answer, or nil.
+func exchange(ctx context.Context, protocol string, conn *os.File, query []byte) []byte {
+	if conn == nil {
 		return nil
 	}
 	defer conn.Close()
 	stop := closeAfter(ctx, conn)
 	defer stop()
+	if protocol == "tcp" {
+		return overTCP(conn, query)
+	}
+	return overUDP(conn, query)
+}
+
+var buffers = sync.Pool{New: func() any { return new([outsideMax]byte) }}
+
+func overUDP(conn *os.File, query []byte) []byte {
+	if _, err := conn.Write(query); err != nil {
+		return nil
+	}
+	buf := buffers.Get().(*[outsideMax]byte)
+	defer buffers.Put(buf)
+	for {
+		n, err := conn.Read(buf[:])
+		if err != nil && !errors.Is(err, io.EOF) { // EOF is an empty datagram
+			return nil
+		}
+		if fits(buf[:n], query) {
+			return bytes.Clone(buf[:n])
+		}
+	}
+}
+
+func overTCP(conn *os.File, query []byte) []byte {
 	if _, err := conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(query))), query...)); err != nil {
 		return nil
 	}
@@ -248,25 +136,6 @@ func (r *resolvers) exchange(ctx context.Context, to netip.AddrPort, query []byt
 	return answer
 }
 
-// dial starts a TCP connection and returns without waiting for the handshake; the first write waits
-// for it. This way no thread has to stay in another namespace during the handshake.
-func dial(to netip.AddrPort) (net.Conn, error) {
-	family, peer := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Port: int(to.Port()), Addr: to.Addr().As16()})
-	if to.Addr().Is4() {
-		family, peer = unix.AF_INET, &unix.SockaddrInet4{Port: int(to.Port()), Addr: to.Addr().As4()}
-	}
-	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	f := os.NewFile(uintptr(fd), to.String())
-	defer f.Close() // net.FileConn duplicates the descriptor
-	if err := unix.Connect(fd, peer); err != nil && !errors.Is(err, unix.EINPROGRESS) {
-		return nil, err
-	}
-	return net.FileConn(f)
-}
-
 // fits reports whether answer is a response to query. This package packed the query, so its
 // question directly follows the 12-byte header.
 func fits(answer, query []byte) bool {
@@ -275,11 +144,10 @@ func fits(answer, query []byte) bool {
 		bytes.EqualFold(answer[12:end+4], query[12:end+4])
 }
 
-// failure reports whether the answer is SERVFAIL or REFUSED, so that another resolver is worth
-// trying.
-func failure(answer []byte) bool {
-	code := int(answer[3] & 0xf)
-	return code == dns.RcodeServerFailure || code == dns.RcodeRefused
+// isGood reports whether there is an answer other than SERVFAIL and REFUSED. Otherwise another
+// resolver is worth trying.
+func isGood(answer []byte) bool {
+	return answer != nil && answer[3]&0xf != dns.RcodeServerFailure && answer[3]&0xf != dns.RcodeRefused
 }
 
 // closeAfter closes c when ctx ends, unless stop is called first.

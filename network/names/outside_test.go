@@ -29,12 +29,12 @@ type upstream struct {
 func newUpstream(t *testing.T, ip string, port uint16, answer func(w dns.ResponseWriter, q *dns.Msg)) *upstream {
 	t.Helper()
 	u := &upstream{}
-	l, err := net.Listen("tcp4", fmt.Sprintf("%s:%d", ip, port))
+	l, err := net.Listen("tcp", fmt.Sprintf("%s:%d", ip, port))
 	if err != nil {
 		t.Fatal(err)
 	}
 	u.port = uint16(l.Addr().(*net.TCPAddr).Port)
-	p, err := net.ListenPacket("udp4", l.Addr().String())
+	p, err := net.ListenPacket("udp", fmt.Sprintf("%s:%d", ip, u.port))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func writeResolvConf(t *testing.T, path string, ips ...string) {
 func TestOutside(t *testing.T) {
 	u := newUpstream(t, "127.0.0.1", 0, give(100))
 	c := newCluster(t, resolvConf(t, "127.0.0.1"))
-	c.server.outside.port = u.port
+	c.confined.outside.port = u.port
 	ask := func(ns namespace, protocol, name string, edns uint16) string {
 		t.Helper()
 		q := new(dns.Msg).SetQuestion(name, dns.TypeA)
@@ -119,7 +119,7 @@ func TestOutside(t *testing.T) {
 	}
 	free, closed, alone := newNamespace(t), newNamespace(t), newNamespace(t)
 	for ns, task := range map[namespace][]string{free: {"front", "back"}, closed: {"back"}, alone: nil} {
-		if err := c.server.Serve(taskIn(fmt.Sprint("task", ns.Fd()), "", task...), ns.path()); err != nil {
+		if err := c.confined.Serve(taskIn(fmt.Sprint("task", ns.Fd()), "", task...), ns.path()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -156,11 +156,11 @@ func TestOutside(t *testing.T) {
 func TestOwnResolvers(t *testing.T) {
 	node := newUpstream(t, "127.0.0.2", 0, give(1))
 	c := newCluster(t, resolvConf(t, "127.0.0.2"))
-	c.server.outside.port = node.port
+	c.confined.outside.port = node.port
 	ns, task := newNamespace(t), taskIn("asker", "", "front")
 	// The first address is Warden's own server, which must be skipped.
 	task.Spec.Container = &api.Container{DnsServers: []string{"127.0.0.11", "127.0.0.2"}}
-	if err := c.server.Serve(task, ns.path()); err != nil {
+	if err := c.confined.Serve(task, ns.path()); err != nil {
 		t.Fatal(err)
 	}
 	ask := func(protocol string) (r *dns.Msg, err error) {
@@ -204,7 +204,7 @@ func TestResolvers(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		var m dns.Msg
-		if err := m.Unpack(r.ask(ctx, protocol, q)); err != nil || m.Id != q.Id || !m.Response {
+		if err := m.Unpack(forwarder{r.dial, 100 * time.Millisecond}.ask(ctx, protocol, q)); err != nil || m.Id != q.Id || !m.Response {
 			t.Fatalf("an answer that is none: %v %v", err, m)
 		}
 		return fmt.Sprint(dns.RcodeToString[m.Rcode], len(m.Answer))
@@ -218,14 +218,14 @@ func TestResolvers(t *testing.T) {
 		{[]string{"127.0.0.4", "127.0.0.5", "127.0.0.1"}, "NOERROR1"}, // nothing listens on .5
 		{[]string{"127.0.0.2", "127.0.0.2"}, "SERVFAIL0"},
 	} {
-		r := &resolvers{file: resolvConf(t, c.ips...), port: good.port, turn: 100 * time.Millisecond}
+		r := &resolvers{file: resolvConf(t, c.ips...), port: good.port}
 		for _, protocol := range []string{"udp", "tcp"} {
 			if got := ask(r, protocol, time.Minute); got != c.want {
 				t.Errorf("%v over %s = %s, want %s", c.ips, protocol, got, c.want)
 			}
 		}
 	}
-	r := &resolvers{file: resolvConf(t, "127.0.0.3"), port: good.port, turn: 100 * time.Millisecond}
+	r := &resolvers{file: resolvConf(t, "127.0.0.3"), port: good.port}
 	if got := ask(r, "udp", 50*time.Millisecond); got != "SERVFAIL0" {
 		t.Errorf("no answer in time = %s", got)
 	}
@@ -236,5 +236,21 @@ func TestResolvers(t *testing.T) {
 	}
 	if got := r.current(); !slices.Equal(got, r.list) || len(got) != 1 {
 		t.Errorf("resolvers = %v", got)
+	}
+}
+
+// The first resolver answers only after the second one was asked.
+func TestALateAnswerCounts(t *testing.T) {
+	asked := make(chan struct{}, 1)
+	late := newUpstream(t, "127.0.0.1", 0, func(w dns.ResponseWriter, q *dns.Msg) {
+		<-asked
+		give(1)(w, q)
+	})
+	newUpstream(t, "127.0.0.2", late.port, func(dns.ResponseWriter, *dns.Msg) { asked <- struct{}{} })
+	r := &resolvers{file: resolvConf(t, "127.0.0.1", "127.0.0.2"), port: late.port}
+	for _, protocol := range protocols {
+		if answer := (forwarder{r.dial, 0}).ask(t.Context(), protocol, new(dns.Msg).SetQuestion("example.org.", dns.TypeA)); !isGood(answer) {
+			t.Errorf("ask() over %s = %x, want the late answer", protocol, answer)
+		}
 	}
 }

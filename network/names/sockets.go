@@ -4,13 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"syscall"
+	"net/netip"
+	"os"
+	"strconv"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"warden/api"
 	"warden/internal/netns"
 )
 
@@ -24,40 +27,115 @@ const (
 
 var serverIP = net.IPv4(127, 0, 0, 11).To4()
 
-// listen opens the sockets in a namespace, and redirects port 53 to them.
-func listen(path string) (udp *net.UDPConn, tcp *net.TCPListener, err error) {
+// sockets are the open files that serving one task takes. They keep its namespace alive.
+type sockets struct {
+	udp, tcp *os.File
+	outside  *resolvers
+}
+
+// listen opens the sockets in the task's namespace, and redirects port 53 to them.
+func listen(task *api.Task, path string, node *resolvers) (*sockets, error) {
+	outside, err := node.of(task, path)
+	if err != nil {
+		return nil, err
+	}
+	s := &sockets{outside: outside}
 	err = netns.Do(path, func() error {
 		if err := netns.LoopbackUp(); err != nil {
 			return err
 		}
-		if udp, tcp, err = bind(); err != nil {
+		port, err := s.bind()
+		if err != nil {
 			return fmt.Errorf("opening the sockets: %w", err)
 		}
-		if err := redirect(uint16(tcp.Addr().(*net.TCPAddr).Port)); err != nil {
-			udp.Close()
-			tcp.Close()
+		if err := redirect(port); err != nil {
 			return fmt.Errorf("redirecting port %d to the sockets: %w", portAsked, err)
 		}
 		return nil
 	})
-	return udp, tcp, err
+	if err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *sockets) close() {
+	closeAll(s.udp, s.tcp)
+	s.outside.close()
+}
+
+func closeAll(files ...*os.File) {
+	for _, f := range files {
+		f.Close()
+	}
 }
 
 // bind opens both sockets on the same port, the first one that is free for both.
-func bind() (*net.UDPConn, *net.TCPListener, error) {
-	for port := portFirst; ; port-- {
-		udp, err := net.ListenUDP("udp4", &net.UDPAddr{IP: serverIP, Port: port})
-		if err == nil {
-			var tcp *net.TCPListener
-			if tcp, err = net.ListenTCP("tcp4", &net.TCPAddr{IP: serverIP, Port: port}); err == nil {
-				return udp, tcp, nil
+func (s *sockets) bind() (port uint16, err error) {
+	for port = portFirst; ; port-- {
+		at := netip.AddrPortFrom(netip.AddrFrom4([4]byte(serverIP)), port)
+		if s.udp, err = socket("udp", at, unix.Bind); err == nil {
+			if s.tcp, err = socket("tcp", at, listenAt); err == nil {
+				return port, nil
 			}
-			udp.Close()
+			s.udp.Close()
 		}
-		if !errors.Is(err, syscall.EADDRINUSE) || port == portLast {
-			return nil, nil, err
+		if !errors.Is(err, unix.EADDRINUSE) || port == portLast {
+			return 0, err
 		}
 	}
+}
+
+func listenAt(fd int, at unix.Sockaddr) error {
+	if err := errors.Join(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1), unix.Bind(fd, at)); err != nil {
+		return err
+	}
+	return unix.Listen(fd, unix.SOMAXCONN)
+}
+
+// socket opens a non-blocking socket for "udp" or "tcp", and calls attach to bind or connect it.
+// Go's poller does not watch the file. Otherwise each packet for the child would wake the parent.
+func socket(protocol string, address netip.AddrPort, attach func(int, unix.Sockaddr) error) (*os.File, error) {
+	family, kind := unix.AF_INET6, unix.SOCK_DGRAM
+	if address.Addr().Unmap().Is4() {
+		family = unix.AF_INET
+	}
+	if protocol == "tcp" {
+		kind = unix.SOCK_STREAM
+	}
+	fd, err := unix.Socket(family, kind|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), protocol) // The poller ignores a file that blocks at this point.
+	if _, err = unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_NONBLOCK); err == nil {
+		err = attach(fd, sockaddr(fd, address))
+	}
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// sockaddr converts an address. The zone of an IPv6 address is the name or the index of a device in
+// the namespace of the socket fd.
+func sockaddr(fd int, address netip.AddrPort) unix.Sockaddr {
+	ip, port := address.Addr().Unmap(), int(address.Port())
+	if ip.Is4() {
+		return &unix.SockaddrInet4{Addr: ip.As4(), Port: port}
+	}
+	to := &unix.SockaddrInet6{Addr: ip.As16(), Port: port}
+	if ip.Zone() == "" {
+		return to
+	}
+	if device, err := unix.NewIfreq(ip.Zone()); err == nil && unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, device) == nil {
+		to.ZoneId = device.Uint32()
+	} else if index, err := strconv.ParseUint(ip.Zone(), 10, 32); err == nil {
+		to.ZoneId = uint32(index)
+	}
+	return to
 }
 
 // redirect sends packets for port 53 of the server's address to port, and makes the answers come

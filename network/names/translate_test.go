@@ -31,7 +31,7 @@ func TestNamespaceOfAnotherUser(t *testing.T) {
 	}
 	defer file.Close()
 	ns := namespace{file}
-	if err := newCluster(t, "").server.Serve(taskIn("asker", "10.192.3.2", "front"), ns.path()); err != nil {
+	if err := newCluster(t, "").confined.Serve(taskIn("asker", "10.192.3.2", "front"), ns.path()); err != nil {
 		t.Fatal(err)
 	}
 	for _, protocol := range []string{"udp", "tcp"} {

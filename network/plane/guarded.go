@@ -122,7 +122,7 @@ func (rc *reconciler) enforce() error {
 	if g.charter == nil {
 		return err
 	}
-	rc.made.names.Reserve(g.charter.Reserves)
+	rc.made.names.Reserve(g.charter)
 	ports := map[string][]*api.PortConfig{}
 	for id, a := range rc.attached {
 		// A task without an order loses its ports, and keeps its networks while the agent stops it.

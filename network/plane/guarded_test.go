@@ -133,6 +133,8 @@ func TestGuardedPortsFollowOrders(t *testing.T) {
 	c.reaches(client, atB, c.outside.IP())
 	c.reaches(c.b.Netns, "127.0.0.1:80", own(2))
 	c.reaches(private.ns, atB, own(1))
+	// Managers withhold the signed name db. A forwarded query would end with another error.
+	testcluster.Until(t, "the name db is reserved", func() bool { return strings.Contains(lookup(private.ns, "db"), "no such host") })
 
 	// These tables take the client for a node, and node b for a task.
 	confused := func(_ *node, s *api.NetworkSet) {

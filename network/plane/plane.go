@@ -3,9 +3,9 @@
 //
 // The network process receives the network state from managers through the daemon. It makes the
 // host's network match that state, using network/rules, network/tunnel and network/names. It keeps
-// running when the daemon stops, so that DNS and repairs work while the daemon is updated. Tasks
-// talk to this process and never to the daemon, which holds the node's key. The only secrets of the
-// process are the keys of the tunnels.
+// running when the daemon stops, so that DNS and repairs work while the daemon is updated. The
+// process is root, and holds the keys of the tunnels and the records of the node's tasks. It
+// therefore leaves the queries of tasks and the replies of resolvers to a confined child.
 //
 // On a guarded node, the host follows only the part of the state that agrees with the zone's
 // charter (package network/vetted), and every tunnel needs the zone's preshared key.
@@ -33,6 +33,7 @@ import (
 
 	"warden"
 	"warden/internal/systemd"
+	"warden/network/names"
 	"warden/network/tunnel"
 )
 
@@ -64,11 +65,11 @@ const (
 // its own main function if it were started as the network process.
 var canServe bool
 
-// Main runs the network process, or the process of a tunnel, if args ask for one. In this case it
+// Main runs the network process, a tunnel or the DNS server, if args ask for one. In this case it
 // does not return. A program that calls Start has to call Main first.
 func Main(args []string) (handled bool) {
 	canServe = true
-	if tunnel.Main(args) {
+	if tunnel.Main(args) || names.Main(args) {
 		return true
 	}
 	if len(args) != 3 || args[1] != verb {

@@ -86,7 +86,7 @@ type reconciler struct {
 type made struct {
 	rules  *rules.Host
 	tunnel *tunnel.Tunnels
-	names  *names.Server
+	names  *names.Confined
 	ready  *ready.Watcher
 }
 
@@ -254,7 +254,7 @@ func (rc *reconciler) claim() error {
 	if err := rc.trial.able(); err != nil {
 		return err
 	}
-	m := &made{names: names.New(names.Config{Resolvers: "/etc/resolv.conf"}), ready: ready.New(rc.status.setReady)}
+	m := &made{names: names.NewConfined(names.Config{Log: rc.logger, Resolvers: "/etc/resolv.conf"}), ready: ready.New(rc.status.setReady)}
 	dir, err := os.Getwd()
 	if err == nil {
 		m.rules, err = rules.New(rules.Config{Signed: rc.guarded != nil})

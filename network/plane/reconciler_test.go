@@ -206,7 +206,8 @@ func TestTheHintForABarredResolverOpensIt(t *testing.T) {
 		if err := os.WriteFile(file, []byte("nameserver "+resolver+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		rc := &reconciler{made: &made{names: names.New(names.Config{Resolvers: file})}}
+		rc := &reconciler{made: &made{names: names.NewConfined(names.Config{Resolvers: file})}}
+		defer rc.made.names.Close()
 		notesWith := func(entries ...string) []*api.NetworkFinding {
 			t.Helper()
 			list, err := egress.Change(nil, nil, entries)

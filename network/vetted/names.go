@@ -107,3 +107,32 @@ func (c *Charter) Reserves(name string, networks, searches []string) bool {
 	}
 	return false
 }
+
+// Names returns the part of the charter that [Charter.Reserves] depends on. The result has no key,
+// and nothing of an order but its names.
+func (c *Charter) Names() *api.PlaneCharter {
+	part := &api.PlaneCharter{}
+	for _, n := range c.networks {
+		part.Networks = append(part.Networks, &api.NetworkLine{Name: n.record.GetName()})
+	}
+	for _, orders := range c.orders {
+		for _, spec := range orders {
+			part.Orders = append(part.Orders, namesOf(spec))
+		}
+	}
+	return part
+}
+
+func namesOf(spec *api.ServiceSpec) *api.ServiceSpec {
+	signed := spec.GetTask()
+	host := signed.GetContainer().GetHostname()
+	task := &api.TaskSpec{Templates: signed.GetTemplates(), Container: &api.Container{Hostname: host},
+		Network: &api.TaskNetwork{Networks: signed.GetNetwork().GetNetworks()}, ServiceLabels: map[string]string{}}
+	without, _ := taskspec.HostnamePattern(host, spec.GetName(), nil)
+	for key, value := range signed.GetServiceLabels() { // Keep the labels that the host name uses.
+		if with, _ := taskspec.HostnamePattern(host, spec.GetName(), map[string]string{key: value}); with != without {
+			task.ServiceLabels[key] = value
+		}
+	}
+	return &api.ServiceSpec{Name: spec.GetName(), Task: task}
+}

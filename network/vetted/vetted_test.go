@@ -229,15 +229,28 @@ func TestTask(t *testing.T) {
 	}
 }
 
+// The DNS server gets only the charter's names, and must reserve the same.
 func TestReserves(t *testing.T) {
-	c := NewCharter(signed())
+	whole, labelled := signed(), order("shop", `{{index .Service.Labels "site"}}-{{.Task.Slot}}`, "front")
+	labelled.Task.ServiceLabels = map[string]string{"site": "north", "other": "private"}
+	labelled.Task.Env = []string{"A=private"}
+	whole.Orders, whole.PresharedKey = append(whole.Orders, labelled), []byte("private")
+	part := NewCharter(whole).Names()
+	if wire, err := proto.Marshal(part); err != nil || strings.Contains(string(wire), "private") {
+		t.Errorf("Names() = %v, %v, want nothing private", part, err)
+	}
+	testReserves(t, NewCharter(whole))
+	testReserves(t, NewCharter(part))
+}
+
+func testReserves(t *testing.T, c *Charter) {
 	for _, test := range []struct {
 		network, names string
 		want           bool
 	}{
 		{"back", "db web db-alias db.back tasks.db tasks.all.db-alias.back pg-12 pg-1.back db.corp.example db.back.corp.example db.2." + id("t"), true},
 		{"back", "pg-x db.example db.front db.2.example web-alias www.example.com web.corp.example", false},
-		{"front", "www.example.com", true},
+		{"front", "www.example.com north-1", true},
 		{"front", "example.com printer printer.corp.example", false}, // despite {{.Node.Hostname}}
 	} {
 		for name := range strings.FieldsSeq(test.names) {
