@@ -15,8 +15,8 @@ import (
 	"warden/image"
 )
 
-// BenchmarkPull pulls over TLS on loopback, in turns with and without a download process, and reports
-// the medians. The CPU time includes the registry's. The large images are parts of Go's
+// BenchmarkPull pulls over TLS on loopback, in turns with and without a download process, and
+// reports the medians. The CPU time includes the registry's. The large images are parts of Go's
 // installation, and the tiny one shows what the start of the process costs. Run it as root:
 //
 //	go test ./image -run '^$' -bench Pull -benchtime 15x

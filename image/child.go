@@ -24,7 +24,7 @@ const childrenMax = 3
 var childTimes = struct {
 	probe  time.Duration // between two probes
 	answer time.Duration // for the answer to a probe
-	output time.Duration // for the next output of a job; longer than all attempts to resume a download
+	output time.Duration // for a job's next output; outlasts all attempts to resume a download
 }{time.Second, 15 * time.Second, 15 * time.Minute}
 
 // inherited lists the variables of the environment that a download process gets.

@@ -24,8 +24,8 @@ var confined bool
 // onlineArg is the argument of a download process that asks a server.
 const onlineArg = "registry"
 
-// Main runs a download process if args ask for one, and then does not return. A program that runs as
-// root should call Main first. Otherwise it speaks with registries, and decompresses, by itself.
+// Main runs a download process if args ask for one, and then does not return. A program that runs
+// as root should call Main first. Otherwise it speaks with registries, and decompresses, by itself.
 func Main(args []string) (handled bool) {
 	confined = os.Geteuid() == 0
 	return download.Main(args)

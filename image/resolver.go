@@ -15,9 +15,9 @@ import (
 	"time"
 )
 
-// resolver holds the host's settings for names, from hosts(5) and resolv.conf(5). Package net cannot
-// keep them for a process without files, because it reads them again every five seconds. It still
-// does the queries, and chooses among the addresses in an answer.
+// resolver holds the host's settings for names, from hosts(5) and resolv.conf(5). Package net
+// cannot keep them for a process without files, because it reads them again every five seconds. It
+// still does the queries, and chooses among the addresses in an answer.
 type resolver struct {
 	hosts   map[string][]string // the addresses of each name in lower case
 	servers []string            // with their ports

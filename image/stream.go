@@ -69,8 +69,8 @@ func inflate(r io.ReadCloser, sure int64) (io.ReadCloser, error) {
 	return closing{&inflating{out, in, 0, sure}, func() error { return errors.Join(out.Close(), r.Close()) }}, nil
 }
 
-// bounded applies the limit of inflate to the output of a worker, whose input has size bytes. A size
-// of 0 is unknown, and sets no limit.
+// bounded applies the limit of inflate to the output of a worker, whose input has size bytes. A
+// size of 0 is unknown, and sets no limit.
 func bounded(plain io.ReadCloser, size, sure int64) io.ReadCloser {
 	if size <= 0 {
 		return plain

@@ -3,9 +3,9 @@
 package image
 
 // This file has the messages between a daemon and its download process. The first call on the link
-// carries the target. Each later call carries a job as JSON, and a socket for that job alone. On the
-// socket, the daemon sends the job's input. The process sends frames with the output, and then one
-// frame with the outcome. Both run the same binary, so the messages need no version.
+// carries the target. Each later call carries a job as JSON, and a socket for that job alone. On
+// the socket, the daemon sends the job's input. The process sends frames with the output, and then
+// one frame with the outcome. Both run the same binary, so the messages need no version.
 
 import (
 	"bufio"
@@ -105,7 +105,7 @@ func newFrameReader(socket *os.File) *frameReader {
 // read returns either output, or the job's outcome, or an error for which the process is to blame.
 func (r *frameReader) read(b []byte) (n int, end *outcome, err error) {
 	if r.left == 0 {
-		_ = r.socket.SetReadDeadline(time.Now().Add(childTimes.output)) // fails only if the read fails too
+		_ = r.socket.SetReadDeadline(time.Now().Add(childTimes.output)) // or else the read fails
 		var head uint32
 		if err := binary.Read(r.in, binary.BigEndian, &head); err != nil {
 			return 0, nil, err

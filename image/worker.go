@@ -57,7 +57,7 @@ const (
 	loginJob    jobKind = "login"    // nothing, if the server accepts the login
 	headJob     jobKind = "head"     // see registry.head
 	resolveJob  jobKind = "resolve"  // a resolution, as JSON
-	manifestJob jobKind = "manifest" // the manifest with the digest, or else that of the image's tag
+	manifestJob jobKind = "manifest" // the manifest with the digest, or else that of the tag
 	configJob   jobKind = "config"   // the configuration with the digest
 	layerJob    jobKind = "layer"    // the layer with the digest, decompressed
 	touchJob    jobKind = "touch"    // nothing, if the download of that layer can begin
@@ -115,7 +115,8 @@ func (g *registry) doManifest(ctx context.Context, j job) ([]byte, error) {
 		return nil, err
 	case j.Kind == resolveJob:
 		return json.Marshal(resolution{d.Digest.String(), platformsOf(d.Manifest)})
-	case d.MediaType == types.DockerManifestSchema1Signed: // The library has not checked its digest.
+	case d.MediaType == types.DockerManifestSchema1Signed:
+		// For this type, the library takes the digest from a header, and does not check it.
 		return nil, oldFormat()
 	default:
 		return d.Manifest, nil

@@ -3,6 +3,7 @@ package e2e
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"encoding/pem"
 	"errors"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -34,16 +36,29 @@ type private struct {
 	t     *testing.T
 	host  string
 	layer v1.Layer // has wardenctl, whose help says who runs
+
+	// stall takes a function that the next request for a blob calls. That request gets no answer.
+	stall chan func()
 }
 
 func newPrivate(t *testing.T) *private {
 	t.Helper()
 	inner := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
+	stall := make(chan func(), 1)
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if u, p, _ := r.BasicAuth(); u != "ci" || p != canary {
 			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
 			http.Error(w, `{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}`, http.StatusUnauthorized)
 			return
+		}
+		if strings.Contains(r.URL.Path, "/blobs/") {
+			select {
+			case stalled := <-stall:
+				stalled()
+				<-r.Context().Done()
+				return
+			default:
+			}
 		}
 		inner.ServeHTTP(w, r)
 	}))
@@ -63,7 +78,7 @@ func newPrivate(t *testing.T) *private {
 	if err := errors.Join(err, lerr); err != nil {
 		t.Fatal(err)
 	}
-	return &private{t, strings.TrimPrefix(s.URL, "https://"), layer}
+	return &private{t, strings.TrimPrefix(s.URL, "https://"), layer, stall}
 }
 
 // push has a tag name an image that prints the help of a command, and returns the tag's whole name.
@@ -180,7 +195,13 @@ func TestAMadeLoginPullsAnImage(t *testing.T) {
 	m.CtlIn("ci:"+canary, "secret", "create", "token", "-")
 	m.Ctl("service", "create", "--detach=false", "--name", "job", "--secret", "token", "--makes", "https://"+p.host,
 		"host", "cp", "/run/secrets/token", "/run/next/"+p.host)
-	m.Ctl("service", "create", "--name", "app", "--restart-condition", "none", "--network", "none", p.push("1", "swarm"))
+	image := p.push("1", "swarm")
+	waiting, stalled := context.WithTimeout(t.Context(), time.Minute)
+	defer stalled()
+	p.stall <- stalled
+	m.Ctl("service", "create", "--detach", "--name", "app", "--restart-condition", "none", "--network", "none", image)
+	<-waiting.Done()
+	signalChild(t, m, "internal-download", syscall.SIGKILL) // The only task must still run.
 	testcluster.AwaitCount(t, m, "Manage the cluster", 1, "service", "logs", "--raw", "app")
 	m.Ctl("secret", "rotate", "--job", p.host)
 	m.Ctl("service", "update", "--makes-rm", p.host, "--every", "30d", "job")
