@@ -56,7 +56,7 @@ var fixedSockets = append([]seccomp.Rule{
 
 // Tunnel runs wireguard-go. It opens its UDP sockets before it is confined, and can open no others.
 var Tunnel = &Kind{Verb: "internal-tunnel", Name: "the tunnel", User: firstUser + 3, Outlives: true, HostNetwork: true,
-	Calls: seccomp.Allow(unix.SYS_RECVMMSG, unix.SYS_SENDMMSG)}
+	Calls: append(seccomp.Allow(unix.SYS_RECVMMSG, unix.SYS_SENDMMSG), seccomp.Deny(unix.EPERM, unix.SYS_SETSOCKOPT)...)}
 
 // Download talks to registries, and decompresses layers.
 var Download = &Kind{Verb: "internal-download", Name: "an image download", User: firstUser + 4, HostNetwork: true, Calls: internet}

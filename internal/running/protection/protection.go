@@ -8,10 +8,7 @@ package protection
 import (
 	"log/slog"
 	"maps"
-	"strconv"
 	"sync"
-
-	"golang.org/x/sys/unix"
 )
 
 // The names of the protections. Managers store them, so released ones stay. Each one has a kind of
@@ -62,12 +59,4 @@ func (r *Record) Reasons() map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.reasons)
-}
-
-// RunsAs reports whether the process exists and has that effective uid. It tells whether a helper
-// process had to fall back to another user.
-func RunsAs(pid int, uid uint32) bool {
-	// Unlike its files, the folder keeps its owner if the process is not dumpable.
-	var folder unix.Stat_t
-	return unix.Stat("/proc/"+strconv.Itoa(pid), &folder) == nil && folder.Uid == uid
 }
