@@ -1,7 +1,6 @@
 package advertise
 
 import (
-	"net"
 	"net/netip"
 	"strings"
 
@@ -86,38 +85,11 @@ func (i Interface) address() (netip.Addr, error) {
 	return netip.Addr{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%s has no address", i.Name), "see `ip addr`, or give an IP address or a host name")
 }
 
-// ownPrefix begins the names of the devices that connect Warden's tasks (package network/rules).
-const ownPrefix = "wd"
-
 // Interfaces returns the interfaces of this host that are up.
 func Interfaces() ([]Interface, error) {
-	const op = "listing network interfaces"
-	reach, err := reaches()
+	all, err := interfaces()
 	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
-	}
-	found, err := net.Interfaces()
-	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
-	}
-	all := []Interface{} // Never nil, because a nil Host.Interfaces stands for another host.
-	for _, i := range found {
-		addrs, err := i.Addrs()
-		if err != nil || i.Flags&net.FlagUp == 0 {
-			continue // The interface is down or has just disappeared.
-		}
-		if strings.HasPrefix(i.Name, ownPrefix) {
-			reach[i.Index] = Inward
-		}
-		own := Interface{Name: i.Name, Reach: reach[i.Index]}
-		for _, a := range addrs {
-			if n, ok := a.(*net.IPNet); ok {
-				if ip, ok := netip.AddrFromSlice(n.IP); ok {
-					own.Addrs = append(own.Addrs, ip.Unmap())
-				}
-			}
-		}
-		all = append(all, own)
+		return nil, warden.Recode(warden.CodeInternal, "listing network interfaces", err)
 	}
 	return all, nil
 }

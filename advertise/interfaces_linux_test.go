@@ -2,6 +2,10 @@ package advertise_test
 
 import (
 	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
 	"testing"
 
 	"github.com/vishvananda/netlink"
@@ -10,6 +14,36 @@ import (
 	"warden/advertise"
 	"warden/internal/thread"
 )
+
+func TestInterfaces(t *testing.T) {
+	var all []advertise.Interface
+	err := thread.Run(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+			return err
+		}
+		up := func(name string) netlink.LinkAttrs { return netlink.LinkAttrs{Name: name, Flags: net.FlagUp} }
+		pair, bridge := &netlink.Veth{LinkAttrs: up("eth0"), PeerName: "down0"}, &netlink.Bridge{LinkAttrs: up("br0")}
+		ip := func(text string) *net.IPNet { return netlink.NewIPNet(net.ParseIP(text)) }
+		err := errors.Join(netlink.LinkAdd(pair), netlink.LinkAdd(bridge),
+			netlink.AddrAdd(pair, &netlink.Addr{IPNet: ip("192.0.2.1"), Peer: ip("192.0.2.2")}),
+			netlink.AddrAdd(pair, &netlink.Addr{IPNet: ip("2001:db8::1")}),
+			netlink.AddrAdd(bridge, &netlink.Addr{IPNet: ip("192.0.2.3")}))
+		if err == nil {
+			all, err = advertise.Interfaces()
+		}
+		return err
+	})
+	if errors.Is(err, unix.EPERM) {
+		t.Skip("needs root")
+	}
+	for i := range all {
+		all[i].Addrs = slices.DeleteFunc(all[i].Addrs, netip.Addr.IsLinkLocalUnicast)
+	}
+	want := fmt.Sprintf("[{eth0 %d [192.0.2.1 2001:db8::1]} {br0 %d [192.0.2.3]}]", advertise.Pair, advertise.Inward)
+	if got := fmt.Sprint(all); got != want || err != nil {
+		t.Errorf("Interfaces() = %s, %v, want %s", got, err, want)
+	}
+}
 
 // A manager that has lost its address must not take the address of one of Warden's own devices,
 // which only tasks can reach.
