@@ -95,6 +95,9 @@ var dockerFlags = map[string][]dockerFlag{
 func addDockerFlags(root *cobra.Command) {
 	for path, flags := range dockerFlags {
 		cmd, _, _ := root.Find(strings.Fields(path))
+		if cmd == root { // The tree has only another noun.
+			continue
+		}
 		for _, f := range flags {
 			flag := cmd.Flags().VarPF(f, f.name, f.short, "")
 			if flag.Hidden = true; f.isSwitch() {

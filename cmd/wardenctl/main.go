@@ -31,23 +31,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden"
-	"warden/cmd/wardenctl/internal/access"
-	"warden/cmd/wardenctl/internal/audit"
-	"warden/cmd/wardenctl/internal/backup"
-	"warden/cmd/wardenctl/internal/ca"
 	"warden/cmd/wardenctl/internal/cli"
-	"warden/cmd/wardenctl/internal/cluster"
-	"warden/cmd/wardenctl/internal/docker"
-	"warden/cmd/wardenctl/internal/networks"
-	"warden/cmd/wardenctl/internal/nodes"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/cmd/wardenctl/internal/secrets"
-	"warden/cmd/wardenctl/internal/services"
 	"warden/cmd/wardenctl/internal/stacks"
-	"warden/cmd/wardenctl/internal/tasks"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/cmd/wardenctl/internal/volumes"
-	"warden/cmd/wardenctl/internal/zones"
 	"warden/internal/manpage"
 	"warden/internal/releases"
 	"warden/internal/typedflag"
@@ -62,7 +49,7 @@ func main() {
 // run executes one command line and returns the exit code: 0 done, 1 failed, 2 usage, 3 refused.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	c := cli.New(stdin, stdout, stderr)
-	root := newRoot(c)
+	root := newRoot(c, args...)
 	// Only a shell needs the completions. Registering them is slow, and makes cobra keep the tree
 	// in a global map, which would grow with each command in the test build.
 	if slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd) {
@@ -84,8 +71,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return ui.Report(stderr, cmd, err)
 }
 
-// newRoot returns the whole tree of commands.
-func newRoot(c *cli.Run) *cobra.Command {
+// newRoot returns the part of the tree of commands that args need, or the whole tree without args.
+func newRoot(c *cli.Run, args ...string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "wardenctl",
 		Short: "Operate a Warden cluster",
@@ -116,12 +103,8 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		help(cmd, args)
 	})
 	c.AddFlags(root)
-	root.AddCommand(cluster.Command(c), nodes.Command(c), services.Command(c), stacks.Command(c), secrets.Command(c), secrets.ConfigCommand(c),
-		volumes.Command(c), secrets.RegistryCommand(c), services.ImageCommand(c), networks.Command(c), zones.Command(c), tasks.Command(c),
-		access.LoginCommand(c), access.WhoamiCommand(c), access.ContextCommand(c), docker.Command(c, version), access.OperatorCommand(c),
-		access.OIDCCommand(c),
-		audit.Command(c), backup.Command(c), ca.IdentityCommand(c), cluster.EventsCommand(c), cluster.StatusCommand(c),
-		docker.DashboardCommand(c), versionCommand(c), cli.DialStdioCommand(c), manpage.Command("wardenctl", version))
+	addNouns(root, c, args)
+	root.AddCommand(manpage.Command("wardenctl", version))
 	addDockerFlags(root)
 	c.KeepToHosts(root)
 	opt.WrapLong(root)

@@ -118,6 +118,9 @@ var hostCommands = []string{"swarm guard", "swarm init", "swarm join", "swarm le
 func (c *Run) KeepToHosts(root *cobra.Command) {
 	for _, path := range hostCommands {
 		cmd, _, _ := root.Find(strings.Fields(path))
+		if cmd == root { // The tree has only another noun.
+			continue
+		}
 		own := cmd.PreRunE
 		cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 			c.forHost = true
