@@ -79,8 +79,8 @@ func attachProgram(link netlink.Link, hook uint32, program []instruction) (bool,
 }
 
 // hasProgram reports whether the hook of a device has a program from attachProgram.
-func hasProgram(link netlink.Link, hook uint32) (bool, error) {
-	all, err := netlink.FilterList(link, hook)
+func hasProgram(rt *netlink.Handle, link netlink.Link, hook uint32) (bool, error) {
+	all, err := rt.FilterList(link, hook)
 	return slices.ContainsFunc(all, func(f netlink.Filter) bool {
 		program, ok := f.(*netlink.BpfFilter)
 		return ok && program.Name == programName

@@ -49,18 +49,15 @@ func attachEgress() (bool, error) {
 
 // mendEgress calls load if the BPF program is missing, for example because its device was
 // recreated.
-func (f *filter) mendEgress(load func() error) error {
+func (f *filter) mendEgress(rt *netlink.Handle, load func() error) error {
 	if f.isBlind {
 		return nil
 	}
 	has := false
-	err := inside(f.netns, func() error {
-		link, err := netlink.LinkByName(passing)
-		if err == nil {
-			has, err = hasProgram(link, netlink.HANDLE_MIN_EGRESS)
-		}
-		return err
-	})
+	link, err := rt.LinkByName(passing)
+	if err == nil {
+		has, err = hasProgram(rt, link, netlink.HANDLE_MIN_EGRESS)
+	}
 	if errors.Is(err, netlink.ErrDumpInterrupted) || has {
 		return nil
 	}

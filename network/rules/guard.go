@@ -21,6 +21,7 @@ import (
 // every changed element of every set.
 type guard struct {
 	socket *nl.NetlinkSocket
+	filter int // the netlink socket that asks for the generation
 	stop   chan struct{}
 	all    sync.WaitGroup
 }
@@ -35,7 +36,12 @@ func (h *Host) watch() error {
 	}
 	g := &guard{stop: make(chan struct{})}
 	if err := inside(h.cfg.Netns, func() (err error) {
-		g.socket, err = nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_IPV4_RULE)
+		if g.filter, err = openSocket(); err != nil {
+			return err
+		}
+		if g.socket, err = nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_IPV4_RULE); err != nil {
+			unix.Close(g.filter)
+		}
 		return err
 	}); err != nil {
 		return err
@@ -44,6 +50,7 @@ func (h *Host) watch() error {
 	g.all.Go(func() { // ends when g.stop is closed
 		tick := time.NewTicker(glance)
 		defer tick.Stop()
+		defer unix.Close(g.filter)
 		for seen := uint32(0); ; {
 			select {
 			case <-tick.C:
@@ -86,7 +93,7 @@ func (h *Host) glance(seen uint32) uint32 {
 	if !h.isLoaded {
 		return seen
 	}
-	now, err := h.filter.now()
+	now, err := h.generation()
 	if err == nil && (now != seen && now != h.filter.generation || h.filter.hasWrongOwner()) {
 		err = h.mendFilter()
 	}
@@ -94,6 +101,14 @@ func (h *Host) glance(seen uint32) uint32 {
 		return seen
 	}
 	return now
+}
+
+// generation returns the generation of the packet filter. The caller holds h.mu.
+func (h *Host) generation() (uint32, error) {
+	if h.guard == nil {
+		return h.filter.now()
+	}
+	return generationOn(h.guard.filter)
 }
 
 // restore puts the policy rules in place. It ignores errors, which the next Mend reports.

@@ -173,11 +173,41 @@ func decode(kinds []kind, b []byte, parts []uint32) {
 // now returns the generation of the ruleset, which the kernel increments with every nftables
 // transaction of any program.
 func (f *filter) now() (generation uint32, err error) {
-	err = f.ask(unix.NFT_MSG_GETGEN, 0, unix.AF_UNSPEC, nil, func(m []byte) { generation = numberOf(m, unix.NFTA_GEN_ID) })
-	if err == nil && generation == 0 {
-		err = errors.New("the kernel did not report the generation of its ruleset")
-	}
+	err = inside(f.netns, func() error {
+		socket, err := openSocket()
+		if err == nil {
+			defer unix.Close(socket)
+			generation, err = generationOn(socket)
+		}
+		return err
+	})
 	return generation, err
+}
+
+// generationOn is like now, with a socket that serves nothing else. The guard calls it five times a
+// second, so it avoids package nl, which allocates 64 KiB for each reply.
+func generationOn(socket int) (uint32, error) {
+	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETGEN, 0)
+	req.AddRawData([]byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, 0})
+	if _, err := unix.Write(socket, req.Serialize()); err != nil {
+		return 0, err
+	}
+	// The kernel has queued its reply when the write returns.
+	var reply [256]byte
+	n, _, err := unix.Recvfrom(socket, reply[:], unix.MSG_DONTWAIT)
+	const attributes = unix.NLMSG_HDRLEN + 4
+	switch {
+	case err != nil:
+		return 0, err
+	case n < attributes:
+	case binary.NativeEndian.Uint16(reply[4:]) == unix.NLMSG_ERROR:
+		return 0, unix.Errno(-int32(binary.NativeEndian.Uint32(reply[unix.NLMSG_HDRLEN:])))
+	default:
+		if generation := numberOf(reply[attributes:n], unix.NFTA_GEN_ID); generation != 0 {
+			return generation, nil
+		}
+	}
+	return 0, errors.New("the kernel did not report the generation of its ruleset")
 }
 
 // digest returns a hash of Warden's table, chains and rules, and the number of rules. The rules

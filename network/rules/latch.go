@@ -56,7 +56,7 @@ func (h *Host) latch(link netlink.Link) error {
 		if err := setAll(sysctl{conf + "src_valid_mark", 1}, sysctl{conf + "rp_filter", 2}); err != nil {
 			return err
 		}
-		if has, _ := hasProgram(link, netlink.HANDLE_MIN_INGRESS); has {
+		if has, _ := hasProgram(h.rt.Handle, link, netlink.HANDLE_MIN_INGRESS); has {
 			return nil
 		}
 		_, err := attachProgram(link, netlink.HANDLE_MIN_INGRESS, latchProgram())

@@ -26,7 +26,7 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 	}
 	err := firstError(
 		func() error { return h.mendDevices(ctx) },
-		func() error { return h.filter.mendEgress(h.loadFilter) },
+		func() error { return h.filter.mendEgress(h.rt.Handle, h.loadFilter) },
 		h.mendFilter,
 		func() error { return h.sync() },
 		h.watch,

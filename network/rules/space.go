@@ -53,14 +53,30 @@ type sysctl struct {
 
 func (s sysctl) path() string { return "/proc/sys/net/" + s.name }
 
+// read returns the present value. Mend reads two settings for each task, and os.ReadFile would
+// make three times as many system calls.
+func (s sysctl) read() (string, error) {
+	fd, err := unix.Open(s.path(), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return "", &os.PathError{Op: "open", Path: s.path(), Err: err}
+	}
+	defer unix.Close(fd)
+	var text [32]byte
+	n, err := unix.Read(fd, text[:])
+	if err != nil {
+		return "", &os.PathError{Op: "read", Path: s.path(), Err: err}
+	}
+	return strings.TrimSpace(string(text[:n])), nil
+}
+
 // isSet reports whether the setting has the desired value. An IPv6 setting counts as set on a
 // kernel without IPv6.
 func (s sysctl) isSet() (bool, error) {
-	was, err := os.ReadFile(s.path())
+	was, err := s.read()
 	if errors.Is(err, os.ErrNotExist) && strings.HasPrefix(s.name, "ipv6/") {
 		return true, nil
 	}
-	return strings.TrimSpace(string(was)) == strconv.Itoa(s.value), err
+	return was == strconv.Itoa(s.value), err
 }
 
 // set writes the desired value, unless the setting already has it.
