@@ -158,12 +158,18 @@ func (c *Clocks) CommandTime(ctx context.Context, r Raft) (time.Time, error) {
 type Dial func(ctx context.Context, id string) (*rafttransport.Clock, error)
 
 // Ask polls all other members of raft for their time until ctx ends, each on a separate connection.
-// It calls met when a member answers for the first time.
+// It calls met when a member answers for the first time. If r has the method MemberChanges of
+// store.Store, Ask learns of new members from there, and rarely looks for them itself.
 func (c *Clocks) Ask(ctx context.Context, r Raft, dial Dial, met func()) {
 	asked := map[string]context.CancelFunc{}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	tick := time.NewTicker(warden.ReportPeriod / 10)
+	var changed <-chan struct{}
+	period := warden.ReportPeriod / 10
+	if s, ok := r.(interface{ MemberChanges() <-chan struct{} }); ok {
+		changed, period = s.MemberChanges(), 5*warden.ReportPeriod
+	}
+	tick := time.NewTicker(period)
 	defer tick.Stop()
 	for {
 		members, err := r.Configuration()
@@ -185,6 +191,7 @@ func (c *Clocks) Ask(ctx context.Context, r Raft, dial Dial, met func()) {
 		select {
 		case <-ctx.Done():
 			return // The polling goroutines end with ctx too.
+		case <-changed:
 		case <-tick.C:
 		}
 	}

@@ -34,6 +34,11 @@ func (s *Store) LeaderChanges() <-chan struct{} {
 	return ch
 }
 
+// MemberChanges returns a channel that receives a signal when this leader's Configuration has
+// gained or lost another member. Signals are coalesced. All calls return the same channel, so it
+// serves one receiver at a time.
+func (s *Store) MemberChanges() <-chan struct{} { return s.members }
+
 // WaitLeader blocks until this manager is the leader and has applied all earlier committed entries.
 // It returns the error of ctx if ctx ends first, and CodeUnavailable after Close.
 func (s *Store) WaitLeader(ctx context.Context) error {
@@ -62,6 +67,8 @@ func (s *Store) observe() func() {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
 			return true
+		case raft.PeerObservation:
+			chans.Notify(s.members)
 		}
 		return false
 	})

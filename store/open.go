@@ -88,7 +88,9 @@ func Bootstrap(cfg Config, first *api.Command) (*Store, error) {
 // start starts raft and the goroutines of the store. It takes ownership of stores.
 func start(cfg Config, stores *Stores) (*Store, error) {
 	cfg.Logger = orDiscard(cfg.Logger)
-	s := &Store{cfg: cfg, logger: cfg.Logger, machine: newMachine(stores.Require, cfg.Logger), done: make(chan struct{}), stopped: make(chan struct{}), nudge: make(chan struct{}, 1), witness: newWitness(cfg.Transport), beats: make(chan struct{}, 1)}
+	s := &Store{cfg: cfg, logger: cfg.Logger, machine: newMachine(stores.Require, cfg.Logger), done: make(chan struct{}),
+		stopped: make(chan struct{}), nudge: make(chan struct{}, 1), witness: newWitness(cfg.Transport),
+		beats: make(chan struct{}, 1), members: make(chan struct{}, 1)}
 	behind := *stores
 	stores = &behind
 	stores.Logs = newLogCache(watchedLogs{stores.Logs, &s.counts.appends, &s.writeFailure})

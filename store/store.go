@@ -80,6 +80,7 @@ type Store struct {
 	stores  *Stores
 	witness *witness      // wraps the transport and observes raft's calls
 	beats   chan struct{} // asks beatLoop to send heartbeats
+	members chan struct{} // see MemberChanges
 	done    chan struct{} // closed by Close; ends the goroutines
 	stopped chan struct{} // closed by Close once raft has stopped and answers no more requests
 	wg      sync.WaitGroup
