@@ -100,6 +100,12 @@ func (c Change) Reword(err error) error {
 	return warden.Wrap("changing "+object, r.Err)
 }
 
+// logAllowed logs the outcome of an allowed change, with its caller.
+func (s *Call) logAllowed(message string, details ...any) {
+	caller := []any{"subject", s.Actor.Kind + ":" + s.Actor.Name, "via", s.Actor.Via, "request_id", string(s.Request), "decision", "allow"}
+	s.Logger.Info(message, append(caller, details...)...)
+}
+
 // Commit makes a change on the leader, and retries on fresh state after a conflict. The request ID
 // of attempt n is derived from the call's ID and n, so that a repeated call finds the stored result
 // of the attempt that succeeded.
@@ -112,7 +118,6 @@ func (s *Call) Commit(ctx context.Context, plan func(v *store.View) (Change, err
 		return nil, err
 	}
 	v = s.narrow(v)
-	log := s.Logger.With("subject", s.Actor.Kind+":"+s.Actor.Name, "via", s.Actor.Via, "request_id", string(s.Request), "decision", "allow")
 	for attempt := range AttemptsMax {
 		c, err := s.planAllowed(v, plan)
 		if err != nil || c.Already != nil { // no command will show that v was fresh
@@ -122,7 +127,7 @@ func (s *Call) Commit(ctx context.Context, plan func(v *store.View) (Change, err
 		}
 		if err != nil {
 			// The name and the reason stay out, because they may quote a pasted secret.
-			log.Info("refused a change", "action", pasted.Redact(cmp.Or(c.Audited, c.Action)), "code", string(warden.CodeOf(err)))
+			s.logAllowed("refused a change", "action", pasted.Redact(cmp.Or(c.Audited, c.Action)), "code", string(warden.CodeOf(err)))
 			return nil, err
 		}
 		if c.Already != nil {
@@ -143,7 +148,7 @@ func (s *Call) Commit(ctx context.Context, plan func(v *store.View) (Change, err
 			continue
 		}
 		if err != nil {
-			log.Info("failed to apply a change", "action", cmp.Or(c.Audited, c.Action), "code", string(warden.CodeOf(err)))
+			s.logAllowed("failed to apply a change", "action", cmp.Or(c.Audited, c.Action), "code", string(warden.CodeOf(err)))
 			return nil, c.Reword(err)
 		}
 		if c.Check != nil && !c.Check(v) {
@@ -153,7 +158,7 @@ func (s *Call) Commit(ctx context.Context, plan func(v *store.View) (Change, err
 		if c.Create && res.Index <= planned && v.Object(c.Kind, c.ID) == nil {
 			return nil, DoneBefore(res.Index, nil)
 		}
-		log.Info("applied a change", "action", c.Action, "resource", c.ID, "name", c.Name, "index", res.Index)
+		s.logAllowed("applied a change", "action", c.Action, "resource", c.ID, "name", c.Name, "index", res.Index)
 		warnings := append(heldBack(v, c.Kind), c.Warnings...)
 		return &api.ChangeReply{Id: c.ID, Version: c.version(res), Index: res.Index, Warnings: warnings}, nil
 	}

@@ -117,7 +117,7 @@ func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.Secr
 		return sv, nil
 	}
 	cluster := v.Cluster()
-	ks, err := secrets.ParseKeyset(cluster.Keyset)
+	ks, err := parseKeyset(cluster.Keyset)
 	if err != nil {
 		return nil, err
 	}
