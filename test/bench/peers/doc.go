@@ -5,6 +5,7 @@
 //	make peers PEERS='-quick'                       # only to see whether it works
 //	make peers PEERS='-runs 9 -only failover,write3'
 //	make peers PEERS='-against COMMIT'              # beside another version of Warden
+//	make peers PEERS='-only cost -before /usr/bin'  # beside Docker and the installed Warden
 //
 // To publish a run, copy bin/peers.md into docs/reference/comparison.md, and bin/peers.svg beside
 // that page. Do not publish a run with -quick, or one whose heading says LOADED. After kill -9,
@@ -31,6 +32,9 @@
 //     after all were ready.
 //   - docker20: from the first call until each program has connected to this one, and all show as
 //     running. One container runs first. It needs root and dockerd.
+//   - cost: memory, idle CPU, the start of 50 tasks and a list, on a real node without an engine
+//     and on an engine in swarm mode. docs/reference/measurements.md has the method. It needs root,
+//     dockerd and docker. An interrupted run may leave empty cgroups named warden-*.
 //   - audited, remote, auditlog: Warden's own benchmarks beside their goals, because SwarmKit has
 //     no audit log.
 //

@@ -34,6 +34,8 @@ type labConfig struct {
 	Dockerd, Warden  string // programs
 	Probe            []byte // the program of the image
 	Containers, Warm int
+	// Cost asks for the rows of costWork instead of the time that the containers take to start.
+	Cost *costConfig
 }
 
 // kit is what labs need.
@@ -83,19 +85,23 @@ func (k *kit) remove() {
 	}
 }
 
-// runLab has a runner run containers on a Docker Engine of its own, and returns how long it took
-// until all ran. Engine, runner and containers are in a process namespace of their own: whatever
-// happens, they end with its process 1.
-func runLab(ctx context.Context, k *kit, runner, dir string, containers int) (took time.Duration, err error) {
-	cfg := labConfig{Runner: inChild(runner), Dockerd: k.dockerd, Warden: k.daemons[runner], Probe: k.probe, Containers: containers, Warm: 1}
+// config returns the configuration of a lab in which a contestant runs so many containers.
+func (k *kit) config(by string, containers int) labConfig {
+	return labConfig{Runner: inChild(by), Dockerd: k.dockerd, Warden: k.daemons[by], Probe: k.probe, Containers: containers, Warm: 1}
+}
+
+// runLab has a runner run containers, and returns the measured values. Engine, runner and
+// containers are in a process namespace of their own: whatever happens, they end with its
+// process 1.
+func runLab(ctx context.Context, cfg labConfig, dir string) (values []float64, err error) {
 	if cfg.Dir, err = os.MkdirTemp(dir, "peers"); err != nil {
-		return 0, err
+		return nil, err
 	}
 	cfg.Cgroup = filepath.Base(cfg.Dir)
 	cmd, in, out, err := startChild("", "lab", &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWPID})
 	if err != nil {
 		os.RemoveAll(cfg.Dir)
-		return 0, err
+		return nil, err
 	}
 	defer func() {
 		cmd.Process.Kill()
@@ -109,7 +115,7 @@ func runLab(ctx context.Context, k *kit, runner, dir string, containers int) (to
 		}))
 	}()
 	if err := json.NewEncoder(in).Encode(cfg); err != nil {
-		return 0, err
+		return nil, err
 	}
 	said := make(chan labResult, 1)
 	go func() { // ends with the process
@@ -122,17 +128,17 @@ func runLab(ctx context.Context, k *kit, runner, dir string, containers int) (to
 	select {
 	case r := <-said:
 		if r.Failed != "" {
-			return 0, fmt.Errorf("%s: %s", runner, r.Failed)
+			return nil, fmt.Errorf("%s: %s", cfg.Runner, r.Failed)
 		}
-		return r.Took, nil
+		return r.Values, nil
 	case <-ctx.Done():
-		return 0, fmt.Errorf("%s: %w", runner, ctx.Err())
+		return nil, fmt.Errorf("%s: %w", cfg.Runner, ctx.Err())
 	}
 }
 
 // labResult is what a lab says.
 type labResult struct {
-	Took   time.Duration
+	Values []float64
 	Failed string
 }
 
@@ -178,7 +184,7 @@ func serveLab() {
 			io.Copy(io.Discard, in)
 			os.Exit(1)
 		}()
-		r.Took, err = (&lab{labConfig: cfg}).measure(context.Background())
+		r.Values, err = (&lab{labConfig: cfg}).measure(context.Background())
 	}
 	if err != nil {
 		r.Failed = err.Error()
@@ -216,21 +222,34 @@ const (
 	probePort = 7000
 )
 
-func (l *lab) measure(ctx context.Context) (took time.Duration, err error) {
+func (l *lab) measure(ctx context.Context) ([]float64, error) {
 	if err := ownPlace(); err != nil {
-		return 0, fmt.Errorf("making a place of its own: %w", err)
+		return nil, fmt.Errorf("making a place of its own: %w", err)
 	}
 	reapOrphans()
 	if err := l.listen(); err != nil {
-		return 0, err
+		return nil, err
 	}
+	if l.Cost != nil {
+		return l.measureCost(ctx)
+	}
+	took, err := l.measureStart(ctx)
+	return []float64{took.Seconds()}, err
+}
+
+// startOnEngine starts an engine that has the image, and then the lab's runner.
+func (l *lab) startOnEngine(ctx context.Context) (runner, error) {
 	if err := l.startEngine(ctx); err != nil {
-		return 0, err
+		return nil, err
 	}
 	if err := l.importImage(ctx); err != nil {
-		return 0, fmt.Errorf("importing the image: %w", err)
+		return nil, fmt.Errorf("importing the image: %w", err)
 	}
-	r, err := runners[l.Runner](ctx, l)
+	return runners[l.Runner](ctx, l)
+}
+
+func (l *lab) measureStart(ctx context.Context) (time.Duration, error) {
+	r, err := l.startOnEngine(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -381,18 +400,30 @@ func (l *lab) startEngine(ctx context.Context) (err error) {
 	}))
 }
 
-// importImage makes an image of the probe alone.
-func (l *lab) importImage(ctx context.Context) error {
+// pack returns a tar archive of executable files.
+func pack(files map[string][]byte) ([]byte, error) {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
-	err := w.WriteHeader(&tar.Header{Name: "probe", Mode: 0o755, Size: int64(len(l.Probe))})
-	if err == nil {
-		_, err = w.Write(l.Probe)
+	for name, content := range files {
+		if err := w.WriteHeader(&tar.Header{Name: name, Mode: 0o755, Size: int64(len(content))}); err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(content); err != nil {
+			return nil, err
+		}
 	}
-	if err = errors.Join(err, w.Close()); err != nil {
+	err := w.Close()
+	return b.Bytes(), err
+}
+
+// importImage makes an image of the probe alone.
+func (l *lab) importImage(ctx context.Context) error {
+	layer, err := pack(map[string][]byte{"probe": l.Probe})
+	if err != nil {
 		return err
 	}
-	reply, err := l.cli.ImageImport(ctx, client.ImageImportSource{Source: &b, SourceName: "-"}, "", client.ImageImportOptions{Changes: []string{`ENTRYPOINT ["/probe"]`}})
+	reply, err := l.cli.ImageImport(ctx, client.ImageImportSource{Source: bytes.NewReader(layer), SourceName: "-"}, "",
+		client.ImageImportOptions{Changes: []string{`ENTRYPOINT ["/probe"]`}})
 	if err != nil {
 		return err
 	}

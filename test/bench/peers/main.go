@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -72,6 +73,8 @@ func run(ctx context.Context) error {
 	skip := flag.String("skip", "", "with -scale, comma-separated steps to leave out: stop, restart, kill, evict, rotate, silence")
 	alone := flag.Bool("alone", false, "measure only Warden")
 	commit := flag.String("against", "", "compare with Warden at this commit instead of SwarmKit and Docker")
+	idle := flag.Duration("idle", 0, "for how long cost counts idle CPU time (default: 30s, with -quick 1s)")
+	programs := flag.String("before", "", "`folder` with an earlier warden and wardenctl, as a third contestant of cost")
 	flag.Func("profile", "existing `folder` for profiles of managers and nodes; Warden's managers then also print warnings", func(dir string) error { return os.Setenv(profileEnv, dir) })
 	flag.Parse()
 	if o.runs == 0 {
@@ -91,6 +94,10 @@ func run(ctx context.Context) error {
 	if o.quick {
 		s = quick
 	}
+	if *programs != "" && (*alone || *commit != "") {
+		return errors.New("-before excludes -alone and -against")
+	}
+	s.idle, s.before = cmp.Or(*idle, s.idle), *programs
 	var k kit
 	all := works(s, &k)
 	switch {
@@ -117,12 +124,12 @@ func run(ctx context.Context) error {
 		}
 		chosen = against(chosen, earlier)
 	}
-	if slices.ContainsFunc(chosen, func(w work) bool { return w.name == dockerWork }) {
+	if slices.ContainsFunc(chosen, func(w work) bool { return w.name == dockerWork || w.name == costWork }) {
 		defer k.remove()
 		if err := k.build(ctx, o.dir); ctx.Err() != nil {
 			return errInterrupted
 		} else if err != nil {
-			return fmt.Errorf("preparing %s, which -only can leave out: %w", dockerWork, err)
+			return fmt.Errorf("preparing %s and %s, which -only can leave out: %w", dockerWork, costWork, err)
 		}
 	}
 	err = o.measure(ctx, chosen, &r)

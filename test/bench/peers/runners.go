@@ -129,16 +129,22 @@ func (r swarmRunner) remove(ctx context.Context, name string) error {
 	return err
 }
 
-// wardenRunner is a Warden daemon with the docker executor, its one manager and worker.
+// wardenRunner is a Warden daemon that is its cluster's one manager and worker.
 type wardenRunner struct {
 	lab *lab
 	op  wardenOp
 }
 
 func newWardenRunner(ctx context.Context, l *lab) (runner, error) {
-	socket := filepath.Join(l.Dir, "warden.sock")
+	return l.startWarden(ctx, "docker")
+}
+
+func (l *lab) socket() string { return filepath.Join(l.Dir, "warden.sock") }
+
+func (l *lab) startWarden(ctx context.Context, executor string) (runner, error) {
+	socket := l.socket()
 	if err := l.start("warden", []string{"DOCKER_HOST=" + l.engine()}, l.Warden, "run", "--state-dir", filepath.Join(l.Dir, "warden"), "--socket", socket,
-		"--listen", "127.0.0.1:2377", "--executor", "docker"); err != nil {
+		"--listen", "127.0.0.1:2377", "--executor", executor); err != nil {
 		return nil, err
 	}
 	cc, err := dialSocket(socket, insecure.NewCredentials())

@@ -25,7 +25,7 @@ type row struct {
 
 // titles are the contestants' names: products, and ways to have containers run on a Docker Engine.
 var titles = map[string]string{"warden": "Warden", "swarmkit": "SwarmKit", "swarmkit2": "SwarmKit, ElectionTick 2", "swarm": "swarm mode", "run1": "docker run, 1 client", "run20": "docker run, 20 clients",
-	"unaudited": "without audit records", "local": "on the local socket", goal: "the goal"}
+	"unaudited": "without audit records", "local": "on the local socket", goal: "the goal", before: "an earlier Warden"}
 
 const first = "warden" // the contestant that all others are compared with
 
@@ -36,14 +36,17 @@ type sizes struct {
 	joins  [3]int
 	writes [2]int // by one client, by many
 	settle time.Duration
-	skip   []string // the steps that a fleet leaves out
+	tasks  int           // of costWork
+	idle   time.Duration // for how long costWork counts CPU time
+	before string        // the folder of -before, or empty
+	skip   []string      // the steps that a fleet leaves out
 }
 
 var (
 	full = sizes{warm: 50, nodes: 100, agents: 500, small: 1000, large: 10_000, secrets: 1000, containers: 20, records: 10_000_000,
-		repeats: 10, joins: [3]int{100, 500, 1000}, writes: [2]int{300, 3000}, settle: 10 * time.Second}
+		repeats: 10, joins: [3]int{100, 500, 1000}, writes: [2]int{300, 3000}, settle: 10 * time.Second, tasks: 50, idle: 30 * time.Second}
 	quick = sizes{warm: 5, nodes: 10, agents: 50, small: 100, large: 500, secrets: 50, containers: 4, records: 20_000,
-		repeats: 1, joins: [3]int{20, 50, 100}, writes: [2]int{50, 300}, settle: time.Second}
+		repeats: 1, joins: [3]int{20, 50, 100}, writes: [2]int{50, 300}, settle: time.Second, tasks: 2, idle: time.Second}
 )
 
 // clients of each part of a measurement.
@@ -97,22 +100,22 @@ func works(s sizes, k *kit) (all []work) {
 		containers.by = append(containers.by, other)
 		containers.rows = append(containers.rows, row{what: fmt.Sprintf("%d containers run on a Docker Engine", s.containers), unit: "s", against: other})
 	}
-	return append(all, containers)
+	return append(all, containers, s.cost(k))
 }
 
-// dockerWork is the one that needs a kit.
+// dockerWork needs a kit, like costWork.
 const dockerWork = "docker20"
 
 // docker has containers run on a real engine. Warden's value is in all rows.
 func (s sizes) docker(k *kit) func(context.Context, string, string, func(int, float64)) error {
 	return func(ctx context.Context, by, dir string, add func(int, float64)) error {
-		took, err := runLab(ctx, k, by, dir, s.containers)
+		seconds, err := runLab(ctx, k.config(by, s.containers), dir)
 		if err != nil {
 			return err
 		}
 		for i, other := range []string{"swarm", "run1", "run20"} {
 			if inChild(by) == first || by == other {
-				add(i, took.Seconds())
+				add(i, seconds[0])
 			}
 		}
 		return nil
