@@ -438,7 +438,11 @@ func TestMembership(t *testing.T) {
 			leader = c.leader()
 		}
 		c.must(leader.RemoveServer(t.Context(), removed))
+		<-leader.MemberChanges()
 		c.must(leader.AddNonvoter(t.Context(), removed))
+		if len(leader.MemberChanges()) == 0 {
+			t.Error("MemberChanges has no signal after AddNonvoter")
+		}
 		members, err := leader.Configuration()
 		c.must(err)
 		want := []store.Member{{ID: c.ids[0], Voter: true}, {ID: c.ids[1], Voter: true}, {ID: removed}}
