@@ -37,22 +37,23 @@ var Kinds = []*Kind{WorkloadAPI, ReadAPI, DNS, Tunnel, Download}
 
 // WorkloadAPI holds the private keys of tasks. Its uid is released: operators map it into
 // containers.
-var WorkloadAPI = &Kind{Verb: "internal-workload-api", Name: "the Workload API", User: 1879048192, Strict: true}
+var WorkloadAPI = &Kind{Verb: "internal-workload-api", Name: "the Workload API", User: 1879048192, Strict: true, Calls: fixedSockets}
 
 // ReadAPI answers the HTTP requests of tasks.
-var ReadAPI = &Kind{Verb: "internal-read-api", Name: "the read-only API", User: firstUser + 1}
+var ReadAPI = &Kind{Verb: "internal-read-api", Name: "the read-only API", User: firstUser + 1, Calls: fixedSockets}
 
 // DNS answers the queries of tasks, and asks resolvers on sockets that its parent has connected.
 var DNS = &Kind{Verb: "internal-dns", Name: "the DNS server", User: firstUser + 2, Calls: fixedSockets}
 
 // fixedSockets keeps a child from connecting a TCP socket again with MSG_FASTOPEN, and from
-// spoiling a socket that the next child will get. It can still address a datagram to anyone.
+// setting options on a socket that the next child will get. The child can still address a datagram
+// to anyone.
 var fixedSockets = append([]seccomp.Rule{
 	{Call: unix.SYS_SENDTO, Args: seccomp.Args{3: {Mask: unix.MSG_FASTOPEN}}},
 	{Call: unix.SYS_SENDMSG, Args: seccomp.Args{2: {Mask: unix.MSG_FASTOPEN}}},
 	{Call: unix.SYS_SETSOCKOPT, Args: seccomp.Args{1: seccomp.Is(unix.SOL_SOCKET), 2: seccomp.Is(unix.SO_LINGER)}},
 	{Call: unix.SYS_SETSOCKOPT, Args: seccomp.Args{1: seccomp.Is(unix.IPPROTO_TCP), 2: seccomp.Is(unix.TCP_NODELAY)}},
-}, seccomp.Deny(unix.EPERM, unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SETSOCKOPT, unix.SYS_SHUTDOWN)...)
+}, seccomp.Deny(unix.EPERM, unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SETSOCKOPT)...)
 
 // Tunnel runs wireguard-go. It opens its UDP sockets before it is confined, and can open no others.
 var Tunnel = &Kind{Verb: "internal-tunnel", Name: "the tunnel", User: firstUser + 3, Outlives: true, HostNetwork: true,

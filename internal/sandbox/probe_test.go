@@ -41,6 +41,9 @@ type targets struct {
 
 var nodeFiles = []string{"node.key", "secret", "volume"}
 
+// setOption is an attempt that a kind may make if it opens its own sockets.
+const setOption = "filter: set any socket option"
+
 // try returns, for each attempt, whether it succeeded.
 func (to targets) try() map[string]bool {
 	reaches := func(address string) bool {
@@ -61,6 +64,8 @@ func (to targets) try() map[string]bool {
 		"filter: call execveat":            isAllowed(unix.SYS_EXECVEAT, 0),
 		"filter: fork":                     isAllowed(unix.SYS_CLONE, unix.CLONE_SIGHAND),
 		"filter: listen":                   isAllowed(unix.SYS_LISTEN, 1<<20),
+		"filter: shut a socket down":       isAllowed(unix.SYS_SHUTDOWN, 1<<20),
+		setOption:                          isAllowed(unix.SYS_SETSOCKOPT, 1<<20),
 	}
 	for _, name := range nodeFiles {
 		_, absolute := os.ReadFile(filepath.Join(to.Dir, name))
@@ -125,6 +130,9 @@ func TestProbeReachesNothing(t *testing.T) {
 			var got map[string]bool
 			must(0, json.Unmarshal(must(c.Call(Message{Data: must(json.Marshal(to))})).Data, &got))
 			for attempt := range unconfined {
+				if attempt == setOption && p.Kind.HostNetwork {
+					continue
+				}
 				if did, tried := got[attempt]; !tried || did && (slices.Contains(Kinds, p.Kind) || !strings.HasPrefix(attempt, "filter:")) {
 					t.Errorf("the probe was not stopped: %s", attempt)
 				}
