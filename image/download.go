@@ -34,10 +34,20 @@ func Main(args []string) (handled bool) {
 // readSettings reads the host's CAs and its settings for host names, while files can be opened.
 func readSettings() error {
 	if slices.Contains(os.Args, onlineArg) {
-		_, _ = x509.SystemCertPool() // Package x509 keeps the result for each verification.
+		loadCAs()
 		connect = readResolver().connect
 	}
 	return nil
+}
+
+// loadCAs has package x509 load the host's CAs, which it keeps for all verifications. This takes
+// most of the time that a download process needs to start.
+func loadCAs() {
+	// Package x509 would parse this bundle twice: as the default file, and in the default folder.
+	if _, err := os.Stat("/etc/ssl/certs/ca-certificates.crt"); err == nil && os.Getenv("SSL_CERT_FILE")+os.Getenv("SSL_CERT_DIR") == "" {
+		_ = os.Setenv("SSL_CERT_FILE", os.DevNull)
+	}
+	_, _ = x509.SystemCertPool() // A verification reports the error.
 }
 
 // serveJobs calls do for each job of the parent, until the link ends.
