@@ -14,13 +14,20 @@ import (
 	"time"
 
 	"warden"
+	"warden/internal/fairshare"
 	"warden/internal/sandbox"
 )
 
-// childrenMax is how many download processes may fail before the call that needs them fails.
-const childrenMax = 3
+// attemptsMax is how many download processes may fail before the call that needs them fails.
+const attemptsMax = 3
 
-// childTimes holds the limits by which a download process is taken to hang.
+// processes limits the download processes for each server. Images in files count as one server.
+// There is no total, because a silent registry could then delay the pulls from other registries.
+// The limit exceeds a manager's 16 lookups plus a node's 8 starting tasks. Only tasks with a network
+// share can reach it, because the agent stops counting them after a second.
+var processes = &fairshare.Limit{Each: 32}
+
+// childTimes holds the timeouts that detect a hanging download process.
 var childTimes = struct {
 	probe  time.Duration // between two probes
 	answer time.Duration // for the answer to a probe
@@ -37,6 +44,11 @@ func withWorker(ctx context.Context, t target, try func(worker) error) error {
 	if !confined {
 		return try(newDirect(t))
 	}
+	release, err := processes.Wait(ctx, t.Server, 1)
+	if err != nil {
+		return err
+	}
+	defer release()
 	for n := 1; ; n++ {
 		c := &child{target: t}
 		c.life, c.end = context.WithCancelCause(ctx)
@@ -48,7 +60,7 @@ func withWorker(ctx context.Context, t target, try func(worker) error) error {
 		if failed && t.logger != nil {
 			t.logger.Warn("ended the process of an image download", "image", t.Image, "attempt", n, "error", err, "exit", c.exit)
 		}
-		if !failed || n == childrenMax {
+		if !failed || n == attemptsMax {
 			return err
 		}
 	}
@@ -66,7 +78,7 @@ type child struct {
 }
 
 func (c *child) reject(why error) error {
-	// The cause is not wrapped, because callers would take its EOF or errno for that of a file.
+	// The cause is not wrapped, because callers would mistake its EOF or errno for a file's error.
 	c.end(warden.Errorf(warden.CodeUnavailable, "", "the process of the download failed: %v", why))
 	return context.Cause(c.life)
 }
@@ -124,7 +136,7 @@ func (c *child) send(ctx context.Context, j job) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Only the process knows which host lets a download wait, so it gives up early enough to tell.
+	// Only the process knows which host is silent. It times out first, so that it can name the host.
 	if end, ok := ctx.Deadline(); ok && (j.Kind == configJob || j.Kind == touchJob) {
 		j.Timeout = time.Until(end) - min(time.Until(end)/4, time.Second)
 	}

@@ -92,6 +92,27 @@ func TestAConfinedChildRunsOnlyWhileNeeded(t *testing.T) {
 	}
 }
 
+func TestASilentRegistryUsesUpOnlyItsOwnProcesses(t *testing.T) {
+	srv, s := serve(t), open(t)
+	image.SetProcessesMax(t, 1)
+	asked, tell := context.WithCancel(t.Context())
+	silent := listen(t, func(_ http.ResponseWriter, r *http.Request) { tell(); <-r.Context().Done() })
+	var first sync.WaitGroup
+	t.Cleanup(first.Wait)
+	first.Go(func() { image.LogIn(t.Context(), silent, login()); tell() })
+	<-asked.Done()
+
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	var err error
+	if started := startsChild(func() { err = image.LogIn(ctx, silent, login()) }); started || warden.CodeOf(err) != warden.CodeTimeout {
+		t.Errorf("beyond the limit, LogIn = %v and started a process: %t; want a timeout and no process", err, started)
+	}
+	ref := srv.push("app", simple(t, file("app", "x")))
+	get(t, s, ref)
+	get(t, s, ref) // needs the slot that the first pull has released
+}
+
 // A pull succeeds although its process is killed or stopped in the middle of a layer.
 func TestAChildIsKilledOrStopped(t *testing.T) {
 	image.SetChildTimes(t, 2*time.Second, time.Hour)

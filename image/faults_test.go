@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/internal/fairshare"
 	"warden/internal/sandbox"
 )
 
@@ -54,6 +55,13 @@ func SetChildTimes(t *testing.T, answer, output time.Duration) {
 	old := childTimes
 	childTimes.probe, childTimes.answer, childTimes.output = 100*time.Millisecond, answer, output
 	t.Cleanup(func() { childTimes = old })
+}
+
+// SetProcessesMax changes how many download processes a server gets, until the test ends.
+func SetProcessesMax(t *testing.T, n int64) {
+	old := processes
+	processes = &fairshare.Limit{Each: n, Total: old.Total}
+	t.Cleanup(func() { processes = old })
 }
 
 var faults = map[string]func(worker, job, *os.File){
