@@ -84,8 +84,8 @@ func (s *Server) work(tasks *table) sandbox.Work {
 // Update copies the new files of a task. It returns when the child has the files and has woken the
 // task's streams, and never waits for a client. It returns nil if the task is not served.
 //
-// Update fails if ctx ends, if the child cannot start, or if the files are malformed. In the first
-// two cases, the child still gets the files as soon as it runs.
+// Update fails if ctx ends, if the child cannot start or keeps failing, or if the files are
+// malformed. Except in the last case, the child still gets the files as soon as it runs.
 func (s *Server) Update(ctx context.Context, taskID string, files executor.IdentityFiles) error {
 	s.mu.Lock()
 	supervisor, tasks := s.supervisor, s.tasks
