@@ -41,7 +41,7 @@ install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,
 		install -D -m 644 -t $(TO)/lib/NetworkManager/conf.d dist/50-warden.conf; \
 		install -D -m 644 -t $(TO)/share/warden/monitoring dist/monitoring/*; \
 		for e in examples/*; do install -D -m 644 -t $(TO)/share/warden/$$e $$e/*; done; \
-		for u in warden warden-tasks; do sed 's|/usr/bin/|$(PREFIX)/bin/|' dist/$$u.service >$(TO)/lib/systemd/system/$$u.service; done; \
+		for u in warden warden-tasks warden-manager; do sed 's|/usr/bin/warden|$(PREFIX)/bin/warden|' dist/$$u.service >$(TO)/lib/systemd/system/$$u.service; done; \
 		for p in warden wardenctl; do \
 			$(NATIVE_BIN)/$$p man --dir $(TO)/share/man/man1; \
 			$(NATIVE_BIN)/$$p completion bash >$(TO)/share/bash-completion/completions/$$p; \

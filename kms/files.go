@@ -95,7 +95,8 @@ func checkExports(module string) error {
 // about its content.
 func readPIN(folder, source string) (string, error) {
 	folder, source = path.Clean(folder), path.Clean(strings.TrimPrefix(source, "file:"))
-	hint := "as root, write the PIN to a file with mode 600 in " + folder + " on this host, and set pin-source to its full path"
+	hint := "as root, write the PIN to a file with mode 600 in " + folder + " on this host, give it to the daemon's user, " +
+		"and set pin-source to its full path"
 	if path.Dir(source) != folder {
 		return "", protocol.Errorf(warden.CodeDenied, hint, "pin-source is not a file in %s", folder)
 	}

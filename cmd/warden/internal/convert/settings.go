@@ -1,0 +1,139 @@
+package convert
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"warden"
+	"warden/internal/shellword"
+)
+
+const settingsFile = "/etc/warden/environment"
+
+// Settings are the variables that the units give the daemon.
+type Settings map[string]string
+
+// ReadSettings reads the variables that have one line each. A missing file has none.
+func ReadSettings() Settings {
+	text, _ := os.ReadFile(settingsFile)
+	s := Settings{}
+	for _, m := range regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=(.*)`).FindAllStringSubmatch(string(text), -1) {
+		s[m[1]] = strings.Trim(strings.TrimSpace(m[2]), `"'`)
+	}
+	return s
+}
+
+// A need is a path that the daemon uses.
+type need struct {
+	variable, path string
+	test           string // the operator of test(1) that must hold
+}
+
+func (s Settings) needs() (all []need) {
+	s = maps.Clone(s)
+	s["WARDEN_KMS_PIN_DIR"] = cmp.Or(s["WARDEN_KMS_PIN_DIR"], "/etc/warden/pins")
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		path := strings.TrimPrefix(strings.TrimPrefix(s[name], "file://"), "unix://")
+		if !filepath.IsAbs(path) {
+			continue
+		}
+		switch name {
+		case "WARDEN_STATE_DIR", "WARDEN_LOG_TLS_DIR", "DOCKER_HOST": // converted, or only for tasks
+		case "WARDEN_BACKUP_DIR":
+			all = append(all, need{name, path, "-w"})
+		case "WARDEN_SOCKET", "WARDEN_DOCKER_SOCKET":
+			if dir := filepath.Dir(path); strings.TrimPrefix(dir, "/var") != filepath.Dir(warden.DefaultSocket) {
+				all = append(all, need{name, dir, "-w"})
+			}
+		case "WARDEN_UNLOCK_PROGRAM":
+			all = append(all, need{name, path, "-x"})
+			if filepath.Base(path) == "unlock-tpm2" && !filepath.IsAbs(s["WARDEN_TPM2_DEVICE"]) {
+				all = append(all, need{name, "/dev/tpmrm0", "-r"})
+			}
+		case "WARDEN_KMS_PIN_DIR":
+			pins, _ := os.ReadDir(path)
+			for _, pin := range pins {
+				all = append(all, need{name, filepath.Join(path, pin.Name()), "-O"})
+			}
+		default:
+			all = append(all, need{name, path, "-r"})
+		}
+	}
+	return all
+}
+
+// isHidden reports whether warden-manager.service hides a path from the daemon.
+func isHidden(path string) bool {
+	return slices.ContainsFunc([]string{"/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/"},
+		func(dir string) bool { return strings.HasPrefix(path+"/", dir) })
+}
+
+// Warnings names the settings that will not work for the new owner, each with its remedy. For root,
+// it names the files that the account can still change. The files themselves stay as they are,
+// because other programs may use them.
+func (s Settings) Warnings(to Owner) (warnings []string) {
+	account := ids("-u")
+	for _, n := range s.needs() {
+		info, err := os.Stat(n.path)
+		if to.UID == 0 {
+			if err == nil && slices.Contains(account, info.Sys().(*syscall.Stat_t).Uid) {
+				warnings = append(warnings, fmt.Sprintf("%s (%s) still belongs to %s. Check its content, and run: chown -h root: %s",
+					n.path, n.variable, Account, shellword.Quote(n.path)))
+			}
+		} else if (err == nil || n.test != "-r") && (isHidden(n.path) || !to.can(n.test, n.path)) {
+			warnings = append(warnings, fmt.Sprintf("%s cannot use %s (%s). %s", Account, n.path, n.variable, n.remedy(to)))
+		}
+	}
+	for _, name := range []string{"WARDEN_LISTEN", "WARDEN_DOCKER_LISTEN", "WARDEN_METRICS", "WARDEN_CRL"} {
+		if port, _ := strconv.Atoi(s[name][strings.LastIndex(s[name], ":")+1:]); to.UID != 0 && port > 0 && port < 1024 {
+			warnings = append(warnings, fmt.Sprintf("%s cannot open port %d (%s). Choose a port above 1023", Account, port, name))
+		}
+	}
+	return warnings
+}
+
+// CheckStateDir refuses a state directory that the account could not reach under its unit.
+func CheckStateDir(dir string, account Owner) error {
+	if isHidden(dir) || !account.can("-x", filepath.Dir(dir)) {
+		return warden.Hint(warden.Errorf(warden.CodePermissions, "", "%s cannot reach %s", managerUnit, dir),
+			"stop the daemon, move the folder to "+warden.DefaultStateDir+", and remove WARDEN_STATE_DIR from "+settingsFile)
+	}
+	return nil
+}
+
+// can runs test(1) as the account, so that the kernel judges groups and ACLs.
+func (o Owner) can(test, path string) bool {
+	cmd := exec.Command("test", test, path)
+	cmd.Env = []string{}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true,
+		Credential: &syscall.Credential{Uid: uint32(o.UID), Gid: uint32(o.GID), Groups: ids("-G")}}
+	return cmd.Run() == nil
+}
+
+func (n need) remedy(account Owner) string {
+	path, parent := shellword.Quote(n.path), filepath.Dir(n.path)
+	switch _, err := os.Stat(parent); {
+	case strings.HasSuffix(n.variable, "_SOCKET"):
+		return "Choose a path in " + filepath.Dir(warden.DefaultSocket)
+	case isHidden(n.path):
+		return "Its unit hides home folders and temporary folders, so choose another place"
+	case strings.HasPrefix(n.path, "/dev/tpm"):
+		return "The group tss has full control of the TPM. Run: usermod -aG tss " + Account
+	case err == nil && !account.can("-x", parent):
+		return "Let the account enter " + parent + ", and run `warden convert` again"
+	case n.test == "-w":
+		return "Run: install -d -m 700 -o " + Account + " " + path
+	case n.test == "-O":
+		return "Run: chown " + Account + " " + path
+	}
+	return "Run: chgrp " + Account + " " + path + " && chmod g+rX " + path
+}
