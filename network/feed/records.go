@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/network"
 )
 
@@ -31,7 +32,13 @@ type view interface {
 
 // peerOf returns the entry that other nodes get for n. It returns nil if n has no network record,
 // which is the case until it reports a tunnel key, or if n has not been approved since a restore.
+//
+// A node without root gets no tunnel, even if its record has keys from its time as root. Its entry
+// has only its host's addresses, from which the other nodes keep their tasks away.
 func peerOf(n *api.Node, blocks []*api.AddressBlock) *api.NetworkPeer {
+	if rootless.Is(n) && !n.GetRestored() {
+		return &api.NetworkPeer{NodeId: n.GetId(), Number: rootless.PeerNumber, Ips: append(realIPs(n), n.GetAddedIps()...), Zone: n.GetZone()}
+	}
 	if n.GetNetwork() == nil || n.GetRestored() {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/network"
 	"warden/store"
 )
@@ -25,7 +26,7 @@ type world struct {
 	subsets bool // the same for the subsets of large services
 
 	nodes    map[string]node            // by ID
-	peers    int                        // the number of nodes that have a peer entry
+	peers    int                        // the number of nodes that have a tunnel
 	networks map[string]*api.Network    // by ID
 	services map[string]map[string]bool // by service ID: the scopes that list the service
 	// by service ID: the port scopes of other zones that list its tasks
@@ -323,23 +324,25 @@ func (w *world) reaches(zone string) []string {
 	return out
 }
 
+func (n node) hasTunnel() bool { return n.peer != nil && n.peer.GetNumber() != rootless.PeerNumber }
+
 func (w *world) node(v view, id string) {
 	old, record := w.nodes[id], v.Node(id)
 	w.touched[id] = true
 	next := node{zone: record.GetZone()}
 	if record != nil {
 		next.peer = peerOf(record, v.BlocksByNode(id))
-		next.takesSubsets = next.peer != nil && record.GetDescription().GetApplyVersion() >= warden.SubsetsVersion
+		next.takesSubsets = next.hasTunnel() && record.GetDescription().GetApplyVersion() >= warden.SubsetsVersion
 	}
 	if old.zone == next.zone && old.takesSubsets == next.takesSubsets && proto.Equal(old.peer, next.peer) {
 		return
 	}
 	w.count(old, -1)
 	w.count(next, 1)
-	if old.peer != nil {
+	if old.hasTunnel() {
 		w.peers--
 	}
-	if next.peer != nil {
+	if next.hasTunnel() {
 		w.peers++
 	}
 	if old.peer != nil && old.zone != next.zone || next.peer == nil {
@@ -501,7 +504,7 @@ func (w *world) tidy(now time.Time) {
 // follows returns the IDs of the scopes that the node must subscribe to.
 func (w *world) follows(id string) []string {
 	n, is := w.nodes[id]
-	if !is || n.peer == nil {
+	if !is || !n.hasTunnel() {
 		return nil
 	}
 	out := []string{network.PeersScope(n.zone), network.PortsScope(n.zone)}

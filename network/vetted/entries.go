@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/network"
 )
 
@@ -30,7 +31,13 @@ const peerItemsMax = 128
 
 // peer confines a peer to the signed pools. A peer without the preshared key gets no tunnel.
 func (c *Charter) peer(scope string, sent *api.NetworkPeer) *api.NetworkPeer {
-	if scope != network.PeersScope(c.zone) || !c.hasAddress(sent.GetAddress()) || len(sent.GetIps())+len(sent.GetSaidIps())+len(sent.GetKeys()) > peerItemsMax {
+	if scope != network.PeersScope(c.zone) || len(sent.GetIps())+len(sent.GetSaidIps())+len(sent.GetKeys()) > peerItemsMax {
+		return nil
+	}
+	if sent.GetNumber() == rootless.PeerNumber { // Such an entry only keeps tasks away from a host.
+		return &api.NetworkPeer{NodeId: sent.GetNodeId(), Number: sent.GetNumber(), Ips: sent.GetIps(), Zone: sent.GetZone()}
+	}
+	if !c.hasAddress(sent.GetAddress()) {
 		return nil
 	}
 	return &api.NetworkPeer{NodeId: sent.GetNodeId(), Number: sent.GetNumber(), Address: sent.GetAddress(), Blocks: only(sent.GetBlocks(), c.hasBlock),

@@ -1,8 +1,8 @@
 // Package rootless recognises a node whose daemon runs without root. Such a node can be a full
 // manager, but runs no tasks and has no part in the network of tasks.
 //
-// The node reports this itself, so the answer serves only messages and advice. Placement does not
-// need it: the node reports trouble for every kind of image, which leaders of all releases respect.
+// The node reports this itself, so the answer must never grant anything. Placement does not need
+// it: the node reports trouble for every kind of image, which older leaders respect too.
 package rootless
 
 import (
@@ -15,6 +15,9 @@ const (
 	Executor = "none"
 	// Why is the trouble that the node reports.
 	Why = "its daemon runs without root"
+	// PeerNumber is the node's number among the peers of other nodes. No node has it as its own
+	// number, while a node that has just joined would take 0 for its own.
+	PeerNumber = 1<<32 - 1
 )
 
 // Is reports whether the node's daemon ran without root when it last had a session.
