@@ -11,7 +11,7 @@ import (
 )
 
 // If Warden's own container lacks privileges, the daemon names them and says how to grant them.
-// With these privileges, it runs tasks.
+// With these privileges, it runs tasks. With --user, it is a manager that needs none.
 func TestImage(t *testing.T) {
 	t.Setenv("DOCKER_HOST", testengine.Start(t).Host)
 	name := "warden-image-" + warden.NewID()
@@ -30,4 +30,13 @@ func TestImage(t *testing.T) {
 		out, err := exec.Command("docker", "exec", name, "wardenctl", "service", "logs", "version").CombinedOutput()
 		return err == nil && strings.Contains(string(out), "| warden ")
 	})
+
+	state, manager := t.TempDir(), name+"-manager"
+	command(t, "install", "-d", "-o", "2377", "-m", "700", state)
+	command(t, "docker", "run", "--detach", "--name", manager, "--user", "2377:2377", "--cap-drop", "ALL",
+		"--security-opt", "no-new-privileges", "-v", state+":/var/lib/warden", name)
+	await(t, "the manager answers", func() bool { return exec.Command("docker", "exec", manager, "wardenctl", "version").Run() == nil })
+	command(t, "docker", "exec", manager, "wardenctl", "swarm", "init")
+	await(t, "the manager is well", func() bool { return exec.Command("docker", "exec", manager, "wardenctl", "status").Run() == nil })
+	command(t, "docker", "rm", "--force", manager)
 }
