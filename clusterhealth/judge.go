@@ -14,6 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/clients/finding"
+	"warden/internal/placing/rootless"
 )
 
 // Classes of findings.
@@ -94,6 +95,9 @@ func Judge(info *api.InfoReply, cluster *api.StatusReply, clusterErr error, now 
 		add(ClassCluster, f, "")
 	}
 	v.All = append(v.All, reported.Notes()...)
+	if info.GetExecutor() == rootless.Executor {
+		v.All = append(v.All, finding.Rootless.New())
+	}
 	for _, note := range info.GetNotes() {
 		if id := info.GetNodeId(); id != "" {
 			note = AboutNode(&api.Node{Id: id, Hostname: info.GetHostname()}) + ": " + note

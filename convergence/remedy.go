@@ -7,14 +7,16 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/internal/shellword"
 )
 
 // Remedy says what the operator can do for a service whose verdict is Unplaced. It ignores nodes of
-// other zones. Of the service's zone, it needs only the nodes up to the first active one.
+// other zones, and nodes without root. Of the others, it needs only those up to the first active
+// one.
 func Remedy(spec *api.ServiceSpec, nodes []*api.Node) string {
 	zone := cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone)
-	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *api.Node) bool { return n.GetZone() != zone })
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *api.Node) bool { return n.GetZone() != zone || rootless.Is(n) })
 	join := "`wardenctl swarm join-token worker`"
 	if zone != warden.DefaultZone {
 		join = fmt.Sprintf("`wardenctl swarm join-token --zone %s worker`", zone)

@@ -67,6 +67,7 @@ func (j *autoJoiner) note() string {
 func (j *autoJoiner) run(ctx context.Context) {
 	defer j.last.set(nil)
 	var request join.Request
+	request.Availability, _ = j.cfg.availability(api.Availability_AVAILABILITY_UNSPECIFIED) // Only "active" is refused.
 	var last tokens.Token
 	var due time.Time
 	pause := autoJoinMin

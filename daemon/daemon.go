@@ -168,21 +168,21 @@ func newDaemon(ctx context.Context, cfg Config) *Daemon {
 func Run(ctx context.Context, cfg Config) error {
 	d := newDaemon(ctx, cfg)
 	if err := durable.MkdirPrivate(cfg.StateDir); err != nil {
-		return err
+		return cfg.adviseUser(err, "--state-dir")
 	}
 	unlock, err := lockDir(filepath.Join(cfg.StateDir, lockFile))
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	socket, err := listenSocket(cfg.Socket, "--socket", cfg.Logger)
+	socket, err := cfg.listenSocket(cfg.Socket, "--socket")
 	if err != nil {
 		return err
 	}
 	defer socket.Close()
 	var docker net.Listener
 	if cfg.DockerSocket != "" {
-		if docker, err = listenSocket(cfg.DockerSocket, "--docker-socket", cfg.Logger); err != nil {
+		if docker, err = cfg.listenSocket(cfg.DockerSocket, "--docker-socket"); err != nil {
 			return err
 		}
 		defer docker.Close()

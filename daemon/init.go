@@ -40,6 +40,10 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if err != nil {
 		return nil, err
 	}
+	availability, err := d.cfg.availability(r.Availability)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	ttl := cmp.Or(time.Duration(r.LeafTtlNs), warden.LeafTTLDefault)
 	if ttl < warden.LeafTTLMin || ttl > warden.LeafTTLMax {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "a certificate lifetime of %s is not between %s and %s", ttl, warden.LeafTTLMin, warden.LeafTTLMax)
@@ -89,7 +93,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	}
 	node := &api.Node{
 		Id: reply.NodeId, Hostname: d.cfg.hostname(), Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER, Zone: warden.DefaultZone,
-		Availability: r.Availability, Address: address, LeafRole: api.Role_ROLE_MANAGER, LeafZone: warden.DefaultZone, LeafGeneration: 1,
+		Availability: availability, Address: address, LeafRole: api.Role_ROLE_MANAGER, LeafZone: warden.DefaultZone, LeafGeneration: 1,
 		LeafDekGeneration: cluster.DekGeneration,
 	}
 	if node.Availability == api.Availability_AVAILABILITY_UNSPECIFIED {

@@ -47,6 +47,10 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	if waits {
 		return d.comeBack(ctx, r, token)
 	}
+	availability, err := d.cfg.availability(r.Availability)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	g, err := parseJoinGuard(r.Guard)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
@@ -68,7 +72,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 		return nil, warden.Wrap(op, err)
 	}
 	request := join.Request{
-		Key: key, Hostname: d.cfg.hostname(), Advertise: address, Availability: r.Availability, Version: d.cfg.Version, Answers: true,
+		Key: key, Hostname: d.cfg.hostname(), Advertise: address, Availability: availability, Version: d.cfg.Version, Answers: true,
 	}
 	if err := d.guard.beginJoin(g, &request); err != nil {
 		return nil, warden.Wrap(op, err)

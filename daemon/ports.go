@@ -79,7 +79,7 @@ const takeTime = 5 * time.Second
 // address. Without the daemon, nobody could stop these tasks, and the daemon would never start.
 func (p *ports) takeFromTasks(address string) {
 	at, err := net.ResolveTCPAddr("tcp", address)
-	if err != nil || !isInUse(at) {
+	if err != nil || p.cfg.isRootless() || !isInUse(at) {
 		return
 	}
 	ip, ok := netip.AddrFromSlice(at.IP)

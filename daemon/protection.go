@@ -27,7 +27,8 @@ func (rep *reporter) protection(i *identity) *api.KeyProtection {
 }
 
 // hostNotes returns the weaknesses of this host that do not keep the node from working.
-func (rep *reporter) hostNotes() (notes []string) {
+func (rep *reporter) hostNotes() []string {
+	notes := rep.cfg.accountNotes()
 	if can, v2 := cgroups.CanSwap(os.DirFS("/")); can {
 		remedy := "turn swap off, unless it is encrypted"
 		if v2 {
@@ -61,6 +62,9 @@ var secretsSwappable = sync.OnceValue(tmpfsmount.Swappable)
 
 // droppedProtections returns the protections that this node's tasks run without, sorted by name.
 func (rep *reporter) droppedProtections() (dropped []*api.DroppedProtection) {
+	if rep.cfg.isRootless() {
+		return nil
+	}
 	reasons := map[string]string{}
 	if e, able := rep.cfg.Executor.(protection.Reporter); able {
 		maps.Copy(reasons, e.DroppedProtections())

@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net"
 	"os"
 	"os/user"
@@ -33,24 +32,35 @@ const groupHint = "to give other users full control of this daemon, " +
 // listenSocket opens a socket with mode 0660 and the group socketGroup. It replaces a stale socket
 // that no process listens on. flag is the flag that has chosen the path. Call listenSocket before
 // the node runs, because it changes the umask for a moment.
-func listenSocket(path, flag string, logger *slog.Logger) (net.Listener, error) {
+//
+// A daemon without root must not be in socketGroup, which controls the host's other daemons. Its
+// socket can only inherit that group from the folder. Otherwise the mode is 0600, because the
+// user's own group may have other members.
+func (c Config) listenSocket(path, flag string) (_ net.Listener, err error) {
+	defer func() { err = c.adviseUser(err, flag) }()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, warden.Recode(warden.CodeInternal, "opening the socket "+path, err)
 	}
-	l, err := unixsocket.Listen(path, 0o660)
+	mode := os.FileMode(0o660)
+	if c.isRootless() && !passesOnGroup(filepath.Dir(path), socketGroup) {
+		mode = 0o600
+	}
+	l, err := unixsocket.Listen(path, mode)
 	switch {
 	case warden.CodeOf(err) == warden.CodeInUse:
 		return nil, warden.Hint(err, "stop the other program, or choose another path with "+flag)
 	case err != nil:
 		return nil, warden.Hint(err, "choose another path with "+flag)
+	case c.isRootless():
+		return l, nil
 	}
 	g, err := user.LookupGroup(socketGroup)
 	if err != nil {
-		logger.Info("only root can use the socket: there is no group "+socketGroup, "socket", path, "hint", groupHint)
+		c.Logger.Info("only root can use the socket: there is no group "+socketGroup, "socket", path, "hint", groupHint)
 		return l, nil
 	}
 	if gid, err := strconv.Atoi(g.Gid); err == nil {
-		os.Chown(path, -1, gid) // If this fails, only root can open the socket.
+		os.Lchown(path, -1, gid) // If this fails, only root can open the socket.
 	}
 	return l, nil
 }

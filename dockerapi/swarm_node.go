@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/placing/rootless"
 )
 
 // onOwnNode refuses a handler to operators, because the handler acts on the daemon that is asked.
@@ -63,7 +64,8 @@ func initSwarm(r *request) error {
 			r.server.cfg.Logger.Warn("failed to mint the first join token", "role", role.Word(), "error", api.FromError(err))
 		}
 	}
-	if request.Availability != api.Availability_AVAILABILITY_ACTIVE {
+	info, _ := r.Local.Info(ctx, &api.InfoRequest{}) // The answer only chooses a message.
+	if request.Availability != api.Availability_AVAILABILITY_ACTIVE && info.GetExecutor() != rootless.Executor {
 		r.server.cfg.Logger.Info("this manager runs no tasks: services start once a worker has joined",
 			"hint", "join a worker. To run tasks on this manager, where a task that escapes gets every key, "+
 				"run `docker node update --availability active "+reply.GetNodeId()+"`")

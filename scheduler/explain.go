@@ -63,14 +63,18 @@ func (p *placer) explain(g *Group) warden.Reason {
 
 // inactiveRemedy says what to do if no node of the zone is active. A manager is the last choice.
 func (p *placer) inactiveRemedy(zone string) string {
+	onManager := ""
 	for i := range p.zones[zone].all {
-		if n := &p.nodes[i]; n.Role != "manager" {
+		switch n := &p.nodes[i]; {
+		case n.Rootless:
+		case n.Role != "manager":
 			return ": let a worker take tasks with `wardenctl node update --availability active " + shellword.Quote(n.Hostname) + "`"
+		case onManager == "":
+			onManager = ". `wardenctl node update --availability active " + shellword.Quote(n.Hostname) +
+				"` runs tasks on a manager, where a task that escapes gets every key"
 		}
 	}
-	return ": zone " + zone + " has no worker. Add one, or see in `wardenctl status` whether the workers are in another zone. " +
-		"`wardenctl node update --availability active " + shellword.Quote(p.nodes[p.zones[zone].nth(0)].Hostname) +
-		"` runs tasks on a manager, where a task that escapes gets every key"
+	return ": zone " + zone + " has no worker. Add one, or see in `wardenctl status` whether the workers are in another zone" + onManager
 }
 
 var classes = [...]string{otherZone: ClassZone, secretZone: ClassSecretZone, elsewhere: ClassVolume, moving: ClassInactive, inactive: ClassInactive, down: ClassDown,

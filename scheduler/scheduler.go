@@ -137,6 +137,8 @@ type Node struct {
 	// Trouble says why the node cannot run images at the moment. It is empty if the node can run
 	// them, or has no executor for images.
 	Trouble string
+	// Rootless is true if the node can never run tasks, so that no reason advises to activate it.
+	Rootless bool
 	// NetworkTrouble says why the node cannot connect tasks to networks, if it reported a reason.
 	NetworkTrouble string
 	// CharterTrouble says why a guarded node starts no task at the moment.

@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/taskspec"
 )
 
@@ -70,7 +71,7 @@ func whyNoNetwork(ctx context.Context, nodes NodeLister, zone string) (why strin
 			return ""
 		}
 		// A node has no description until its first session.
-		if n.GetAvailability() != api.Availability_AVAILABILITY_ACTIVE || n.GetDescription() == nil {
+		if n.GetAvailability() != api.Availability_AVAILABILITY_ACTIVE || n.GetDescription() == nil || rootless.Is(n) {
 			continue
 		}
 		// A node that has just started does not connect tasks yet, but it reports no trouble

@@ -43,7 +43,7 @@ func devCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a whole cluster of separate daemons on this host",
-		Long: `Run a whole cluster of separate daemons on this host, until Ctrl-C. It needs root, as each daemon does.
+		Long: `Run a whole cluster of separate daemons on this host, until Ctrl-C. It needs root to run tasks.
 
 Each daemon is a separate process with its own state directory, socket, network namespace and address. This host reaches a
 published port at the address of any node. Nodes and tasks reach other hosts over TCP only. They can also use this host's name servers and proxy.
@@ -56,6 +56,10 @@ On Ctrl-C, or if this command is killed, all nodes leave the cluster, which ends
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.managers < 1 || o.managers > 7 || o.workers < 0 || o.workers > 50 {
 				return warden.Errorf(warden.CodeUsage, "reading the flags", "--managers takes 1 to 7, --workers 0 to 50")
+			}
+			if os.Geteuid() != 0 {
+				return warden.Hint(warden.Errorf(warden.CodePermissions, "running the cluster", "its nodes need root to run tasks"),
+					"run the command as root")
 			}
 			return runDevChild(cmd)
 		},
@@ -167,7 +171,7 @@ func (o devOptions) run(ctx context.Context, out io.Writer) (err error) {
 
 // network returns the namespaces of the nodes, or nil if the nodes share the host's loopback.
 func (o devOptions) network(out io.Writer) *devnet.Network {
-	if o.loopback || os.Geteuid() != 0 { // Without root, the daemons say what they lack.
+	if o.loopback {
 		return nil
 	}
 	// Without the file, nodes have no name servers.

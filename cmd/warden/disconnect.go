@@ -18,6 +18,9 @@ When the daemon stops, they stay, so that running tasks stay connected. Run this
 starts again, it restores them. A node that leaves its cluster removes them by itself.`,
 		Example: "  systemctl stop warden\n  warden disconnect",
 	}, func(cmd *cobra.Command, dir string) error {
+		if isRootless(dir) {
+			return nil
+		}
 		return plane.Disconnect(cmd.Context(), plane.Config{StateDir: dir, Version: version, Logger: slog.New(slog.DiscardHandler)})
 	})
 }

@@ -26,6 +26,9 @@ An image that was built on this host is gone with the engine. A service that nam
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "forgetting the Docker Engine", "its socket %s still exists", engineSocket()),
 				"remove the engine and its socket first. To keep the engine and run tasks without it, start the daemon with --executor process")
 		}
+		if err := checkOwner(dir); err != nil {
+			return err
+		}
 		if err := daemon.WhileStopped(dir, func() error { return docker.Forget(filepath.Join(dir, "tasks", dockerDir)) }); err != nil {
 			return err
 		}

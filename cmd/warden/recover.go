@@ -55,6 +55,9 @@ does not show them. Otherwise it reads the key or all shares from standard input
 			if err != nil {
 				return err
 			}
+			if err := checkOwner(dir); err != nil {
+				return err
+			}
 			done, err := daemon.Recover(cmd.Context(), daemon.Recovery{
 				StateDir: dir, DryRun: dryRun, WaitForLostVolumes: lostVolume == "wait", Logger: slog.New(slog.DiscardHandler),
 				UnlockKey: func(ctx context.Context, keyID string) (sensitive.Bytes, error) {

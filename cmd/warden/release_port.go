@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/network/plane"
 )
 
@@ -31,6 +32,9 @@ Run this command after you have stopped the program for good. It fails while the
 			dir, err := stateDir()
 			if err != nil {
 				return err
+			}
+			if isRootless(dir) {
+				return warden.Errorf(warden.CodeUnsupported, "releasing ports", "this node keeps no ports, because %s", rootless.Why)
 			}
 			cfg := plane.Config{StateDir: dir, Version: version, Logger: slog.New(slog.DiscardHandler)}
 			return warden.Wrap("releasing "+strings.Join(args, ", "), plane.Release(cmd.Context(), cfg, ports))

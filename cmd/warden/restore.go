@@ -57,6 +57,9 @@ With autolock, the command prints a new unlock key, which is split like the old 
 			if o.host.StateDir, err = stateDir(); err != nil {
 				return err
 			}
+			if err := checkOwner(o.host.StateDir); err != nil && !o.host.DryRun {
+				return err
+			}
 			return o.run(cmd, args[0])
 		},
 	}

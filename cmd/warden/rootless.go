@@ -13,7 +13,7 @@ import (
 )
 
 // noTasks is the executor of a daemon that an ordinary user has started.
-type noTasks struct{}
+type noTasks struct{ volumes string }
 
 // newNoTasks refuses a folder with tasks, which would keep running with nobody to stop them.
 func newNoTasks(dir string, logger *slog.Logger) (executor.Executor, error) {
@@ -22,7 +22,7 @@ func newNoTasks(dir string, logger *slog.Logger) (executor.Executor, error) {
 			"give the state directory back to root, start the daemon as root, and see `warden convert --help`")
 	}
 	logger.Info("running without root: this node can be a manager, but runs no tasks and answers no published port", "uid", os.Geteuid())
-	return noTasks{}, nil
+	return noTasks{filepath.Join(dir, volumesDir)}, nil
 }
 
 func (noTasks) Name() string         { return rootless.Executor }
@@ -39,3 +39,19 @@ func (noTasks) Start(_ context.Context, spec executor.Spec) (executor.Task, erro
 }
 
 func (noTasks) Adopt(context.Context) ([]executor.Task, error) { return nil, nil }
+
+// ListImages implements executor.Images, so that the commands that ask all nodes succeed.
+func (noTasks) ListImages(context.Context) ([]executor.Image, error) { return nil, nil }
+
+func (noTasks) PruneImages(context.Context, []string) ([]executor.Image, int64, error) {
+	return nil, 0, nil
+}
+
+// RemoveVolume implements executor.Volumes. A restored manager can have the records of volumes
+// whose data stayed on the lost host.
+func (n noTasks) RemoveVolume(_ context.Context, name string) error {
+	if _, err := os.Lstat(filepath.Join(n.volumes, name)); os.IsNotExist(err) {
+		return nil
+	}
+	return warden.Errorf(warden.CodeUnsupported, "removing volume "+name, "the node cannot delete the data, because %s", rootless.Why)
+}

@@ -46,6 +46,7 @@ func runCommand() *cobra.Command {
 A new daemon belongs to no cluster. Create one with "wardenctl swarm init", or join one with "wardenctl swarm join".
 With --discovery and --join-token-file, it joins as a worker by itself. For a guarded zone, add --guard and --guard-key.
 Tasks keep running when the daemon stops. The next daemon takes them over.
+A daemon that an ordinary user starts can be a full manager, but runs no tasks and answers no published port.
 
 Each flag is also an environment variable: --state-dir is WARDEN_STATE_DIR. A flag wins over its variable. DOCKER_HOST names
 the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO_PROXY say how the daemon reaches registries.`,
@@ -161,6 +162,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	dir, err := filepath.Abs(o.stateDir)
 	if err != nil {
 		return cfg, usage("reading --state-dir", "%v", err)
+	}
+	if err := checkOwner(dir); err != nil {
+		return cfg, err
 	}
 	cfg.StateDir = dir
 	if cfg.Backups, err = o.backups.plan(cmd.Flags(), dir); err != nil {

@@ -21,6 +21,9 @@ With systemd, warden-tasks.service runs this command at each shutdown. With anot
 the Docker Engine and the network stop.`,
 		Example: "  warden stop-tasks",
 	}, func(cmd *cobra.Command, dir string) error {
+		if isRootless(dir) {
+			return nil
+		}
 		containers := make(chan error)
 		// ends with the containers
 		go func() { containers <- docker.Interrupt(cmd.Context(), filepath.Join(dir, "tasks", dockerDir)) }()

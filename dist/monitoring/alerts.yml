@@ -169,7 +169,9 @@ groups:
         labels: {severity: warning}
         annotations: {summary: 'The disk of {{ $labels.instance }} will be full within four hours.'}
       - alert: WardenNetworkUnavailable
-        expr: warden_network_connects == 0 and ignoring (state) warden_node_state{state="running"} == 1
+        expr: >-
+          warden_network_connects == 0 and ignoring (state) warden_node_state{state="running"} == 1
+          unless ignoring (code, level, alert) warden_findings{code="daemon-without-root"}
         for: 5m
         labels: {severity: warning}
         annotations: {summary: 'Node {{ $labels.instance }} gets no tasks that need a network. Run `wardenctl network check`.'}

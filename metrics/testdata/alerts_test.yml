@@ -75,6 +75,9 @@ tests:
       - {series: 'warden_node_disk_free_bytes{case="WardenDiskFillsUp"}', values: 200x119 200-1x150}
       - {series: 'warden_network_connects{case="WardenNetworkUnavailable"}', values: 1x119 0x150}
       - {series: 'warden_node_state{state="running",case="WardenNetworkUnavailable"}', values: 1x270}
+      - {series: 'warden_network_connects{case="quiet without root"}', values: 0x270}
+      - {series: 'warden_node_state{state="running",case="quiet without root"}', values: 1x270}
+      - {series: 'warden_findings{code="daemon-without-root",level="note",case="quiet without root"}', values: 1x270}
       - {series: 'warden_network_trouble{case="WardenNetworkTrouble"}', values: 0x119 1x150}
       - {series: 'warden_leaf_not_after_timestamp_seconds{case="WardenCertificateExpires"}', values: 10000x270}
       - {series: 'warden_leaf_not_before_timestamp_seconds{case="WardenCertificateExpires"}', values: 0x270}

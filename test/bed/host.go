@@ -37,6 +37,7 @@ type Host struct {
 	isRelayed bool     // the host is connected to a relay, not to the bridge
 	diskSize  int      // in bytes; 0 without a disk of its own
 	args, env []string // of the daemon
+	uid       uint32   // of the daemon
 	callerEnv []string // the environment of callers
 	daemon    program
 	engine    *engine // nil without one
@@ -283,7 +284,7 @@ func (h *Host) startOnly() error {
 			return err
 		}
 	}
-	return h.daemon.start(h, "the daemon", Program{Path: filepath.Join(h.Programs, "warden"), Argv: argv, Env: append(h.env, h.clock.env()), Log: h.Log})
+	return h.daemon.start(h, "the daemon", Program{Path: h.Warden(), UID: h.uid, Argv: argv, Env: append(h.env, h.clock.env()), Log: h.Log})
 }
 
 func (h *Host) isRunning() bool { return h.daemon.isRunning() }

@@ -123,6 +123,7 @@ type Program struct {
 	Path       string
 	Argv, Env  []string
 	Stdin, Log string
+	UID        uint32 // also the group
 }
 
 // Ran is how a program ended.
@@ -205,6 +206,9 @@ func (h *Holder) start(p Program, files ...*os.File) (int, error) {
 	// Environ drops duplicates, so that p.Env overrides the variables of the holder.
 	env := (&exec.Cmd{Env: append(os.Environ(), p.Env...)}).Environ()
 	attr := &syscall.ProcAttr{Env: env, Sys: &syscall.SysProcAttr{Setsid: true}}
+	if p.UID != 0 {
+		attr.Sys.Credential = &syscall.Credential{Uid: p.UID, Gid: p.UID}
+	}
 	for _, f := range files {
 		attr.Files = append(attr.Files, f.Fd())
 	}

@@ -44,6 +44,11 @@ func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.S
 			d.notes = append(d.notes, onlyIPv4)
 		}
 		for _, n := range v.Nodes() {
+			if rootless.Is(n) {
+				d.notes = append(d.notes, &api.NodeFinding{NodeId: n.Id, Hostname: n.Hostname,
+					Finding: &api.NetworkFinding{Class: "without-root", Text: "it answers no published port, because " + rootless.Why}})
+				continue
+			}
 			d.node(n)
 			d.ask(n.Id, &api.CheckNetworkRequest{})
 		}

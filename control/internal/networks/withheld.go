@@ -8,6 +8,7 @@ import (
 	"warden/api"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
+	"warden/internal/placing/rootless"
 	"warden/store"
 )
 
@@ -128,7 +129,10 @@ func UnansweredPorts(v *store.View) (found finding.List) {
 // answersSomewhere reports whether any node gives a published port to the service.
 func answersSomewhere(v *store.View, s *api.Service, at *api.HostPort) bool {
 	gives := func(n *api.Node) bool {
-		return n.GetNetwork() != nil && !slices.ContainsFunc(n.GetDescription().GetNetwork().GetWithheld(), func(w *api.WithheldPort) bool {
+		if n.GetNetwork() == nil || rootless.Is(n) {
+			return false
+		}
+		return !slices.ContainsFunc(n.GetDescription().GetNetwork().GetWithheld(), func(w *api.WithheldPort) bool {
 			return w.GetPort().GetPort() == at.GetPort() && w.GetPort().GetProtocol() == at.GetProtocol()
 		})
 	}

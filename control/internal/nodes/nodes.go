@@ -24,6 +24,7 @@ import (
 	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
 	"warden/internal/namelist"
+	"warden/internal/placing/rootless"
 	"warden/policy"
 	"warden/store"
 )
@@ -58,6 +59,9 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 		if done, err := s.CheckBasis(op, now.Meta, r.Version); done || err != nil {
 			c.Already = now.Meta
 			return c, err
+		}
+		if r.Availability == api.Availability_AVAILABILITY_ACTIVE && r.Availability != n.Availability && rootless.Is(n) {
+			return c, rootless.Refusal(op)
 		}
 		if r.Availability != api.Availability_AVAILABILITY_UNSPECIFIED {
 			n.Availability = r.Availability
@@ -142,6 +146,9 @@ func rerole(ctx context.Context, s *core.Call, v *store.View, n *api.Node, role 
 			return nil, err
 		}
 		n.DesiredRole, managers, warnings = role, managers-1, foldersAtStake(v, n)
+		if rootless.Is(n) {
+			warnings = append(warnings, "it runs no tasks as a worker, because "+rootless.Why+": promote it again, or remove it")
+		}
 	default:
 		op := "promoting node " + n.Id
 		if managers >= warden.ManagersMax {

@@ -22,6 +22,8 @@ var (
 	Trouble = declare(Problem, "daemon-trouble", Kind{
 		Text:  "$Text",
 		Means: "Something on the host keeps the node from working, such as a full disk or a port in use. The hint says what to do."})
+	Rootless = declare(Note, "daemon-without-root", Kind{
+		Text: "this daemon runs without root, so its node runs no tasks and answers no published port"})
 	NoStatus = declare(Problem, "daemon-no-status", Kind{
 		Text: "the cluster's status is unknown: $Why"})
 	Disconnected = declare(Problem, "daemon-disconnected", Kind{Alert: "WardenNoSession",

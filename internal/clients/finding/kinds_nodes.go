@@ -48,6 +48,13 @@ var (
 		Remedies: []Remedy{AskDaemon}})
 	EngineMissing = declare(Note, "engine-missing", Kind{
 		Text: "$Host ($Node): starts no task with an image from a registry: $Why"})
+	RootlessWorker = declare(Note, "worker-without-root", Kind{
+		Text:     "$Host ($Node): this worker runs no tasks, because its daemon runs without root",
+		Advice:   ". Promote it, remove it, or run its daemon as root",
+		Remedies: []Remedy{asAdmin("If it is meant to be a manager, promote it", "wardenctl node promote $Node")}})
+	RootlessActive = declare(Note, "active-without-root", Kind{
+		Text:     "$Host ($Node): this manager is active, but runs no tasks, because its daemon runs without root",
+		Remedies: []Remedy{asAdmin("Drain it", "wardenctl node update --availability drain $Node")}})
 	OldKernel = declare(Note, "kernel-old", Kind{
 		Text: "$Host ($Node): its kernel does not support detached mounts; " +
 			"secrets are bind-mounted from a tmpfs that only root can read"})

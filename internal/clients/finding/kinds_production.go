@@ -64,6 +64,11 @@ var (
 		Text:     "the nodes run different versions of Warden: $Versions",
 		Remedies: []Remedy{seeNodes}})
 
+	SetupRootManagers = declare(Note, "setup-manager-root", Kind{AllZones: true, Step: 1, Check: "manager-root",
+		Text: "these managers run as root, so a flaw in the daemon can cost the host: $Hosts. " +
+			"A manager without root answers no published port; see `warden convert --help` on its host"})
+	SetupRootlessManagers = declare(Note, "setup-manager-ports", Kind{AllZones: true, Step: 1, Check: "manager-ports",
+		Text: "these managers run without root, so they answer no published port: $Hosts. Point load balancers at the workers"})
 	SetupNoSchedule = declare(Note, "setup-backup-schedule", Kind{AllZones: true, Step: 6, Check: "backup-schedule",
 		Text: "these managers write no backups: $Hosts. Set WARDEN_BACKUP_DIR in their /etc/warden/environment, " +
 			"and restart them one at a time"})

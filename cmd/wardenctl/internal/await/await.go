@@ -20,6 +20,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/convergence"
 	"warden/internal/namelist"
+	"warden/internal/placing/rootless"
 )
 
 // PollPeriod is the shortest interval at which a command polls a change that it waits for.
@@ -227,7 +228,7 @@ func Remedy(ctx context.Context, d *cli.Daemon, s *api.Service) string {
 		if err == nil {
 			nodes = append(nodes, n)
 		}
-		if n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE {
+		if n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE && !rootless.Is(n) {
 			break
 		}
 	}

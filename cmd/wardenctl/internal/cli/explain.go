@@ -96,7 +96,7 @@ func unreachable(socket string, err error) error {
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the socket does not exist"),
 			"start a daemon with `warden run`, or name the socket of a running one with --host unix:///path")
 	case errors.Is(err, fs.ErrPermission):
-		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "permission denied"), groupHint())
+		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "permission denied"), groupHint(socket))
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "no daemon is listening"),
 			"the daemon has stopped: read its log, then start it with `warden run`")
@@ -108,7 +108,10 @@ func unreachable(socket string, err error) error {
 const socketGroup = "warden"
 
 // groupHint says how to get the right to use the socket.
-func groupHint() string {
+func groupHint(socket string) string {
+	if info, err := os.Stat(socket); err == nil && info.Mode().Perm() == 0o600 {
+		return "run the command as root, or use `wardenctl login`: only root and the daemon's own user can use this socket"
+	}
 	hint := "run the command as root, or join the group `" + socketGroup + "`: `sudo usermod -aG " + socketGroup + " $USER`, then log in again. " +
 		"Members have full control of this daemon"
 	if _, err := user.LookupGroup(socketGroup); err != nil {

@@ -16,6 +16,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/keys/keyio"
+	"warden/internal/placing/rootless"
 )
 
 func initCommand(c *cli.Run) *cobra.Command {
@@ -26,7 +27,13 @@ func initCommand(c *cli.Run) *cobra.Command {
 		beat    time.Duration
 		root    = ca.KeyFiles{C: c}
 	)
-	takesTasks := func() bool { return request.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE }
+	announce := func(ctx context.Context, d *cli.Daemon, reply *api.InitReply) {
+		unable := isRootless(ctx, d)
+		writeInit(c.Stdout, reply, firstToken(ctx, d), unable || request.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE)
+		if unable {
+			c.Printf("\nThis manager runs no tasks, because %s: services start once a worker has joined.\n", rootless.Why)
+		}
+	}
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Create a cluster with this node as its first manager",
@@ -82,7 +89,7 @@ on 51820.`,
 				if err != nil {
 					return err
 				}
-				writeInit(c.Stdout, reply, firstToken(ctx, d), takesTasks())
+				announce(ctx, d, reply)
 				return nil
 			}
 			// Check that the daemon answers first, because showing a key for a cluster that was
@@ -102,7 +109,7 @@ on 51820.`,
 					reply, err = root.Init(ctx, d, &request)
 					return err
 				},
-				announce: func(string) { writeInit(c.Stdout, reply, firstToken(ctx, d), takesTasks()) },
+				announce: func(string) { announce(ctx, d, reply) },
 			}.run(ctx, c)
 		}),
 	}
@@ -150,9 +157,15 @@ func firstToken(ctx context.Context, d *cli.Daemon) *api.CreateTokenReply {
 	return reply
 }
 
-// writeInit prints the result of the init and the next steps. takesTasks says whether this node
-// accepts tasks.
-func writeInit(w io.Writer, reply *api.InitReply, worker *api.CreateTokenReply, takesTasks bool) {
+// isRootless reports whether the daemon says that it runs without root.
+func isRootless(ctx context.Context, d *cli.Daemon) bool {
+	info, _ := d.Info(ctx) // The answer only chooses a message.
+	return info.GetExecutor() == rootless.Executor
+}
+
+// writeInit prints the result of the init and the next steps. Unless brief is set, it says how to
+// run tasks on this node.
+func writeInit(w io.Writer, reply *api.InitReply, worker *api.CreateTokenReply, brief bool) {
 	fmt.Fprintf(w, "Swarm initialized: current node (%s) is now a manager.\n\n", reply.GetNodeId())
 	if worker == nil {
 		fmt.Fprintln(w, `To add a worker to this swarm, run "wardenctl swarm join-token worker" and follow the instructions.`)
@@ -161,7 +174,7 @@ func writeInit(w io.Writer, reply *api.InitReply, worker *api.CreateTokenReply, 
 			ui.Span(warden.TokenTTLDefault), joinCommand(worker))
 	}
 	fmt.Fprintln(w, `To add a manager to this swarm, run "wardenctl swarm join-token manager" and follow the instructions.`)
-	if !takesTasks {
+	if !brief {
 		fmt.Fprintln(w,
 			"\nThis manager runs no tasks: services start once a worker has joined. To run tasks on this node too,\n"+
 				"where a task that escapes gets every key:\n\n"+

@@ -15,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/discovery"
 	"warden/dockerspec"
+	"warden/internal/placing/rootless"
 )
 
 func swarmJoinCommand(c *cli.Run) *cobra.Command {
@@ -94,6 +95,10 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A
 				}
 				c.Printf("This node joined a swarm as a %s.\nNode ID: %s, zone: %s\n", reply.GetRole().Word(), reply.GetNodeId(),
 					ui.Clean(reply.GetZone()))
+				if reply.GetRole() == api.Role_ROLE_WORKER && isRootless(ctx, d) {
+					c.Warn("this worker runs no tasks, because %s. To make it a manager, run `wardenctl node promote %s` on a manager",
+						rootless.Why, ui.Clean(reply.GetNodeId()))
+				}
 				return reportGuard(ctx, c, d, settings)
 			})(cmd, args)
 		},

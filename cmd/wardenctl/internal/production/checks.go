@@ -17,6 +17,7 @@ import (
 	"warden/clusterhealth"
 	"warden/internal/clients/finding"
 	"warden/internal/namelist"
+	"warden/internal/placing/rootless"
 	"warden/internal/shellword"
 	"warden/policy"
 	"warden/taskspec"
@@ -60,7 +61,7 @@ type report func(object string, f *api.Finding) *difference
 
 // checks is in the order of the page.
 var checks = []func(facts, report){
-	countManagers, managerTasks, autolock, joinTokens,
+	countManagers, managerTasks, managerUsers, autolock, joinTokens,
 	zoneSetting(finding.SetupHostNetwork, func(z *api.Zone) bool { return api.ForbidsHostNetwork(z) }),
 	zoneSetting(finding.SetupLostVolume, (*api.Zone).GetWaitForLostVolumes),
 	zoneSetting(finding.SetupSecretEnv, func(z *api.Zone) bool { return z.GetTaskPolicy().GetSecretEnvForbidden() }),
@@ -114,11 +115,28 @@ func countManagers(f facts, add report) {
 
 func managerTasks(f facts, add report) {
 	for _, n := range f.nodes {
-		if isManager(n) && n.GetAvailability() != api.Availability_AVAILABILITY_DRAIN {
+		if isManager(n) && !rootless.Is(n) && n.GetAvailability() != api.Availability_AVAILABILITY_DRAIN {
 			// Host names need not be unique, so the difference is named after the node's ID.
 			add(n.GetId(), finding.SetupManagerTasks.New(n))
 		}
 	}
+}
+
+func managerUsers(f facts, add report) {
+	var root, others []string
+	for _, n := range f.nodes {
+		switch {
+		case !isManager(n) || n.GetDescription().GetExecutor() == "":
+		case rootless.Is(n):
+			others = append(others, n.GetHostname())
+		default:
+			root = append(root, n.GetHostname())
+		}
+	}
+	slices.Sort(root)
+	slices.Sort(others)
+	add("", finding.SetupRootManagers.New(root))
+	add("", finding.SetupRootlessManagers.New(others))
 }
 
 func autolock(f facts, add report) {

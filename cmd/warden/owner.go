@@ -1,0 +1,49 @@
+package main
+
+import (
+	"os"
+	"os/user"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/internal/shellword"
+)
+
+// foreignOwner returns the owner of the state directory, if that is not the user of this process.
+func foreignOwner(dir string) (uid int, isForeign bool) {
+	var stat unix.Stat_t
+	if unix.Stat(dir, &stat) != nil {
+		return 0, false
+	}
+	return int(stat.Uid), int(stat.Uid) != os.Geteuid()
+}
+
+// checkOwner refuses the state directory of another user with CodePermissions. Call it before
+// anything in the directory is used. Root must not act on the links, process IDs and tasks that an
+// ordinary user has put there, and that user's daemon could not read the files that root leaves.
+func checkOwner(dir string) error {
+	uid, isForeign := foreignOwner(dir)
+	if !isForeign {
+		return nil
+	}
+	name := strconv.Itoa(uid)
+	become := "setpriv --reuid " + name + " --regid " + name + " --clear-groups"
+	if u, err := user.LookupId(name); err == nil {
+		name, become = u.Username, "runuser -u "+shellword.Quote(u.Username)+" --"
+	}
+	hint := "run the command as that user, by putting `" + become + "` before it"
+	if uid == 0 {
+		hint = "run the command as root, or name a folder of your own with --state-dir"
+	}
+	return warden.Hint(warden.Errorf(warden.CodePermissions, "using the state directory "+dir, "it belongs to the user %s", name),
+		hint+". To change the user of a manager, see `warden convert --help`")
+}
+
+// isRootless reports whether the state directory belongs to an ordinary user. That user's daemon
+// has no tasks and no network to clean up, whatever the directory says.
+func isRootless(dir string) bool {
+	uid, _ := foreignOwner(dir)
+	return uid != 0
+}
