@@ -67,8 +67,8 @@
 // In SwarmKit's and Docker's favour:
 //   - A locked Warden gets its key after its start, and that time counts. SwarmKit gets it before.
 //   - Warden seals each secret by itself and again in the log. Its leader checks the committed
-//     command like any replica, and stores the result. These steps take about a fifth of the
-//     manager's CPU time in a profile of write1, where both products sync once.
+//     command like any replica, and stores the result. docs/reference/comparison.md has the cost of
+//     these steps in write1, where both products sync once.
 //   - Warden's containers get a second seccomp filter, and wait until the daemon lets them start.
 //   - The time of the docker command line is not counted.
 package main
