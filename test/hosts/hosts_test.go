@@ -78,9 +78,9 @@ func shell(t *testing.T, script string, args ...string) string {
 }
 
 // guestScript runs in each guest. TestPackage ends with the package's removal, so it leaves a copy
-// of the programs for TestCore.
+// of the programs for the later tests.
 const guestScript = `uname -rm
-./hosts.test -test.v -test.run '^TestPackage$' &&
+./hosts.test -test.v -test.run '^(TestPackage|TestUpgrade)$' &&
 WARDEN_TEST_RELEASE=` + keptPrograms + ` ./e2e.test -test.v -test.run '^TestCore$' && echo The guest has passed.
 `
 
@@ -90,7 +90,7 @@ func TestHosts(t *testing.T) {
 			t.Parallel()
 			job := t.TempDir()
 			shell(t, `ln -s "$1" "$2"`, released(t, "warden_*_"+h.arch+"."+h.format), job+"/new."+h.format)
-			if h.format == "deb" {
+			if h.arch == "amd64" {
 				shell(t, `ln -s "$1" "$2"`, testcluster.ReleasedPackage(t), job+"/old.deb")
 			}
 			shell(t, `GOARCH=$1 CGO_ENABLED=0 go test -c -vet=off -ldflags '-s -w' -o "$2" . ../e2e`, h.arch, job)

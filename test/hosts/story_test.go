@@ -111,10 +111,7 @@ func TestPackage(t *testing.T) {
 	await(t, "some-setting", inTask+"sh -c /usr/sbin/chronyd")
 	await(t, "BEGIN CERTIFICATE", inTask+"sh -c 'cat /run/identity/*.pem'")
 	await(t, " 9.8G ", inTask+"df -h /") // The task has its limit on writes.
-	await(t, "", "wardenctl network check; wardenctl status")
-	if status := shell(t, "wardenctl status --json"); strings.Contains(status, `"warning"`) {
-		t.Errorf("the status has a warning, so the node may have dropped a protection:\n%s", status)
-	}
+	wantNoWarning(t)
 
 	shell(t, `install -D -t "$1" "$(command -v warden)" "$(command -v wardenctl)"`, keptPrograms)
 	if h.remove == "" {
@@ -128,4 +125,12 @@ func TestPackage(t *testing.T) {
 		t.Errorf("the removal left:\n%s", left)
 	}
 	shell(t, "test -s /var/lib/warden/identity/node.key")
+}
+
+func wantNoWarning(t *testing.T) {
+	t.Helper()
+	await(t, "", "wardenctl network check; wardenctl status")
+	if status := shell(t, "wardenctl status --json"); strings.Contains(status, `"warning"`) {
+		t.Errorf("the status has a warning, so the node may have dropped a protection:\n%s", status)
+	}
 }

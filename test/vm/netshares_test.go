@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"warden/test/bed"
 	"warden/test/testcluster"
@@ -231,6 +232,7 @@ func (s *nas) moves() {
 	s.m.Ctl("service", "update", "--detach", "--constraint-rm", "node.hostname==w1", "--constraint-add", "node.hostname==m1", "mover")
 	s.awaitFile("nfs/visits", "w1\nm1\n")
 	s.awaitTask("missing", "the server has no such share")
+	s.awaitDocumentedMounter()
 	if out := s.m.Ctl("volume", "ls", "--quiet"); strings.TrimSpace(out) != "" {
 		s.t.Errorf("volume ls = %q, want no volume", out)
 	}
@@ -240,6 +242,21 @@ func (s *nas) moves() {
 	} else {
 		s.seedsAsUser()
 	}
+}
+
+// awaitDocumentedMounter holds the manager's processes against the table in security.md.
+func (s *nas) awaitDocumentedMounter() {
+	table, err := bed.ProcessTable(".")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	testcluster.Await(s.t, 2*time.Minute, func() error {
+		rows, err := s.m.MatchProcesses(table)
+		if !strings.Contains(fmt.Sprint(rows), "internal-shares") {
+			err = errors.Join(err, errors.New("no mounter matches its row"))
+		}
+		return err
+	})
 }
 
 // seedsAsUser has an engine's task fill a folder in which the server lets only the task's user
