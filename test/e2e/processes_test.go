@@ -26,7 +26,7 @@ func TestTableOfProcesses(t *testing.T) {
 	}
 	m, dir := b.Host("m1", bed.WithUser(4711)), t.TempDir()
 	const prepare = `install -m 700 "$1/warden" "$1/wardenctl" .
-		cp "$2" echo && tar -cf layer.tar echo && sum=$(sha256sum layer.tar | cut -c-64)
+		cp "$2" echo && mkdir tmp && tar -cf layer.tar echo tmp && sum=$(sha256sum layer.tar | cut -c-64)
 		printf '{"os":"linux","architecture":"%s","rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' $3 $sum >config.json
 		echo '[{"Config":"config.json","Layers":["layer.tar"]}]' >manifest.json
 		tar -cf image.tar manifest.json config.json layer.tar`
