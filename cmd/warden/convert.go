@@ -84,7 +84,8 @@ func (c *conversion) run(ctx context.Context) (err error) {
 	if os.Geteuid() != 0 {
 		return warden.Hint(warden.Errorf(warden.CodePermissions, "", "only root can change the owner of files"), "run the command with sudo")
 	}
-	defer syscall.Umask(syscall.Umask(0o022)) // The account must be able to enter new parent folders.
+	// The account must be able to enter new parent folders.
+	defer syscall.Umask(syscall.Umask(0o022))
 	c.settings = convert.ReadSettings()
 	unitsDir := cmp.Or(c.settings["WARDEN_STATE_DIR"], warden.DefaultStateDir)
 	if c.dir, err = filepath.Abs(cmp.Or(c.dir, unitsDir)); err != nil {
@@ -216,7 +217,8 @@ func (c *conversion) checkManager(ctx context.Context, account convert.Owner) er
 				"set WARDEN_STATE_DIR in "+settingsDir+"/environment")
 		case member && err == nil:
 			return c.checkDrained(ctx, api.NewControlClient(conn), info)
-		case member: // An interrupted conversion has stopped the daemon, or the state was just restored.
+		// An interrupted conversion has stopped the daemon, or the state was just restored.
+		case member:
 			c.warn(unchecked)
 		}
 		return nil
@@ -275,7 +277,8 @@ func (c *conversion) clearHost(ctx context.Context) error {
 	logger := slog.New(slog.DiscardHandler)
 	if dir := filepath.Join(c.dir, "tasks"); host.HasTasks(dir) || host.HasTasks(filepath.Join(dir, dockerDir)) {
 		if c.units != nil {
-			os.Setenv("DOCKER_HOST", c.settings["DOCKER_HOST"]) // The shell's value may name Warden's own socket.
+			// The shell's value may name Warden's own socket.
+			os.Setenv("DOCKER_HOST", c.settings["DOCKER_HOST"])
 		}
 		runs, err := options{executor: "auto", socket: warden.DefaultSocket}.newExecutor(ctx, dir, logger)
 		if err != nil {

@@ -73,8 +73,8 @@ const (
 	daemonPID = "$(systemctl show --value --property=MainPID warden)"
 	hsmKey    = "'pkcs11:module-path=/usr/lib/softhsm/libsofthsm2.so;token=warden;object=root-1?pin-source=/etc/warden/pins/hsm'"
 
-	// surroundings gives the host an HSM, a TPM and etcd. Unlike the kernel's device, swtpm does not
-	// free what a process leaves behind.
+	// surroundings gives the host an HSM, a TPM and etcd. Unlike the kernel's device, swtpm does
+	// not free what a process leaves behind.
 	surroundings = `install ` + guest.Shared + `/warden-kms /usr/local/bin/
 mkdir -p /etc/warden/pins tokens tpm; (umask 077; echo 123456 >/etc/warden/pins/hsm; echo directories.tokendir = /srv/tokens >hsm.conf)
 SOFTHSM2_CONF=hsm.conf softhsm2-util --init-token --free --label warden --pin 123456 --so-pin officer

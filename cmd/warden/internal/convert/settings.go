@@ -47,7 +47,8 @@ func (s Settings) needs() (all []need) {
 			continue
 		}
 		switch name {
-		case "WARDEN_STATE_DIR", "WARDEN_LOG_TLS_DIR", "DOCKER_HOST": // converted, or only for tasks
+		// converted, or only for tasks
+		case "WARDEN_STATE_DIR", "WARDEN_LOG_TLS_DIR", "DOCKER_HOST":
 		case "WARDEN_BACKUP_DIR":
 			all = append(all, need{name, path, "-w"})
 		case "WARDEN_SOCKET", "WARDEN_DOCKER_SOCKET":

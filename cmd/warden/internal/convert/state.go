@@ -36,12 +36,12 @@ const (
 )
 
 var (
-	// kept and dropped are all entries of a manager's state directory. Root acts on the process IDs,
-	// mounts and programs that it finds in the dropped ones.
+	// kept and dropped are all entries of a manager's state directory. Root acts on the process
+	// IDs, mounts and programs that it finds in the dropped ones.
 	kept    = []string{"identity", "raft", "joined", "restoring", "room", "unfinished", lockFile, lostFound}
 	dropped = []string{"tasks", "network", "read-api"}
-	// disks are the dropped folders that may have a disk of their own. Any other mount below a dropped
-	// folder may show files of the host, and is never entered.
+	// disks are the dropped folders that may have a disk of their own. Any other mount below a
+	// dropped folder may show files of the host, and is never entered.
 	disks = []string{"tasks", volumes, "tasks/images"}
 )
 
