@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/cmd/warden/internal/convert"
 	"warden/internal/shellword"
 )
 
@@ -27,6 +28,10 @@ func checkOwner(dir string) error {
 	uid, isForeign := foreignOwner(dir)
 	if !isForeign {
 		return nil
+	}
+	if uid == convert.Nobody {
+		return warden.Hint(warden.Errorf(warden.CodePermissions, "using the state directory "+dir, "its conversion was interrupted"),
+			"finish it with `warden convert`, or with `warden convert --to-root`")
 	}
 	name := strconv.Itoa(uid)
 	become := "setpriv --reuid " + name + " --regid " + name + " --clear-groups"

@@ -171,6 +171,8 @@ curl -sSf --noproxy '*' --cacert certs/ca.pem --cert certs/cert.pem --key certs/
 	c.run("! warden convert --state-dir /srv/worker", "is a worker")
 	c.run("wardenctl -H unix:///srv/worker.sock swarm leave; ! warden convert --state-dir /srv/worker", "a daemon runs")
 	c.run("systemctl stop worker; warden convert --state-dir /srv/worker", "Start the daemon as that user")
+	c.run("chown 65535 worker; ! warden run --state-dir /srv/worker", "conversion was interrupted")
+	c.keepsDaemon("! warden convert --to-root --state-dir ''", "the value is empty")
 
 	t.Log("An upgrade, a removal and a new installation keep the choice.")
 	const dpkg = "dpkg --admindir=/run/dpkg --force-depends --no-triggers "
