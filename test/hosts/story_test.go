@@ -83,7 +83,11 @@ func TestPackage(t *testing.T) {
 	shell(t, "ip link add eth0 up type dummy; ip address add 10.9.0.1/24 dev eth0")
 	t.Log(shell(t, h.install))
 	await(t, "root warden", "systemctl is-enabled warden; wardenctl version; stat -c '%U %G' /run/warden/warden.sock")
-	shell(t, `wardenctl swarm init --availability active
+	shell(t, "wardenctl swarm init")
+	if !strings.Contains(h.install, "old.") {
+		convertAndBack(t)
+	}
+	shell(t, `wardenctl node update --availability active "$(wardenctl node ls --quiet)"
 		echo first-password | wardenctl secret create password -
 		echo some-setting | wardenctl config create site.conf -
 		timeout 120 wardenctl service create --detach=false --name web --publish 80:8080 --identity --limit-memory 64m \
@@ -125,6 +129,16 @@ func TestPackage(t *testing.T) {
 		t.Errorf("the removal left:\n%s", left)
 	}
 	shell(t, "test -s /var/lib/warden/identity/node.key")
+}
+
+// convertAndBack runs the manager without root for a moment.
+func convertAndBack(t *testing.T) {
+	t.Helper()
+	await(t, "", "wardenctl status")
+	t.Log(shell(t, "warden convert"))
+	await(t, "runs without root", "wardenctl status")
+	t.Log(shell(t, "systemd-analyze security --threshold=20 warden-manager >/tmp/rating; tail -1 /tmp/rating; warden convert --to-root"))
+	await(t, "", "wardenctl status; ! wardenctl network check 2>&1 | grep 'without root'")
 }
 
 func wantNoWarning(t *testing.T) {
