@@ -67,7 +67,8 @@ func (j *autoJoiner) note() string {
 func (j *autoJoiner) run(ctx context.Context) {
 	defer j.last.set(nil)
 	var request join.Request
-	request.Availability, _ = j.cfg.availability(api.Availability_AVAILABILITY_UNSPECIFIED) // Only "active" is refused.
+	// Only "active" is refused.
+	request.Availability, _ = j.cfg.availability(api.Availability_AVAILABILITY_UNSPECIFIED)
 	var last tokens.Token
 	var due time.Time
 	pause := autoJoinMin

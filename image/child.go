@@ -23,8 +23,8 @@ const attemptsMax = 3
 
 // processes limits the download processes for each server. Images in files count as one server.
 // There is no total, because a silent registry could then delay the pulls from other registries.
-// The limit exceeds a manager's 16 lookups plus a node's 8 starting tasks. Only tasks with a network
-// share can reach it, because the agent stops counting them after a second.
+// The limit exceeds a manager's 16 lookups plus a node's 8 starting tasks. Only tasks with a
+// network share can reach it, because the agent stops counting them after a second.
 var processes = &fairshare.Limit{Each: 32}
 
 // childTimes holds the timeouts that detect a hanging download process.
@@ -136,7 +136,8 @@ func (c *child) send(ctx context.Context, j job) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Only the process knows which host is silent. It times out first, so that it can name the host.
+	// Only the process knows which host is silent. It times out first, so that it can name the
+	// host.
 	if end, ok := ctx.Deadline(); ok && (j.Kind == configJob || j.Kind == touchJob) {
 		j.Timeout = time.Until(end) - min(time.Until(end)/4, time.Second)
 	}

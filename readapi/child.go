@@ -25,10 +25,11 @@ func Main(args []string) (handled bool) { return program.Main(args) }
 
 // The first byte of a message to the child says what the rest is.
 const (
-	sayNode   byte = iota // a node, as JSON
-	saySet                // an api.ViewSet
-	sayClear              // the refusal for zoneview.Copy.Clear as an api.ErrorDetail, or nothing
-	saySocket             // a task's ID; the message has the task's socket unless the task has ended
+	sayNode  byte = iota // a node, as JSON
+	saySet               // an api.ViewSet
+	sayClear             // the refusal for zoneview.Copy.Clear as an api.ErrorDetail, or nothing
+	// a task's ID; the message has the task's socket unless the task has ended
+	saySocket
 )
 
 // node is the part of Config that the child needs.

@@ -39,7 +39,8 @@ func (f *feed) saySets(sets ...*api.ViewSet) {
 func (f *feed) sayClear(refusal error) {
 	var data []byte
 	if refusal != nil {
-		data, _ = proto.Marshal(api.Detail(refusal)) // without data, the child still forgets the view
+		// without data, the child still forgets the view
+		data, _ = proto.Marshal(api.Detail(refusal))
 	}
 	f.say(sayClear, data)
 }
@@ -79,7 +80,8 @@ func (s *Server) unsaid() (messages []sandbox.Message) {
 	f := &s.feed
 	if !f.follows {
 		f.follows = true
-		self, _ := json.Marshal(node{s.cfg.NodeID, s.cfg.ClusterID, s.cfg.Version}) // strings cannot fail
+		// strings cannot fail
+		self, _ := json.Marshal(node{s.cfg.NodeID, s.cfg.ClusterID, s.cfg.Version})
 		f.say(sayNode, self)
 		f.sayClear(s.refusal)
 		f.saySets(s.view.Sets(s.zone)...)

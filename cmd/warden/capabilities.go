@@ -26,6 +26,7 @@ func dropCapabilities() error {
 		unix.CAP_MAC_ADMIN, unix.CAP_MAC_OVERRIDE,
 		// the network process, low ports and NFS
 		unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_NET_BIND_SERVICE,
-		// unlock and HSM programs may lock memory, share it with a driver, drive hardware, or use sudo
+		// unlock and HSM programs may lock memory, share it with a driver, drive hardware, or use
+		// sudo
 		unix.CAP_IPC_LOCK, unix.CAP_IPC_OWNER, unix.CAP_SYS_RAWIO, unix.CAP_AUDIT_WRITE)
 }

@@ -19,7 +19,8 @@ func (s *supervisor) jail() error {
 	rules := append(seccomp.Allow(
 		unix.SYS_FSTAT, unix.SYS_FTRUNCATE, // files
 		unix.SYS_ACCEPT4, unix.SYS_GETSOCKNAME, unix.SYS_WRITEV, // attached clients
-		unix.SYS_WAITID, unix.SYS_WAIT4, unix.SYS_PIDFD_SEND_SIGNAL), // it cannot open another pidfd
+		// it cannot open another pidfd
+		unix.SYS_WAITID, unix.SYS_WAIT4, unix.SYS_PIDFD_SEND_SIGNAL),
 		seccomp.Rule{Call: unix.SYS_KILL, Args: seccomp.Args{seccomp.Is(uint32(s.init.Process.Pid))}},
 		seccomp.Rule{Call: unix.SYS_IOCTL, Args: seccomp.Args{1: seccomp.Is(unix.TIOCSWINSZ)}})
 	if s.layer != nil {

@@ -31,7 +31,8 @@
 //     mounted file, and passes the value to its children.
 //   - The task's directory contains no secret, command or environment variable.
 //   - No process of a task has more privileges on the host than the user nobody.
-//   - Once the program runs, its supervisor can open no file outside the task's directory (jail.go).
+//   - Once the program runs, its supervisor can open no file outside the task's directory
+//     (jail.go).
 //   - Remove leaves no file, mount, cgroup or process behind.
 //
 // If systemd manages cgroup v2, each task gets its own scope (scope.go), so that it survives a

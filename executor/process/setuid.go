@@ -65,7 +65,8 @@ func (s *supervisor) findProgram() *os.File {
 		return nil
 	}
 	defer unix.Close(fd)
-	program, _ := refresh.Init{PID: s.init.Process.Pid, FD: fd}.OpenProgram() // askToStop then asks init
+	// askToStop then asks init
+	program, _ := refresh.Init{PID: s.init.Process.Pid, FD: fd}.OpenProgram()
 	return program
 }
 

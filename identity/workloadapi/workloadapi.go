@@ -32,7 +32,8 @@ type Server struct {
 	timing  sandbox.Timing
 	dropped *protection.Record
 
-	mu         sync.Mutex // guards the fields below, which are nil before the first Serve and after Close
+	// guards the fields below, which are nil before the first Serve and after Close
+	mu         sync.Mutex
 	supervisor *sandbox.Supervisor
 	tasks      *table
 }

@@ -18,7 +18,8 @@ import (
 )
 
 // probes has two programs for each kind: one with the kind's confinement, and one whose filter
-// allows every call. The second shows that the user, the root and the namespaces hold by themselves.
+// allows every call. The second shows that the user, the root and the namespaces hold by
+// themselves.
 var probes = func() (all []*Program) {
 	for _, k := range Kinds {
 		unfiltered := *k

@@ -182,7 +182,8 @@ func (c *Child) spawn(childEnd *os.File, o Options, namespaces uintptr) error {
 	cmd.Stderr = output
 	start := sync.OnceValue(cmd.Start)
 	if c.kind.Outlives {
-		_ = start() // such a child can start from the caller's thread, and gets its network namespace
+		// such a child can start from the caller's thread, and gets its network namespace
+		_ = start()
 	}
 	started := make(chan error)
 	go func() { // ends with the child

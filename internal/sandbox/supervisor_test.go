@@ -26,7 +26,8 @@ func TestBadChildIsReplaced(t *testing.T) {
 				Forget: func() {},
 				Feed: func(c *Child) error {
 					if first.CompareAndSwap(nil, c) {
-						_, _ = c.Call(Message{Data: []byte(order)}) // the supervisor has to notice by itself
+						// the supervisor has to notice by itself
+						_, _ = c.Call(Message{Data: []byte(order)})
 					} else if c != first.Load() {
 						latest.Store(c)
 					}

@@ -46,7 +46,8 @@ func signalChild(t *testing.T, signal unix.Signal) (pid int) {
 	if err := unix.Kill(pid, signal); err != nil {
 		t.Fatal(err)
 	}
-	_ = unix.Waitid(unix.P_PID, pid, &unix.Siginfo{}, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil) // fails if it was reaped
+	// fails if it was reaped
+	_ = unix.Waitid(unix.P_PID, pid, &unix.Siginfo{}, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
 	return pid
 }
 

@@ -150,8 +150,9 @@ func (s *Server) start(p profile, udp, tcp *os.File, dial dialer, release func()
 	}
 	t := s.newClient(p)
 	t.outside, t.sockets, t.release = forwarder{dial, turn}, []io.Closer{packets, listener}, release
-	t.work.Go(func() { t.datagrams(packets.(*net.UDPConn)) })   // ends when close closes the socket
-	t.work.Go(func() { t.accept(listener.(*net.TCPListener)) }) // ends when close closes the listener
+	t.work.Go(func() { t.datagrams(packets.(*net.UDPConn)) }) // ends when close closes the socket
+	// ends when close closes the listener
+	t.work.Go(func() { t.accept(listener.(*net.TCPListener)) })
 	s.tasks[p.ID] = t
 	return nil
 }

@@ -26,8 +26,9 @@ import (
 // each other's devices there.
 
 const (
-	// probeKey begins the only operation that Warden adds to the protocol. Its value is the device's
-	// MTU. The answer may have the key "error". A process outlives upgrades, so this must not change.
+	// probeKey begins the only operation that Warden adds to the protocol. Its value is the
+	// device's MTU. The answer may have the key "error". A process outlives upgrades, so this must
+	// not change.
 	probeKey = "probe="
 
 	answerMax = 16 << 20 // bytes in an answer; a peer takes about 400
@@ -191,7 +192,8 @@ func parse(d *wgtypes.Device, key, value string) (err error) {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the answer has an invalid %s", key) // err would repeat the process's text
+		// err would repeat the process's text
+		return fmt.Errorf("the answer has an invalid %s", key)
 	}
 	return nil
 }

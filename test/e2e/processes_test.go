@@ -56,7 +56,8 @@ func TestTableOfProcesses(t *testing.T) {
 		for _, row := range table {
 			switch {
 			case slices.Contains(onManager, row), slices.Contains(onWorker, row):
-			case strings.Contains(row.Process, "internal-shares"): // TestShares in test/vm checks this row.
+			case strings.Contains(row.Process, "internal-shares"):
+			// TestShares in test/vm checks this row.
 			case strings.Contains(row.Process, "internal-tunnel") && noKernelTunnel == nil:
 			default:
 				err = errors.Join(err, fmt.Errorf("no process matches the row %q", row.Process))

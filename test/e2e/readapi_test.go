@@ -94,7 +94,8 @@ func TestReadAPI(t *testing.T) {
 	m2.Kill()
 	socket.await("GET /services", http.StatusOK, 1, `"route":"b"`)
 	signalChild(t, w, "internal-read-api", syscall.SIGKILL)
-	socket.await("GET /services", http.StatusOK, 1, `"route":"b"`) // through the root of the same task
+	// through the root of the same task
+	socket.await("GET /services", http.StatusOK, 1, `"route":"b"`)
 	w.Kill()
 	w.Start()
 	socket.await("GET /services", http.StatusOK, 1, `"route":"b"`)

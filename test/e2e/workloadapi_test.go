@@ -232,7 +232,8 @@ func TestWorkloadAPI(t *testing.T) {
 		client.awaitConnections(ca)
 	}
 	expectAPIAfter(signalChild(t, w2, "internal-workload-api", syscall.SIGKILL))
-	stopped := signalChild(t, w2, "internal-workload-api", syscall.SIGSTOP) // must die with the daemon all the same
+	// must die with the daemon all the same
+	stopped := signalChild(t, w2, "internal-workload-api", syscall.SIGSTOP)
 	w2.Kill()
 	w2.Start()
 	expectAPIAfter(stopped)

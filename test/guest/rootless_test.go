@@ -212,7 +212,8 @@ curl -sSf --noproxy '*' --cacert certs/ca.pem --cert certs/cert.pem --key certs/
 	c.run("warden convert --to-root", "pins/hsm .* still belongs to warden-manager")
 	c.await("wardenctl secret ls || grep -o 'WDNKEY-[^ ]*' report | wardenctl swarm unlock")
 	c.await("wardenctl swarm resume --force")
-	c.await("wardenctl node update --availability active $(hostname)") // refused until the node reports its executor
+	// refused until the node reports its executor
+	c.await("wardenctl node update --availability active $(hostname)")
 	c.run("wardenctl service create --detach=false --name web -p 80:80 host warden-echo serve web 80")
 	await(t, "the task answers", answers)
 

@@ -30,7 +30,8 @@ type networked struct {
 }
 
 // TestUpgradeWithNetworks replaces the daemons of a cluster of the second release one by one. Each
-// new daemon replaces its node's network process and tunnel, and calls and connections keep working.
+// new daemon replaces its node's network process and tunnel, and calls and connections keep
+// working.
 func TestUpgradeWithNetworks(t *testing.T) {
 	t.Parallel()
 	c := newNetworked(t)

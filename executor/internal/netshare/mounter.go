@@ -105,7 +105,8 @@ func runMounter(link *os.File) error {
 func restrict() error {
 	return privilege.Restrict(seccomp.Allow(
 		unix.SYS_SENDMSG, unix.SYS_RECVMSG, unix.SYS_GETSOCKOPT, // the link
-		unix.SYS_OPENAT, unix.SYS_FSTAT, unix.SYS_NEWFSTATAT, unix.SYS_GETDENTS64, unix.SYS_RENAMEAT, // notes and /proc
+		// notes and /proc
+		unix.SYS_OPENAT, unix.SYS_FSTAT, unix.SYS_NEWFSTATAT, unix.SYS_GETDENTS64, unix.SYS_RENAMEAT,
 		unix.SYS_FSTATFS, unix.SYS_SYNCFS, // ask and sync
 		unix.SYS_UNSHARE, unix.SYS_MOUNT, unix.SYS_MOVE_MOUNT, unix.SYS_UMOUNT2), // abort
 		unix.CAP_SYS_ADMIN,    // abort

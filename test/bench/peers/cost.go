@@ -230,7 +230,8 @@ func memoryOfAll() (sum float64, err error) {
 func cpuOfAll() (sum time.Duration) {
 	for _, pid := range contestantPIDs() {
 		var t unix.Timespec
-		if clock := int32(^pid<<3 | 2); unix.ClockGettime(clock, &t) == nil { // as clock_getcpuclockid(3) does
+		// as clock_getcpuclockid(3) does
+		if clock := int32(^pid<<3 | 2); unix.ClockGettime(clock, &t) == nil {
 			sum += time.Duration(t.Nano())
 		}
 		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
