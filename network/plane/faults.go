@@ -41,7 +41,7 @@ func (rc *reconciler) unprotected() []*api.NetworkFinding {
 	notes := rc.ports.programs.notes()
 	for _, fault := range slices.DeleteFunc(sandbox.Faults(), sandbox.IsFailing) {
 		notes = append(notes, &api.NetworkFinding{Class: api.FindingUnprotected, Text: fault.Error(),
-			Hint: "let the daemon create namespaces, mount a tmpfs and use every uid, or run it on the host; then restart the host"})
+			Hint: "let the daemon use SYS_ADMIN, SYS_CHROOT, namespaces, seccomp and every uid; then restart the host"})
 	}
 	if rc.made.rules.LacksLatch() {
 		notes = append(notes, &api.NetworkFinding{Class: api.FindingUnprotected,
