@@ -65,7 +65,7 @@ func (rep *reporter) droppedProtections() (dropped []*api.DroppedProtection) {
 	if rep.cfg.isRootless() {
 		return nil
 	}
-	reasons := map[string]string{}
+	reasons := protection.OfProcess.Reasons()
 	if e, able := rep.cfg.Executor.(protection.Reporter); able {
 		maps.Copy(reasons, e.DroppedProtections())
 	}

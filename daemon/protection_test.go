@@ -30,3 +30,14 @@ func TestFailingChildIsReported(t *testing.T) {
 		t.Error("the node still reports the child after its supervisor has stopped")
 	}
 }
+
+// This test changes a record of the process, so it must not be parallel.
+func TestKeptCapabilitiesAreReported(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	protection.OfProcess.Drop(log, protection.Capabilities, errors.New("capset: permission denied"))
+	defer func() { protection.OfProcess = protection.Record{} }()
+	got := newDaemon(t.Context(), Config{StateDir: t.TempDir(), Logger: log}).report.droppedProtections()
+	if !slices.ContainsFunc(got, func(p *api.DroppedProtection) bool { return p.Name == protection.Capabilities }) {
+		t.Errorf("droppedProtections() = %v, want the capabilities", got)
+	}
+}

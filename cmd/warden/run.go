@@ -18,6 +18,7 @@ import (
 	"warden/image"
 	"warden/internal/collector"
 	"warden/internal/durable"
+	"warden/internal/running/protection"
 	"warden/internal/typed"
 	"warden/internal/typedflag"
 	"warden/network/plane"
@@ -130,7 +131,7 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 		return cfg, usage("reading --log-format", "%q is not text or json", o.logFormat)
 	}
 	if err := dropCapabilities(); err != nil {
-		cfg.Logger.Warn("the daemon keeps capabilities that it does not use", "error", err)
+		protection.OfProcess.Drop(cfg.Logger, protection.Capabilities, err)
 	}
 	if _, _, err := net.SplitHostPort(o.listen); err != nil {
 		return cfg, usage("reading --listen", "%v", err)

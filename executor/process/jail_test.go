@@ -109,3 +109,26 @@ func TestUnjailedSupervisorIsReported(t *testing.T) {
 		t.Errorf("without SYS_CHROOT, Start() = %v and the reason is %q, want a task and a reason", err, why)
 	}
 }
+
+func TestOldSupervisorIsReportedWhileItRuns(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "tasks")
+	id := startScript(t, dir, "echo ready; exec sleep 999").ID()
+	e := open(t, dir)
+	check := func(when, want string) {
+		t.Helper()
+		if got := e.DroppedProtections()[protection.NewSupervisors]; got != want {
+			t.Errorf("%s, the reason = %q, want %q", when, got, want)
+		}
+	}
+	adopt(t, e)
+	check("with a new supervisor", "")
+	editRecord(t, filepath.Join(dir, id), map[string]any{"Jails": false, "Service": "web"})
+	e = open(t, dir)
+	task := adopt(t, e)
+	check("with an old supervisor", "they belong to web")
+	if err := task.Stop(t.Context(), 0); err != nil {
+		t.Fatal(err)
+	}
+	check("after the task has ended", "")
+}

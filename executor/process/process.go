@@ -242,7 +242,21 @@ func (e *Executor) SecretMounts() string { return e.mounts }
 
 // DroppedProtections returns, by name, why this machine denies tasks a protection. The protections
 // of images appear after their trial; see Ability.
-func (e *Executor) DroppedProtections() map[string]string { return e.dropped.Reasons() }
+func (e *Executor) DroppedProtections() map[string]string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	var old []string
+	for _, t := range e.tasks {
+		if t.oldService != "" && !t.hasEnded() {
+			old = append(old, t.oldService)
+		}
+	}
+	reasons := e.dropped.Reasons()
+	if slices.Sort(old); len(old) > 0 {
+		reasons[protection.NewSupervisors] = "they belong to " + strings.Join(slices.Compact(old), ", ")
+	}
+	return reasons
+}
 
 // Ability describes how the executor runs the given kind of image, including the limits that this
 // machine's cgroups enforce. The first call for warden.KindImage runs a trial task, and so does the
@@ -669,6 +683,9 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 		return nil, t.wipe()
 	}
 	t.idBase, t.pid, t.netns, t.grace, t.exposed = r.IDBase, r.PID, r.Netns, r.StopGrace, r.Exposed
+	if !r.Jails {
+		t.oldService = cmp.Or(r.Service, "the service of task "+id)
+	}
 	nextdir.Adopt(&t.Holder, t.dir)
 	if r.Cgroup != nil {
 		t.cgroup = *r.Cgroup

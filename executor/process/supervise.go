@@ -72,7 +72,7 @@ func supervise() int {
 	if err == nil {
 		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase,
 			Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup,
-			StopGrace: j.StopGrace, Exposed: j.Exposed, Interruptible: true})
+			StopGrace: j.StopGrace, Exposed: j.Exposed, Interruptible: true, Jails: true})
 	}
 	if err == nil {
 		err = s.openConsole()

@@ -45,6 +45,9 @@ type task struct {
 	process *os.Process   // the supervisor; nil if it had exited before the task was adopted
 	done    chan struct{}
 	exit    executor.Exit // valid once done is closed
+
+	// oldService names the service if the supervisor is too old to jail itself.
+	oldService string
 }
 
 // ID returns the task's ID.

@@ -316,6 +316,8 @@ type record struct {
 	// Interruptible is false for an older supervisor, which neither keeps StopGrace nor sets
 	// Exit.Interrupted when the host stops it.
 	Interruptible bool `json:",omitempty"`
+	// Jails is false for a supervisor of release 0.4 or older, which keeps all its privileges.
+	Jails bool `json:",omitempty"`
 }
 
 // stopOrder tells the supervisor how long the program may take to exit after SIGTERM.

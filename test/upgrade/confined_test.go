@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -60,4 +61,7 @@ func TestUpgradeConfinesBothExecutors(t *testing.T) {
 			t.Errorf("a connection broke: %v", err)
 		}
 	}
+	testcluster.AwaitOutput(t, m, `on m1, .* unconfined supervisors: "they belong to on-m1"`, "status")
+	m.Ctl("service", "update", "--detach", "--force", "on-m1")
+	testcluster.Until(t, "the note has ended", func() bool { return !strings.Contains(awaitStatus(t, m), "unconfined supervisors") })
 }

@@ -24,6 +24,8 @@ var protectionKinds = map[string]*finding.Kind{
 	protection.OfflineLimit:     finding.OfflineLimitUnsaved,
 	protection.ConfinedChildren: finding.ChildUnconfined,
 	protection.WorkingChildren:  finding.ChildFailing,
+	protection.NewSupervisors:   finding.OldSupervisors,
+	protection.Capabilities:     finding.CapabilitiesKept,
 }
 
 // droppedProtections names the protections that nodes had to drop. Nodes with the same reason share

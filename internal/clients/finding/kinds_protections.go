@@ -29,6 +29,15 @@ var (
 		Text:     "on $Hosts, the supervisors of tasks keep privileges that they do not use: $Why",
 		Advice:   ". Give the daemon the capability SYS_CHROOT" + thenRestart,
 		Remedies: regainProtection})
+	// OldSupervisors is only a note, because every upgrade from 0.4 leaves such supervisors.
+	OldSupervisors = declare(Note, "supervisors-old", Kind{Hidden: true,
+		Text:     "on $Hosts, tasks from before the upgrade keep their unconfined supervisors: $Why",
+		Advice:   ". Replace the tasks with `wardenctl service update --force SERVICE`",
+		Remedies: []Remedy{do(policy.Deploy, "Replace the tasks", "wardenctl service update --force $Service")}})
+	CapabilitiesKept = declare(Warning, "capabilities-kept", Kind{Hidden: true,
+		Text:     "on $Hosts, the daemon keeps capabilities that it does not use: $Why",
+		Advice:   ". Let the daemon call capset(2) and prctl(2). Then restart the daemon",
+		Remedies: []Remedy{seeProtections}})
 	NoWriteLimit = declare(Warning, "write-limit-missing", Kind{Hidden: true,
 		Text:     "on $Hosts, a task without an engine can fill the disk, because its writes have no limit: $Why",
 		Advice:   ". Install e2fsprogs, and let the daemon use loop devices" + thenRestart,
@@ -47,7 +56,7 @@ var (
 		Remedies: []Remedy{seeProtections}})
 	ChildUnconfined = declare(Warning, "child-unconfined", Kind{Hidden: true,
 		Text:     "on $Hosts, a process that reads untrusted input has more privileges than it needs: $Why",
-		Advice:   ". Let the daemon create namespaces, mount a tmpfs and use every uid, or run it on the host. Then restart the daemon",
+		Advice:   ". Let the daemon use SYS_ADMIN, SYS_CHROOT, namespaces, seccomp and every uid. Then restart the daemon",
 		Remedies: []Remedy{seeProtections}})
 	// DrainedChildUnconfined is only a note, because a manager in an ordinary container has it.
 	DrainedChildUnconfined = declare(Note, "child-unconfined-drained", Kind{Hidden: true,

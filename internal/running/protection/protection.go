@@ -26,6 +26,8 @@ const (
 	OfflineLimit     = "offline-limit"     // the offline limit survives a restart of the daemon
 	ConfinedChildren = "confined-children" // the daemon's children are fully confined
 	WorkingChildren  = "working-children"  // the confined children start and answer
+	NewSupervisors   = "new-supervisors"   // no supervisor is from a release that confined none
+	Capabilities     = "capabilities"      // the daemon has only the capabilities that it uses
 )
 
 // DroppedMax is the most protections that a node may report.
@@ -43,6 +45,9 @@ type Record struct {
 	reasons map[string]string
 }
 
+// OfProcess holds the protections that this process has dropped before it made its node.
+var OfProcess Record
+
 // Drop records and logs that tasks run without a protection.
 func (r *Record) Drop(logger *slog.Logger, name string, why error) {
 	logger.Warn("tasks run without a protection", "protection", name, "error", why)
@@ -54,9 +59,9 @@ func (r *Record) Drop(logger *slog.Logger, name string, why error) {
 	r.reasons[name] = why.Error()
 }
 
-// Reasons returns the reason for each dropped protection, by name.
+// Reasons returns the reason for each dropped protection, by name. The caller may add to the map.
 func (r *Record) Reasons() map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return maps.Clone(r.reasons)
+	return maps.Collect(maps.All(r.reasons))
 }
