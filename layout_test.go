@@ -103,7 +103,8 @@ var prohibitions = []prohibition{
 		name:   "the network process reaches no node key and no task's files",
 		from:   "network/... -network/feed",
 		to:     "autolock/... internal/keyset executor/... tmpfsmount guard/ledger",
-		reason: "This process parses the DNS queries of tasks, so it has no code that opens the node's key or mounts a secret.",
+		reason: "This process reads the answers of children that tasks and strangers can attack. " +
+			"It is root, so it must have no code that opens the node's key or mounts a secret.",
 	},
 	{
 		name:   "sessions and backups reach no cluster key",
