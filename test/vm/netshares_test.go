@@ -244,7 +244,7 @@ func (s *nas) moves() {
 	}
 }
 
-// awaitDocumentedMounter holds the manager's processes against the table in security.md.
+// awaitDocumentedMounter compares the manager's processes with docs/secure/security.md.
 func (s *nas) awaitDocumentedMounter() {
 	table, err := bed.ProcessTable(".")
 	if err != nil {
