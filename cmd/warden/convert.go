@@ -111,6 +111,9 @@ func (c *conversion) run(ctx context.Context) (err error) {
 	}
 	out := c.cmd.OutOrStdout()
 	if c.units == nil {
+		if _, err := os.Lstat(filepath.Join(c.dir, "identity/node.key")); err != nil {
+			c.warn(c.dir + " holds no member of a cluster. If you expected one, check --state-dir")
+		}
 		fmt.Fprintf(out, "%s belongs to %s. Start the daemon as that user.\n", c.dir, name)
 		return nil
 	}
@@ -190,7 +193,7 @@ func (c *conversion) ask(ctx context.Context, f func(context.Context, *grpc.Clie
 
 // checkManager refuses a node of root's that cannot do without root.
 func (c *conversion) checkManager(ctx context.Context, account convert.Owner) error {
-	const unchecked = "the daemon was not asked whether this node is drained. The node will run no task and answer no published port"
+	const unchecked = "cannot check whether this node is drained. Without root, it runs no tasks and answers no published port"
 	key, err := autolock.ReadKeyFile(filepath.Join(c.dir, "identity/node.key"))
 	member := err == nil
 	switch {

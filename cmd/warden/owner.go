@@ -30,8 +30,9 @@ func checkOwner(dir string) error {
 		return nil
 	}
 	if uid == convert.Nobody {
+		command := "warden convert --state-dir " + shellword.Quote(dir)
 		return warden.Hint(warden.Errorf(warden.CodePermissions, "using the state directory "+dir, "its conversion was interrupted"),
-			"finish it with `warden convert`, or with `warden convert --to-root`")
+			"finish it with `"+command+"`, or with `"+command+" --to-root`")
 	}
 	name := strconv.Itoa(uid)
 	become := "setpriv --reuid " + name + " --regid " + name + " --clear-groups"

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"warden/cmd/warden/internal/convert"
 	"warden/test/testcluster"
 )
 
@@ -29,5 +30,24 @@ func TestRootDoesNotUseTheStateOfAUser(t *testing.T) {
 	}
 	if files, _ := os.ReadDir(dir); len(files) != 2 {
 		t.Errorf("the directory has %v, want no new file", files)
+	}
+}
+
+// Without --state-dir, the pasted hint would convert the host's own daemon.
+func TestInterruptedConversionNamesItsDirectory(t *testing.T) {
+	testcluster.Root(t)
+	dir := t.TempDir()
+	if err := os.Chown(dir, convert.Nobody, -1); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range [][2]string{
+		{"recover", "`warden convert --state-dir " + dir + " --to-root`"},
+		{"convert --to-root", "holds no member of a cluster"},
+	} {
+		var out strings.Builder
+		run(t.Context(), append(strings.Fields(step[0]), "--state-dir", dir), &out, &out)
+		if !strings.Contains(out.String(), step[1]) {
+			t.Errorf("warden %s = %q, want %q", step[0], &out, step[1])
+		}
 	}
 }

@@ -72,10 +72,27 @@ func (s Settings) needs() (all []need) {
 	return all
 }
 
+func isIn(path string, dirs ...string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(path+"/", dir+"/") })
+}
+
 // isHidden reports whether warden-manager.service hides a path from the daemon.
-func isHidden(path string) bool {
-	return slices.ContainsFunc([]string{"/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/"},
-		func(dir string) bool { return strings.HasPrefix(path+"/", dir) })
+func isHidden(path string) bool { return isIn(path, "/home", "/root", "/run/user", "/tmp", "/var/tmp") }
+
+// isReadOnly reports whether the daemon must write where warden-manager.service forbids it.
+func (n need) isReadOnly() bool {
+	return n.test == "-w" && isIn(n.path, "/etc", "/usr", "/boot", "/efi")
+}
+
+// firstOwned returns the real path of the topmost file or folder on path that belongs to one of the
+// users, or "". That user can replace everything below it, also with links.
+func firstOwned(path string, users []uint32) (owned string) {
+	for ; path != "/"; path = filepath.Dir(path) {
+		if info, err := os.Stat(path); err == nil && slices.Contains(users, info.Sys().(*syscall.Stat_t).Uid) {
+			owned, _ = filepath.EvalSymlinks(path)
+		}
+	}
+	return owned
 }
 
 // Warnings names the settings that will not work for the new owner, each with its remedy. For root,
@@ -84,13 +101,13 @@ func isHidden(path string) bool {
 func (s Settings) Warnings(to Owner) (warnings []string) {
 	account := ids("-u")
 	for _, n := range s.needs() {
-		info, err := os.Stat(n.path)
+		_, err := os.Stat(n.path)
 		if to.UID == 0 {
-			if err == nil && slices.Contains(account, info.Sys().(*syscall.Stat_t).Uid) {
-				warnings = append(warnings, fmt.Sprintf("%s (%s) still belongs to %s. Check its content, and run: chown -h root: %s",
-					n.path, n.variable, Account, shellword.Quote(n.path)))
+			if path := firstOwned(n.path, account); path != "" {
+				warnings = append(warnings, fmt.Sprintf("%s (%s) still belongs to %s. Check its content, and run: "+
+					"chown -h root: %[4]s && chmod go-w %[4]s", path, n.variable, Account, shellword.Quote(path)))
 			}
-		} else if (err == nil || n.test != "-r") && (isHidden(n.path) || !to.can(n.test, n.path)) {
+		} else if (err == nil || n.test != "-r") && (isHidden(n.path) || n.isReadOnly() || !to.can(n.test, n.path)) {
 			warnings = append(warnings, fmt.Sprintf("%s cannot use %s (%s). %s", Account, n.path, n.variable, n.remedy(to)))
 		}
 	}
@@ -120,21 +137,32 @@ func (o Owner) can(test, path string) bool {
 	return cmd.Run() == nil
 }
 
+// remedy says how the account gets access. It takes nothing away from other programs.
 func (n need) remedy(account Owner) string {
-	path, parent := shellword.Quote(n.path), filepath.Dir(n.path)
+	path, parent := shellword.Quote(n.path), filepath.Dir(filepath.Clean(n.path))
+	var stat syscall.Stat_t
+	exists := syscall.Stat(n.path, &stat) == nil
 	switch _, err := os.Stat(parent); {
 	case strings.HasSuffix(n.variable, "_SOCKET"):
 		return "Choose a path in " + filepath.Dir(warden.DefaultSocket)
 	case isHidden(n.path):
 		return "Its unit hides home folders and temporary folders, so choose another place"
+	case n.isReadOnly():
+		return "Its unit cannot write there, so choose a folder such as /var/backups/warden"
 	case strings.HasPrefix(n.path, "/dev/tpm"):
 		return "The group tss has full control of the TPM. Run: usermod -aG tss " + Account
 	case err == nil && !account.can("-x", parent):
 		return "Let the account enter " + parent + ", and run `warden convert` again"
+	case n.test == "-w" && exists && !strings.Contains(filepath.Base(n.path), "warden"):
+		return "Other programs may use this folder. Set the variable to " + filepath.Join(n.path, "warden") + ", and run `warden convert` again"
 	case n.test == "-w":
 		return "Run: install -d -m 700 -o " + Account + " " + path
 	case n.test == "-O":
 		return "Run: chown " + Account + " " + path
+	case !exists:
+		return "The file does not exist"
+	case stat.Gid != 0 && int(stat.Gid) != account.GID:
+		return "Other programs may need its group. Set the variable to a copy that has the group " + Account
 	}
-	return "Run: chgrp " + Account + " " + path + " && chmod g+rX " + path
+	return "Run: chgrp " + Account + " " + path + " && chmod g=rX " + path
 }

@@ -121,6 +121,9 @@ func (s *State) Check() error {
 			return nil
 		case slices.Contains(kept, final):
 			return checkTree(s.dir, name)
+		case name == "guard":
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "this host is guarded, and cannot become a manager"),
+				"if it has left its zone for good, see --unguard in `wardenctl swarm leave --help`")
 		}
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%q is no part of a manager's state", filepath.Join(s.dir.Name(), name)),
 			"check --state-dir, or move this entry out of the state directory")

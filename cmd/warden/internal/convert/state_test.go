@@ -120,6 +120,7 @@ func TestRefusals(t *testing.T) {
 	for script, want := range map[string]string{
 		"mkdir tasks/.volumes/db":                  "holds volumes",
 		"mkdir -p tasks/.volumes/.replaced/db":     "holds volumes",
+		"mkdir guard":                              "is guarded",
 		"touch notes":                              "no part of a manager's state",
 		"ln -s ../../outside/file raft/x":          "symbolic link",
 		"ln -sf ../outside/file lock":              "symbolic link",
