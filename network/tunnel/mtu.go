@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
+
+	"warden/internal/placing/rootless"
 )
 
 // UsualMTU is the MTU of a tunnel over a link of 1500 bytes. On larger links, the devices have a
@@ -87,7 +89,7 @@ func (t *Tunnels) samples() []netip.Addr {
 	lowest := map[netip.Prefix]netip.Addr{}
 	for _, p := range t.peers {
 		at := t.usualAddress(p)
-		if !at.IsValid() {
+		if !at.IsValid() || p.GetNumber() == rootless.PeerNumber {
 			continue
 		}
 		bits := 64

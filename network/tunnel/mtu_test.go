@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/network"
 	"warden/test/testcluster"
 )
@@ -69,5 +71,16 @@ func TestAnOrdinaryRouteDoesNotLimitTheOthers(t *testing.T) {
 		if got := deviceMTU(sizes); got != want {
 			t.Errorf("deviceMTU(%v) = %d, want %d", sizes, got, want)
 		}
+	}
+}
+
+// No tunnel leads to a manager without root, so a narrow route to it must not lower the MTU.
+func TestTheMTUIgnoresNodesWithoutRoot(t *testing.T) {
+	tunnels := &Tunnels{peers: map[string]*peer{
+		"manager": {NetworkPeer: &api.NetworkPeer{Number: rootless.PeerNumber, Ips: []string{"192.0.2.1"}}},
+		"worker":  {NetworkPeer: &api.NetworkPeer{Number: 2, Ips: []string{"192.0.2.2"}}},
+	}}
+	if got := tunnels.samples(); len(got) != 1 || got[0].String() != "192.0.2.2" {
+		t.Errorf("samples() = %v, want only the worker's address", got)
 	}
 }
