@@ -100,9 +100,9 @@ var prohibitions = []prohibition{
 		reason: "The helper runs as root beside each task, or inside its container. Each task pays for its memory, and can attack its code.",
 	},
 	{
-		name:   "the network process reaches no node key and no task's files",
-		from:   "network/... -network/feed",
-		to:     "autolock/... internal/keyset executor/... tmpfsmount guard/ledger",
+		name: "the network process reaches no node key and no task's files",
+		from: "network/... -network/feed",
+		to:   "autolock/... internal/keyset executor/... tmpfsmount guard/ledger",
 		reason: "This process reads the answers of children that tasks and strangers can attack. " +
 			"It is root, so it must have no code that opens the node's key or mounts a secret.",
 	},
