@@ -3,10 +3,10 @@ package convert
 import (
 	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 
 	"warden"
+	"warden/internal/typed"
 )
 
 // Account is the user of warden-manager.service.
@@ -50,8 +50,8 @@ func MakeAccount() (Owner, error) {
 func ids(flag string) (all []uint32) {
 	out, _ := run("id", flag, Account)
 	for word := range strings.FieldsSeq(out) {
-		if n, err := strconv.ParseUint(word, 10, 32); err == nil {
-			all = append(all, uint32(n))
+		if n, err := typed.Count[uint32](word); err == nil {
+			all = append(all, n)
 		}
 	}
 	return all

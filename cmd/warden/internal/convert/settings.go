@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
 	"warden"
 	"warden/internal/shellword"
+	"warden/internal/typed"
 )
 
 const settingsFile = "/etc/warden/environment"
@@ -112,7 +112,7 @@ func (s Settings) Warnings(to Owner) (warnings []string) {
 		}
 	}
 	for _, name := range []string{"WARDEN_LISTEN", "WARDEN_DOCKER_LISTEN", "WARDEN_METRICS", "WARDEN_CRL"} {
-		if port, _ := strconv.Atoi(s[name][strings.LastIndex(s[name], ":")+1:]); to.UID != 0 && port > 0 && port < 1024 {
+		if port, _ := typed.Count[int](s[name][strings.LastIndex(s[name], ":")+1:]); to.UID != 0 && port > 0 && port < 1024 {
 			warnings = append(warnings, fmt.Sprintf("%s cannot open port %d (%s). Choose a port above 1023", Account, port, name))
 		}
 	}
