@@ -39,7 +39,7 @@ func (f *feed) saySets(sets ...*api.ViewSet) {
 func (f *feed) sayClear(refusal error) {
 	var data []byte
 	if refusal != nil {
-		// without data, the child still forgets the view
+		// If Marshal fails, the child still forgets the view.
 		data, _ = proto.Marshal(api.Detail(refusal))
 	}
 	f.say(sayClear, data)
@@ -80,7 +80,7 @@ func (s *Server) unsaid() (messages []sandbox.Message) {
 	f := &s.feed
 	if !f.follows {
 		f.follows = true
-		// strings cannot fail
+		// Marshal cannot fail, because a node has only strings.
 		self, _ := json.Marshal(node{s.cfg.NodeID, s.cfg.ClusterID, s.cfg.Version})
 		f.say(sayNode, self)
 		f.sayClear(s.refusal)

@@ -46,7 +46,7 @@ type Server struct {
 	cfg  Config
 	view zoneview.Copy
 
-	// mu guards the fields below, and the files. Nobody waits for the child with it.
+	// mu guards the fields below, and the files. It is never held during a call to the child.
 	mu       sync.Mutex
 	sockets  map[string]*os.File // listening, by task ID
 	zone     string              // of the view

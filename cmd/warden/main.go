@@ -37,7 +37,8 @@ var nameFlags = []string{"advertise", "crl", "docker-listen", "executor", "gener
 	"log-level", "metrics", "registry-mirror"}
 
 func main() {
-	if process.Main(os.Args) || image.Main(os.Args) || docker.Main(os.Args) || plane.Main(os.Args) || workloadapi.Main(os.Args) || readapi.Main(os.Args) {
+	if process.Main(os.Args) || image.Main(os.Args) || docker.Main(os.Args) || plane.Main(os.Args) ||
+		workloadapi.Main(os.Args) || readapi.Main(os.Args) {
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)

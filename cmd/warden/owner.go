@@ -12,7 +12,7 @@ import (
 	"warden/internal/shellword"
 )
 
-// foreignOwner returns the owner of the state directory, if that is not the user of this process.
+// foreignOwner returns the owner of the state directory, and whether this process has another user.
 func foreignOwner(dir string) (uid int, isForeign bool) {
 	var stat unix.Stat_t
 	if unix.Stat(dir, &stat) != nil {

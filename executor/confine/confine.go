@@ -82,7 +82,8 @@ func rules(capabilities uint64, setuid bool) []seccomp.Rule {
 	if !has(unix.CAP_AUDIT_WRITE) && !has(unix.CAP_AUDIT_READ) && !has(unix.CAP_AUDIT_CONTROL) {
 		// This is the answer of a kernel without an audit log. If sshd finds a log that it may not
 		// write to, it ends every login that has a terminal.
-		all = append(all, seccomp.Rule{Call: unix.SYS_SOCKET, Args: seccomp.Args{0: seccomp.Is(unix.AF_NETLINK), 2: seccomp.Is(unix.NETLINK_AUDIT)}, Errno: unix.EPROTONOSUPPORT})
+		all = append(all, seccomp.Rule{Call: unix.SYS_SOCKET,
+			Args: seccomp.Args{0: seccomp.Is(unix.AF_NETLINK), 2: seccomp.Is(unix.NETLINK_AUDIT)}, Errno: unix.EPROTONOSUPPORT})
 	}
 	for _, value := range personalities {
 		all = append(all, seccomp.Rule{Call: unix.SYS_PERSONALITY, Args: seccomp.Args{seccomp.Is(value)}})
@@ -93,7 +94,8 @@ func rules(capabilities uint64, setuid bool) []seccomp.Rule {
 	// A filter cannot tell an adjtimex that reads from one that sets the clock. The kernel can, and
 	// refuses to set the clock without SYS_TIME. glibc implements adjtimex with clock_adjtime.
 	if !has(unix.CAP_SYS_TIME) {
-		all = append(all, seccomp.Rule{Call: unix.SYS_ADJTIMEX}, seccomp.Rule{Call: unix.SYS_CLOCK_ADJTIME, Args: seccomp.Args{seccomp.Is(unix.CLOCK_REALTIME)}})
+		all = append(all, seccomp.Rule{Call: unix.SYS_ADJTIMEX},
+			seccomp.Rule{Call: unix.SYS_CLOCK_ADJTIME, Args: seccomp.Args{seccomp.Is(unix.CLOCK_REALTIME)}})
 	}
 	if has(unix.CAP_SYS_CHROOT) {
 		all = append(all, seccomp.Rule{Call: unix.SYS_CHROOT})

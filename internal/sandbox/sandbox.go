@@ -182,7 +182,7 @@ func (c *Child) spawn(childEnd *os.File, o Options, namespaces uintptr) error {
 	cmd.Stderr = output
 	start := sync.OnceValue(cmd.Start)
 	if c.kind.Outlives {
-		// such a child can start from the caller's thread, and gets its network namespace
+		// The child inherits the network namespace of the caller's thread.
 		_ = start()
 	}
 	started := make(chan error)

@@ -31,7 +31,8 @@ func TestReservedNamesAreNotForwarded(t *testing.T) {
 
 func TestTheDomainOfTheHostNameIsASearchDomain(t *testing.T) {
 	s := New(Config{Resolvers: os.DevNull})
-	if got := s.outside.searchesOf(&api.Task{Spec: &api.TaskSpec{Container: &api.Container{Hostname: "web.shop.example"}}}); len(got) != 1 || got[0] != "shop.example" {
+	withDomain := &api.Task{Spec: &api.TaskSpec{Container: &api.Container{Hostname: "web.shop.example"}}}
+	if got := s.outside.searchesOf(withDomain); len(got) != 1 || got[0] != "shop.example" {
 		t.Errorf("searchesOf(web.shop.example) = %q, want shop.example", got)
 	}
 }
