@@ -3,10 +3,10 @@ package process
 import (
 	"errors"
 	"os"
-	"syscall"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"warden/internal/privilege"
 )
 
 // securebits holds flags from linux/securebits.h. With them, uid 0 gains no capabilities through
@@ -20,60 +20,8 @@ func lockSecurebits() error { return unix.Prctl(unix.PR_SET_SECUREBITS, securebi
 // program.
 const inits = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_KILL
 
-// onThisThread calls prctl(2) for the calling thread.
-func onThisThread(option int, arg uintptr) error { return unix.Prctl(option, arg, 0, 0, 0) }
-
-// onAllThreads calls prctl(2) for every thread of this process, and waits until each has had its
-// turn on a processor. As with setCapabilities, a binary with cgo reaches only the calling thread.
-func onAllThreads(option int, arg uintptr) error {
-	switch _, _, errno := syscall.AllThreadsSyscall(unix.SYS_PRCTL, uintptr(option), arg, 0); errno {
-	case 0:
-		return nil
-	case syscall.ENOTSUP:
-		return onThisThread(option, arg)
-	default:
-		return errno
-	}
-}
-
 // keepCapabilities lets this process keep its capabilities when it changes its user.
-func keepCapabilities() error { return onAllThreads(unix.PR_SET_KEEPCAPS, 1) }
-
-// dropBounding removes all capabilities except keep from the bounding set, so that no exec can
-// regain them. prctl is onThisThread or onAllThreads.
-func dropBounding(keep uint64, prctl func(option int, arg uintptr) error) error {
-	for c := uintptr(0); c < 64; c++ {
-		if keep&(1<<c) != 0 {
-			continue
-		}
-		if err := prctl(unix.PR_CAPBSET_DROP, c); errors.Is(err, unix.EINVAL) {
-			return nil // c is beyond the kernel's last capability
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// setCapabilities drops all capabilities of the process except keep. In a binary with cgo, only the
-// calling thread and its future children lose them. Test binaries may use cgo, but releases never
-// do.
-func setCapabilities(keep uint64) error {
-	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil {
-		return err
-	}
-	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
-	data := [2]unix.CapUserData{{Effective: uint32(keep), Permitted: uint32(keep)}, {Effective: uint32(keep >> 32), Permitted: uint32(keep >> 32)}}
-	h, n := uintptr(unsafe.Pointer(&header)), uintptr(unsafe.Pointer(&data[0]))
-	_, _, errno := syscall.AllThreadsSyscall(unix.SYS_CAPSET, h, n, 0)
-	if errno == syscall.ENOTSUP {
-		_, _, errno = syscall.RawSyscall(unix.SYS_CAPSET, h, n, 0)
-	}
-	if errno != 0 {
-		return errno
-	}
-	return nil
-}
+func keepCapabilities() error { return privilege.AllThreads(unix.PR_SET_KEEPCAPS, 1) }
 
 // hide protects this process's memory from other processes with the same uid and from core dumps.
 func hide() error { return errors.Join(undumpable(), noCore()) }

@@ -19,6 +19,7 @@ import (
 	"warden/executor/health"
 	"warden/executor/internal/drain"
 	"warden/executor/internal/runner"
+	"warden/internal/privilege"
 )
 
 // File descriptors that init inherits, in addition to 0, 1 and 2.
@@ -146,9 +147,11 @@ func (j initJob) enter() error {
 // giveUp drops the privileges that the program must not have. If init has to become another user,
 // it keeps a few more until retire is called.
 func (j initJob) giveUp() error {
-	steps := []func() error{func() error { return dropBounding(0, onThisThread) }, lockSecurebits, j.changeID, func() error { return setCapabilities(0) }}
+	steps := []func() error{func() error { return privilege.Bound(0, privilege.ThisThread) },
+		lockSecurebits, j.changeID, func() error { return privilege.Set(0) }}
 	if keep := j.Container.CapabilityMask(); j.privileged() {
-		steps = []func() error{func() error { return dropBounding(keep, onThisThread) }, j.keepSetuid, func() error { return setCapabilities(keep | inits) }}
+		steps = []func() error{func() error { return privilege.Bound(keep, privilege.ThisThread) },
+			j.keepSetuid, func() error { return privilege.Set(keep | inits) }}
 	}
 	for _, step := range append(steps, undumpable, j.noCore, dieWithParent, confine.Apply, closeOnExec) {
 		if err := step(); err != nil {
@@ -193,7 +196,7 @@ func (j initJob) retire() error {
 	case j.User.UID != 0:
 		left = 0
 	}
-	if err := setCapabilities(left); err != nil || !j.FromImage || j.IsFirst {
+	if err := privilege.Set(left); err != nil || !j.FromImage || j.IsFirst {
 		return err
 	}
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)

@@ -8,6 +8,7 @@ import (
 
 	"warden/executor/confine"
 	"warden/executor/refresh"
+	"warden/internal/privilege"
 	"warden/taskspec"
 )
 
@@ -47,7 +48,7 @@ func (j initJob) keepSetuid() error {
 	}
 	// Without no_new_privs, only the bounding set limits what an exec gains. The task's user can
 	// write to init's memory, so no thread of init may keep a larger set.
-	if err := dropBounding(j.Container.CapabilityMask(), onAllThreads); err != nil {
+	if err := privilege.Bound(j.Container.CapabilityMask(), privilege.AllThreads); err != nil {
 		return err
 	}
 	return confine.ApplyForSetuid()

@@ -1,17 +1,18 @@
 // Package privilege lets a process that stays root give up what it does not use.
 //
 // Linux keeps privileges for each thread, and Go can reach all threads only in a program without
-// cgo. Releases are built that way. In a program with cgo, such as one with the race detector, this
-// package changes nothing and returns no error; see [Droppable].
+// cgo. Releases are built that way. In a program with cgo, such as one with the race detector,
+// [Keep], [Restrict] and [Jail] change nothing and return no error; see [Droppable]. The other
+// functions then reach only the calling thread and its future children.
 //
 // No thread may have another user or other capabilities than the rest during a call, because Go
 // ends a program whose threads get different results. Reference: capabilities(7).
 package privilege
 
 import (
+	"errors"
 	"os"
 	"syscall"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,15 +35,8 @@ func Keep(capabilities ...int) error {
 		return nil
 	}
 	keep := maskOf(capabilities)
-	for c := range uintptr(64) {
-		if has, _ := unix.PrctlRetInt(unix.PR_CAPBSET_READ, c, 0, 0, 0); has != 1 || keep&(1<<c) != 0 {
-			continue
-		}
-		if _, _, errno := syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, c, 0); errno == unix.EPERM {
-			break
-		} else if errno != 0 {
-			return os.NewSyscallError("prctl", errno)
-		}
+	if err := Bound(keep, AllThreads); err != nil && !errors.Is(err, unix.EPERM) {
+		return os.NewSyscallError("prctl", err)
 	}
 	return reduce(keep)
 }
@@ -52,23 +46,4 @@ func maskOf(capabilities []int) (mask uint64) {
 		mask |= 1 << c
 	}
 	return mask
-}
-
-// reduce limits the effective, permitted and inheritable sets of all threads to keep. The kernel
-// limits the ambient set with them.
-func reduce(keep uint64) error {
-	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
-	var sets [2]unix.CapUserData
-	if err := unix.Capget(&header, &sets[0]); err != nil {
-		return os.NewSyscallError("capget", err)
-	}
-	for i, s := range sets {
-		half := uint32(keep >> (32 * i))
-		sets[i] = unix.CapUserData{Effective: s.Effective & half, Permitted: s.Permitted & half, Inheritable: s.Inheritable & half}
-	}
-	_, _, errno := syscall.AllThreadsSyscall(unix.SYS_CAPSET, uintptr(unsafe.Pointer(&header)), uintptr(unsafe.Pointer(&sets)), 0)
-	if errno != 0 {
-		return os.NewSyscallError("capset", errno)
-	}
-	return nil
 }
