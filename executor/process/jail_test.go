@@ -90,7 +90,8 @@ func TestJailedSupervisorFollowsTheDisk(t *testing.T) {
 
 func TestUnjailedSupervisorIsReported(t *testing.T) {
 	t.Parallel()
-	e := openWith(t, process.BuildHelper(t), filepath.Join(t.TempDir(), "tasks"))
+	helper, dir := process.BuildHelper(t), filepath.Join(t.TempDir(), "tasks")
+	e := openWith(t, helper, dir)
 	if why := e.DroppedProtections()[protection.Supervisors]; why != "" {
 		t.Fatalf("a supervisor with all capabilities reports %q", why)
 	}
@@ -98,15 +99,24 @@ func TestUnjailedSupervisorIsReported(t *testing.T) {
 		if err := unix.Prctl(unix.PR_CAPBSET_DROP, unix.CAP_SYS_CHROOT, 0, 0, 0); err != nil {
 			return err
 		}
-		task, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(),
-			Program: taskspec.Program{Image: process.Image, Command: []string{"/bin/true"}}})
-		if err != nil {
-			return err
-		}
-		return task.Remove(t.Context())
+		_, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(),
+			Program: taskspec.Program{Image: process.Image, Command: []string{"/bin/sleep", "999"}}})
+		return err
 	})
 	if why := e.DroppedProtections()[protection.Supervisors]; err != nil || !strings.Contains(why, "chroot") {
 		t.Errorf("without SYS_CHROOT, Start() = %v and the reason is %q, want a task and a reason", err, why)
+	}
+
+	e = openWith(t, helper, dir) // This daemon has SYS_CHROOT.
+	task := adopt(t, e)
+	if why := e.DroppedProtections()[protection.Supervisors]; !strings.Contains(why, "chroot") {
+		t.Errorf("after a restart, the reason = %q, want that of the running task", why)
+	}
+	if err := task.Stop(t.Context(), 0); err != nil {
+		t.Fatal(err)
+	}
+	if why := e.DroppedProtections()[protection.Supervisors]; why != "" {
+		t.Errorf("after the task has ended, the reason = %q, want none", why)
 	}
 }
 

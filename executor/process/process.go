@@ -245,13 +245,20 @@ func (e *Executor) SecretMounts() string { return e.mounts }
 func (e *Executor) DroppedProtections() map[string]string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	var old []string
+	var old, unjailed []string
 	for _, t := range e.tasks {
-		if t.oldService != "" && !t.hasEnded() {
+		switch {
+		case t.hasEnded():
+		case t.oldService != "":
 			old = append(old, t.oldService)
+		case t.unjailed != "":
+			unjailed = append(unjailed, t.unjailed)
 		}
 	}
 	reasons := e.dropped.Reasons()
+	if len(unjailed) > 0 {
+		reasons[protection.Supervisors] = cmp.Or(reasons[protection.Supervisors], slices.Min(unjailed))
+	}
 	if slices.Sort(old); len(old) > 0 {
 		reasons[protection.NewSupervisors] = "they belong to " + strings.Join(slices.Compact(old), ", ")
 	}
@@ -683,8 +690,10 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 		return nil, t.wipe()
 	}
 	t.idBase, t.pid, t.netns, t.grace, t.exposed = r.IDBase, r.PID, r.Netns, r.StopGrace, r.Exposed
-	if !r.Jails {
-		t.oldService = cmp.Or(r.Service, "the service of task "+id)
+	if service := cmp.Or(r.Service, "the service of task "+id); !r.Jails {
+		t.oldService = service
+	} else if r.Unjailed != "" {
+		t.unjailed = "an earlier daemon has started a task of " + service + ": " + r.Unjailed
 	}
 	nextdir.Adopt(&t.Holder, t.dir)
 	if r.Cgroup != nil {

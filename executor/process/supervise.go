@@ -69,10 +69,11 @@ func supervise() int {
 	if err == nil {
 		err = os.Chdir(j.Dir)
 	}
+	own := record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase,
+		Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup,
+		StopGrace: j.StopGrace, Exposed: j.Exposed, Interruptible: true, Jails: true}
 	if err == nil {
-		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase,
-			Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup,
-			StopGrace: j.StopGrace, Exposed: j.Exposed, Interruptible: true, Jails: true})
+		err = writeJSON(j.Dir, recordFile, own)
 	}
 	if err == nil {
 		err = s.openConsole()
@@ -94,7 +95,8 @@ func supervise() int {
 		s.job.Dir, s.program, s.oomCount = here, s.findProgram(), j.Cgroup.openOOMCount()
 		running := reportOf(nil)
 		if err := s.jail(); err != nil {
-			running.Unjailed = err.Error()
+			running.Unjailed, own.Unjailed = err.Error(), err.Error()
+			_ = writeJSON(here, recordFile, own) // A disk that has just filled up must not end the task.
 		}
 		// The write fails if the daemon has died. The next daemon then finds the task through its
 		// record.

@@ -48,6 +48,8 @@ type task struct {
 
 	// oldService names the service if the supervisor is too old to jail itself.
 	oldService string
+	// unjailed says why an adopted supervisor has failed to jail itself.
+	unjailed string
 }
 
 // ID returns the task's ID.

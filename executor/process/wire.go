@@ -318,6 +318,8 @@ type record struct {
 	Interruptible bool `json:",omitempty"`
 	// Jails is false for a supervisor of release 0.4 or older, which keeps all its privileges.
 	Jails bool `json:",omitempty"`
+	// Unjailed repeats report.Unjailed for the next daemon.
+	Unjailed string `json:",omitempty"`
 }
 
 // stopOrder tells the supervisor how long the program may take to exit after SIGTERM.
