@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/executor/confine"
+	"warden/internal/sandbox"
 	"warden/taskspec"
 )
 
@@ -20,6 +21,11 @@ func TestServiceIDs(t *testing.T) {
 	}
 	if serviceIDFirst < confine.IDFirst+confine.IDSlots*confine.IDsPerTask {
 		t.Error("the ids of services overlap the random ids")
+	}
+	for _, k := range sandbox.Kinds {
+		if k.User < serviceIDFirst+serviceIDSlots*confine.IDsPerTask {
+			t.Errorf("the uid %d of %s is not above those of tasks", k.User, k.Name)
+		}
 	}
 }
 

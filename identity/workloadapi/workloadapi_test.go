@@ -250,7 +250,7 @@ func TestChildIsIsolated(t *testing.T) {
 	if got := n.DroppedProtections(); len(got) > 0 {
 		t.Errorf("DroppedProtections() = %v, want none", got)
 	}
-	ids := strings.Repeat("\t1879048192", 4)
+	ids := strings.Repeat("\t2147418112", 4)
 	for _, path := range must(filepath.Glob(ofChild("task/*/status"))) {
 		got := string(must(os.ReadFile(path)))
 		for _, want := range []string{"Uid:" + ids, "Gid:" + ids, "Groups:\t \n", "CapPrm:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2"} {
@@ -271,6 +271,18 @@ func TestChildIsIsolated(t *testing.T) {
 	}
 	if owner := must(os.Stat(ofChild("mem"))).Sys().(*syscall.Stat_t).Uid; owner != 0 {
 		t.Errorf("the child's memory belongs to uid %d, so the child is dumpable", owner)
+	}
+}
+
+// A container that was set up for release 0.4 maps the uid 1879048192, but no higher one.
+func TestChildKeepsItsFormerUser(t *testing.T) {
+	if !testcluster.InUserNamespace(t, 1879048192+1) {
+		return
+	}
+	n := newNode(t)
+	n.expect("web", n.start("web"))
+	if got := n.DroppedProtections(); len(got) > 0 {
+		t.Errorf("DroppedProtections() = %v, want none", got)
 	}
 }
 

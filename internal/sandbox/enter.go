@@ -75,6 +75,9 @@ func (k *Kind) enter() (failures []string) {
 	_ = unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryMax, Max: memoryMax})
 	step("entering an empty root directory", enterEmptyRoot())
 	err := become(k.User)
+	if errors.Is(err, unix.EINVAL) && k.formerUser != 0 {
+		err = become(k.formerUser)
+	}
 	if errors.Is(err, unix.EINVAL) {
 		err = become(nobody)
 	}

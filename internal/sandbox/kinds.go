@@ -12,6 +12,10 @@ type Kind struct {
 	Name string // in messages, after "the process of"
 	User int    // the uid and gid
 
+	// formerUser is the uid and gid of an earlier release, or 0. The child takes it if the daemon's
+	// user namespace lacks User, because operators have mapped it into containers.
+	formerUser int
+
 	// HostNetwork leaves the child in its parent's network namespace instead of an empty one.
 	HostNetwork bool
 	// Calls are rules for the filter, which take precedence over the rules that all kinds share.
@@ -35,9 +39,10 @@ const (
 // Kinds lists all kinds. Each has a row in the table of processes in docs/secure/security.md.
 var Kinds = []*Kind{WorkloadAPI, ReadAPI, DNS, Tunnel, Download}
 
-// WorkloadAPI holds the private keys of tasks. Its uid is released: operators map it into
-// containers.
-var WorkloadAPI = &Kind{Verb: "internal-workload-api", Name: "the Workload API", User: 1879048192, Strict: true, Calls: fixedSockets}
+// WorkloadAPI holds the private keys of tasks. Its former uid is only the second choice, because a
+// service with a share can get that uid too.
+var WorkloadAPI = &Kind{Verb: "internal-workload-api", Name: "the Workload API", User: firstUser, formerUser: 1879048192,
+	Strict: true, Calls: fixedSockets}
 
 // ReadAPI answers the HTTP requests of tasks.
 var ReadAPI = &Kind{Verb: "internal-read-api", Name: "the read-only API", User: firstUser + 1, Calls: fixedSockets}
