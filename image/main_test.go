@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 
 // children are what this program does in the place of tests.
 var children = map[string]func(){"get": childGet, "hold": childHold, "full": childFull, "room": childRoom, "proxied": childProxied,
-	"names": childNames}
+	"names": childNames, "cas": childCAs}
 
 func check(err error) {
 	if err != nil {
