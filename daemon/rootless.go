@@ -51,7 +51,7 @@ func passesOnGroup(dir, group string) bool {
 var rootGroups = sync.OnceValue(func() (names []string) {
 	own, _ := os.Getgroups()
 	own = append(own, os.Getegid())
-	for _, name := range []string{socketGroup, "docker"} {
+	for _, name := range rootless.AdminGroups {
 		if g, err := user.LookupGroup(name); err == nil && slices.ContainsFunc(own, func(id int) bool { return strconv.Itoa(id) == g.Gid }) {
 			names = append(names, name)
 		}

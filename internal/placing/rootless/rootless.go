@@ -20,6 +20,10 @@ const (
 	PeerNumber = 1<<32 - 1
 )
 
+// AdminGroups lists the groups whose members can control a daemon that runs as root. The account of
+// a node without root must be in none of them.
+var AdminGroups = []string{"root", "warden", "docker"}
+
 // Is reports whether the node's daemon ran without root when it last had a session.
 func Is(n *api.Node) bool { return n.GetDescription().GetExecutor() == Executor }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/placing/rootless"
 	"warden/internal/typed"
 )
 
@@ -33,7 +34,7 @@ func MakeAccount() (Owner, error) {
 		return Owner{}, err
 	}
 	for group := range strings.FieldsSeq(groups) {
-		if slices.Contains([]string{"root", "warden", "docker"}, group) {
+		if slices.Contains(rootless.AdminGroups, group) {
 			return Owner{}, warden.Hint(warden.Errorf(warden.CodePermissions, "", "the account %s is in the group %s, "+
 				"whose members administer other daemons", Account, group), "gpasswd --delete "+Account+" "+group)
 		}
