@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/placing/rootless"
 	"warden/scheduler"
 	"warden/store"
 	"warden/store/storetest"
@@ -203,4 +204,18 @@ func TestRunFindsTheVolumeOfThePastTask(t *testing.T) {
 		r.report(guest, running, stopped)
 		r.want(guest, "pending:1 shutdown@b:1")
 	})
+}
+
+// A manager that was restored without root has the records of its former volumes.
+func TestVolumeOnANodeWithoutRoot(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b")
+	db := b.service("db", 1, func(s *api.Service) { storetest.Mount(s, "data") })
+	b.settle()
+	b.runAll(db)
+	b.changeNode(nodes["a"].Id, func(n *api.Node) {
+		n.Availability, n.Description.Executor = api.Availability_AVAILABILITY_DRAIN, rootless.Executor
+	})
+	b.later()
+	b.wantReason(db, "): run `warden convert --to-root` on that node")
+	b.wantReason(db, "volume restore --identity KEYFILE --node b data FILE")
 }

@@ -59,6 +59,14 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 	for _, t := range ties {
 		names = append(names, t.name)
 	}
+	to, obstacle := p.destination(g, from)
+	if p.nodes[from].Rootless { // Such a node can neither run the task nor send the data.
+		do := "run `warden convert --to-root` on that node, because its daemon cannot use volumes without root"
+		if to == "" || obstacle != "" {
+			return do
+		}
+		return do + ". If the data is lost, restore a backup with " + volumehint.Restore(to, "", names[0])
+	}
 	do := "make the task fit on that node"
 	switch {
 	case !p.ready.has(from):
@@ -68,7 +76,6 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 	case last == inactive:
 		do = "activate that node with `wardenctl node update --availability active " + shellword.Quote(p.ref(from)) + "`"
 	}
-	to, obstacle := p.destination(g, from)
 	switch {
 	case to == "":
 		return do
