@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -14,6 +15,9 @@ import (
 func dropCapabilities() error {
 	if os.Geteuid() != 0 {
 		return nil
+	}
+	if !privilege.Droppable() {
+		return errors.New("the program was built with cgo, so none of its root processes can drop capabilities")
 	}
 	return privilege.Keep(
 		// the files of images, volumes and secrets, with their owners, modes and whiteouts

@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"debug/buildinfo"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -157,6 +159,23 @@ func awaitPids(t testing.TB, mark string, n int) (pids []int) {
 	return pids
 }
 
+// awaitWarningOfCgo waits until the status warns of kept capabilities if the program has cgo, as it
+// does with the race detector. For any other program, there must be no such warning.
+func awaitWarningOfCgo(t *testing.T, m *testcluster.Host, program string) {
+	t.Helper()
+	info, err := buildinfo.ReadFile(program)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := slices.Contains(info.Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "1"})
+	testcluster.Await(t, 40*time.Second, func() error {
+		if out, _, _ := m.Try("status"); strings.Contains(out, "built with cgo") != want {
+			return fmt.Errorf("status = %s\nwant a warning of cgo: %t", out, want)
+		}
+		return nil
+	})
+}
+
 // TestCore is the whole story: join by token, autolock, a secret on tmpfs in its zone, a real
 // server that takes its password from it, refusal in the wrong zone, the leader killed, everything
 // restarted and unlocked, a node evicted.
@@ -175,6 +194,7 @@ func TestCore(t *testing.T) {
 		t.Fatal("swarm init --autolock showed no unlock key")
 	}
 	m := c.m[0]
+	awaitWarningOfCgo(t, m, filepath.Join(bin, "warden"))
 
 	// A secret for zone pci, from standard input.
 	m.CtlIn(canary, "secret", "create", "--zone", "pci", "redis-password", "-")

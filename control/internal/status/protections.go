@@ -29,8 +29,8 @@ var protectionKinds = map[string]*finding.Kind{
 }
 
 // droppedProtections names the protections that nodes had to drop. Nodes with the same reason share
-// a finding. A drained node, such as a manager in a container, has no tasks to protect, but it may
-// still ask registries about tags. Pure.
+// a finding. A drained node, such as a manager in a container, has no tasks to protect. But it
+// still has a daemon, and may ask registries about tags. Pure.
 func droppedProtections(nodes []*api.Node) (found finding.List) {
 	type drop struct {
 		kind   *finding.Kind
@@ -42,7 +42,7 @@ func droppedProtections(nodes []*api.Node) (found finding.List) {
 		all := n.GetDescription().GetDroppedProtections()
 		for _, p := range all[:min(len(all), protection.DroppedMax)] {
 			d := drop{cmp.Or(protectionKinds[p.GetName()], finding.ProtectionDropped), warden.Cut(p.GetReason(), warden.LabelValueMax)}
-			if n.Availability == api.Availability_AVAILABILITY_DRAIN {
+			if n.Availability == api.Availability_AVAILABILITY_DRAIN && d.kind != finding.CapabilitiesKept {
 				if d.kind != finding.ChildUnconfined {
 					continue
 				}

@@ -44,3 +44,11 @@ func TestUnconfinedChildIsANoteOnADrainedNode(t *testing.T) {
 		}
 	}
 }
+
+func TestKeptCapabilitiesCountOnADrainedNode(t *testing.T) {
+	dropped := &api.NodeDescription{DroppedProtections: []*api.DroppedProtection{{Name: protection.Capabilities, Reason: "cgo"}}}
+	found := droppedProtections([]*api.Node{{Hostname: "a", Availability: api.Availability_AVAILABILITY_DRAIN, Description: dropped}})
+	if len(found) != 1 || found[0].Code != finding.CapabilitiesKept.Code {
+		t.Errorf("droppedProtections() = %v, want %s", found, finding.CapabilitiesKept.Code)
+	}
+}

@@ -36,7 +36,7 @@ var (
 		Remedies: []Remedy{do(policy.Deploy, "Replace the tasks", "wardenctl service update --force $Service")}})
 	CapabilitiesKept = declare(Warning, "capabilities-kept", Kind{Hidden: true,
 		Text:     "on $Hosts, the daemon keeps capabilities that it does not use: $Why",
-		Advice:   ". Let the daemon call capset(2) and prctl(2). Then restart the daemon",
+		Advice:   ". Install a release or the result of `make build`, and let the daemon call capset(2) and prctl(2). Then restart the host",
 		Remedies: []Remedy{seeProtections}})
 	NoWriteLimit = declare(Warning, "write-limit-missing", Kind{Hidden: true,
 		Text:     "on $Hosts, a task without an engine can fill the disk, because its writes have no limit: $Why",
