@@ -1,7 +1,7 @@
-// Package collector tunes Go's garbage collector for a daemon that holds a replicated state. While
-// the heap is small, it collects rarely; otherwise a manager that admits many nodes would spend a
-// tenth of its CPU time on collecting. When the heap is large, it collects more often than
-// Go would, so that the process needs little more than its live memory.
+// Package collector tunes Go's garbage collector for a daemon that holds a replicated state. When
+// the heap is large, it collects more often than Go would, so that the process needs little more
+// than its live memory. A small heap keeps Go's default: rarer collections would save a few percent
+// in a burst, but the page faults of a growing heap would slow single writes by a tenth.
 //
 // The setting affects the whole process, so only main programs should call Tune. An
 // operator's GOGC takes precedence. The package deliberately sets no memory limit, because near
@@ -20,13 +20,12 @@ import (
 )
 
 const (
-	growth     = 80 << 20 // bytes that a small heap may grow by between two collections
+	growth     = 80 << 20 // bytes that a medium heap may grow by between two collections
 	percentMin = 30       // the GOGC of a large heap
-	percentMax = 200
-	// A large heap may grow by percentRush once Hurry has been called rushCalls times since the
+	percentMax = 100      // Go's default
+	// A large heap may grow by percentMax once Hurry has been called rushCalls times since the
 	// last collection.
-	rushCalls   = 100
-	percentRush = 100
+	rushCalls = 100
 )
 
 var (
@@ -39,7 +38,7 @@ var (
 // the next collection of a large heap. Hurry does nothing unless Tune is in effect.
 func Hurry() {
 	if tuned.Load() && hurried.Add(1) == rushCalls && isLarge.Load() {
-		set(percentRush)
+		set(percentMax)
 	}
 }
 
@@ -77,7 +76,7 @@ func set(least int) {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
 	percent := Percent(live[0].Value.Uint64())
-	isLarge.Store(percent < percentRush)
+	isLarge.Store(percent < percentMax)
 	debug.SetGCPercent(max(least, percent))
 }
 
