@@ -25,7 +25,8 @@
 //   - secret: from the call that creates a secret until the 100 tasks that use it run. Each run
 //     averages ten secrets after one warm-up. Each takes so little time that one garbage
 //     collection, or the growth of a heap, can add 50 %.
-//   - write1, write3: secrets of 100 bytes through the leader's socket, after 200 others.
+//   - write1, write3: secrets of 100 bytes through the leader's socket, after 200 others. The
+//     three series follow each other in one cluster, so only the first meets a new manager.
 //   - restart: from the start of a locked manager with 1,000 secrets and 10,000 tasks until it has
 //     committed a secret. The nodes are stopped meanwhile.
 //   - memory: the growth of resident memory, without files, of a process with 500 agents, 10 s
@@ -57,7 +58,6 @@
 //     failover has the shortest timeout that SwarmKit's raft allows.
 //   - SwarmKit passes one change at a time through raft, and Warden all that arrive.
 //   - Warden takes a snapshot when it is stopped. SwarmKit takes one every 10,000 entries.
-//   - Warden's garbage collector is set as in its daemon. SwarmKit's has Go's default.
 //   - SwarmKit's node writes its key and certificate when it joins, and its agent keeps a database
 //     of tasks. Warden's simulated node does neither.
 //   - A join is one connection to Warden, and two handshakes with three calls to SwarmKit.
@@ -69,6 +69,7 @@
 //   - Warden seals each secret by itself and again in the log. Its leader checks the committed
 //     command like any replica, and stores the result. docs/reference/comparison.md has the cost of
 //     these steps in write1, where both products sync once.
+//   - Warden collects the garbage of a large heap more often than Go's default, to save memory.
 //   - Warden's containers get a second seccomp filter, and wait until the daemon lets them start.
 //   - The time of the docker command line is not counted.
 package main

@@ -34,7 +34,7 @@ type sizes struct {
 	warm, nodes, agents, small, large, secrets, containers, records, repeats int
 	// nodes, by one client, by some, by many
 	joins  [3]int
-	writes [2]int // by one client, by many
+	writes [3]int // by one client, by many, and by one again
 	settle time.Duration
 	tasks  int           // of costWork
 	idle   time.Duration // for how long costWork counts CPU time
@@ -44,15 +44,15 @@ type sizes struct {
 
 var (
 	full = sizes{warm: 50, nodes: 100, agents: 500, small: 1000, large: 10_000, secrets: 1000, containers: 20, records: 10_000_000,
-		repeats: 10, joins: [3]int{100, 500, 1000}, writes: [2]int{300, 3000}, settle: 10 * time.Second, tasks: 50, idle: 30 * time.Second}
+		repeats: 10, joins: [3]int{100, 500, 1000}, writes: [3]int{300, 3000, 3000}, settle: 10 * time.Second, tasks: 50, idle: 30 * time.Second}
 	quick = sizes{warm: 5, nodes: 10, agents: 50, small: 100, large: 500, secrets: 50, containers: 4, records: 20_000,
-		repeats: 1, joins: [3]int{20, 50, 100}, writes: [2]int{50, 300}, settle: time.Second, tasks: 2, idle: time.Second}
+		repeats: 1, joins: [3]int{20, 50, 100}, writes: [3]int{50, 300, 20}, settle: time.Second, tasks: 2, idle: time.Second}
 )
 
 // clients of each part of a measurement.
 var (
 	joinClients  = [3]int{1, 16, 128}
-	writeClients = [2]int{1, 64}
+	writeClients = [3]int{1, 64, 1}
 )
 
 // works returns the measurements beside SwarmKit and Docker. k is looked at when one begins.
