@@ -217,5 +217,5 @@ func TestVolumeOnANodeWithoutRoot(t *testing.T) {
 	})
 	b.later()
 	b.wantReason(db, "): run `warden convert --to-root` on that node")
-	b.wantReason(db, "volume restore --identity KEYFILE --node b data FILE")
+	b.wantReason(db, "volume restore --identity KEYFILE --node b --for SERVICE.SLOT data FILE`, and then remove the volume from node a")
 }

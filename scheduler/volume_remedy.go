@@ -65,7 +65,8 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 		if to == "" || obstacle != "" {
 			return do
 		}
-		return do + ". If the data is lost, restore a backup with " + volumehint.Restore(to, "", names[0])
+		return do + ". If the data is lost, restore a backup with " + volumehint.Restore(to, "SERVICE.SLOT", names[0]) +
+			", and then remove the volume from node " + p.ref(from)
 	}
 	do := "make the task fit on that node"
 	switch {
