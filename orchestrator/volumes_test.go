@@ -218,4 +218,7 @@ func TestVolumeOnANodeWithoutRoot(t *testing.T) {
 	b.later()
 	b.wantReason(db, "): run `warden convert --to-root` on that node")
 	b.wantReason(db, "volume restore --identity KEYFILE --node b --for SERVICE.SLOT data FILE`, and then remove the volume from node a")
+	b.live[nodes["a"].Id] = api.Liveness_LIVENESS_DOWN
+	b.later()
+	b.wantReason(db, "): start that node")
 }

@@ -60,10 +60,10 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 		names = append(names, t.name)
 	}
 	to, obstacle := p.destination(g, from)
-	if p.nodes[from].Rootless { // Such a node can neither run the task nor send the data.
-		do := "run `warden convert --to-root` on that node, because its daemon cannot use volumes without root"
+	if p.nodes[from].Rootless && p.ready.has(from) { // It can neither run the task nor send the data.
+		do := "run `warden convert --to-root` on that node and make it active, because its daemon cannot use volumes without root"
 		if to == "" || obstacle != "" {
-			return do
+			return do + ". If the data is lost, restore a backup of the volume there"
 		}
 		return do + ". If the data is lost, restore a backup with " + volumehint.Restore(to, "SERVICE.SLOT", names[0]) +
 			", and then remove the volume from node " + p.ref(from)
