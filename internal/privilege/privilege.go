@@ -35,10 +35,11 @@ func Keep(capabilities ...int) error {
 		return nil
 	}
 	keep := maskOf(capabilities)
-	if err := Bound(keep, AllThreads); err != nil && !errors.Is(err, unix.EPERM) {
-		return os.NewSyscallError("prctl", err)
+	err := Bound(keep, AllThreads)
+	if errors.Is(err, unix.EPERM) {
+		err = nil
 	}
-	return reduce(keep)
+	return errors.Join(os.NewSyscallError("prctl", err), reduce(keep))
 }
 
 func maskOf(capabilities []int) (mask uint64) {

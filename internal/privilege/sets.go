@@ -48,8 +48,8 @@ func Bound(keep uint64, prctl func(option int, arg uintptr) error) error {
 	return nil
 }
 
-// Set leaves all threads exactly the capabilities in the mask keep, and fails if they lack one. It
-// empties the inheritable set, and with it the ambient set.
+// Set gives every thread exactly the capabilities in the mask keep, and fails if one of them is not
+// permitted. It empties the inheritable set, and with it the ambient set.
 func Set(keep uint64) error {
 	low, high := uint32(keep), uint32(keep>>32)
 	return capset([2]unix.CapUserData{{Effective: low, Permitted: low}, {Effective: high, Permitted: high}})
