@@ -66,7 +66,7 @@ func (c Config) accountNotes() (notes []string) {
 	}
 	for _, name := range rootGroups() {
 		notes = append(notes, "the daemon's user is in the group "+name+", whose members control daemons that run as root: "+
-			"take the user out of that group, and restart the daemon")
+			"take the user out of that group, or give a container --user UID:GID, and restart the daemon")
 	}
 	return notes
 }
