@@ -8,8 +8,9 @@
 //	make peers PEERS='-only cost -before /usr/bin'  # beside Docker and the installed Warden
 //
 // To publish a run, copy bin/peers.md into docs/reference/comparison.md, and bin/peers.svg beside
-// that page. Do not publish a run with -quick, or one whose heading says LOADED. After kill -9,
-// folders named peers* may stay in -dir and /dev/shm.
+// that page. Run cost by itself, because its rows belong in measurements.md. Do not publish a run
+// with -quick, or one whose heading says LOADED. After kill -9, folders named peers* may stay in
+// -dir and /dev/shm.
 //
 // # Rows
 //
@@ -26,7 +27,7 @@
 //     averages ten secrets after one warm-up. Each takes so little time that one garbage
 //     collection, or the growth of a heap, can add 50 %.
 //   - write1, write3: secrets of 100 bytes through the leader's socket, after 200 others. The
-//     three series follow each other in one cluster, so only the first meets a new manager.
+//     three series run in order on one cluster, so only the first measures newly started managers.
 //   - restart: from the start of a locked manager with 1,000 secrets and 10,000 tasks until it has
 //     committed a secret. The nodes are stopped meanwhile.
 //   - memory: the growth of resident memory, without files, of a process with 500 agents, 10 s
@@ -67,8 +68,7 @@
 // In SwarmKit's and Docker's favour:
 //   - A locked Warden gets its key after its start, and that time counts. SwarmKit gets it before.
 //   - Warden seals each secret by itself and again in the log. Its leader checks the committed
-//     command like any replica, and stores the result. docs/reference/comparison.md has the cost of
-//     these steps in write1, where both products sync once.
+//     command like any replica, and stores the result.
 //   - Warden collects the garbage of a large heap more often than Go's default, to save memory.
 //   - Warden's containers get a second seccomp filter, and wait until the daemon lets them start.
 //   - The time of the docker command line is not counted.
