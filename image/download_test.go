@@ -15,7 +15,7 @@ import (
 	"warden/image"
 )
 
-// childCAs takes the folder args[1] as /etc/ssl, and prints the error of a lookup of args[2].
+// childCAs mounts args[1] on /etc/ssl, resolves the image args[2], and prints the error.
 func childCAs() {
 	check(unix.Mount(os.Args[1], "/etc/ssl", "", unix.MS_BIND, ""))
 	_, _, err := image.Resolve(context.Background(), os.Args[2], login())

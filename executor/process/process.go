@@ -693,7 +693,7 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 	if service := cmp.Or(r.Service, "the service of task "+id); !r.Jails {
 		t.oldService = service
 	} else if r.Unjailed != "" {
-		t.unjailed = "an earlier daemon has started a task of " + service + ": " + r.Unjailed
+		t.unjailed = "a task of " + service + " still runs from before the daemon's restart: " + r.Unjailed
 	}
 	nextdir.Adopt(&t.Holder, t.dir)
 	if r.Cgroup != nil {

@@ -96,7 +96,7 @@ func supervise() int {
 		running := reportOf(nil)
 		if err := s.jail(); err != nil {
 			running.Unjailed, own.Unjailed = err.Error(), err.Error()
-			_ = writeJSON(here, recordFile, own) // A disk that has just filled up must not end the task.
+			_ = writeJSON(here, recordFile, own) // A full disk must not end the task.
 		}
 		// The write fails if the daemon has died. The next daemon then finds the task through its
 		// record.

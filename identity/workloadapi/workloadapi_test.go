@@ -284,6 +284,9 @@ func TestChildKeepsItsFormerUser(t *testing.T) {
 	if got := n.DroppedProtections(); len(got) > 0 {
 		t.Errorf("DroppedProtections() = %v, want none", got)
 	}
+	if got := string(must(os.ReadFile(ofChild("status")))); !strings.Contains(got, "Uid:\t1879048192\t") {
+		t.Errorf("the child's status = %s, want the former uid", got)
+	}
 }
 
 func TestChildAsNobodyIsReported(t *testing.T) {

@@ -12,8 +12,8 @@ type Kind struct {
 	Name string // in messages, after "the process of"
 	User int    // the uid and gid
 
-	// formerUser is the uid and gid of an earlier release, or 0. The child takes it if the daemon's
-	// user namespace lacks User, because operators have mapped it into containers.
+	// formerUser is the uid and gid that release 0.4 used, or 0. Some containers map only this ID,
+	// so the child uses it if User is not mapped.
 	formerUser int
 
 	// HostNetwork leaves the child in its parent's network namespace instead of an empty one.
@@ -39,8 +39,8 @@ const (
 // Kinds lists all kinds. Each has a row in the table of processes in docs/secure/security.md.
 var Kinds = []*Kind{WorkloadAPI, ReadAPI, DNS, Tunnel, Download}
 
-// WorkloadAPI holds the private keys of tasks. Its former uid is only the second choice, because a
-// service with a share can get that uid too.
+// WorkloadAPI holds the private keys of tasks. Its former uid is only a fallback, because a service
+// with a network share can get the same uid.
 var WorkloadAPI = &Kind{Verb: "internal-workload-api", Name: "the Workload API", User: firstUser, formerUser: 1879048192,
 	Strict: true, Calls: fixedSockets}
 

@@ -159,9 +159,9 @@ func awaitPids(t testing.TB, mark string, n int) (pids []int) {
 	return pids
 }
 
-// awaitWarningOfCgo waits until the status warns of kept capabilities if the program has cgo, as it
-// does with the race detector. For any other program, there must be no such warning.
-func awaitWarningOfCgo(t *testing.T, m *testcluster.Host, program string) {
+// awaitCgoWarning waits until the status warns about cgo if, and only if, the program was built
+// with it. The race detector needs cgo.
+func awaitCgoWarning(t *testing.T, m *testcluster.Host, program string) {
 	t.Helper()
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
@@ -194,7 +194,7 @@ func TestCore(t *testing.T) {
 		t.Fatal("swarm init --autolock showed no unlock key")
 	}
 	m := c.m[0]
-	awaitWarningOfCgo(t, m, filepath.Join(bin, "warden"))
+	awaitCgoWarning(t, m, filepath.Join(bin, "warden"))
 
 	// A secret for zone pci, from standard input.
 	m.CtlIn(canary, "secret", "create", "--zone", "pci", "redis-password", "-")

@@ -35,8 +35,9 @@ var (
 		Advice:   ". Replace the tasks with `wardenctl service update --force SERVICE`",
 		Remedies: []Remedy{do(policy.Deploy, "Replace the tasks", "wardenctl service update --force $Service")}})
 	CapabilitiesKept = declare(Warning, "capabilities-kept", Kind{Hidden: true,
-		Text:     "on $Hosts, the daemon keeps capabilities that it does not use: $Why",
-		Advice:   ". Install a release or the result of `make build`, and let the daemon call capset(2) and prctl(2). Then restart the host",
+		Text: "on $Hosts, the daemon keeps capabilities that it does not use: $Why",
+		Advice: ". Replace a build that has cgo with a release, or use `make build`. " +
+			"For any other cause, let the daemon call capset(2) and prctl(2). Then restart the host",
 		Remedies: []Remedy{seeProtections}})
 	NoWriteLimit = declare(Warning, "write-limit-missing", Kind{Hidden: true,
 		Text:     "on $Hosts, a task without an engine can fill the disk, because its writes have no limit: $Why",
