@@ -8,9 +8,9 @@
 //	make peers PEERS='-only cost -before /usr/bin'  # beside Docker and the installed Warden
 //
 // To publish a run, copy bin/peers.md into docs/reference/comparison.md, and bin/peers.svg beside
-// that page. Run cost by itself, because its rows belong in measurements.md. Do not publish a run
-// with -quick, or one whose heading says LOADED. After kill -9, folders named peers* may stay in
-// -dir and /dev/shm.
+// that page. Run cost by itself, because its rows belong in docs/reference/measurements.md. Do not
+// publish a run with -quick, or one whose heading says LOADED. After kill -9, folders named peers*
+// may stay in -dir and /dev/shm.
 //
 // # Rows
 //
