@@ -141,6 +141,8 @@ func TestConverted(t *testing.T) {
 	c.run("rmdir /var/lib/warden/tasks/.volumes/db")
 	c.keepsDaemon("usermod -aG warden warden-manager; ! warden convert", "gpasswd --delete warden-manager warden")
 	c.run("gpasswd --delete warden-manager warden")
+	c.keepsDaemon("mv /usr/lib/systemd/system/warden-tasks.service .; ! warden convert", "warden-tasks.service is not installed")
+	c.run("mv warden-tasks.service /usr/lib/systemd/system")
 
 	t.Log("The conversion warns, and its remedies work. The TPM unlocks the manager.")
 	said := c.run("warden convert", `ports: 80 \(web\)`, "use /var/backups/warden", "use /etc/warden/pins/hsm", "use /srv/hsm.conf")

@@ -14,6 +14,7 @@ import (
 const (
 	rootUnit    = "warden.service"
 	managerUnit = "warden-manager.service"
+	tasksUnit   = "warden-tasks.service"
 	// mark decides which of the two units can start. The package's scripts read it too.
 	mark = "/etc/warden/without-root"
 	// alias leads to managerUnit, so that `systemctl restart warden` is right on every host.
@@ -28,6 +29,7 @@ type Units struct {
 
 // FindUnits checks that the units can be switched.
 func FindUnits(toRoot bool) (*Units, error) {
+	const install = "install Warden's package, or run `make install`"
 	if _, err := run("systemctl", "daemon-reload"); err != nil {
 		return nil, err
 	}
@@ -36,8 +38,12 @@ func FindUnits(toRoot bool) (*Units, error) {
 		return nil, err
 	}
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
-		return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "%s is masked or not installed", managerUnit),
-			"install Warden's package, or run `make install`")
+		return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "%s is masked or not installed", managerUnit), install)
+	}
+	for _, unit := range []string{rootUnit, tasksUnit} {
+		if state, _ := run("systemctl", "show", "--value", "--property=LoadState", unit); state == "not-found" {
+			return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "%s is not installed", unit), install)
+		}
 	}
 	if _, err := os.Lstat(alias); err == nil && !hasAlias() && !toRoot {
 		return nil, warden.Hint(warden.Errorf(warden.CodeConflict, "", "%s replaces the unit that Warden ships", alias),
@@ -87,7 +93,7 @@ func (u *Units) Switch() error {
 
 // StopTasks stops the unit that would look for tasks in the state directory at the next shutdown.
 func (*Units) StopTasks() error {
-	_, err := run("systemctl", "stop", "warden-tasks.service")
+	_, err := run("systemctl", "stop", tasksUnit)
 	return err
 }
 
