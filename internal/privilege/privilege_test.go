@@ -23,6 +23,8 @@ func TestPrivileges(t *testing.T) {
 	for _, c := range []struct{ verb, want string }{
 		// The second Keep names a capability that is gone, and lacks SETPCAP.
 		{"keep", "CapPrm 21 CapEff 21 CapBnd 21\nCapPrm 20 CapEff 20 CapBnd 21"},
+		// Keep reports the failure, and still drops SYS_CHROOT.
+		{"without-prctl", "prctl: permission denied\noperation not permitted"},
 		{"jail", "create\nrename\nremove"},
 	} {
 		out, err := exec.Command("unshare", "--map-root-user", probe, c.verb, t.TempDir()).CombinedOutput()

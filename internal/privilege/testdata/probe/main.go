@@ -13,11 +13,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/internal/privilege"
+	"warden/internal/seccomp"
 )
 
 func main() {
 	if os.Args[1] == "jail" {
 		jail(os.Args[2])
+		return
+	}
+	if os.Args[1] == "without-prctl" {
+		if err := seccomp.Install(seccomp.Deny(unix.EACCES, unix.SYS_PRCTL), 0); err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(privilege.Keep(unix.CAP_KILL))
+		fmt.Println(unix.Chroot("/"))
 		return
 	}
 	keep(unix.CAP_CHOWN, unix.CAP_KILL)
