@@ -38,8 +38,7 @@ func BenchmarkPull(b *testing.B) {
 				layers, size = append(layers, layer(b, packed)), size+len(packed)
 			}
 			ref := serve(b).push("app", build(b, v1.Config{}, layers...))
-			// Each process loads the host's CAs, as it does on a node.
-			b.Setenv("SSL_CERT_FILE", "")
+			// Each process loads the host's CAs from their folder, as it does on a node.
 			b.Setenv("SSL_CERT_DIR", os.Getenv("SSL_CERT_DIR")+":/etc/ssl/certs")
 			took := map[string][]time.Duration{}
 			pull := func(how string) {

@@ -60,7 +60,7 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 		names = append(names, t.name)
 	}
 	to, obstacle := p.destination(g, from)
-	// It can neither run the task nor send the data.
+	// A node without root can neither run the task nor send the data.
 	if p.nodes[from].Rootless && p.ready.has(from) {
 		do := "run `warden convert --to-root` on that node and make it active, because its daemon cannot use volumes without root"
 		if to == "" || obstacle != "" {
