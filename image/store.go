@@ -96,6 +96,10 @@ type record struct {
 
 func newRecord() *record { return &record{covering: make(chan struct{}, 1)} }
 
+// lockWait is how long Open waits for the store's lock. If a daemon is killed while it starts a
+// child, that child holds the lock until its exec.
+const lockWait = 2 * time.Second
+
 // Open opens the store in dir. If dir is missing, Open creates it so that only root can read it.
 // The leftovers of a killed process are removed in the background. Errors: CodeInUse if another
 // process has the store open; CodePermissions if other users can read dir; CodeUnsupported if the
@@ -117,8 +121,9 @@ func Open(dir string) (*Store, error) {
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	if err := flock(lock, unix.LOCK_EX); err != nil {
-		lock.Close()
+	waiting, cancel := context.WithTimeout(context.Background(), lockWait)
+	defer cancel()
+	if _, err := filelock.Take(waiting, lock, true); err != nil {
 		return nil, warden.Errorf(warden.CodeInUse, op, "another process has them open")
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -137,6 +138,17 @@ func TestKilledAtAnyMoment(t *testing.T) {
 		s.Close()
 	}
 	get(t, reopen(t, dir), ref)
+}
+
+// A child that a killed daemon has just forked holds the daemon's lock for a moment.
+func TestOpenWaitsForALingeringLock(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "images")
+	first := reopen(t, dir)
+	synctest.Test(t, func(t *testing.T) {
+		time.AfterFunc(time.Second, func() { first.Close() })
+		reopen(t, dir)
+	})
 }
 
 func filesOf(names []string) (files []fileHeader) {

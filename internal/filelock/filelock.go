@@ -1,5 +1,5 @@
-// Package filelock lets concurrent runs of wardenctl take turns, on Unix and on Windows. The end of
-// a process releases its locks. The daemon uses only [Close].
+// Package filelock lets processes take turns, such as concurrent runs of wardenctl, on Unix and on
+// Windows. The end of a process releases its locks.
 package filelock
 
 import (
