@@ -246,4 +246,9 @@ const (
 	ReplacedDataVersion = 14
 	// JobLimitsVersion lets a scheduled job have a time limit.
 	JobLimitsVersion = 14
+	// DeployOnManagersVersion lets a zone allow deployers beside managers that run tasks.
+	DeployOnManagersVersion = 14
+	// ClusterFileVersion lets a change of a zone, an issuer or an operator name the version that it
+	// is based on, and lets an admin try such changes first.
+	ClusterFileVersion = 14
 )

@@ -1708,8 +1708,11 @@ func (x *ChangeReply) GetWarnings() []string {
 }
 
 type ReferenceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// Like UpdateNodeRequest.version. Only RemoveZone, RemoveOperator and RemoveIssuer read it, from
+	// apply version 14 on. An issuer has the version of the cluster's record.
+	Version       uint64 `protobuf:"varint,20,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1749,6 +1752,13 @@ func (x *ReferenceRequest) GetReference() string {
 		return x.Reference
 	}
 	return ""
+}
+
+func (x *ReferenceRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 type UpdateClusterRequest struct {
@@ -2956,9 +2966,11 @@ type CreateZoneRequest struct {
 	// See Zone.wait_for_lost_volumes.
 	WaitForLostVolumes bool `protobuf:"varint,20,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3" json:"wait_for_lost_volumes,omitempty"`
 	// See Zone.owned.
-	Owned         *Owned `protobuf:"bytes,230,opt,name=owned,proto3" json:"owned,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Owned *Owned `protobuf:"bytes,230,opt,name=owned,proto3" json:"owned,omitempty"`
+	// See Zone.deploy_on_managers.
+	DeployOnManagers bool `protobuf:"varint,250,opt,name=deploy_on_managers,json=deployOnManagers,proto3" json:"deploy_on_managers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *CreateZoneRequest) Reset() {
@@ -3047,6 +3059,13 @@ func (x *CreateZoneRequest) GetOwned() *Owned {
 	return nil
 }
 
+func (x *CreateZoneRequest) GetDeployOnManagers() bool {
+	if x != nil {
+		return x.DeployOnManagers
+	}
+	return false
+}
+
 type UpdateZoneRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
@@ -3114,8 +3133,15 @@ type UpdateZoneRequest struct {
 	HostSysAllowed *bool `protobuf:"varint,150,opt,name=host_sys_allowed,json=hostSysAllowed,proto3,oneof" json:"host_sys_allowed,omitempty"`
 	// If absent, the setting is unchanged. See TaskPolicy.propagation_allowed.
 	PropagationAllowed *bool `protobuf:"varint,151,opt,name=propagation_allowed,json=propagationAllowed,proto3,oneof" json:"propagation_allowed,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// If absent, the setting is unchanged. See Zone.deploy_on_managers.
+	DeployOnManagers *bool `protobuf:"varint,250,opt,name=deploy_on_managers,json=deployOnManagers,proto3,oneof" json:"deploy_on_managers,omitempty"`
+	// Like UpdateNodeRequest.version, for the zone's record. Requires apply version 14.
+	Version uint64 `protobuf:"varint,251,opt,name=version,proto3" json:"version,omitempty"`
+	// If set, the zone gets all its settings from this record, in one change. Its ID, name and guard
+	// stay. The request must then change nothing else. Requires apply version 14.
+	Replacement   *Zone `protobuf:"bytes,252,opt,name=replacement,proto3" json:"replacement,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -3405,6 +3431,27 @@ func (x *UpdateZoneRequest) GetPropagationAllowed() bool {
 		return *x.PropagationAllowed
 	}
 	return false
+}
+
+func (x *UpdateZoneRequest) GetDeployOnManagers() bool {
+	if x != nil && x.DeployOnManagers != nil {
+		return *x.DeployOnManagers
+	}
+	return false
+}
+
+func (x *UpdateZoneRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *UpdateZoneRequest) GetReplacement() *Zone {
+	if x != nil {
+		return x.Replacement
+	}
+	return nil
 }
 
 type CreateNetworkRequest struct {
@@ -4312,6 +4359,15 @@ type PlanStep struct {
 	//	*PlanStep_CreateService
 	//	*PlanStep_UpdateService
 	//	*PlanStep_RemoveService
+	//	*PlanStep_UpdateCluster
+	//	*PlanStep_CreateZone
+	//	*PlanStep_UpdateZone
+	//	*PlanStep_RemoveZone
+	//	*PlanStep_AddIssuer
+	//	*PlanStep_RemoveIssuer
+	//	*PlanStep_CreateOperator
+	//	*PlanStep_UpdateOperator
+	//	*PlanStep_RemoveOperator
 	Of isPlanStep_Of `protobuf_oneof:"of"`
 	// The size of a secret's or config's value, if the request leaves the value out. Only a template
 	// needs its value to be checked.
@@ -4429,6 +4485,87 @@ func (x *PlanStep) GetRemoveService() *ReferenceRequest {
 	return nil
 }
 
+func (x *PlanStep) GetUpdateCluster() *UpdateClusterRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_UpdateCluster); ok {
+			return x.UpdateCluster
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetCreateZone() *CreateZoneRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_CreateZone); ok {
+			return x.CreateZone
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetUpdateZone() *UpdateZoneRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_UpdateZone); ok {
+			return x.UpdateZone
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetRemoveZone() *ReferenceRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_RemoveZone); ok {
+			return x.RemoveZone
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetAddIssuer() *AddIssuerRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_AddIssuer); ok {
+			return x.AddIssuer
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetRemoveIssuer() *ReferenceRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_RemoveIssuer); ok {
+			return x.RemoveIssuer
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetCreateOperator() *CreateOperatorRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_CreateOperator); ok {
+			return x.CreateOperator
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetUpdateOperator() *UpdateOperatorRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_UpdateOperator); ok {
+			return x.UpdateOperator
+		}
+	}
+	return nil
+}
+
+func (x *PlanStep) GetRemoveOperator() *ReferenceRequest {
+	if x != nil {
+		if x, ok := x.Of.(*PlanStep_RemoveOperator); ok {
+			return x.RemoveOperator
+		}
+	}
+	return nil
+}
+
 func (x *PlanStep) GetSizeBytes() uint32 {
 	if x != nil {
 		return x.SizeBytes
@@ -4472,6 +4609,43 @@ type PlanStep_RemoveService struct {
 	RemoveService *ReferenceRequest `protobuf:"bytes,8,opt,name=remove_service,json=removeService,proto3,oneof"`
 }
 
+type PlanStep_UpdateCluster struct {
+	// Only admins may try the following steps. They require apply version 14.
+	UpdateCluster *UpdateClusterRequest `protobuf:"bytes,10,opt,name=update_cluster,json=updateCluster,proto3,oneof"`
+}
+
+type PlanStep_CreateZone struct {
+	CreateZone *CreateZoneRequest `protobuf:"bytes,11,opt,name=create_zone,json=createZone,proto3,oneof"`
+}
+
+type PlanStep_UpdateZone struct {
+	UpdateZone *UpdateZoneRequest `protobuf:"bytes,12,opt,name=update_zone,json=updateZone,proto3,oneof"`
+}
+
+type PlanStep_RemoveZone struct {
+	RemoveZone *ReferenceRequest `protobuf:"bytes,13,opt,name=remove_zone,json=removeZone,proto3,oneof"`
+}
+
+type PlanStep_AddIssuer struct {
+	AddIssuer *AddIssuerRequest `protobuf:"bytes,14,opt,name=add_issuer,json=addIssuer,proto3,oneof"`
+}
+
+type PlanStep_RemoveIssuer struct {
+	RemoveIssuer *ReferenceRequest `protobuf:"bytes,15,opt,name=remove_issuer,json=removeIssuer,proto3,oneof"`
+}
+
+type PlanStep_CreateOperator struct {
+	CreateOperator *CreateOperatorRequest `protobuf:"bytes,16,opt,name=create_operator,json=createOperator,proto3,oneof"`
+}
+
+type PlanStep_UpdateOperator struct {
+	UpdateOperator *UpdateOperatorRequest `protobuf:"bytes,17,opt,name=update_operator,json=updateOperator,proto3,oneof"`
+}
+
+type PlanStep_RemoveOperator struct {
+	RemoveOperator *ReferenceRequest `protobuf:"bytes,18,opt,name=remove_operator,json=removeOperator,proto3,oneof"`
+}
+
 func (*PlanStep_CreateNetwork) isPlanStep_Of() {}
 
 func (*PlanStep_CreateSecret) isPlanStep_Of() {}
@@ -4487,6 +4661,24 @@ func (*PlanStep_CreateService) isPlanStep_Of() {}
 func (*PlanStep_UpdateService) isPlanStep_Of() {}
 
 func (*PlanStep_RemoveService) isPlanStep_Of() {}
+
+func (*PlanStep_UpdateCluster) isPlanStep_Of() {}
+
+func (*PlanStep_CreateZone) isPlanStep_Of() {}
+
+func (*PlanStep_UpdateZone) isPlanStep_Of() {}
+
+func (*PlanStep_RemoveZone) isPlanStep_Of() {}
+
+func (*PlanStep_AddIssuer) isPlanStep_Of() {}
+
+func (*PlanStep_RemoveIssuer) isPlanStep_Of() {}
+
+func (*PlanStep_CreateOperator) isPlanStep_Of() {}
+
+func (*PlanStep_UpdateOperator) isPlanStep_Of() {}
+
+func (*PlanStep_RemoveOperator) isPlanStep_Of() {}
 
 type CheckPlanReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8077,9 +8269,10 @@ const file_control_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12'\n" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"J\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xf0\x06\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
+	"\aversion\x18\x14 \x01(\x04R\aversion\"\xf0\x06\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
@@ -8185,7 +8378,7 @@ const file_control_proto_rawDesc = "" +
 	"\bwarnings\x18\r \x03(\tR\bwarnings\":\n" +
 	"\x0eHostCredential\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05state\x18\x02 \x01(\tR\x05state\"\x80\x03\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\"\xaf\x03\n" +
 	"\x11CreateZoneRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x124\n" +
@@ -8196,7 +8389,8 @@ const file_control_proto_rawDesc = "" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
 	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\x12'\n" +
-	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\"\x9f\x0f\n" +
+	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\x12-\n" +
+	"\x12deploy_on_managers\x18\xfa\x01 \x01(\bR\x10deployOnManagers\"\xb9\x10\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
 	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x129\n" +
@@ -8239,7 +8433,10 @@ const file_control_proto_rawDesc = "" +
 	"egress_add\x18\xf2\x01 \x03(\tR\tegressAdd\x12.\n" +
 	"\x10host_sys_allowed\x18\x96\x01 \x01(\bH\tR\x0ehostSysAllowed\x88\x01\x01\x125\n" +
 	"\x13propagation_allowed\x18\x97\x01 \x01(\bH\n" +
-	"R\x12propagationAllowed\x88\x01\x01B\x19\n" +
+	"R\x12propagationAllowed\x88\x01\x01\x122\n" +
+	"\x12deploy_on_managers\x18\xfa\x01 \x01(\bH\vR\x10deployOnManagers\x88\x01\x01\x12\x19\n" +
+	"\aversion\x18\xfb\x01 \x01(\x04R\aversion\x122\n" +
+	"\vreplacement\x18\xfc\x01 \x01(\v2\x0f.warden.v1.ZoneR\vreplacementB\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
@@ -8250,7 +8447,8 @@ const file_control_proto_rawDesc = "" +
 	"\x15_secret_env_forbiddenB\x10\n" +
 	"\x0e_egress_listedB\x13\n" +
 	"\x11_host_sys_allowedB\x16\n" +
-	"\x14_propagation_allowed\"\xbe\x03\n" +
+	"\x14_propagation_allowedB\x15\n" +
+	"\x13_deploy_on_managers\"\xbe\x03\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -8317,7 +8515,7 @@ const file_control_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12!\n" +
 	"\freason_class\x18\a \x01(\tR\vreasonClass\"=\n" +
 	"\x10CheckPlanRequest\x12)\n" +
-	"\x05steps\x18\x01 \x03(\v2\x13.warden.v1.PlanStepR\x05steps\"\xef\x04\n" +
+	"\x05steps\x18\x01 \x03(\v2\x13.warden.v1.PlanStepR\x05steps\"\xdf\t\n" +
 	"\bPlanStep\x12H\n" +
 	"\x0ecreate_network\x18\x01 \x01(\v2\x1f.warden.v1.CreateNetworkRequestH\x00R\rcreateNetwork\x12E\n" +
 	"\rcreate_secret\x18\x02 \x01(\v2\x1e.warden.v1.CreateSecretRequestH\x00R\fcreateSecret\x12E\n" +
@@ -8326,7 +8524,21 @@ const file_control_proto_rawDesc = "" +
 	"\rrotate_config\x18\x05 \x01(\v2\x1e.warden.v1.RotateSecretRequestH\x00R\frotateConfig\x12H\n" +
 	"\x0ecreate_service\x18\x06 \x01(\v2\x1f.warden.v1.CreateServiceRequestH\x00R\rcreateService\x12H\n" +
 	"\x0eupdate_service\x18\a \x01(\v2\x1f.warden.v1.UpdateServiceRequestH\x00R\rupdateService\x12D\n" +
-	"\x0eremove_service\x18\b \x01(\v2\x1b.warden.v1.ReferenceRequestH\x00R\rremoveService\x12\x1d\n" +
+	"\x0eremove_service\x18\b \x01(\v2\x1b.warden.v1.ReferenceRequestH\x00R\rremoveService\x12H\n" +
+	"\x0eupdate_cluster\x18\n" +
+	" \x01(\v2\x1f.warden.v1.UpdateClusterRequestH\x00R\rupdateCluster\x12?\n" +
+	"\vcreate_zone\x18\v \x01(\v2\x1c.warden.v1.CreateZoneRequestH\x00R\n" +
+	"createZone\x12?\n" +
+	"\vupdate_zone\x18\f \x01(\v2\x1c.warden.v1.UpdateZoneRequestH\x00R\n" +
+	"updateZone\x12>\n" +
+	"\vremove_zone\x18\r \x01(\v2\x1b.warden.v1.ReferenceRequestH\x00R\n" +
+	"removeZone\x12<\n" +
+	"\n" +
+	"add_issuer\x18\x0e \x01(\v2\x1b.warden.v1.AddIssuerRequestH\x00R\taddIssuer\x12B\n" +
+	"\rremove_issuer\x18\x0f \x01(\v2\x1b.warden.v1.ReferenceRequestH\x00R\fremoveIssuer\x12K\n" +
+	"\x0fcreate_operator\x18\x10 \x01(\v2 .warden.v1.CreateOperatorRequestH\x00R\x0ecreateOperator\x12K\n" +
+	"\x0fupdate_operator\x18\x11 \x01(\v2 .warden.v1.UpdateOperatorRequestH\x00R\x0eupdateOperator\x12F\n" +
+	"\x0fremove_operator\x18\x12 \x01(\v2\x1b.warden.v1.ReferenceRequestH\x00R\x0eremoveOperator\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\t \x01(\rR\tsizeBytesB\x04\n" +
 	"\x02of\"D\n" +
@@ -8915,57 +9127,58 @@ var file_control_proto_goTypes = []any{
 	(*Owned)(nil),                     // 114: warden.v1.Owned
 	(Confinement)(0),                  // 115: warden.v1.Confinement
 	(*ProtectedService)(nil),          // 116: warden.v1.ProtectedService
-	(*NetworkFinding)(nil),            // 117: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 118: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 119: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 120: warden.v1.RoundOptions
-	(*Service)(nil),                   // 121: warden.v1.Service
-	(*Task)(nil),                      // 122: warden.v1.Task
-	(*ResumeRequest)(nil),             // 123: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 124: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 125: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 126: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 127: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 128: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 129: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 130: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 131: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 132: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 133: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 134: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 135: warden.v1.ExportKeyRequest
-	(*AddIssuerRequest)(nil),          // 136: warden.v1.AddIssuerRequest
-	(*SearchAuditRequest)(nil),        // 137: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 138: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 139: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 140: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 141: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 142: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 143: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 144: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 145: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 146: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 147: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 148: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 149: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 150: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 151: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 152: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 153: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 154: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 155: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 156: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 157: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 158: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 159: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 160: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 161: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 162: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 163: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 164: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 165: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 166: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 167: warden.v1.VerifyZoneReply
+	(*Zone)(nil),                      // 117: warden.v1.Zone
+	(*NetworkFinding)(nil),            // 118: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 119: warden.v1.ServiceSpec
+	(*AddIssuerRequest)(nil),          // 120: warden.v1.AddIssuerRequest
+	(*CreateOperatorRequest)(nil),     // 121: warden.v1.CreateOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 122: warden.v1.UpdateOperatorRequest
+	(*SecretRecipe)(nil),              // 123: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 124: warden.v1.RoundOptions
+	(*Service)(nil),                   // 125: warden.v1.Service
+	(*Task)(nil),                      // 126: warden.v1.Task
+	(*ResumeRequest)(nil),             // 127: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 128: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 129: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 130: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 131: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 132: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 133: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 134: warden.v1.InviteOperatorRequest
+	(*WhoAmIRequest)(nil),             // 135: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 136: warden.v1.RenewKeyRequest
+	(*ExportKeyRequest)(nil),          // 137: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 138: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 139: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 140: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 141: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 142: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 143: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 144: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 145: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 146: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 147: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 148: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 149: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 150: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 151: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 152: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 153: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 154: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 155: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 156: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 157: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 158: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 159: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 160: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 161: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 162: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 163: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 164: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 165: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 166: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 167: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 168: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	94,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -9019,232 +9232,242 @@ var file_control_proto_depIdxs = []int32{
 	116, // 48: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
 	114, // 49: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
 	114, // 50: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
-	88,  // 51: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	89,  // 52: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	41,  // 53: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	41,  // 54: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	117, // 55: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	118, // 56: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	118, // 57: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	118, // 58: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	50,  // 59: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	52,  // 60: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	38,  // 61: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	56,  // 62: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	56,  // 63: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	58,  // 64: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	58,  // 65: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	42,  // 66: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	43,  // 67: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	20,  // 68: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	54,  // 69: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 70: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	55,  // 71: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	90,  // 72: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	119, // 73: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	119, // 74: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	120, // 75: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	94,  // 76: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
-	91,  // 77: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 78: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	92,  // 79: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 80: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 81: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 82: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	101, // 83: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
-	73,  // 84: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 85: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 86: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 87: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 88: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 89: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 90: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 91: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 92: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 93: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 94: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 95: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 96: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 97: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 98: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 99: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 100: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	80,  // 101: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	93,  // 102: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	94,  // 103: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	94,  // 104: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	84,  // 105: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	83,  // 106: warden.v1.Event.records:type_name -> warden.v1.EventRecords
-	121, // 107: warden.v1.EventRecords.service:type_name -> warden.v1.Service
-	122, // 108: warden.v1.EventRecords.task:type_name -> warden.v1.Task
-	95,  // 109: warden.v1.EventRecords.before:type_name -> warden.v1.Object
-	4,   // 110: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 111: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 112: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 113: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 114: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 115: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 116: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 117: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 118: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 119: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	123, // 120: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 121: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 122: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 123: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 124: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	124, // 125: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 126: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 127: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 128: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 129: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 130: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 131: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 132: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 133: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 134: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 135: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 136: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 137: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 138: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 139: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 140: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 141: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 142: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 143: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 144: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 145: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 146: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 147: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 148: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 149: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 150: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 151: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 152: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 153: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 154: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	125, // 155: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	126, // 156: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	125, // 157: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	64,  // 158: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	85,  // 159: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 160: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	127, // 161: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	128, // 162: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	128, // 163: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	128, // 164: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
-	128, // 165: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
-	129, // 166: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 167: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 168: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	130, // 169: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	131, // 170: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 171: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	132, // 172: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	133, // 173: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	134, // 174: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	135, // 175: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	136, // 176: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 177: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	137, // 178: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	138, // 179: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	139, // 180: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 181: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	140, // 182: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 183: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	141, // 184: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	142, // 185: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	143, // 186: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	144, // 187: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	145, // 188: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	146, // 189: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	147, // 190: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 191: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 192: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 193: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 194: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 195: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 196: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 197: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 198: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 199: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 200: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	148, // 201: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 202: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 203: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 204: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 205: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 207: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 208: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 209: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 210: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 211: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 212: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 213: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 214: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 215: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 216: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 217: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 218: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 219: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 220: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 221: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 222: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	149, // 223: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 224: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 225: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 226: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 227: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 228: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 229: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 230: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 231: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 232: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 233: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 234: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 235: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	150, // 236: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	150, // 237: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	150, // 238: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 239: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	86,  // 240: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	151, // 241: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	152, // 242: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	153, // 243: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	153, // 244: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	153, // 245: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
-	153, // 246: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
-	154, // 247: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 248: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 249: warden.v1.Control.Events:output_type -> warden.v1.Event
-	155, // 250: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 251: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 252: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	156, // 253: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	157, // 254: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 255: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	158, // 256: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 257: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 258: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	159, // 259: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	160, // 260: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	161, // 261: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 262: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 263: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 264: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	162, // 265: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	163, // 266: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 267: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	164, // 268: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	165, // 269: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	166, // 270: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	167, // 271: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	191, // [191:272] is the sub-list for method output_type
-	110, // [110:191] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	117, // 51: warden.v1.UpdateZoneRequest.replacement:type_name -> warden.v1.Zone
+	88,  // 52: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	89,  // 53: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	41,  // 54: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	41,  // 55: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	118, // 56: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	119, // 57: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	119, // 58: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	119, // 59: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 60: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 61: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 62: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 63: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 64: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 65: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 66: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 67: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 68: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 69: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	21,  // 70: warden.v1.PlanStep.update_cluster:type_name -> warden.v1.UpdateClusterRequest
+	36,  // 71: warden.v1.PlanStep.create_zone:type_name -> warden.v1.CreateZoneRequest
+	37,  // 72: warden.v1.PlanStep.update_zone:type_name -> warden.v1.UpdateZoneRequest
+	20,  // 73: warden.v1.PlanStep.remove_zone:type_name -> warden.v1.ReferenceRequest
+	120, // 74: warden.v1.PlanStep.add_issuer:type_name -> warden.v1.AddIssuerRequest
+	20,  // 75: warden.v1.PlanStep.remove_issuer:type_name -> warden.v1.ReferenceRequest
+	121, // 76: warden.v1.PlanStep.create_operator:type_name -> warden.v1.CreateOperatorRequest
+	122, // 77: warden.v1.PlanStep.update_operator:type_name -> warden.v1.UpdateOperatorRequest
+	20,  // 78: warden.v1.PlanStep.remove_operator:type_name -> warden.v1.ReferenceRequest
+	54,  // 79: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 80: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 81: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	90,  // 82: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	123, // 83: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	123, // 84: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	124, // 85: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	94,  // 86: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
+	91,  // 87: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 88: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	92,  // 89: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 90: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 91: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 92: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	101, // 93: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
+	73,  // 94: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 95: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 96: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 97: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 98: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 99: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 100: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 101: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 102: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 103: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 104: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 105: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 106: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 107: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 108: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 109: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 110: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	80,  // 111: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	93,  // 112: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	94,  // 113: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	94,  // 114: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	84,  // 115: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	83,  // 116: warden.v1.Event.records:type_name -> warden.v1.EventRecords
+	125, // 117: warden.v1.EventRecords.service:type_name -> warden.v1.Service
+	126, // 118: warden.v1.EventRecords.task:type_name -> warden.v1.Task
+	95,  // 119: warden.v1.EventRecords.before:type_name -> warden.v1.Object
+	4,   // 120: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 121: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 122: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 123: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 124: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 125: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 126: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 127: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 128: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 129: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	127, // 130: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 131: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 132: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 133: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 134: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	128, // 135: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 136: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 137: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 138: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 139: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 140: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 141: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 142: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 143: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 144: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 145: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 146: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 147: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 148: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 149: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 150: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 151: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 152: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 153: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 154: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 155: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 156: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 157: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 158: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 159: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 160: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 161: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 162: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 163: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 164: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	129, // 165: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	130, // 166: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	129, // 167: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	64,  // 168: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	85,  // 169: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 170: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	131, // 171: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	132, // 172: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	132, // 173: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	132, // 174: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
+	132, // 175: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
+	133, // 176: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 177: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 178: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	134, // 179: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	122, // 180: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 181: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	135, // 182: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	136, // 183: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	121, // 184: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	137, // 185: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	120, // 186: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 187: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	138, // 188: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	139, // 189: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	140, // 190: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 191: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	141, // 192: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 193: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	142, // 194: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	143, // 195: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	144, // 196: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	145, // 197: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	146, // 198: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	147, // 199: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	148, // 200: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 201: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 202: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 203: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 204: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 205: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 207: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 208: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 210: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	149, // 211: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 212: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 213: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 214: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 215: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 216: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 217: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 218: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 219: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 220: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 221: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 222: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 223: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 224: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 225: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 226: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 227: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 228: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 229: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 230: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 231: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 232: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	150, // 233: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 234: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 235: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 236: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 237: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 238: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 239: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 240: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 241: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 242: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 243: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 244: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 245: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	151, // 246: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	151, // 247: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	151, // 248: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 249: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	86,  // 250: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	152, // 251: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	153, // 252: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	154, // 253: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	154, // 254: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	154, // 255: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
+	154, // 256: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
+	155, // 257: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 258: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 259: warden.v1.Control.Events:output_type -> warden.v1.Event
+	156, // 260: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 261: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 262: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	157, // 263: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	158, // 264: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 265: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	159, // 266: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 267: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 268: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	160, // 269: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	161, // 270: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	162, // 271: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 272: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 273: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 274: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	163, // 275: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	164, // 276: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 277: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	165, // 278: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	166, // 279: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	167, // 280: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	168, // 281: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	201, // [201:282] is the sub-list for method output_type
+	120, // [120:201] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -9282,6 +9505,15 @@ func file_control_proto_init() {
 		(*PlanStep_CreateService)(nil),
 		(*PlanStep_UpdateService)(nil),
 		(*PlanStep_RemoveService)(nil),
+		(*PlanStep_UpdateCluster)(nil),
+		(*PlanStep_CreateZone)(nil),
+		(*PlanStep_UpdateZone)(nil),
+		(*PlanStep_RemoveZone)(nil),
+		(*PlanStep_AddIssuer)(nil),
+		(*PlanStep_RemoveIssuer)(nil),
+		(*PlanStep_CreateOperator)(nil),
+		(*PlanStep_UpdateOperator)(nil),
+		(*PlanStep_RemoveOperator)(nil),
 	}
 	file_control_proto_msgTypes[54].OneofWrappers = []any{}
 	file_control_proto_msgTypes[56].OneofWrappers = []any{}

@@ -4257,9 +4257,13 @@ type Zone struct {
 	Quotas map[string]int64 `protobuf:"bytes,220,rep,name=quotas,proto3" json:"quotas,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Absent if the zone owns no names and no ports.
 	// Requires apply version 13.
-	Owned         *Owned `protobuf:"bytes,230,opt,name=owned,proto3" json:"owned,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Owned *Owned `protobuf:"bytes,230,opt,name=owned,proto3" json:"owned,omitempty"`
+	// If true, the zone may have both deployers and managers that run tasks. A deployer's task that
+	// escapes on such a manager gets every key of the cluster.
+	// Requires apply version 14.
+	DeployOnManagers bool `protobuf:"varint,250,opt,name=deploy_on_managers,json=deployOnManagers,proto3" json:"deploy_on_managers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Zone) Reset() {
@@ -4367,6 +4371,13 @@ func (x *Zone) GetOwned() *Owned {
 		return x.Owned
 	}
 	return nil
+}
+
+func (x *Zone) GetDeployOnManagers() bool {
+	if x != nil {
+		return x.DeployOnManagers
+	}
+	return false
 }
 
 // ZoneGuard names the newest entry of a guarded zone's chain that the managers have.
@@ -9966,7 +9977,7 @@ const file_objects_proto_rawDesc = "" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
 	"leftBehind\x12\"\n" +
 	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\x12*\n" +
-	"\x05theft\x18\v \x01(\v2\x14.warden.v1.HostTheftR\x05theft\"\x94\x04\n" +
+	"\x05theft\x18\v \x01(\v2\x14.warden.v1.HostTheftR\x05theft\"\xc3\x04\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9980,7 +9991,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x05guard\x18\b \x01(\v2\x14.warden.v1.ZoneGuardR\x05guard\x121\n" +
 	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\x124\n" +
 	"\x06quotas\x18\xdc\x01 \x03(\v2\x1b.warden.v1.Zone.QuotasEntryR\x06quotas\x12'\n" +
-	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\x1a9\n" +
+	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\x12-\n" +
+	"\x12deploy_on_managers\x18\xfa\x01 \x01(\bR\x10deployOnManagers\x1a9\n" +
 	"\vQuotasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"c\n" +

@@ -506,8 +506,10 @@ func (x *OIDCRequest) GetAccessToken() string {
 
 // AddIssuerRequest adds an issuer, or replaces the settings of the issuer with that name and URL.
 type AddIssuerRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Issuer        *OIDCIssuer            `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Issuer *OIDCIssuer            `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// Like UpdateNodeRequest.version, for the cluster's record. Requires apply version 14.
+	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -547,6 +549,13 @@ func (x *AddIssuerRequest) GetIssuer() *OIDCIssuer {
 		return x.Issuer
 	}
 	return nil
+}
+
+func (x *AddIssuerRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 var File_oidc_proto protoreflect.FileDescriptor
@@ -592,9 +601,10 @@ const file_oidc_proto_rawDesc = "" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x19\n" +
 	"\bid_token\x18\x03 \x01(\tR\aidToken\x12!\n" +
-	"\faccess_token\x18\x04 \x01(\tR\vaccessToken\"A\n" +
+	"\faccess_token\x18\x04 \x01(\tR\vaccessToken\"[\n" +
 	"\x10AddIssuerRequest\x12-\n" +
-	"\x06issuer\x18\x01 \x01(\v2\x15.warden.v1.OIDCIssuerR\x06issuer*w\n" +
+	"\x06issuer\x18\x01 \x01(\v2\x15.warden.v1.OIDCIssuerR\x06issuer\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion*w\n" +
 	"\n" +
 	"EmailProof\x12\x1b\n" +
 	"\x17EMAIL_PROOF_UNSPECIFIED\x10\x00\x12\x18\n" +

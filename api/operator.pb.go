@@ -284,8 +284,10 @@ type UpdateOperatorRequest struct {
 	// The bindings of claims to add and to remove. Both require apply version 13.
 	AddOidcBindings    []string `protobuf:"bytes,200,rep,name=add_oidc_bindings,json=addOidcBindings,proto3" json:"add_oidc_bindings,omitempty"`
 	RemoveOidcBindings []string `protobuf:"bytes,201,rep,name=remove_oidc_bindings,json=removeOidcBindings,proto3" json:"remove_oidc_bindings,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Like UpdateNodeRequest.version, for the operator's record. Requires apply version 14.
+	Version       uint64 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateOperatorRequest) Reset() {
@@ -386,6 +388,13 @@ func (x *UpdateOperatorRequest) GetRemoveOidcBindings() []string {
 		return x.RemoveOidcBindings
 	}
 	return nil
+}
+
+func (x *UpdateOperatorRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 type WhoAmIRequest struct {
@@ -849,7 +858,7 @@ const file_operator_proto_rawDesc = "" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\x1a\n" +
 	"\bsubjects\x18\x03 \x03(\tR\bsubjects\x12\x15\n" +
 	"\x06for_ns\x18\x04 \x01(\x03R\x05forNs\x12$\n" +
-	"\roidc_bindings\x18\xc8\x01 \x03(\tR\foidcBindings\"\x91\x03\n" +
+	"\roidc_bindings\x18\xc8\x01 \x03(\tR\foidcBindings\"\xab\x03\n" +
 	"\x15UpdateOperatorRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\"\n" +
@@ -861,7 +870,8 @@ const file_operator_proto_rawDesc = "" +
 	"\x0fremove_subjects\x18\a \x03(\tR\x0eremoveSubjects\x12\x15\n" +
 	"\x06for_ns\x18\b \x01(\x03R\x05forNs\x12+\n" +
 	"\x11add_oidc_bindings\x18\xc8\x01 \x03(\tR\x0faddOidcBindings\x121\n" +
-	"\x14remove_oidc_bindings\x18\xc9\x01 \x03(\tR\x12removeOidcBindings\"\x0f\n" +
+	"\x14remove_oidc_bindings\x18\xc9\x01 \x03(\tR\x12removeOidcBindings\x12\x18\n" +
+	"\aversion\x18\t \x01(\x04R\aversion\"\x0f\n" +
 	"\rWhoAmIRequest\"\x8a\x04\n" +
 	"\vWhoAmIReply\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +

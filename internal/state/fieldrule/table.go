@@ -634,6 +634,8 @@ func ruleOf(field string) Rule {
 		return Rule{Since: 13}
 	case "warden.v1.Zone.owned":
 		return Rule{Since: 13}
+	case "warden.v1.Zone.deploy_on_managers":
+		return Rule{Since: 14}
 	case "warden.v1.ZoneGuard.removed_before_key":
 		return Rule{words: Uninspected, Since: 13}
 	case "warden.v1.GuardReport.length":
