@@ -33,6 +33,7 @@ var harms = []struct{ command, cost, safer string }{
 	{`zone update --(secret-env allow|setuid allow|docker-api read-only)`, `every service`, `read the file`},
 	{`--exec allow`, `secrets`, `service logs|leave out|let a job`},
 	{`--host-network allow|--network-add host`, `every task`, `remove the constraint`},
+	{`--deploy-on-managers allow`, `every key`, `drain`},
 	{`--unlock-shares optional`, `one person`, `new shares`},
 	{`--auto-unlock allow`, `whoever`, ``},
 	{`operator update \S+ --grant-add`, `everybody`, `ask somebody`},

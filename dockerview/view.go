@@ -41,6 +41,9 @@ func Zone(z *api.Zone) Object {
 	if destination := z.GetTaskPolicy().GetLogForward(); destination != "" {
 		view = append(view, Member{"LogForward", destination})
 	}
+	if z.GetDeployOnManagers() {
+		view = append(view, Member{"DeployOnManagers", allows(true)})
+	}
 	view = append(view, setAside(z)...)
 	view = append(view, ownQuotas(z)...)
 	// The pin is left out, so that nobody gives a new node a pin that a manager has chosen.

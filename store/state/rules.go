@@ -254,7 +254,7 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 			return err
 		}
 	}
-	if err := ruleGuard(x, old, next); err != nil {
+	if err := cmp.Or(ruleCloseManagers(x, old, next), ruleGuard(x, old, next)); err != nil {
 		return err
 	}
 	if err := cmp.Or(next.GetTaskPolicy().CheckProtected(), checkOwned(next, x.owners())); err != nil && x.version() >= warden.OwnedVersion {
@@ -283,6 +283,9 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 			}
 			if x.version() >= warden.LostVolumesVersion {
 				c.WaitForLostVolumes = old.GetWaitForLostVolumes()
+			}
+			if x.version() >= warden.DeployOnManagersVersion {
+				c.DeployOnManagers = old.GetDeployOnManagers()
 			}
 		})
 	}

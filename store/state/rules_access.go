@@ -214,7 +214,7 @@ func (g *guard) lasting(op *api.Operation) error {
 	if metaOf(old).GetVersion() != op.GetPut().GetExpect() {
 		return nil // The put fails with a conflict, and is planned again.
 	}
-	return g.end.Write(old, next)
+	return cmp.Or(g.end.Write(old, next), g.lastingReach(old, next))
 }
 
 // dropRollbacks runs after the operations of a limited operator's command. If a service that the

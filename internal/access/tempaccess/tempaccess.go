@@ -57,6 +57,34 @@ func (e *End) Call(request any) error {
 	return e.refuse(inRequest(request))
 }
 
+// OpenZone checks the change of a zone that afterwards allows deployers on managers. old may be nil.
+// The caller may have a deployer's lasting key, and a mount of the daemon's socket would make that
+// deployer an admin. Errors: CodeDenied.
+func (e *End) OpenZone(old, next *api.Zone) error {
+	was, now := old.GetTaskPolicy().Values(), next.GetTaskPolicy().Values()
+	switch {
+	case e == nil:
+	case !old.GetDeployOnManagers():
+		return e.refuse("allow deployers on managers")
+	case adds(was.BindMounts, now.BindMounts), adds(was.Capabilities(), now.Capabilities()),
+		!was.Setuid && now.Setuid, !was.HostSys && now.HostSys, !was.Propagation && now.Propagation,
+		api.ForbidsHostNetwork(old) && !api.ForbidsHostNetwork(next):
+		return e.refuse("give tasks more access to their host in a zone that allows deployers on managers")
+	}
+	return nil
+}
+
+// ManagerEnters checks the move of a manager into a zone that allows deployers on managers. The
+// caller may still activate a manager that is there already: a lasting admin has put that manager
+// within reach, and whoever drains a server to patch it must be able to undo the drain. Errors:
+// CodeDenied.
+func (e *End) ManagerEnters() error {
+	if e == nil {
+		return nil
+	}
+	return e.refuse("move a manager to a zone that allows deployers on managers")
+}
+
 // refuse takes words that complete "may not …". The functions below return them, or "" if nothing
 // outlasts the end.
 func (e *End) refuse(action string) error {

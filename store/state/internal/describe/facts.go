@@ -223,6 +223,7 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 	}
 	f.Seconds("offline_limit_seconds", z.GetOfflineLimitNs())
 	f.Flag("wait_for_lost_volumes", version >= warden.LostVolumesVersion && z.GetWaitForLostVolumes())
+	f.Flag("deploy_on_managers", version >= warden.DeployOnManagersVersion && z.GetDeployOnManagers())
 }
 
 // Service adds the fields that every service has.
