@@ -17,11 +17,12 @@ type Trial struct {
 }
 
 // Trial returns a copy of the whole state, even if the view is narrowed. It shares all records with
-// the view. Its cost is that of counting the services, networks, secrets and configs; the limits on
-// the numbers of other records do not hold in the copy.
+// the view. Its cost is that of counting the services, networks, secrets, configs, zones and
+// operators; the limits on the numbers of other records do not hold in the copy.
 func (v *View) Trial() *Trial {
 	t := &Trial{view: v.Whole(), counts: map[api.Kind]int{}}
-	for _, kind := range []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_NETWORK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
+	for _, kind := range []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_NETWORK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG,
+		api.Kind_KIND_ZONE, api.Kind_KIND_OPERATOR} {
 		for range every[Record](t.view.txn(), kind) {
 			t.counts[kind]++
 		}

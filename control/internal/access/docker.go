@@ -17,7 +17,8 @@ import (
 // This file has the calls that give Docker's clients an identity: operators who are known by the
 // subject of a certificate, and exported keys.
 
-// CreateOperator creates an operator who has no key and no invitation.
+// CreateOperator creates an operator who has no key and no invitation. The operator may have no
+// grant, because the cluster's file lists operators whose grants all end by themselves.
 func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequest) (*api.ChangeReply, error) {
 	op := "creating operator " + warden.Clip(r.Name)
 	if err := warden.CheckName("operator", r.Name); err != nil {

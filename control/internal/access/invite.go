@@ -41,6 +41,10 @@ func InviteOperator(ctx context.Context, s *core.Call, r *api.InviteOperatorRequ
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}
+		if o.Meta == nil && len(o.Grants) == 0 {
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a new operator needs a role"),
+				"add --role, for example `--role deployer --zone prod`")
+		}
 		if c.ID = o.Id; o.Meta == nil {
 			c.Ops, c.Create = []*api.Operation{store.Put(o, 0)}, true
 		}
@@ -78,9 +82,6 @@ func invited(s *core.Call, v *store.View, r *api.InviteOperatorRequest) (*api.Op
 		return nil, err
 	}
 	switch o := v.OperatorByName(r.Name); {
-	case o == nil && len(set) == 0:
-		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a new operator needs a role"),
-			"add --role, for example `--role deployer --zone prod`")
 	case o == nil:
 		return &api.Operator{Id: id, Name: r.Name, Grants: set.sorted()}, nil
 	case o.Id == id && r.ForNs != 0:

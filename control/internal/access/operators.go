@@ -18,7 +18,7 @@ import (
 )
 
 // UpdateOperator changes the grants, subjects or bindings of an operator, or removes keys and
-// unused invitations.
+// unused invitations. An empty r.Grants keeps the grants; r.Remove can remove the last one.
 func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequest) (*api.ChangeReply, error) {
 	op := "changing operator " + warden.Clip(r.Reference)
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
@@ -30,6 +30,10 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 		now := v.Operator(c.ID)
 		next := api.Clone(now)
 		c.Name = now.Name
+		if done, err := s.CheckBasis(op, now.Meta, r.Version); done || err != nil {
+			c.Already = now.Meta
+			return c, err
+		}
 		next.Grants, err = changedGrants(v, now, r)
 		if warden.CodeOf(err) == warden.CodeNotFound && s.Request.Effect(v) != nil {
 			c.Already = now.Meta // An earlier run of this call has removed the grant.
@@ -67,17 +71,17 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 	if err != nil {
 		return nil, err
 	}
-	reply.SilentManagers = s.Cluster.AwaitManagers(ctx, reply.Index)
+	reply.SilentManagers = s.AwaitManagers(ctx, reply.Index)
 	return reply, nil
 }
 
 // RemoveOperator removes an operator with all keys and invitations.
 func RemoveOperator(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	reply, err := s.Remove(ctx, r.Reference)
+	reply, err := s.RemoveVersion(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	reply.SilentManagers = s.Cluster.AwaitManagers(ctx, reply.Index)
+	reply.SilentManagers = s.AwaitManagers(ctx, reply.Index)
 	return reply, nil
 }
 

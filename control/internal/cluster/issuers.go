@@ -36,6 +36,9 @@ func AddIssuer(ctx context.Context, s *core.Call, r *api.AddIssuerRequest) (*api
 	asked := added.EmailProof
 	var usual, before api.EmailProof
 	plan := func(c *api.Cluster) (bool, error) {
+		if done, err := s.CheckBasis(op, c.Meta, r.Version); done || err != nil {
+			return false, err
+		}
 		old := c.OIDCIssuer(added.Name)
 		if old != nil && old.Url != added.Url {
 			return false, warden.Hint(warden.Errorf(warden.CodeExists, op, "the name stands for %s", old.Url),
@@ -96,6 +99,9 @@ func checkOwnIssuer(op string, c *api.Cluster) error {
 // RemoveIssuer removes an identity provider. The store removes its bindings and their keys.
 func RemoveIssuer(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	reply, err := Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
+		if done, err := s.CheckBasis("removing OIDC issuer "+warden.Clip(r.Reference), c.Meta, r.Version); done || err != nil {
+			return false, err
+		}
 		old := c.OIDCIssuer(r.Reference)
 		if old == nil && s.Request.Effect(s.Seen()) == nil {
 			return false, oidcrule.NoIssuer(r.Reference)
@@ -106,7 +112,7 @@ func RemoveIssuer(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	reply.SilentManagers = s.Cluster.AwaitManagers(ctx, reply.Index)
+	reply.SilentManagers = s.AwaitManagers(ctx, reply.Index)
 	return reply, nil
 }
 

@@ -18,9 +18,12 @@ import (
 // AttemptsMax is how often a change is tried on fresh state after conflicts.
 const AttemptsMax = 20
 
-// Fresh returns a view with every change that any leader acknowledged before the call. Errors:
-// CodeNotLeader.
+// Fresh returns a view with every change that any leader acknowledged before the call. A trial
+// begins with such a view. Errors: CodeNotLeader.
 func (s *Call) Fresh(ctx context.Context) (*store.View, error) {
+	if s.Trial != nil {
+		return s.Seen(), nil
+	}
 	if err := s.Store.Fresh(ctx); err != nil {
 		return nil, err
 	}
@@ -192,6 +195,20 @@ func Create(v *store.View, op, name string, record store.Record, more ...*api.Op
 // Remove deletes the object that ref names. The store's rules refuse if the object is in use.
 func (s *Call) Remove(ctx context.Context, ref string) (*api.ChangeReply, error) {
 	return s.RemoveFound(ctx, s.Kind(), ref, func(v *store.View) (string, error) { return v.Resolve(s.Kind(), ref) })
+}
+
+// RemoveVersion is like Remove, but refuses an object that has changed since r.Version.
+func (s *Call) RemoveVersion(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return s.RemoveFound(ctx, s.Kind(), r.Reference, func(v *store.View) (string, error) {
+		id, err := v.Resolve(s.Kind(), r.Reference)
+		if err != nil {
+			return "", err
+		}
+		_, record := store.Unwrap(v.Object(s.Kind(), id))
+		// If an earlier attempt has succeeded, the store answers with its result.
+		_, err = s.CheckBasis("removing "+store.Noun(s.Kind())+" "+r.Reference, record.GetMeta(), r.Version)
+		return id, err
+	})
 }
 
 // RemoveFound is like Remove, but calls find to resolve the reference. find returns an error if the

@@ -35,6 +35,9 @@ func (s *Server) decide(a *api.Actor, method string, req any) (*Call, error) {
 // permit looks up the operator's grants, and checks them against the policy's table of calls.
 func (s *Call) permit(method string, req any) error {
 	v := s.Store.View()
+	if s.Trial != nil {
+		v = s.Trial.View()
+	}
 	if _, err := v.Acting(s.Actor); err != nil {
 		return err
 	}

@@ -91,8 +91,9 @@ func (r Request) changedSince(v *store.View, refused error) error {
 // proposal can succeed only by returning a stored result.
 func (s *Call) FindEffect(ctx context.Context, kind api.Kind, ref string) (uint64, error) {
 	// The stored results are enough for an operator. The proposal would let any operator fill the
-	// log, and its refusal would reveal whether ref is the ID of a hidden object.
-	if s.Actor.Kind == policy.KindOperator {
+	// log, and its refusal would reveal whether ref is the ID of a hidden object. A trial
+	// proposes nothing.
+	if s.Actor.Kind == policy.KindOperator || s.Trial != nil {
 		v, err := s.Fresh(ctx)
 		if err != nil {
 			return 0, err

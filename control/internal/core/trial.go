@@ -1,9 +1,12 @@
 package core
 
 import (
+	"context"
+
 	"warden"
 	"warden/api"
 	"warden/internal/access/callrule"
+	"warden/policy"
 	"warden/store"
 )
 
@@ -35,4 +38,22 @@ func (s *Call) OnTrial(trial *store.Trial, rule *callrule.Rule) *Call {
 	next := *s
 	next.Trial, next.Rule, next.Request = trial, rule, Request(warden.NewID())
 	return &next
+}
+
+// PermitInTrial authorises a call as if it were made in the state of the trial. Errors: CodeDenied.
+func (s *Call) PermitInTrial(method string, req any) error {
+	if s.Actor.Kind == policy.KindOperator {
+		return s.permit(method, req)
+	}
+	_, err := s.decide(s.Actor, method, req)
+	return err
+}
+
+// AwaitManagers is Cluster.AwaitManagers, but returns at once in a trial, whose index no manager
+// has.
+func (s *Call) AwaitManagers(ctx context.Context, index uint64) (silent []string) {
+	if s.Trial != nil {
+		return nil
+	}
+	return s.Cluster.AwaitManagers(ctx, index)
 }

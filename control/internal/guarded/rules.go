@@ -90,7 +90,11 @@ func (g Checker) checkGuardedPut(v *store.View, o *api.Object) error {
 		return g.Signed(v, FirstGuarded(v, r.Zones...), "network create", func(c *guard.Charter) bool { return c.ListsNetwork(r) })
 	case *api.Zone:
 		if old := v.Zone(r.Name); old.GetGuard() != nil {
+			if r.DeployOnManagers && !old.DeployOnManagers {
+				return NotInGuarded(v, "it has no managers on which deployers could run tasks", r.Name)
+			}
 			rest := api.Shallow(r)
+			rest.DeployOnManagers = old.DeployOnManagers
 			rest.Quotas = old.Quotas
 			rest.Owned = old.Owned
 			if rest.OfflineLimitNs, rest.WaitForLostVolumes = old.OfflineLimitNs, old.WaitForLostVolumes; !proto.Equal(rest, old) {

@@ -44,6 +44,8 @@ var (
 	Owned       = Feature{warden.OwnedVersion, "older managers would let other zones take the names and ports"}
 	Egress      = Feature{warden.EgressVersion, "older managers would ignore the egress list"}
 	LostVolumes = Feature{warden.LostVolumesVersion, "older managers do not keep track of lost volumes"}
+	OnManagers  = Feature{warden.DeployOnManagersVersion, "deployers can be allowed on managers when all managers are upgraded"}
+	ClusterFile = Feature{warden.ClusterFileVersion, "the cluster's file can be applied when all managers are upgraded"}
 )
 
 // Refusal returns an error that says why the feature is unavailable, with a hint to upgrade all

@@ -16,18 +16,19 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/networks"
 	"warden/control/internal/secrets"
-	"warden/internal/access/callrule"
 	"warden/store"
 )
 
 // Bounds of CheckPlan.
 const (
 	planStepsMax = 4096
+	// adminStepsMax lets an admin's plan change each zone and each operator in three steps.
+	adminStepsMax = planStepsMax + 3*(warden.ZonesMax+warden.OperatorsMax)
 	// bytes of all secrets and configs whose values a plan leaves out
 	planValuesMax = 64 << 20
 	planFor       = 30 * time.Second // how long one call may take, once it has its turn
 	// planTextsMax bounds the bytes of all findings, so that the reply fits into a message. Beyond
-	// it, a refused step has no findings.
+	// it, a refused step has no findings. Warnings get only the first half.
 	planTextsMax = warden.MessageMax / 2
 )
 
@@ -41,9 +42,13 @@ func CheckPlan(ctx context.Context, s *core.Call, r *api.CheckPlanRequest) (*api
 		defer core.Wipe(step.GetRotateSecret())
 		values += uint64(step.GetSizeBytes())
 	}
+	stepsMax := adminStepsMax
+	if s.Limited() {
+		stepsMax = planStepsMax
+	}
 	switch {
-	case len(r.Steps) > planStepsMax:
-		return nil, warden.Errorf(warden.CodeTooLarge, op, "%d steps; the limit is %d", len(r.Steps), planStepsMax)
+	case len(r.Steps) > stepsMax:
+		return nil, warden.Errorf(warden.CodeTooLarge, op, "%d steps; the limit is %d", len(r.Steps), stepsMax)
 	case values > planValuesMax:
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "its secrets and configs have %d bytes; the limit is %d", values, planValuesMax)
 	}
@@ -109,6 +114,9 @@ func (p *rehearsal) judge(ctx context.Context, step *api.PlanStep) *api.StepVerd
 
 func (p *rehearsal) add(to *api.StepVerdict, f *api.StepFinding) {
 	const framing = 32
+	if f.Code == "" && p.texts < planTextsMax/2 {
+		return
+	}
 	if p.texts -= len(f.Code) + len(f.Text) + len(f.Hint) + len(f.Field) + framing; p.texts >= 0 {
 		to.Findings = append(to.Findings, f)
 	}
@@ -129,23 +137,23 @@ func (p *rehearsal) effect(o outcome) api.StepEffect {
 	return api.StepEffect_STEP_EFFECT_CHANGES
 }
 
-// callOf returns the rule and the request of a step's call, or nil for an unknown step. The field
+// callOf returns the method and the request of a step's call, or nil for an unknown step. The field
 // of a step has the name of its call.
-func callOf(step *api.PlanStep) (*callrule.Rule, proto.Message) {
+func callOf(step *api.PlanStep) (method string, request proto.Message) {
 	m := step.ProtoReflect()
 	field := m.WhichOneof(m.Descriptor().Oneofs().Get(0))
 	if field == nil {
-		return nil, nil
+		return "", nil
 	}
 	name := field.JSONName()
-	return core.RuleOf(strings.ToUpper(name[:1]) + name[1:]), m.Get(field).Message().Interface()
+	return "/" + api.Control_ServiceDesc.ServiceName + "/" + strings.ToUpper(name[:1]) + name[1:], m.Get(field).Message().Interface()
 }
 
 // try makes the call of a step, and leaves the rehearsal's state as it is. If the search has left
 // parts out of the step, the parameter whole is the original task spec. Otherwise it is nil.
 func (p *rehearsal) try(ctx context.Context, step *api.PlanStep, whole *api.TaskSpec) outcome {
-	rule, _ := callOf(step)
-	s := p.real.OnTrial(p.state, rule)
+	method, _ := callOf(step)
+	s := p.real.OnTrial(p.state, core.Rules()[method])
 	s.WholeTask = whole
 	// value returns the value to use for a secret or config.
 	value := func(given []byte, generate *api.SecretRecipe) []byte {
@@ -173,34 +181,25 @@ func (p *rehearsal) try(ctx context.Context, step *api.PlanStep, whole *api.Task
 	case step.GetUpdateService() != nil:
 		reply, err = UpdateService(ctx, s, step.GetUpdateService())
 	case step.GetRemoveService() != nil:
-		reply, err = removeInTrial(ctx, s, step.GetRemoveService().Reference)
+		reply, err = RemoveService(ctx, s, step.GetRemoveService())
 	default:
-		err = warden.Errorf(warden.CodeUnsupported, "checking the plan", "this manager does not know the step")
+		reply, err = tryAsAdmin(ctx, s, step)
 	}
 	return outcome{state: s.Trial, id: reply.GetId(), warnings: reply.GetWarnings(), err: err}
-}
-
-// removeInTrial removes a service. It refuses a missing service itself, because RemoveService would
-// ask the log whether an earlier call has removed that service.
-func removeInTrial(ctx context.Context, s *core.Call, reference string) (*api.ChangeReply, error) {
-	if _, err := s.Seen().Resolve(api.Kind_KIND_SERVICE, reference); err != nil {
-		return nil, err
-	}
-	return RemoveService(ctx, s, &api.ReferenceRequest{Reference: reference})
 }
 
 // audit records a refusal that reveals something about rights or hidden zones, as the real call
 // would. An operator therefore cannot use a plan to probe them without leaving a record.
 func (p *rehearsal) audit(step *api.PlanStep, err error) {
 	s := p.real
-	rule, req := callOf(step)
+	method, req := callOf(step)
 	if req == nil {
 		return
 	}
-	action, kind := s.Rule.Action, core.KindOf(rule)
+	action, kind := s.Rule.Action, core.KindOf(core.Rules()[method])
 	_, ruled := errors.AsType[core.Ruling](err)
 	switch code := warden.CodeOf(err); {
-	case !s.Limited():
+	case !s.Limited() && code != warden.CodeDenied:
 		// Quotas and the rules for protected services bind admins too, and have these codes.
 		if ruled && (code == warden.CodeTooLarge || code == warden.CodeInUse) && s.Seen().ApplyVersion() >= warden.AuditDetailsVersion {
 			s.Refused(action, err, s.Named(kind, req))

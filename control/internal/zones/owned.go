@@ -1,26 +1,22 @@
 package zones
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/store"
 )
 
-// changeOwned changes the names and ports that z owns, in place. The warnings name the objects of
-// other zones that already have what z comes to own.
-func changeOwned(v *store.View, op string, z *api.Zone, remove, add *api.Owned) (warnings []string, err error) {
-	z.Owned, err = z.Owned.Changed(remove, add)
-	if err := cmp.Or(warden.Wrap(op, err), needs.Owned.CheckIf(z.Owned != nil, op, v.ApplyVersion())); err != nil || add == nil {
-		return nil, err
+// ownedWarnings names the objects of other zones that already have what the zone comes to own.
+func ownedWarnings(v *store.View, zone string, add *api.Owned) []string {
+	if add == nil {
+		return nil
 	}
-	added := &api.Zone{Name: z.Name}
-	added.Owned, _ = added.Owned.Changed(nil, add) // The first call has accepted add.
+	added := &api.Zone{Name: zone}
+	added.Owned, _ = added.Owned.Changed(nil, add) // The zone's record has accepted add.
 	var inTheWay []string
 	note := func(r store.Record, kind api.Kind) {
 		taken := api.TakenBy(r)
@@ -47,5 +43,5 @@ func changeOwned(v *store.View, op string, z *api.Zone, remove, add *api.Owned) 
 		note(n, api.Kind_KIND_NETWORK)
 	}
 	slices.Sort(inTheWay)
-	return report.Line("these objects of other zones keep the names and ports that they have: ", inTheWay, ""), nil
+	return report.Line("these objects of other zones keep the names and ports that they have: ", inTheWay, "")
 }

@@ -3,21 +3,19 @@ package zones
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
-	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/store"
 )
 
 // protectionChange judges how a change of a zone from now to next affects its protected services.
-// The store has the rules for starting a protection. Errors: CodeUnsupported; CodeInUse if the
-// zone's deployers would take over tasks that have an allowance.
+// r is nil for a new zone. The store has the rules for starting a protection. Errors: CodeInUse if
+// the zone's deployers would take over tasks that have an allowance.
 func protectionChange(v *store.View, op string, r *api.UpdateZoneRequest, now, next *api.Zone) (warnings []string, err error) {
-	if err := needs.Protected.CheckIf(r.Protect != nil, op, v.ApplyVersion()); err != nil {
-		return nil, err
-	}
-	for _, name := range r.Unprotect {
+	for _, name := range r.GetUnprotect() {
 		if !now.TaskPolicy.Protects(name) {
 			warnings = append(warnings, "the zone does not protect a service "+warden.Clip(name))
 		}
@@ -30,10 +28,20 @@ func protectionChange(v *store.View, op string, r *api.UpdateZoneRequest, now, n
 				"scale the service to 0 or remove it, and wait until its tasks have ended")
 		}
 	}
-	if r.Protect == nil {
-		return warnings, nil
+	for _, is := range next.TaskPolicy.GetProtectedServices() {
+		if is.Name == r.GetProtect().GetName() || !proto.Equal(is, now.TaskPolicy.Protected(is.Name)) {
+			more, err := protect(v, op, is.Name, now, next)
+			if err != nil {
+				return nil, err
+			}
+			warnings = append(warnings, more...)
+		}
 	}
-	name := r.Protect.Name
+	return warnings, nil
+}
+
+// protect judges a new or changed protection of the named service.
+func protect(v *store.View, op, name string, now, next *api.Zone) (warnings []string, err error) {
 	if s := v.ServiceByName(name); s == nil {
 		if err := v.CheckCase(api.Kind_KIND_SERVICE, name); err != nil {
 			return nil, warden.Hint(warden.Wrap(op, err), "use the service's spelling, or remove the service")

@@ -118,6 +118,16 @@ func audienceWarnings(v *store.View, now, next *api.Zone, removed []string) (war
 	return append(warnings, report.Line("issued tokens stay valid until they expire. These services use an audience that the zone no longer allows: ", names, "")...)
 }
 
+// deployWarnings says what a zone gives up when it begins to allow deployers on managers. now is
+// nil for a new zone.
+func deployWarnings(now, next *api.Zone) []string {
+	if now.GetDeployOnManagers() || !next.DeployOnManagers {
+		return nil
+	}
+	return []string{"the deployers of zone " + next.Name + " may run tasks on its managers. " +
+		"A task that escapes on a manager gets every key of the cluster"}
+}
+
 // servicesWhere returns the sorted names of the services that meet the condition.
 func servicesWhere(v *store.View, meets func(*api.Service) bool) (names []string) {
 	for _, sv := range v.Services() {

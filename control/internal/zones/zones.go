@@ -27,25 +27,17 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 	id := s.Request.NewID(s.ClusterID, api.Kind_KIND_ZONE)
 	refused := core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: s.Rule.Action, Name: r.Name}
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		policy, err := r.GetTaskPolicy().Normalized()
-		if err != nil {
-			return refused, warden.Wrap(op, err)
-		}
-		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden,
-			HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
-			OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes}
-		if z.Quotas, err = ChangeQuotas(op, v.ApplyVersion(), nil, r.Quotas); err != nil {
+		version := v.ApplyVersion()
+		z, err := normalized(op, version, &api.Zone{HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: r.HostPorts,
+			TaskPolicy: r.TaskPolicy, OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes,
+			Owned: r.Owned, DeployOnManagers: r.DeployOnManagers}, r.Quotas)
+		if err := cmp.Or(err, warden.Wrap(op, api.CheckOfflineLimit(r.OfflineLimitNs))); err != nil {
 			return refused, err
 		}
-		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
-			return refused, warden.Wrap(op, err)
-		}
-		inTheWay, err := changeOwned(v, op, z, nil, r.Owned)
-		if err != nil {
-			return refused, err
-		}
+		z.Id, z.Name = id, r.Name
 		c, err := core.Create(v, op, r.Name, z)
-		c.Warnings = append(c.Warnings, inTheWay...)
+		protection, errProtection := protectionChange(v, op, nil, &api.Zone{}, z)
+		c.Warnings = slices.Concat(ownedWarnings(v, z.Name, z.Owned), protection, deployWarnings(nil, z))
 		switch {
 		case err != nil || c.Already != nil:
 			return c, err
@@ -54,8 +46,10 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 		case len(v.Zones()) >= warden.ZonesMax:
 			return c, warden.Errorf(warden.CodeTooLarge, op, "a cluster has at most %d zones", warden.ZonesMax)
 		}
-		version := v.ApplyVersion()
+		policy := z.TaskPolicy
 		return c, cmp.Or(
+			needs.Owned.CheckIf(z.Owned != nil, op, version),
+			needs.OnManagers.CheckIf(z.DeployOnManagers, op, version),
 			needs.Offline.CheckIf(z.OfflineLimitNs != 0, op, version),
 			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
 			needs.SecretEnv.CheckIf(policy.GetSecretEnvForbidden(), op, version),
@@ -72,12 +66,13 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 			needs.Egress.CheckIf(policy.HasEgress(), op, version),
 			needs.Containers.CheckIf(policy != nil, op, version),
 			needs.Networks.CheckIf(z.HostNetworkForbidden || len(z.HostPorts) > 0, op, version),
+			errProtection,
 		)
 	})
 }
 
-// UpdateZone changes a zone's task policy, its rules for the host network, its offline limit, and
-// its rule for lost volumes. An update that changes nothing creates no new version.
+// UpdateZone changes single settings of a zone, or replaces all of them. An update that changes
+// nothing creates no new version.
 func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
 	op := "updating zone " + r.Reference
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
@@ -90,24 +85,16 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 			return c, err
 		}
 		now := v.Object(api.Kind_KIND_ZONE, id).GetZone()
-		z := api.Clone(now)
-		if r.HostNetworkForbidden != nil {
-			z.HostNetworkForbidden = *r.HostNetworkForbidden
-		}
-		z.HostPorts = api.ChangeHostPorts(z.HostPorts, r.HostPortsRemove, r.HostPortsAdd)
-		if z.TaskPolicy, err = now.TaskPolicy.Changed(r); err != nil {
-			return c, warden.Wrap(op, err)
-		}
-		if z.Quotas, err = ChangeQuotas(op, v.ApplyVersion(), z.Quotas, r.Quotas); err != nil {
+		c.ID, c.Name = id, now.Name
+		if done, err := s.CheckBasis(op, now.Meta, r.Version); done || err != nil {
+			c.Already = now.Meta
 			return c, err
 		}
-		if r.WaitForLostVolumes != nil {
-			z.WaitForLostVolumes = *r.WaitForLostVolumes
-		}
-		if r.OfflineLimitNs != nil {
-			z.OfflineLimitNs = *r.OfflineLimitNs
-		}
 		version := v.ApplyVersion()
+		z, err := changed(op, version, now, r)
+		if err != nil {
+			return c, err
+		}
 		if err := cmp.Or(
 			needs.Containers.CheckIf(!proto.Equal(now.TaskPolicy, z.TaskPolicy), op, version),
 			needs.SecretEnv.CheckIf(r.GetSecretEnvForbidden(), op, version),
@@ -125,12 +112,14 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 			warden.Wrap(op, z.CheckAudiences()),
 			needs.Offline.CheckIf(now.OfflineLimitNs != z.OfflineLimitNs, op, version),
 			warden.Wrap(op, api.CheckOfflineLimit(z.OfflineLimitNs)),
+			needs.Owned.CheckIf(z.Owned != nil, op, version),
+			needs.Protected.CheckIf(r.Protect != nil, op, version),
+			needs.OnManagers.CheckIf(z.DeployOnManagers, op, version),
 		); err != nil {
 			return c, err
 		}
-		inTheWay, errOwned := changeOwned(v, op, z, r.OwnedRemove, r.OwnedAdd)
 		protection, err := protectionChange(v, op, r, now, z)
-		if err := cmp.Or(errOwned, err); err != nil {
+		if err != nil {
 			return c, err
 		}
 		if proto.Equal(now, z) {
@@ -140,15 +129,18 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		if err != nil {
 			return c, err
 		}
-		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, inTheWay, protection,
-			identityDNSWarnings(v, now, z, r.IdentityDnsRemove), audienceWarnings(v, now, z, r.AudiencesRemove))
-		c.Warnings = append(c.Warnings, QuotaWarnings(v, v.Cluster(), z)...)
-		c.Warnings = append(c.Warnings, egressWarnings(s, v, now, z, r)...)
+		asked := r
+		if r.Replacement != nil {
+			asked = asFlags(now, z)
+		}
+		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, ownedWarnings(v, z.Name, asked.OwnedAdd),
+			protection, identityDNSWarnings(v, now, z, asked.IdentityDnsRemove), audienceWarnings(v, now, z, asked.AudiencesRemove),
+			QuotaWarnings(v, v.Cluster(), z), egressWarnings(s, v, now, z, asked), deployWarnings(now, z))
 		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
 			c.Warnings = append(c.Warnings,
 				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)
 		}
-		c.ID, c.Name, c.Ops = id, z.Name, []*api.Operation{store.Put(z, now.Meta.Version)}
+		c.Ops = []*api.Operation{store.Put(z, now.Meta.Version)}
 		return c, nil
 	})
 }
@@ -170,7 +162,7 @@ func forbids(v *store.View, z *api.Zone, service string, t *api.TaskSpec) bool {
 
 // RemoveZone removes a zone that no object refers to.
 func RemoveZone(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	reply, err := s.Remove(ctx, r.Reference)
+	reply, err := s.RemoveVersion(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -133,6 +133,10 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 				if err := d.NeedsIf(ctx, len(bindings) > 0, warden.OIDCVersion, "OIDC"); err != nil {
 					return err
 				}
+				if len(grants) == 0 {
+					return warden.Hint(warden.Errorf(warden.CodeInvalid, "creating operator "+warden.Clip(args[0]), "a new operator needs a role"),
+						"add --role, for example `--role deployer --zone prod`")
+				}
 				if err := c.Outcome(d.Control.CreateOperator(ctx,
 					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects,
 						OidcBindings: bindings, ForNs: int64(role.period)})); err != nil {
