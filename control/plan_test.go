@@ -15,7 +15,13 @@ import (
 )
 
 // planCalls are the calls that a plan can have, in the order of the fields of a step.
-var planCalls = []string{"CreateNetwork", "CreateSecret", "CreateConfig", "RotateSecret", "RotateConfig", "CreateService", "UpdateService", "RemoveService"}
+var planCalls = []string{"CreateNetwork", "CreateSecret", "CreateConfig", "RotateSecret", "RotateConfig",
+	"CreateService", "UpdateService", "RemoveService",
+	"UpdateCluster", "CreateZone", "UpdateZone", "RemoveZone", "AddIssuer", "RemoveIssuer",
+	"CreateOperator", "UpdateOperator", "RemoveOperator"}
+
+// stackCalls are those that a deployer may make.
+var stackCalls = planCalls[:slices.Index(planCalls, "UpdateCluster")]
 
 func planStep(method string, request proto.Message) *api.PlanStep {
 	step := &api.PlanStep{}
@@ -34,7 +40,7 @@ func callOf(step *api.PlanStep) (method string, request proto.Message) {
 func drawPlan(t *rapid.T) *api.CheckPlanRequest {
 	r := &api.CheckPlanRequest{}
 	for range 6 {
-		method := oneOf(t, planCalls...)
+		method := oneOf(t, stackCalls...)
 		r.Steps = append(r.Steps, planStep(method, drawRequest(t, method)))
 	}
 	return r
