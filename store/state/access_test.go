@@ -538,6 +538,9 @@ func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 		most := drawn(t, []int64{quota.None, quota.None, 0, 8})
 		e.ok(put(e.s.View().Cluster(), func(c *api.Cluster) { c.DefaultQuotas = map[string]int64{"services": most} }))
 		defer func() { storetest.CheckQuotaUse(t, e.s.View()) }()
+		if rapid.Bool().Draw(t, "on managers") {
+			e.ok(e.deployOnManagers("default", true), e.managerBecomes(api.Availability_AVAILABILITY_ACTIVE))
+		}
 		var protected *api.Service // Nobody else changes the state if the zone protects a service.
 		if rapid.IntRange(0, 3).Draw(t, "protects") == 3 {
 			e.ok(e.protect("own"), e.own("pci", 30000, 30001, "c"))

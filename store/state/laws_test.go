@@ -206,7 +206,7 @@ func (g *generator) operation(v *state.View) []*api.Operation {
 		if z := v.Zone(zone); z != nil {
 			return []*api.Operation{store.Delete(z)}
 		}
-		return []*api.Operation{store.Put(&api.Zone{Id: id(slices.Index(zones, zone)), Name: zone}, 0)}
+		return []*api.Operation{store.Put(&api.Zone{Id: id(slices.Index(zones, zone)), Name: zone, DeployOnManagers: n%2 == 0}, 0)}
 	case 1:
 		tid := fmt.Sprintf("%012d", n)
 		tok := v.Token(tid)

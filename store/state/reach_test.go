@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
 	"warden"
 	"warden/api"
 	"warden/store"
@@ -52,10 +54,13 @@ func TestOnlyALastingAdminBringsDeployersToManagers(t *testing.T) {
 		return put(w.s.View().Zone("pci"), func(z *api.Zone) { z.TaskPolicy = p })
 	}
 	for name, op := range map[string]*api.Operation{
-		"the setting":        w.deployOnManagers("default", true),
-		"a new zone":         store.Put(&api.Zone{Id: warden.NewID(), Name: "new", DeployOnManagers: true}, 0),
-		"a manager's move":   put(w.s.View().Node(w.manager), func(n *api.Node) { n.NextZone = "pci" }),
-		"a bind mount":       allow(&api.TaskPolicy{BindMounts: []string{warden.DefaultSocket}}),
+		"the setting":      w.deployOnManagers("default", true),
+		"a new zone":       store.Put(&api.Zone{Id: warden.NewID(), Name: "new", DeployOnManagers: true}, 0),
+		"a manager's move": put(w.s.View().Node(w.manager), func(n *api.Node) { n.NextZone = "pci" }),
+		"a bind mount":     allow(&api.TaskPolicy{BindMounts: []string{warden.DefaultSocket}}),
+		"a port of the host": put(w.s.View().Zone("pci"), func(z *api.Zone) {
+			z.HostPorts = []*api.HostPort{{Port: 2375, Protocol: api.Protocol_PROTOCOL_TCP}}
+		}),
 		"a capability":       allow(&api.TaskPolicy{CapabilityAdd: []string{"SYS_ADMIN"}}),
 		"set-uid programs":   allow(&api.TaskPolicy{SetuidAllowed: true}),
 		"the host's network": put(w.s.View().Zone("pci"), func(z *api.Zone) { z.HostNetworkForbidden = false }),
@@ -75,4 +80,37 @@ func TestOnlyALastingAdminBringsDeployersToManagers(t *testing.T) {
 func TestOlderRulesKeepDeployersFromManagers(t *testing.T) {
 	w := newWorldOf(t, warden.DeployOnManagersVersion-1)
 	wantOutcome(t, "the setting", w.apply(w.deployOnManagers("default", true)), warden.CodeInvalid, "")
+}
+
+// In any order of changes, the store refuses exactly those that would leave a deployer beside an
+// active manager in a zone without the setting.
+func TestDeployersMeetManagersOnlyWhereAllowed(t *testing.T) {
+	base := newEstate(t)
+	rapid.Check(t, func(t *rapid.T) {
+		e := base.fork(t)
+		now := struct{ allowed, active, deploys bool }{deploys: true}
+		for range 12 {
+			next, on := now, rapid.Bool().Draw(t, "on")
+			role, availability := "viewer", api.Availability_AVAILABILITY_DRAIN
+			if on {
+				role, availability = drawn(t, []string{"deployer", "maintainer"}), api.Availability_AVAILABILITY_ACTIVE
+			}
+			var op *api.Operation
+			switch drawn(t, []string{"zone", "node", "operator"}) {
+			case "zone":
+				next.allowed, op = on, e.deployOnManagers("default", on)
+			case "node":
+				next.active, op = on, e.managerBecomes(availability)
+			case "operator":
+				next.deploys, op = on, e.alice.give(grantOf(role, "default"))
+			}
+			want := next.allowed || !next.active || !next.deploys
+			if r := e.apply(op); (r.Code == "") != want {
+				t.Fatalf("apply(from %+v to %+v) = %v, want success: %v", now, next, r, want)
+			}
+			if want {
+				now = next
+			}
+		}
+	})
 }

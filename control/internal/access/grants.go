@@ -171,6 +171,9 @@ func grantWarnings(v *store.View, now, next []*api.Grant) (warnings []string) {
 			continue
 		}
 		zone := v.Zone(name)
+		if zone.GetDeployOnManagers() {
+			warnings = append(warnings, "zone "+name+" lets this operator run tasks on managers, where a task that escapes gets every key")
+		}
 		p := zone.GetTaskPolicy()
 		var allowed []string
 		if !api.ForbidsHostNetwork(zone) {

@@ -156,6 +156,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	}
 	r.Join(in.logins, cluster.ExpiringKeys(v.Operators(), now), finding.WeakBinding.Each(cluster.WeakBindings(v, "")),
 		cluster.BindingPatterns(v), authority.Findings(v, now), nearLimits(v, now))
+	r.Join(managerAccess(v.Zones(), v.Managers()))
 	r.Add(finding.StaleFolders, nodes.StaleFolders(v, now))
 	r.Join(authority.OutsideHosts(c.GetWorkloadCa(), now))
 	if r.Managers > 0 && r.Managers%2 == 0 {

@@ -68,7 +68,8 @@ func (e *End) OpenZone(old, next *api.Zone) error {
 		return e.refuse("allow deployers on managers")
 	case adds(was.BindMounts, now.BindMounts), adds(was.Capabilities(), now.Capabilities()),
 		!was.Setuid && now.Setuid, !was.HostSys && now.HostSys, !was.Propagation && now.Propagation,
-		api.ForbidsHostNetwork(old) && !api.ForbidsHostNetwork(next):
+		api.ForbidsHostNetwork(old) && !api.ForbidsHostNetwork(next),
+		len(api.ChangeHostPorts(next.GetHostPorts(), old.GetHostPorts(), nil)) > 0:
 		return e.refuse("give tasks more access to their host in a zone that allows deployers on managers")
 	}
 	return nil

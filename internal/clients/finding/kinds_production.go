@@ -5,14 +5,16 @@ import "warden/policy"
 // Only `wardenctl status --production` looks for these kinds. It prints the first remedy of each.
 var (
 	SetupFewManagers = declare(Difference, "setup-few-managers", Kind{AllZones: true, Step: 1, Check: "managers",
-		Text:     "the cluster has $Managers, so it cannot lose any; it needs $N",
+		Text: "the cluster has $Managers, so it cannot lose any; it needs $N. " +
+			"A single server passes if it runs tasks in a zone that allows deployers on managers",
 		Remedies: []Remedy{addManager}})
 	SetupEvenManagers = declare(Difference, "setup-even-managers", Kind{AllZones: true, Step: 1, Check: "managers",
 		Text:     "the cluster has $N managers, which tolerate no more failures than $Fewer",
 		Remedies: []Remedy{addManager}})
 	SetupManagerTasks = declare(Difference, "setup-manager-tasks", Kind{AllZones: true, Step: 1, Check: "manager-tasks",
 		Text: "manager $Host can run tasks, and a task that escapes there gets every key. A drain stops its tasks, " +
-			"so move its volumes first",
+			"so move its volumes first. If the manager is meant to run tasks, also those of deployers, " +
+			"state that with `wardenctl zone update --deploy-on-managers allow $Zone`",
 		Remedies: []Remedy{asAdmin("Drain it", "wardenctl node update --availability drain $Node")}})
 	SetupAutolock = declare(Difference, "setup-autolock", Kind{AllZones: true, Step: 2, Check: "autolock",
 		Text: "autolock is off, so a manager's disk reveals every secret",
@@ -58,12 +60,17 @@ var (
 		Text:     "the last backup is from $Time; WARDEN_BACKUP_DIR makes a manager write one every hour",
 		Remedies: []Remedy{do(policy.Backup, "Make a backup", "wardenctl backup create cluster.age")}})
 	SetupLogs = declare(Difference, "setup-logs", Kind{AllZones: true, Step: 8, Check: "logs",
-		Text:     "no zone with workers forwards its logs to another host, so they are lost with their nodes",
+		Text:     "no zone with workers or servers forwards its logs to another host, so they are lost with their nodes",
 		Remedies: []Remedy{forwardLogs}})
 	SetupVersions = declare(Difference, "setup-versions", Kind{AllZones: true, Step: 11, Check: "versions",
 		Text:     "the nodes run different versions of Warden: $Versions",
 		Remedies: []Remedy{seeNodes}})
 
+	SetupOneServer = declare(Note, "setup-one-server", Kind{AllZones: true, Step: 1, Check: "one-server",
+		Text: "the cluster is one server, so it tolerates no failure. Keep the backups of the cluster and its volumes on another host"})
+	SetupServers = declare(Note, "setup-deploy-on-managers", Kind{AllZones: true, Step: 1, Check: "deploy-on-managers",
+		Text: "zone $Zone allows deployers to run tasks on these managers: $Hosts. A task that escapes there gets every key, " +
+			"and one that fills the disk or the memory can stop the manager"})
 	SetupRootManagers = declare(Note, "setup-manager-root", Kind{AllZones: true, Step: 1, Check: "manager-root",
 		Text: "these managers run as root, so a flaw in the daemon can cost the host: $Hosts. " +
 			"A manager without root answers no published port; see `warden convert --help` on its host"})

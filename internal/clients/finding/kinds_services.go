@@ -16,6 +16,11 @@ var (
 		Text:     "$Workers, but these services are in zone default: $Services$How",
 		Means:    "Services wait in the zone `default`, while all workers are in other zones.",
 		Remedies: []Remedy{Explain}})
+	ManagerAccess = declare(Warning, "manager-access", Kind{AllZones: true, Step: 4, Check: "manager-access",
+		Text: "zone $Zone allows deployers on managers, and gives their tasks access to the host: $Privileges. " +
+			"A deployer may need no escape to take over the cluster",
+		Remedies: []Remedy{asAdmin("Withdraw these rules, or allow them only for a protected service. See the zone's rules",
+			"wardenctl zone inspect $Zone")}})
 	SharedRoot = declare(Note, "root-shared", Kind{
 		Text:     "root of a container is root of its node for service $Services: the Docker Engine does not remap users (userns-remap)",
 		Advice:   ". `wardenctl service update --confinement strict` takes root away",

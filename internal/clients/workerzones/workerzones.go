@@ -11,29 +11,42 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/namelist"
+	"warden/internal/placing/rootless"
 )
 
-// Zones holds the sorted zones of the workers. Its methods need at least one zone.
-type Zones []string
+// Zones says where tasks can run instead of the default zone.
+type Zones struct {
+	names []string // sorted, at least one
+	nodes string   // what the advice calls the nodes of these zones
+}
 
-// Of returns the zones of the workers if the default zone cannot run tasks. It returns nil if there
-// are no workers, and as soon as it meets a worker or an active manager in the default zone.
-func Of(nodes iter.Seq[*api.Node]) Zones {
-	zones := map[string]bool{}
+// Of returns the zones of the workers if the default zone cannot run tasks. In a cluster without
+// workers, it returns the zones of the managers that run tasks. It returns nil if there are neither,
+// and as soon as it meets a worker or an active manager in the default zone.
+func Of(nodes iter.Seq[*api.Node]) *Zones {
+	workers, servers := map[string]bool{}, map[string]bool{}
 	for n := range nodes {
-		worker := n.EffectiveRole() == api.Role_ROLE_WORKER
-		if n.GetZone() == warden.DefaultZone && (worker || n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE) {
+		worker, active := n.EffectiveRole() == api.Role_ROLE_WORKER, n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE
+		switch {
+		case n.GetZone() == warden.DefaultZone && (worker || active):
 			return nil
-		}
-		if worker {
-			zones[n.GetZone()] = true
+		case worker:
+			workers[n.GetZone()] = true
+		case active && !rootless.Is(n):
+			servers[n.GetZone()] = true
 		}
 	}
-	return slices.Sorted(maps.Keys(zones))
+	switch {
+	case len(workers) > 0:
+		return &Zones{slices.Sorted(maps.Keys(workers)), "workers"}
+	case len(servers) > 0:
+		return &Zones{slices.Sorted(maps.Keys(servers)), "nodes that run tasks"}
+	}
+	return nil
 }
 
 // OfLines is like Of, for a list of nodes. It returns nil if the list fails.
-func OfLines(lines iter.Seq2[*api.Line, error]) Zones {
+func OfLines(lines iter.Seq2[*api.Line, error]) *Zones {
 	failed := false
 	zones := Of(func(yield func(*api.Node) bool) {
 		for line, err := range lines {
@@ -49,31 +62,31 @@ func OfLines(lines iter.Seq2[*api.Line, error]) Zones {
 }
 
 // String says where the workers are.
-func (z Zones) String() string {
-	if len(z) == 1 {
-		return "all workers are in zone " + z[0]
+func (z *Zones) String() string {
+	if len(z.names) == 1 {
+		return "all " + z.nodes + " are in zone " + z.names[0]
 	}
-	return "all workers are in the zones " + namelist.Some(z, 5)
+	return "all " + z.nodes + " are in the zones " + namelist.Some(z.names, 5)
 }
 
 // Choice returns the zone to put into a command. A zone decides who gets a service's secrets, so
 // among several zones the operator must choose, and Choice returns a placeholder.
-func (z Zones) Choice() string {
-	if len(z) == 1 {
-		return z[0]
+func (z *Zones) Choice() string {
+	if len(z.names) == 1 {
+		return z.names[0]
 	}
 	return "ZONE"
 }
 
 // Warning says that a new object, such as "service web", goes to a zone without workers.
-func (z Zones) Warning(object string) string {
+func (z *Zones) Warning(object string) string {
 	return object + " names no zone, so it goes to zone " + warden.DefaultZone + ", but " + z.String()
 }
 
 // Move says how a service of the default zone gets to the workers. Data stays in its zone, so Move
 // returns "" if the service has lost a volume or waits for one, or if one of the volumes can hold
 // its data.
-func (z Zones) Move(s *api.Service, volumes []*api.Volume) string {
+func (z *Zones) Move(s *api.Service, volumes []*api.Volume) string {
 	spec, task := s.GetSpec(), s.GetSpec().GetTask()
 	stays := func(v *api.Volume) bool { return v.GetZone() == warden.DefaultZone }
 	if len(s.GetLostVolumes()) > 0 || s.GetVolumesHeld() || task.KeepsVolumes() && slices.ContainsFunc(volumes, stays) {

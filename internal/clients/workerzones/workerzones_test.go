@@ -1,6 +1,7 @@
 package workerzones
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -21,15 +22,16 @@ func TestOf(t *testing.T) {
 	manager, prod := node(api.Role_ROLE_MANAGER, "default", drain), node(api.Role_ROLE_WORKER, "prod", active)
 	for name, c := range map[string]struct {
 		nodes []*api.Node
-		want  Zones
+		want  string
 	}{
-		"no worker yet":     {[]*api.Node{manager}, nil},
-		"one other zone":    {[]*api.Node{manager, prod, prod}, Zones{"prod"}},
-		"two other zones":   {[]*api.Node{prod, node(api.Role_ROLE_WORKER, "dmz", active)}, Zones{"dmz", "prod"}},
-		"a drained worker":  {[]*api.Node{prod, node(api.Role_ROLE_WORKER, "default", drain)}, nil},
-		"an active manager": {[]*api.Node{prod, node(api.Role_ROLE_MANAGER, "default", active)}, nil},
+		"no worker yet":     {[]*api.Node{manager}, "<nil>"},
+		"one other zone":    {[]*api.Node{manager, prod, prod}, "all workers are in zone prod"},
+		"only servers":      {[]*api.Node{manager, node(api.Role_ROLE_MANAGER, "prod", active)}, "all nodes that run tasks are in zone prod"},
+		"two other zones":   {[]*api.Node{prod, node(api.Role_ROLE_WORKER, "dmz", active)}, "all workers are in the zones dmz, prod"},
+		"a drained worker":  {[]*api.Node{prod, node(api.Role_ROLE_WORKER, "default", drain)}, "<nil>"},
+		"an active manager": {[]*api.Node{prod, node(api.Role_ROLE_MANAGER, "default", active)}, "<nil>"},
 	} {
-		if got := Of(slices.Values(c.nodes)); !slices.Equal(got, c.want) || (got == nil) != (c.want == nil) {
+		if got := fmt.Sprint(Of(slices.Values(c.nodes))); got != c.want {
 			t.Errorf("Of(%s) = %#v, want %#v", name, got, c.want)
 		}
 	}
@@ -54,7 +56,7 @@ func TestMove(t *testing.T) {
 		"a stack":           {inStack("shop"), "prod", "stack deploy --zone prod -c FILE shop"},
 		"no stack's name":   {inStack("a;b"), "prod", "service update --zone prod db"},
 	} {
-		move := Zones{"prod"}.Move(c.service, []*api.Volume{{Name: "data", Zone: c.volumeZone}})
+		move := (&Zones{names: []string{"prod"}}).Move(c.service, []*api.Volume{{Name: "data", Zone: c.volumeZone}})
 		_, rest, _ := strings.Cut(move, "`wardenctl ")
 		if got, _, _ := strings.Cut(rest, "`"); got != c.want {
 			t.Errorf("Move(%s) = %q, want the first command %q", name, move, c.want)

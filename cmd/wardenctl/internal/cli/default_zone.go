@@ -10,13 +10,13 @@ import (
 )
 
 // WorkersElsewhere returns the zones of the workers if the default zone cannot run tasks.
-func (d *Daemon) WorkersElsewhere(ctx context.Context) workerzones.Zones {
+func (d *Daemon) WorkersElsewhere(ctx context.Context) *workerzones.Zones {
 	return workerzones.OfLines(d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}))
 }
 
 // WarnOfDefaultZone warns if a new object that names no zone would be where no worker is. It
 // returns the zones of the workers, or nil if all is well.
-func (c *Run) WarnOfDefaultZone(ctx context.Context, d *Daemon, object string) workerzones.Zones {
+func (c *Run) WarnOfDefaultZone(ctx context.Context, d *Daemon, object string) *workerzones.Zones {
 	if own, err := d.OwnZone(ctx, policy.Deploy); own != "" || err != nil {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (c *Run) WarnOfDefaultZone(ctx context.Context, d *Daemon, object string) w
 
 // ConfirmDefaultZone asks at a terminal if WarnOfDefaultZone has returned zones. Errors:
 // CodeDenied.
-func (c *Run) ConfirmDefaultZone(ctx context.Context, zones workerzones.Zones) error {
+func (c *Run) ConfirmDefaultZone(ctx context.Context, zones *workerzones.Zones) error {
 	if zones == nil {
 		return nil
 	}

@@ -98,6 +98,16 @@ func compare(f facts, accepted []string) (found, notes []*difference) {
 
 func isManager(n *api.Node) bool { return n.EffectiveRole() == api.Role_ROLE_MANAGER }
 
+func managerTakesTasks(n *api.Node) bool {
+	return isManager(n) && !rootless.Is(n) && n.GetAvailability() != api.Availability_AVAILABILITY_DRAIN
+}
+
+// isServer reports whether the node is a manager that runs tasks by an admin's stated choice.
+func (f facts) isServer(n *api.Node) bool {
+	allows := func(z *api.Zone) bool { return z.GetName() == n.GetZone() && z.GetDeployOnManagers() }
+	return managerTakesTasks(n) && slices.ContainsFunc(f.zones, allows)
+}
+
 func countManagers(f facts, add report) {
 	n := 0
 	for _, node := range f.nodes {
@@ -106,6 +116,8 @@ func countManagers(f facts, add report) {
 		}
 	}
 	switch {
+	case len(f.nodes) == 1 && f.isServer(f.nodes[0]):
+		add("", finding.SetupOneServer.New())
 	case n < managersMin:
 		add("", finding.SetupFewManagers.New(namelist.Plural(n, "manager", "managers"), managersMin))
 	case n%2 == 0:
@@ -114,11 +126,19 @@ func countManagers(f facts, add report) {
 }
 
 func managerTasks(f facts, add report) {
+	servers := map[string][]string{} // host names by zone
 	for _, n := range f.nodes {
-		if isManager(n) && !rootless.Is(n) && n.GetAvailability() != api.Availability_AVAILABILITY_DRAIN {
+		switch {
+		case f.isServer(n):
+			servers[n.GetZone()] = append(servers[n.GetZone()], n.GetHostname())
+		case managerTakesTasks(n):
 			// Host names need not be unique, so the difference is named after the node's ID.
-			add(n.GetId(), finding.SetupManagerTasks.New(n))
+			add(n.GetId(), finding.SetupManagerTasks.New(n, n.GetZone()))
 		}
+	}
+	for _, zone := range slices.Sorted(maps.Keys(servers)) {
+		slices.Sort(servers[zone])
+		add(zone, finding.SetupServers.New(zone, servers[zone]))
 	}
 }
 
@@ -127,6 +147,7 @@ func managerUsers(f facts, add report) {
 	for _, n := range f.nodes {
 		switch {
 		case !isManager(n) || n.GetDescription().GetExecutor() == "":
+		case f.isServer(n): // A daemon needs root to run tasks.
 		case rootless.Is(n):
 			others = append(others, n.GetHostname())
 		default:
@@ -272,15 +293,15 @@ func backups(f facts, add report) {
 	}
 }
 
-// logs checks that some zone with workers forwards its logs to another host. One such zone is
-// enough, because the logs of other zones may not matter.
+// logs checks that some zone with workers or servers forwards its logs to another host. One such
+// zone is enough, because the logs of other zones may not matter.
 func logs(f facts, add report) {
 	forwards := map[string]bool{}
 	for _, z := range f.zones {
 		to := z.GetTaskPolicy().GetLogForward()
 		forwards[z.GetName()] = to != "" && to != taskspec.Journald
 	}
-	if !slices.ContainsFunc(f.nodes, func(n *api.Node) bool { return !isManager(n) && forwards[n.GetZone()] }) {
+	if !slices.ContainsFunc(f.nodes, func(n *api.Node) bool { return (!isManager(n) || f.isServer(n)) && forwards[n.GetZone()] }) {
 		add("", finding.SetupLogs.New())
 	}
 }

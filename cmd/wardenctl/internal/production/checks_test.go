@@ -118,3 +118,32 @@ func TestAcceptNamesOneDifferenceOrOneCheck(t *testing.T) {
 		t.Errorf("CheckAccepted(tokens) = %v, want a refusal that lists the checks", err)
 	}
 }
+
+func TestServersPassOnlyAsAStatedChoice(t *testing.T) {
+	ids := func(all []*difference) string {
+		var ids []string
+		for _, d := range unaccepted(all) {
+			ids = append(ids, d.ID)
+		}
+		return strings.Join(ids, " ")
+	}
+	for _, c := range []struct {
+		servers      int
+		allowed      bool
+		found, notes string
+	}{
+		{1, true, "", "one-server deploy-on-managers/prod"},
+		{2, true, "managers", "deploy-on-managers/prod"},
+		{3, true, "", "deploy-on-managers/prod"},
+		{1, false, "managers manager-tasks/m1 logs", "manager-root"},
+	} {
+		f := ready()
+		f.nodes, f.zones[0].DeployOnManagers = f.nodes[:c.servers], c.allowed
+		for _, n := range f.nodes {
+			n.Zone, n.Availability, n.Description.Executor = "prod", api.Availability_AVAILABILITY_ACTIVE, "process"
+		}
+		if found, notes := compare(f, []string{"unchecked"}); ids(found) != c.found || ids(notes) != c.notes {
+			t.Errorf("compare(%d servers, allowed: %v) = %q, %q, want %q, %q", c.servers, c.allowed, ids(found), ids(notes), c.found, c.notes)
+		}
+	}
+}

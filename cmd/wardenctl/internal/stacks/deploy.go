@@ -132,7 +132,7 @@ func (u *stackDeploy) plan(ctx context.Context, d *cli.Daemon, s *compose.Stack,
 
 func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stack, plan *stack.Plan) error {
 	c, op := u.c, "deploying stack "+s.Name
-	var elsewhere workerzones.Zones
+	var elsewhere *workerzones.Zones
 	// The wrong zone may be the cause of the problems.
 	if u.opt.Zone == "" && landsInDefault(s, plan) {
 		elsewhere = c.WarnOfDefaultZone(ctx, d, "stack "+s.Name)
