@@ -18,7 +18,7 @@ import (
 // subject of a certificate, and exported keys.
 
 // CreateOperator creates an operator who has no key and no invitation. The operator may have no
-// grant, because the cluster's file lists operators whose grants all end by themselves.
+// grant, because an export of the cluster can have such operators.
 func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequest) (*api.ChangeReply, error) {
 	op := "creating operator " + warden.Clip(r.Name)
 	if err := warden.CheckName("operator", r.Name); err != nil {
