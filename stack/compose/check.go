@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"warden/internal/clients/yamlfile"
 	"warden/internal/invisible"
 	"warden/internal/typed"
 )
@@ -149,7 +150,7 @@ func (c *checker) unknown(s *shape, key string, n *node) {
 	case key == "x-warden":
 		c.fail(n, "is not allowed here", "put it at the top level, or on a service, network, secret, config, port, or a service's secret or config")
 		return
-	case distance(strings.ToLower(key), "x-warden") <= 1 || key == "x-wadren":
+	case yamlfile.Distance(strings.ToLower(key), "x-warden") <= 1 || key == "x-wadren":
 		c.fail(n, "is not a known key", "did you mean x-warden?")
 		return
 	case strings.HasPrefix(key, "x-"):
@@ -172,38 +173,11 @@ func suggestion[V any](l *loader, word string, known map[string]V, otherwise str
 	if l.compared += len(known); l.compared > 50_000 { // Each of many errors would search them all.
 		return otherwise
 	}
-	best, least := "", min(len(word)/3+1, 3)+1
-	for candidate := range known {
-		if d := distance(strings.ToLower(word), strings.ToLower(candidate)); d < least || d == least && best != "" && candidate < best {
-			best, least = candidate, d
-		}
-	}
+	best := yamlfile.Nearest(word, maps.Keys(known))
 	if best == "" {
 		return otherwise
 	}
 	return "did you mean " + printable(best) + "?"
-}
-
-// distance returns the number of edits that turn a into b, or a large number for long texts.
-func distance(a, b string) int {
-	if len(a) > 64 || len(b) > 64 {
-		return math.MaxInt
-	}
-	var row [65]int
-	for j := range len(b) + 1 {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0]++
-		for j := range len(b) {
-			if a[i] != b[j] {
-				diagonal++
-			}
-			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }
 
 // checkScalar checks n and gives it the canonical text of its form.

@@ -11,18 +11,19 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/clients/yamlfile"
 	"warden/internal/invisible"
 )
 
 // The limits of one call of Load. docs/reference/stack-files.md lists them.
 const (
-	fileBytesMax = 4 << 20   // of a stack file or an env file
-	readBytesMax = 128 << 20 // of all files, with secrets and configs
-	filesMax     = 1000      // stack files; a file counts each time that it is included
-	depthMax     = 64        // of nested values, and of chains of include or extends
-	valuesMax    = 500_000   // after aliases, extends, env files and port ranges are expanded
-	textBytesMax = 32 << 20  // of these values
-	problemsMax  = 1000      // errors; warnings have the same limit
+	fileBytesMax = yamlfile.BytesMax     // of a stack file or an env file
+	readBytesMax = 128 << 20             // of all files, with secrets and configs
+	filesMax     = 1000                  // stack files; a file counts each time that it is included
+	depthMax     = yamlfile.DepthMax     // of nested values, and of chains of include or extends
+	valuesMax    = yamlfile.ValuesMax    // after aliases, extends, env files and port ranges are expanded
+	textBytesMax = yamlfile.TextBytesMax // of these values
+	problemsMax  = yamlfile.FaultsMax    // errors; warnings have the same limit
 )
 
 // loader holds the state of one call of Load.
@@ -75,7 +76,7 @@ func Load(ctx context.Context, opt Options) (*Stack, []Problem) {
 	}
 	order := map[string]int{}
 	for i, file := range opt.Files {
-		order[shownName(file)] = i - len(opt.Files)
+		order[yamlfile.Name(file)] = i - len(opt.Files)
 	}
 	slices.SortStableFunc(l.problems, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(order[a.File], order[b.File]), cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line))

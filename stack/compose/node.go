@@ -5,10 +5,10 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"warden"
+	"warden/internal/clients/yamlfile"
 	"warden/internal/invisible"
 	"warden/internal/typed"
 )
@@ -205,10 +205,4 @@ func (n *node) shown() string {
 
 func quote(s string) string { return strconv.Quote(warden.Clip(s)) }
 
-// printable quotes s only if a terminal would not show it as it is.
-func printable(s string) string {
-	if q := quote(s); strings.ReplaceAll(q[1:len(q)-1], `\\`, `\`) != s {
-		return q
-	}
-	return s
-}
+func printable(s string) string { return yamlfile.Printable(s) }

@@ -3,15 +3,15 @@ package compose
 import (
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"warden/internal/clients/yamlfile"
 )
 
 // parse returns the tree of a stack file with all aliases expanded, or nil after an error. The root
@@ -24,37 +24,17 @@ func (l *loader) parse(t *text) *node {
 		l.stop(t.line(0), fmt.Sprintf("more than %d stack files are read", filesMax), "include each file only once")
 		return nil
 	}
-	// The parser needs memory for each value before any can be counted, and each value needs one of
-	// these characters.
-	marks := 0
-	for _, mark := range []string{",", ":", "[", "{", "?", "- ", "-\t", "-\n", "-\r", "-\u0085", "-\u2028", "-\u2029"} {
-		marks += strings.Count(t.content, mark)
-	}
-	if marks > valuesMax/2 {
-		l.stop(t.line(0), fmt.Sprintf("the file has more than %d keys, items and commas", valuesMax/2), "split the stack")
+	first, second, fault := yamlfile.Parse(t.content)
+	switch {
+	case fault != nil && fault.TooLarge:
+		l.stop(t.line(0), fault.Text, "split the stack")
 		return nil
-	}
-	if i := tagDirective(t.content); i >= 0 {
-		l.fail(t.line(strings.Count(t.content[:i], "\n")+1), "the directive %TAG is not supported", "remove the line")
+	case fault != nil:
+		l.fail(t.line(fault.Line), fault.Text, fault.Hint)
 		return nil
-	}
-	var first *yaml.Node
-	for decoder := yaml.NewDecoder(strings.NewReader(t.content)); ; {
-		var doc yaml.Node
-		if err := decoder.Decode(&doc); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			l.syntaxError(t, err)
-			return nil
-		}
-		if len(doc.Content) == 0 || doc.Content[0].ShortTag() == "!!null" {
-			continue
-		}
-		if first != nil {
-			l.fail(t.line(doc.Line), "a second YAML document starts here", "remove the line ---, or put the document into a file of its own and give both with -c")
-			break
-		}
-		first = doc.Content[0]
+	case second != 0:
+		l.fail(t.line(second), "a second YAML document starts here",
+			"remove the line ---, or put the document into a file of its own and give both with -c")
 	}
 	if first == nil {
 		l.fail(t.line(0), "the file is empty", "a stack file starts with the key services")
@@ -71,66 +51,6 @@ func (l *loader) parse(t *text) *node {
 	}
 	trimKeys(fileShape(), root)
 	return root
-}
-
-// tagDirective returns the offset of the first line that starts with %TAG, or -1. The parser takes
-// quadratic time for these directives, and copies a directive's prefix into each tag that uses it.
-func tagDirective(content string) int {
-	for i := 0; ; i++ {
-		next := strings.Index(content[i:], "%TAG")
-		if next < 0 {
-			return -1
-		}
-		i += next
-		if before, _ := utf8.DecodeLastRuneInString(content[:i]); i == 0 || strings.ContainsRune("\n\r\u0085\u2028\u2029\ufeff", before) {
-			return i
-		}
-	}
-}
-
-// syntaxError reports an error of the parser, with the likely cause if the line shows one.
-func (l *loader) syntaxError(t *text, err error) {
-	e, ok := errors.AsType[*yaml.LoadError](err)
-	if !ok {
-		l.fail(t.line(0), "the file is not valid YAML: "+printable(err.Error()), "check the indentation and the quotes")
-		return
-	}
-	lines := strings.Split(t.content, "\n")
-	number := min(e.Mark.Line, len(lines))
-	if number == 0 { // The reader, which refuses control characters, counts no lines.
-		i := strings.IndexFunc(t.content, func(r rune) bool {
-			return r < ' ' && !strings.ContainsRune("\t\r\n", r) || r >= 0x7f && r < 0xa0 && r != 0x85
-		})
-		number = strings.Count(t.content[:max(0, i)], "\n") + 1
-	}
-	line := lines[number-1]
-	indent := line[:len(line)-len(strings.TrimLeft(line, " \t\u00a0"))]
-	problem, hint := "the file is not valid YAML: "+printable(e.Message), "check the indentation, and quote values that contain \": \" or start with a sign such as * or {"
-	if start := e.ContextMark.Line; start > 0 && start != number && e.ContextMsg != "" {
-		problem += fmt.Sprintf(", %s that starts on line %d", e.ContextMsg, start)
-	}
-	switch {
-	case strings.Contains(indent, "\t"):
-		problem, hint = "the line is indented with a tab, which YAML does not allow", "indent with spaces"
-	case strings.Contains(indent, "\u00a0"):
-		problem, hint = "the line is indented with no-break spaces, as in text from a web page", "indent with ordinary spaces"
-	case strings.Contains(e.Message, "unknown anchor"):
-		// The name is left out, because it may be a password that starts with an asterisk.
-		problem, hint = "an alias (*NAME) has no anchor (&NAME) above it in this file", "define the anchor first, or quote a value that starts with *"
-	case strings.Contains(e.Message, "control characters"):
-		hint = "remove the invisible character"
-	case strings.Contains(e.Message, "escape"), strings.Contains(e.Message, "hexadecimal"):
-		hint = "put a value with backslashes into single quotes"
-	case strings.Contains(e.Message, "depth"):
-		problem, hint = fmt.Sprintf("values are nested more than %d levels deep", depthMax), "check the brackets and the indentation"
-	case strings.Contains(t.content, ":\u00a0") || strings.Contains(t.content, "-\u00a0"):
-		hint = "the file has a no-break space after a colon or a dash; type an ordinary space there"
-	case strings.Contains("\n"+t.content, "\n```"):
-		hint = "remove the lines with ```, which belong to Markdown"
-	case strings.Contains("\n"+t.content, "\n<<<<<<< "):
-		hint = "resolve the merge conflict that is marked with <<<<<<<"
-	}
-	l.fail(t.line(number), problem, hint)
 }
 
 // expander copies the parser's nodes, and each alias anew.
@@ -189,28 +109,19 @@ func (e *expander) fill(n *node, y *yaml.Node, depth int) {
 func (e *expander) fillMap(n *node, y *yaml.Node, depth int) {
 	n.kind, n.keys = mapNode, make(map[string]*node, len(y.Content)/2)
 	var merged *node
-	for i := 0; i+1 < len(y.Content) && !e.stopped; i += 2 {
-		key := y.Content[i]
-		c := &node{at: Position{n.at.File, key.Line}, parent: n}
-		if key.Kind == yaml.AliasNode {
-			key = key.Alias
+	for entry, fault := range yamlfile.Entries(y) {
+		if e.stopped {
+			break
 		}
-		if key.Kind != yaml.ScalarNode {
-			e.fail(c, "a key is a list or a mapping", "quote a value that starts with {{ or [")
+		c := &node{at: Position{n.at.File, entry.Line}, parent: n, name: entry.Key}
+		if entry.Value == nil {
 			n.opaque = depth > 0 // The other keys of the top level can still be checked.
+		}
+		if fault != nil {
+			e.fail(c, fault.Text, fault.Hint)
 			continue
 		}
-		c.name = key.Value
-		earlier, hint := n.keys[c.name], "remove one of them"
-		isMerge := key.Value == "<<" && key.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) == 0
-		if isMerge {
-			earlier, hint = merged, "merge several anchors with one key: <<: [*a, *b]"
-		}
-		if earlier != nil {
-			e.fail(c, fmt.Sprintf("the key is given twice, first on line %d", earlier.at.Line), hint)
-			continue
-		}
-		if e.fill(c, y.Content[i+1], depth+1); isMerge {
+		if e.fill(c, entry.Value, depth+1); entry.Merge {
 			merged = c
 		} else {
 			n.keys[c.name] = c
@@ -291,9 +202,9 @@ func (s *Stack) format(n *node, order ...string) *yaml.Node {
 	switch n.kind {
 	case textNode:
 		if s.verbatim {
-			return formatText(n.text)
+			return yamlfile.Text(n.text)
 		}
-		return formatText(strings.ReplaceAll(n.text, "$", "$$"))
+		return yamlfile.Text(strings.ReplaceAll(n.text, "$", "$$"))
 	case listNode:
 		y := &yaml.Node{Kind: yaml.SequenceNode}
 		for _, item := range n.items {
@@ -307,20 +218,10 @@ func (s *Stack) format(n *node, order ...string) *yaml.Node {
 		}
 		for _, key := range order {
 			if v := n.keys[key]; v != nil {
-				y.Content = append(y.Content, formatText(key), s.format(v))
+				y.Content = append(y.Content, yamlfile.Text(key), s.format(v))
 			}
 		}
 		return y
 	}
 	return &yaml.Node{Kind: yaml.ScalarNode, Value: n.text}
-}
-
-// formatText quotes every text that a parser of YAML 1.1 or 1.2 could take for something else.
-func formatText(s string) *yaml.Node {
-	y := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
-	isBool := slices.Contains([]string{"true", "yes", "y", "on", "false", "no", "n", "off"}, strings.ToLower(s))
-	if isBool || s == "<<" || strings.Trim(s, "0123456789:") == "" || strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
-		y.Style = yaml.DoubleQuotedStyle
-	}
-	return y
 }
