@@ -91,7 +91,7 @@ func (c *conversion) run(ctx context.Context) (err error) {
 	if c.dir, err = filepath.Abs(cmp.Or(c.dir, unitsDir)); err != nil {
 		return err
 	}
-	if c.isStateDir(unitsDir) && systemd.Runs() {
+	if c.isStateDir(unitsDir) && systemd.IsInit() {
 		if c.units, err = convert.FindUnits(c.toRoot); err != nil {
 			return err
 		}
@@ -138,7 +138,11 @@ func (c *conversion) run(ctx context.Context) (err error) {
 }
 
 // isStateDir reports whether path leads to the directory that is being converted.
-func (c *conversion) isStateDir(path string) bool { return placeOf(path+"/.") == placeOf(c.dir+"/.") }
+func (c *conversion) isStateDir(path string) bool {
+	a, _ := os.Stat(path)
+	b, _ := os.Stat(c.dir)
+	return os.SameFile(a, b) || placeOf(path+"/.") == placeOf(c.dir+"/.")
+}
 
 // giveState stops the daemon and gives its directory to a new owner, unless that is done. The
 // checks come first, so that a refusal leaves the daemon running.
@@ -181,14 +185,22 @@ func (c *conversion) giveState(ctx context.Context, to convert.Owner) error {
 func (c *conversion) ask(ctx context.Context, f func(context.Context, *grpc.ClientConn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	socket := cmp.Or(c.settings["WARDEN_SOCKET"], warden.DefaultSocket)
-	conn, err := grpc.NewClient("unix://"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	return c.connect(func(conn *grpc.ClientConn) error { return f(ctx, conn) })
+}
+
+func (c *conversion) socket() string {
+	return cmp.Or(c.settings["WARDEN_SOCKET"], warden.DefaultSocket)
+}
+
+// connect is ask without a time limit.
+func (c *conversion) connect(f func(*grpc.ClientConn) error) error {
+	conn, err := grpc.NewClient("unix://"+c.socket(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(warden.MessageMax)))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	return f(ctx, conn)
+	return f(conn)
 }
 
 // checkManager refuses a node of root's that cannot do without root.

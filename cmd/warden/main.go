@@ -33,8 +33,8 @@ import (
 var version = "dev"
 
 // nameFlags lists the flags that take a name, a word or an address, and never a path or other data.
-var nameFlags = []string{"advertise", "crl", "docker-listen", "executor", "generic-resource", "hostname", "listen", "log-format",
-	"log-level", "metrics", "registry-mirror"}
+var nameFlags = []string{"advertise", "advertise-addr", "crl", "docker-listen", "executor", "generic-resource", "hostname", "listen",
+	"log-format", "log-level", "metrics", "registry-mirror"}
 
 func main() {
 	if process.Main(os.Args) || image.Main(os.Args) || docker.Main(os.Args) || plane.Main(os.Args) ||
@@ -71,7 +71,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	})
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { warnOfEmpty(cmd, args) }
 	root.AddCommand(runCommand(), devCommand(), devChildCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
-		convertCommand(), stopTasksCommand(), forgetEngineCommand(), releasePortCommand(), manpage.Command("warden", version), &cobra.Command{
+		setupCommand(), convertCommand(), stopTasksCommand(), forgetEngineCommand(), releasePortCommand(),
+		manpage.Command("warden", version), &cobra.Command{
 			Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 			Run: func(cmd *cobra.Command, _ []string) {
 				fmt.Fprintln(cmd.OutOrStdout(), root.Name(), root.Version)

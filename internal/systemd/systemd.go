@@ -28,9 +28,15 @@ const (
 // Slice is the systemd slice that contains the scopes of tasks.
 const Slice = "warden.slice"
 
+// IsInit reports whether systemd is process 1 of this machine or container.
+func IsInit() bool {
+	name, _ := os.ReadFile("/proc/1/comm")
+	return strings.TrimSpace(string(name)) == "systemd"
+}
+
 // Runs reports whether systemd manages this machine or container, and accepts connections.
 func Runs() bool {
-	if name, _ := os.ReadFile("/proc/1/comm"); strings.TrimSpace(string(name)) != "systemd" {
+	if !IsInit() {
 		return false // a systemd socket, if there is one, may belong to another machine
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)

@@ -13,23 +13,53 @@ import (
 	"syscall"
 
 	"warden"
+	"warden/internal/durable"
 	"warden/internal/shellword"
 	"warden/internal/typed"
 )
 
-const settingsFile = "/etc/warden/environment"
+// SettingsFile is where the units find their variables.
+const SettingsFile = "/etc/warden/environment"
 
 // Settings are the variables that the units give the daemon.
 type Settings map[string]string
 
 // ReadSettings reads the variables that have one line each. A missing file has none.
 func ReadSettings() Settings {
-	text, _ := os.ReadFile(settingsFile)
+	text, _ := os.ReadFile(SettingsFile)
 	s := Settings{}
 	for _, m := range regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=(.*)`).FindAllStringSubmatch(string(text), -1) {
 		s[m[1]] = strings.Trim(strings.TrimSpace(m[2]), `"'`)
 	}
 	return s
+}
+
+// Has reports whether a variable is set, even to an empty value.
+func (s Settings) Has(name string) bool { _, ok := s[name]; return ok }
+
+// AddSettings appends lines to a file of variables, atomically and durably. The file keeps its
+// text, mode and owner, and a link stays a link. A new file is private, as it may get credentials.
+func AddSettings(path string, lines []string) error {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	text, err := os.ReadFile(path)
+	if dir := filepath.Dir(path); os.IsNotExist(err) {
+		err = cmp.Or(os.MkdirAll(dir, 0o755), durable.SyncDir(filepath.Dir(dir)))
+	}
+	if err != nil {
+		return err
+	}
+	if len(text) > 0 { // The empty line ends a last line that a backslash continues.
+		text = []byte(strings.TrimSuffix(string(text), "\n") + "\n\n")
+	}
+	stat := syscall.Stat_t{Mode: 0o600}
+	exists := syscall.Stat(path, &stat) == nil
+	err = durable.WriteFile(path, append(text, strings.Join(lines, "\n")+"\n"...), os.FileMode(stat.Mode).Perm())
+	if err != nil || !exists {
+		return err
+	}
+	return os.Lchown(path, int(stat.Uid), int(stat.Gid))
 }
 
 // A need is a path that the daemon uses.
@@ -123,7 +153,7 @@ func (s Settings) Warnings(to Owner) (warnings []string) {
 func CheckStateDir(dir string, account Owner) error {
 	if isHidden(dir) || !account.can("-x", filepath.Dir(dir)) {
 		return warden.Hint(warden.Errorf(warden.CodePermissions, "", "%s cannot reach %s", managerUnit, dir),
-			"stop the daemon, move the folder to "+warden.DefaultStateDir+", and remove WARDEN_STATE_DIR from "+settingsFile)
+			"stop the daemon, move the folder to "+warden.DefaultStateDir+", and remove WARDEN_STATE_DIR from "+SettingsFile)
 	}
 	return nil
 }

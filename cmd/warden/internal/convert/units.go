@@ -47,7 +47,7 @@ func FindUnits(toRoot bool) (*Units, error) {
 	}
 	if _, err := os.Lstat(alias); err == nil && !hasAlias() && !toRoot {
 		return nil, warden.Hint(warden.Errorf(warden.CodeConflict, "", "%s replaces the unit that Warden ships", alias),
-			"put your settings into "+settingsFile+", and move that unit away")
+			"put your settings into "+SettingsFile+", and move that unit away")
 	}
 	return &Units{toRoot, file}, nil
 }
@@ -89,6 +89,12 @@ func (u *Units) Switch() error {
 		}
 	}
 	return nil
+}
+
+// Systemctl starts or restarts the daemon, whichever unit runs it.
+func Systemctl(verb string) error {
+	_, err := run("systemctl", verb, rootUnit)
+	return err
 }
 
 // StopTasks stops the unit that would look for tasks in the state directory at the next shutdown.

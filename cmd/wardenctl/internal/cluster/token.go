@@ -74,7 +74,10 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 				if quiet {
 					return c.Println(ui.Clean(reply.GetToken()))
 				}
-				return writeToken(c.Stdout, &request, reply, guardFlags, time.Now())
+				if err := writeToken(c.Stdout, &request, reply, guardFlags, time.Now()); err != nil {
+					return err
+				}
+				return noteDataPath(ctx, c, d)
 			})(cmd, args)
 		},
 	}
@@ -91,7 +94,7 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 }
 
 // writeToken prints a new token as Docker does, followed by its limits. guardFlags is empty unless
-// the zone is guarded.
+// the zone is guarded. `warden setup` parses this text, and that of noteDataPath.
 func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateTokenReply, guardFlags string, now time.Time) error {
 	role := request.GetRole().Word()
 	if request.GetRotate() {
@@ -120,6 +123,17 @@ func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateT
 	}
 	_, err := fmt.Fprintln(w, ui.Clean(limits)+".")
 	return ui.WriteFailed(err)
+}
+
+// noteDataPath names the UDP ports that a new node must open, unless they are the default ones.
+func noteDataPath(ctx context.Context, c *cli.Run, d *cli.Daemon) error {
+	clusters, _ := cli.Listed(cli.Incidentally(ctx), d, api.Kind_KIND_CLUSTER, false, (*api.Object).GetCluster)
+	for _, cluster := range clusters {
+		if path := api.DataPathOf(cluster.GetDataPathPort()); path != warden.TunnelPort {
+			return c.Printf("The nodes reach each other at the UDP ports %s.\n", path)
+		}
+	}
+	return nil
 }
 
 // joinCommand returns the command that uses a new token. Pure.

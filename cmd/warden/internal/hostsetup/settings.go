@@ -1,0 +1,114 @@
+package hostsetup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"syscall"
+
+	"warden/advertise"
+	"warden/cmd/warden/internal/convert"
+)
+
+// The variables that a host gets, and the folder for a manager's backups.
+const (
+	Metrics      = "WARDEN_METRICS"
+	DockerListen = "WARDEN_DOCKER_LISTEN"
+	BackupDir    = "WARDEN_BACKUP_DIR"
+	BackupFolder = "/var/backups/warden"
+)
+
+// OwnAddress returns the address of this host in the cluster's network. That is the first of the
+// given addresses or interfaces that the host has, or else the source of its route to a manager, or
+// else its only address. Errors: CodeInvalid with a hint.
+func OwnAddress(host advertise.Host, given, managers []string) (netip.Addr, error) {
+	for _, text := range given {
+		address, _ := host.Address(text)
+		if at, err := net.ResolveUDPAddr("udp", address); text != "" && err == nil {
+			// Debian resolves the host's own name to a loopback address.
+			if ip := at.AddrPort().Addr().Unmap(); host.Has(ip) && !ip.IsLoopback() {
+				return ip, nil
+			}
+		}
+	}
+	for _, manager := range managers {
+		if conn, err := net.Dial("udp", manager); err == nil { // This sends no packet.
+			return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap(), conn.Close()
+		}
+	}
+	address, err := host.Address("")
+	at, _ := netip.ParseAddrPort(address)
+	return at.Addr(), err
+}
+
+// Missing returns the lines that the settings lack. A variable that is set stays as it is, even if
+// it is empty. own is the host's address, and isTaken reports whether a program listens at an
+// address. Pure, apart from isTaken.
+func Missing(have convert.Settings, isManager bool, own netip.Addr, isTaken func(string) bool) (lines, warnings []string) {
+	listen := func(name, host, port string) {
+		if address := net.JoinHostPort(host, port); isTaken(address) { // The daemon would not start.
+			warnings = append(warnings, fmt.Sprintf("%s stays unset, because another program uses %s. Choose another port in %s",
+				name, address, convert.SettingsFile))
+		} else {
+			lines = append(lines, name+"="+address)
+		}
+	}
+	if !have.Has(Metrics) {
+		// VPNs such as Tailscale use the range of RFC 6598.
+		if !own.IsPrivate() && !own.IsLoopback() && !netip.MustParsePrefix("100.64.0.0/10").Contains(own) {
+			warnings = append(warnings, fmt.Sprintf("metrics stay on loopback, because they need no password and %s is a public address. "+
+				"Once a firewall admits only Prometheus, change %s in %s", own, Metrics, convert.SettingsFile))
+			own = netip.MustParseAddr("127.0.0.1")
+		}
+		listen(Metrics, own.String(), "9377")
+	}
+	if isManager && !have.Has(DockerListen) {
+		// Like the manager's own port, this one serves only callers with a certificate.
+		host, _, _ := net.SplitHostPort(have["WARDEN_LISTEN"])
+		listen(DockerListen, cmp.Or(host, "0.0.0.0"), "2376")
+	}
+	if isManager && !have.Has(BackupDir) {
+		lines = append(lines, BackupDir+"="+BackupFolder)
+	}
+	return lines, warnings
+}
+
+// IsTaken reports whether a program listens at a TCP address of this host.
+func IsTaken(address string) bool {
+	l, err := net.Listen("tcp", address)
+	if err == nil {
+		l.Close()
+	}
+	return errors.Is(err, syscall.EADDRINUSE)
+}
+
+// OfProcess returns the variables of a daemon, and those that its flags stand for. The arguments
+// are the files environ and cmdline of proc(5). Pure.
+func OfProcess(environ, cmdline string) (variables, flags convert.Settings) {
+	variables, flags = convert.Settings{}, convert.Settings{}
+	for entry := range strings.SplitSeq(environ, "\x00") {
+		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "WARDEN_") {
+			variables[name] = value
+		}
+	}
+	for _, flag := range strings.Split(cmdline, "\x00--")[1:] {
+		name, value, _ := strings.Cut(strings.Replace(strings.TrimSuffix(flag, "\x00"), "\x00", "=", 1), "=")
+		flags["WARDEN_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = value
+	}
+	return variables, flags
+}
+
+// IsStale reports whether a daemon with these variables and flags lacks a setting of the file. It
+// does not compare a value whose quotes or escapes only systemd understands. Pure.
+func IsStale(file, variables, flags convert.Settings) bool {
+	for name, value := range file {
+		if strings.HasPrefix(name, "WARDEN_") && !flags.Has(name) && variables[name] != value &&
+			!strings.ContainsAny(value+variables[name], "\"'\\\n") {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,167 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/autolock"
+	"warden/ca"
+	"warden/cmd/warden/internal/convert"
+	"warden/cmd/warden/internal/hostsetup"
+	"warden/daemon"
+)
+
+// roleServer is a manager that also runs tasks.
+const roleServer = "server"
+
+func setupCommand() *cobra.Command {
+	var s setup
+	cmd := &cobra.Command{
+		Use:   "setup [--first] manager|server|worker [ADDR...]",
+		Short: "Prepare this host for production, and join it to a cluster",
+		Long: `Prepare this host for production, and join it to a cluster. A manager runs without root, and takes no tasks. A worker runs
+tasks. A server is a manager that also runs tasks, so it stays root.
+
+The command adds the settings for metrics, backups and Docker's port that /etc/warden/environment lacks, restarts the daemon if
+necessary, and joins. It prints the commands that open the host's firewall, but does not run them.
+
+Standard input takes the output of "wardenctl swarm join-token". A bare token also needs ADDR, the address of a manager or a URL of
+discovery. A terminal asks for the token, and does not show it.
+
+You can repeat the command, also after an interruption. A member of a cluster needs no token, and is never restarted if it is a
+manager. The last line is "This host is set up." or "Nothing changed."`,
+		Example: `  warden setup --first manager
+  wardenctl swarm join-token --uses 1 manager | ssh m2 warden setup manager
+  warden setup --token-file /run/token worker 10.0.0.1`,
+		ValidArgs: []string{ca.RoleManager, roleServer, ca.RoleWorker},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s.cmd = cmd
+			if err := s.readArguments(args); err != nil {
+				return err
+			}
+			return warden.Wrap("setting up this host", s.run(cmd.Context()))
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVar(&s.first, "first", false, "join nothing, because \"wardenctl swarm init\" will create the cluster on this host")
+	f.StringVar(&s.tokenFile, "token-file", "-", "file with the join token, \"-\" for standard input")
+	f.StringVar(&s.request.Advertise, "advertise-addr", "",
+		"interface, IP address or host name where other nodes and Prometheus reach this host (default: detected)")
+	f.StringVar(&s.guard.pin, "guard", "", "pin of the guarded zone that this worker joins; take it from a signer, never from a manager")
+	f.StringVar(&s.guard.keyFile, "guard-key", "", "file with the zone key for --guard")
+	return cmd
+}
+
+// setup is one run of `warden setup`.
+type setup struct {
+	conversion
+	role, tokenFile string
+	first           bool
+	guard           guardOptions
+
+	member  *autolock.KeyFile // nil if the host belonged to no cluster at the start
+	ticket  *hostsetup.Ticket // nil without a token
+	request api.LocalJoinRequest
+	daemon  runningDaemon
+	changed bool
+}
+
+// nodeRole returns the role that the cluster knows the host by.
+func (s *setup) nodeRole() string {
+	if s.role == roleServer {
+		return ca.RoleManager
+	}
+	return s.role
+}
+
+func (s *setup) say(format string, args ...any) {
+	fmt.Fprintf(s.cmd.OutOrStdout(), format+"\n", args...)
+}
+
+// did reports a change of the host.
+func (s *setup) did(format string, args ...any) {
+	s.changed = true
+	s.say(format, args...)
+}
+
+// run keeps no record of its progress. Each step looks at the host, and does what is left.
+func (s *setup) run(ctx context.Context) error {
+	if os.Geteuid() != 0 {
+		return warden.Hint(warden.Errorf(warden.CodePermissions, "", "only root can write the host's settings"), "run the command with sudo")
+	}
+	// The account must be able to enter new parent folders.
+	defer syscall.Umask(syscall.Umask(0o022))
+	defer func() { clear(s.request.Guard.GetKeys()) }()
+	s.settings = convert.ReadSettings()
+	s.dir = cmp.Or(s.settings["WARDEN_STATE_DIR"], warden.DefaultStateDir)
+	for _, step := range []func(context.Context) error{
+		s.readHost, s.readTicket, s.checkMember, s.prepareJoin, // These steps change nothing.
+		s.writeSettings, s.makeBackupFolder, s.dropRoot, s.startDaemon,
+	} {
+		if err := cmp.Or(step(ctx), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	var err error
+	switch {
+	case s.member != nil:
+		err = s.reportMember()
+	case !s.first:
+		err = s.join(ctx)
+	}
+	s.adviseFirewall(ctx) // A closed port may be the reason for err.
+	if err != nil {
+		return err
+	}
+	if s.first && s.member == nil {
+		s.adviseInit()
+	}
+	if s.changed {
+		s.say("This host is set up.")
+	} else {
+		s.say("Nothing changed.")
+	}
+	return nil
+}
+
+func (s *setup) join(ctx context.Context) error {
+	return s.connect(func(conn *grpc.ClientConn) error {
+		if s.request.Guard != nil && s.daemon.GetApplyVersion() < warden.GuardVersion { // It would join unguarded.
+			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon is too old for guarded zones"), "systemctl restart warden")
+		}
+		reply, err := api.NewLocalClient(conn).Join(ctx, &s.request)
+		if err != nil {
+			return api.FromError(err)
+		}
+		if got := reply.GetRole().Word(); got != s.nodeRole() { // A bare token does not show its role.
+			return otherRole("the token was for a "+got+", so this host has joined as a "+got, got, reply.GetNodeId())
+		}
+		s.did("Joined the cluster as a %s: node %s in zone %s.", s.role, plain(reply.GetNodeId()), plain(reply.GetZone()))
+		return nil
+	})
+}
+
+// reportMember says how a host that had already joined is doing.
+func (s *setup) reportMember() error {
+	s.say("This host is already node %s of cluster %s.", plain(s.member.NodeID), plain(s.member.ClusterID))
+	switch state := s.daemon.GetState(); {
+	case state == daemon.StateLocked:
+		s.warn("this manager is locked. Unless it unlocks itself, run: wardenctl swarm unlock")
+	case state != daemon.StateRunning:
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the daemon's state is %q", state), "see why with `wardenctl status`")
+	case s.daemon.GetNeedsApproval() || len(s.daemon.GetTroubles()) > 0:
+		s.warn("this node reports a problem: see `wardenctl status`")
+	}
+	if s.role == ca.RoleManager && !isRootless(s.dir) {
+		s.warn("this manager runs as root. `warden convert` changes that, and restarts the daemon. If it should run tasks, its role is server")
+	}
+	return nil
+}

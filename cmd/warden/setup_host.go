@@ -1,0 +1,188 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/advertise"
+	"warden/api"
+	"warden/ca"
+	"warden/cmd/warden/internal/convert"
+	"warden/cmd/warden/internal/hostsetup"
+	"warden/internal/durable"
+	"warden/internal/systemd"
+)
+
+// runningDaemon describes the host's daemon. It is zero if the daemon does not answer.
+type runningDaemon struct {
+	*api.InfoReply
+	variables, flags convert.Settings // nil if /proc does not show them
+}
+
+// askDaemon updates s.daemon. With wait, the daemon has a minute to open its socket.
+func (s *setup) askDaemon(ctx context.Context, wait bool) error {
+	s.daemon = runningDaemon{}
+	err := s.ask(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		s.daemon.InfoReply, err = api.NewLocalClient(conn).Info(ctx, &api.InfoRequest{Host: true}, grpc.WaitForReady(wait))
+		return err
+	})
+	if err != nil {
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the daemon does not answer at %s", s.socket()),
+			"see why with `systemctl status warden`, check "+convert.SettingsFile+", and repeat the command")
+	}
+	proc := fmt.Sprintf("/proc/%d/", listenerOf(s.socket()))
+	cmdline, _ := os.ReadFile(proc + "cmdline")
+	if environ, err := os.ReadFile(proc + "environ"); err == nil {
+		s.daemon.variables, s.daemon.flags = hostsetup.OfProcess(string(environ), string(cmdline))
+	}
+	return s.checkDaemon()
+}
+
+// listenerOf returns the ID of the process that listens on a socket, or 0.
+func listenerOf(socket string) int32 {
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return 0
+	}
+	defer unix.Close(fd)
+	_ = unix.Connect(fd, &unix.SockaddrUnix{Name: socket}) // Without a peer, the ID is 0.
+	peer, _ := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	return peer.Pid
+}
+
+// inForce returns the file's settings together with those of the admin's own unit or drop-in.
+func (s *setup) inForce() convert.Settings {
+	all := convert.Settings{}
+	for _, part := range []convert.Settings{s.daemon.variables, s.settings, s.daemon.flags} {
+		maps.Copy(all, part)
+	}
+	return all
+}
+
+func (s *setup) writeSettings(context.Context) (err error) {
+	host := advertise.Host{Port: strconv.Itoa(warden.DefaultPort)}
+	if host.Interfaces, err = advertise.Interfaces(); err != nil {
+		return err
+	}
+	if _, err := host.Open(s.request.Advertise); err != nil {
+		return err
+	}
+	var own netip.Addr
+	have, managers := s.inForce(), s.request.Addresses
+	if !have.Has(hostsetup.Metrics) {
+		for _, m := range s.daemon.GetManagers() {
+			managers = append(managers, m.GetAddress())
+		}
+		given := []string{s.request.Advertise, have["WARDEN_ADVERTISE"], have["WARDEN_LISTEN"], s.daemon.GetAddress()}
+		if own, err = hostsetup.OwnAddress(host, given, managers); err != nil {
+			return err
+		}
+	}
+	lines, warnings := hostsetup.Missing(have, s.role != ca.RoleWorker, own, hostsetup.IsTaken)
+	for _, text := range warnings {
+		s.warn(text)
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	if err := convert.AddSettings(convert.SettingsFile, lines); err != nil {
+		return err
+	}
+	s.settings = convert.ReadSettings()
+	s.did("Added to %s:", convert.SettingsFile)
+	for _, line := range lines {
+		s.say("    %s", line)
+	}
+	return nil
+}
+
+// convertsHost reports whether this run takes root away. A member would be locked afterwards.
+func (s *setup) convertsHost() bool { return s.role == ca.RoleManager && s.member == nil }
+
+// makeBackupFolder creates the folder for the daemon's user. A folder of the admin's choice keeps
+// its owner if it exists, because other programs may use it.
+func (s *setup) makeBackupFolder(context.Context) (err error) {
+	dir := filepath.Clean(s.inForce()[hostsetup.BackupDir])
+	if s.role == ca.RoleWorker || !filepath.IsAbs(dir) {
+		return nil
+	}
+	var owner convert.Owner
+	if s.convertsHost() || isRootless(s.dir) {
+		if owner, err = convert.MakeAccount(); err != nil {
+			return err
+		}
+	}
+	var stat unix.Stat_t
+	if unix.Stat(dir, &stat) == nil && (dir != hostsetup.BackupFolder || stat.Uid != 0 || owner.UID == 0) {
+		return nil
+	}
+	parent := filepath.Dir(dir)
+	if err := cmp.Or(os.MkdirAll(parent, 0o755), os.MkdirAll(dir, 0o700)); err != nil {
+		return err
+	}
+	if err := cmp.Or(os.Lchown(dir, owner.UID, owner.GID), durable.SyncDir(parent)); err != nil {
+		return err
+	}
+	s.did("Prepared %s for backups.", dir)
+	return nil
+}
+
+func (s *setup) dropRoot(ctx context.Context) error {
+	if !s.convertsHost() || isRootless(s.dir) && s.daemon.InfoReply != nil {
+		return nil
+	}
+	if !systemd.IsInit() && s.daemon.InfoReply != nil {
+		return withoutSystemd("stop the daemon, so that its files can go to the account " + convert.Account)
+	}
+	s.changed = true
+	if err := s.conversion.run(ctx); err != nil || s.units == nil {
+		return err
+	}
+	return s.askDaemon(ctx, true)
+}
+
+// startDaemon makes the daemon run with the file's settings.
+func (s *setup) startDaemon(ctx context.Context) error {
+	systemctl := func(verb, done string) error {
+		if !systemd.IsInit() {
+			return withoutSystemd(verb + " `warden run` with the variables of " + convert.SettingsFile + " in its environment")
+		}
+		if err := convert.Systemctl(verb); err != nil {
+			return err
+		}
+		s.did("%s the daemon.", done)
+		return s.askDaemon(ctx, true)
+	}
+	if s.daemon.InfoReply == nil {
+		if err := systemctl("start", "Started"); err != nil {
+			return err
+		}
+	}
+	isStale := s.changed
+	if s.daemon.variables != nil {
+		isStale = hostsetup.IsStale(s.settings, s.daemon.variables, s.daemon.flags)
+	}
+	switch {
+	case !isStale:
+	case s.daemon.GetRole() == api.Role_ROLE_MANAGER:
+		s.warn("the new settings apply after `systemctl restart warden`. Restart one manager at a time. With autolock, have the unlock key ready")
+	default:
+		return systemctl("restart", "Restarted")
+	}
+	return nil
+}
+
+func withoutSystemd(step string) error {
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "systemd does not run here, so one step is left to you"),
+		step+". Then repeat this command; it has used no token")
+}
