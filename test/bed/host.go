@@ -32,6 +32,7 @@ type Host struct {
 	dir, state, sock string
 	clock            *clock
 	tool             *testcluster.Tool
+	system           *System // nil without WithSystem
 	// port is the host's port on the bridge. b.mu guards port and the fields below.
 	port      string
 	isRelayed bool     // the host is connected to a relay, not to the bridge
@@ -284,7 +285,15 @@ func (h *Host) startOnly() error {
 			return err
 		}
 	}
-	return h.daemon.start(h, "the daemon", Program{Path: h.Warden(), UID: h.uid, Argv: argv, Env: append(h.env, h.clock.env()), Log: h.Log})
+	env := append([]string{h.clock.env()}, h.env...)
+	if h.system != nil {
+		settings, err := h.system.loadUnit()
+		if err != nil {
+			return err
+		}
+		env = append(env, settings...)
+	}
+	return h.daemon.start(h, "the daemon", Program{Path: h.Warden(), UID: h.uid, Argv: argv, Env: env, Log: h.Log})
 }
 
 func (h *Host) isRunning() bool { return h.daemon.isRunning() }
@@ -363,9 +372,12 @@ func (h *Host) Run(argv ...string) (string, error) { return h.ns.run("", argv...
 
 // Shell runs a command line in the folder dir of the host, as an operator who is logged in there:
 // warden and wardenctl use the host's state directory and socket.
-func (h *Host) Shell(dir, line string) (string, error) {
-	return h.Run("env", "--chdir", dir, "PATH="+h.Programs+":"+os.Getenv("PATH"), "WARDEN_CONFIG="+filepath.Join(h.dir, "config"),
-		"WARDEN_HOST=unix://"+h.sock, "WARDEN_STATE_DIR="+h.state, "WARDEN_LISTEN="+h.Address(), h.clock.env(), "sh", "-c", line)
+func (h *Host) Shell(dir, line string) (string, error) { return h.Run(h.shell(dir, line)...) }
+
+func (h *Host) shell(dir, line string) []string {
+	path := h.Programs + ":" + standIns + ":" + os.Getenv("PATH")
+	return []string{"env", "--chdir", dir, "PATH=" + path, "WARDEN_CONFIG=" + filepath.Join(h.dir, "config"),
+		"WARDEN_HOST=unix://" + h.sock, "WARDEN_STATE_DIR=" + h.state, "WARDEN_LISTEN=" + h.Address(), h.clock.env(), "sh", "-c", line}
 }
 
 // Root returns the path, from outside, of the host's root directory: its disk and its /proc show

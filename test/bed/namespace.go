@@ -27,6 +27,9 @@ var isMainCalled bool
 // not return.
 func Main() {
 	isMainCalled = true
+	if name := filepath.Base(os.Args[0]); name == "systemctl" || name == "ssh" {
+		os.Exit(standIn())
+	}
 	if os.Args[0] != argv0 {
 		return
 	}

@@ -85,12 +85,15 @@ func (h *Host) boot() error {
 	if err != nil {
 		return err
 	}
-	old, oldState := h.ns, h.State()
+	old, oldRoot, oldState := h.ns, h.Root(), h.State()
 	h.bootMu.Lock()
 	h.ns = fresh
 	h.bootMu.Unlock()
 	if h.diskSize > 0 {
 		err = h.copyDisk(oldState)
+	}
+	if err == nil && h.system != nil {
+		err = h.system.mount(oldRoot)
 	}
 	old.end()
 	if err = errors.Join(err, removeCgroupsOf(h.dir), h.newBootID()); err != nil {

@@ -1,0 +1,88 @@
+package e2e
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"warden/test/bed"
+	"warden/test/testcluster"
+)
+
+// TestSetup runs `warden setup` in each role, repeats it, and makes an operator's mistakes.
+func TestSetup(t *testing.T) {
+	t.Parallel()
+	hosts := bed.New(t).Hosts([]string{"m1", "m2", "w1"}, bed.WithSystem(""))
+	m1, m2, w1, dir := hosts[0], hosts[1], hosts[2], t.TempDir()
+	run := func(h *bed.Host, script string, patterns ...string) string {
+		t.Helper()
+		out, err := h.Shell(dir, "set -e; "+script)
+		t.Logf("%s# %s\n%s", h.Name, script, out)
+		for _, p := range append(patterns, "") {
+			if err != nil || !regexp.MustCompile(p).MatchString(out) || strings.Contains(out, "WDNTKN-1-") {
+				t.Fatalf("%s# %s = %v; want success, %q and no token", h.Name, script, err, p)
+			}
+		}
+		return out
+	}
+	keepsDaemon := func(h *bed.Host, script string, patterns ...string) {
+		t.Helper()
+		before := h.Ended()
+		if run(h, script, patterns...); h.Ended() != before {
+			t.Fatalf("%s# %s has restarted the daemon", h.Name, script)
+		}
+	}
+	const same, changed = "\nNothing changed.\n$", "\nThis host is set up.\n$"
+
+	run(m1, "warden setup --first manager", "WARDEN_METRICS="+m1.IP+":9377", "swarm init --production\n", changed)
+	run(m1, "stat -Lc %U /run/warden/warden.sock /var/backups/warden", "^(warden-manager\n){2}$")
+	keepsDaemon(m1, "warden setup --first manager", same)
+	run(m1, "wardenctl swarm init --autolock --data-path-port 51830 | grep -o 'WDNKEY-[^ ]*' >key")
+	run(m1, "for role in manager worker; do wardenctl swarm join-token --uses 1 $role >$role; done")
+
+	t.Log("Mistakes change nothing.")
+	keepsDaemon(w1, "! false | warden setup manager", "no join token", "--first")
+	keepsDaemon(w1, "! warden setup manager <worker", "the token is for a worker")
+	keepsDaemon(w1, "! grep -o 'WDNTKN[^ ]*' worker | warden setup worker", "without the address")
+	keepsDaemon(w1, "! warden setup worker $(grep -o 'WDNTKN[^ ]*' worker)", "other users can read arguments")
+	keepsDaemon(w1, "! sed 's/--token/--guard PIN --guard-key FILE &/' worker | warden setup worker", "from a signer")
+	keepsDaemon(w1, "! warden setup --guard '' --guard-key '' worker <worker", "needs both")
+	keepsDaemon(w1, "! warden setup --advertise-addr 0.0.0.0 worker <worker", "nobody can connect")
+	run(w1, "ls -A /etc/warden", "^$")
+
+	t.Log("A run was interrupted before the restart.")
+	run(w1, "echo WARDEN_METRICS="+w1.IP+":9000 >/etc/warden/environment")
+	run(m1, "ssh w1 warden setup worker <worker", "^Restarted", "as a worker", "51830.51831/udp", "9000", changed)
+	for _, input := range []string{"<worker", "", "--token-file deleted"} {
+		keepsDaemon(w1, "warden setup worker "+input, same)
+	}
+	keepsDaemon(w1, "! warden setup manager <manager", "already joined as a worker", "node promote")
+	keepsDaemon(w1, "! warden setup --guard 00 --guard-key key worker", "cannot become guarded")
+	keepsDaemon(m1, "! warden setup server", "convert --to-root")
+
+	t.Log("A manager that was set up by hand gets its settings, but no restart.")
+	run(m2, "wardenctl swarm init >/dev/null")
+	keepsDaemon(m2, "! warden setup server <manager", "another cluster")
+	keepsDaemon(m2, "warden setup manager", "systemctl restart warden", "runs as root", changed)
+	keepsDaemon(m2, "warden setup server", "systemctl restart warden", same)
+	run(m2, "wardenctl swarm leave --force")
+
+	t.Log("A firewall stops the join. After the printed commands, the same token works.")
+	run(m2, "nft 'add table inet own; add chain inet own in { type filter hook input priority 0; }; "+
+		"add rule inet own in tcp dport 2377 reject with tcp reset'")
+	out := run(m2, "! warden setup server <manager")
+	run(m2, strings.ReplaceAll(strings.Join(regexp.MustCompile("nft insert.*\n").FindAllString(out, -1), ""), "PROMETHEUS", w1.IP))
+	run(m2, "grep -o 'WDNTKN[^ ]*' manager | warden setup server "+m1.IP, "as a server", "51830-51831", changed)
+	run(m1, "wardenctl node ls", `m2 .* Active`, `m1 .* Drain`)
+
+	t.Log("A removed node stays out, and a rebooted manager stays locked.")
+	run(m1, "wardenctl node rm --force w1")
+	testcluster.Await(t, limit, func() error { _, err := w1.Shell("/", "wardenctl status 2>&1 | grep 'were deleted'"); return err })
+	run(m1, "! wardenctl swarm join-token worker | ssh w1 warden setup worker", "was removed")
+	run(m1, "ssh w1 systemctl restart warden; ! wardenctl swarm join-token -q worker | ssh w1 warden setup server "+m1.IP,
+		"has joined as a worker")
+	m1.PowerOff()
+	m1.Boot()
+	run(m1, "warden setup --first manager", "^Started", "is locked", changed)
+	keepsDaemon(m1, "warden setup manager <manager", "swarm unlock", same)
+}
