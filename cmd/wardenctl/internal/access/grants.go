@@ -74,16 +74,3 @@ func (f *roleFlags) grants(cmd *cobra.Command) ([]*api.Grant, error) {
 	}
 	return nil, nil
 }
-
-// parseGrants parses grants of the form ROLE or ROLE:ZONE[,ZONE...]. The manager checks the names.
-func parseGrants(texts []string) (grants []*api.Grant) {
-	for _, text := range texts {
-		role, zones, zoned := strings.Cut(text, ":")
-		g := &api.Grant{Role: strings.ToLower(strings.TrimSpace(role))}
-		if zoned {
-			g.Zones = trimmed(strings.Split(zones, ","))
-		}
-		grants = append(grants, g)
-	}
-	return grants
-}

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +13,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/settings"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/access/idtoken"
 	"warden/internal/access/oidcrule"
@@ -37,7 +37,6 @@ func oidcAddCommand(c *cli.Run) *cobra.Command {
 	var (
 		issuer  = &api.OIDCIssuer{}
 		keyFile string
-		ttl     time.Duration
 	)
 	cmd := &cobra.Command{
 		Use:   "add [flags] NAME",
@@ -58,8 +57,7 @@ command when the keys change. Repeating it with the same name and URL replaces a
 		Args:              opt.Takes(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		PreRunE: func(cmd *cobra.Command, args []string) error {
-			issuer.Name, issuer.Url, issuer.ClientId = plainName(args[0]), strings.TrimSpace(issuer.Url), strings.TrimSpace(issuer.ClientId)
-			issuer.KeyTtlNs, issuer.Scopes = int64(ttl), strings.Fields(strings.Join(issuer.Scopes, " "))
+			issuer.Name = plainName(args[0])
 			if issuer.Url == "" {
 				return opt.Usage(cmd, "give the provider's URL with --issuer")
 			}
@@ -73,13 +71,13 @@ command when the keys change. Repeating it with the same name and URL replaces a
 					return warden.Hint(warden.Wrap("reading "+keyFile, err), "save the page that jwks_uri names in the provider's configuration")
 				}
 			}
-			return oidcrule.CheckIssuer(issuer)
+			return settings.Normalize(issuer)
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			if err := needsOIDC(ctx, d); err != nil {
 				return err
 			}
-			if err := d.NeedsIf(ctx, issuer.EmailProof != 0, warden.MailProofVersion, "--email-proof"); err != nil {
+			if err := d.NeedsAll(ctx, settings.Issuer.Needs(issuer)); err != nil {
 				return err
 			}
 			if err := c.Outcome(d.Control.AddIssuer(ctx, &api.AddIssuerRequest{Issuer: issuer})); err != nil {
@@ -99,15 +97,11 @@ command when the keys change. Repeating it with the same name and URL replaces a
 		}),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&issuer.Url, "issuer", "", "`URL` of the provider, exactly as in the claim iss of its tokens")
-	flags.StringVar(&issuer.ClientId, "client-id", "", "`ID` of the client for logins with a browser")
+	issuerFlags(cmd, settings.Issuer, issuer)
+	// The table has only fingerprints of these two.
 	flags.StringVar(&issuer.PublicSecret, "public-secret", "",
 		"`TEXT` that some providers call the secret of a desktop client; anybody who reaches a manager can read it")
-	flags.StringSliceVar(&issuer.Scopes, "scope", nil, "`SCOPE` to request (repeatable; default profile, email, and groups if offered)")
-	flags.StringVar(&issuer.RedirectUrl, "redirect", "", "loopback `URL` to which the browser returns (default "+oidcrule.DefaultRedirect+", any port)")
 	flags.StringVar(&keyFile, "keys", "", "`FILE` with the provider's JSON Web Key Set, for managers that cannot reach it")
-	opt.Var(flags, &ttl, "ttl", "duration", "lifetime of a login, at most 12h (default 12h for people, 15m for jobs)", opt.ParseDuration)
-	addEmailProof(cmd, &issuer.EmailProof)
 	return cmd
 }
 

@@ -2,8 +2,6 @@ package access
 
 import (
 	"context"
-	"errors"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +9,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/settings"
 	"warden/internal/access/oidcrule"
 )
 
@@ -21,20 +20,15 @@ If the ID token does not say whether the address is verified, --email-proof deci
   userinfo  the provider's userinfo must have the address; the default for a new issuer that has userinfo
   optional  the address also matches without an answer from userinfo`
 
-func addEmailProof(cmd *cobra.Command, proof *api.EmailProof) {
-	opt.Var(cmd.Flags(), proof, "email-proof", "string", "proof that a bound mail address needs: required, userinfo or optional",
-		func(word string) (api.EmailProof, error) {
-			if n := api.EmailProof_value["EMAIL_PROOF_"+strings.ToUpper(strings.TrimSpace(word))]; n != 0 {
-				return api.EmailProof(n), nil
-			}
-			return 0, errors.New("want required, userinfo or optional")
-		})
+// issuerFlags declares the flags of the rows, which include --email-proof.
+func issuerFlags(cmd *cobra.Command, rows settings.Table, issuer *api.OIDCIssuer) {
+	rows.Flags(cmd.Flags(), issuer)
 	cmd.RegisterFlagCompletionFunc("email-proof",
 		cobra.FixedCompletions([]string{"required", "userinfo", "optional"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
 func oidcUpdateCommand(c *cli.Run) *cobra.Command {
-	var proof api.EmailProof
+	given := &api.OIDCIssuer{}
 	cmd := &cobra.Command{
 		Use:               "update [flags] NAME",
 		Short:             "Change the proof that an identity provider must give for mail addresses",
@@ -43,7 +37,7 @@ func oidcUpdateCommand(c *cli.Run) *cobra.Command {
 		Args:              opt.Takes(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
-			if proof == 0 {
+			if given.EmailProof == 0 {
 				return opt.Usage(cmd, "nothing to change: give --email-proof")
 			}
 			return nil
@@ -60,13 +54,13 @@ func oidcUpdateCommand(c *cli.Run) *cobra.Command {
 			if issuer == nil {
 				return oidcrule.NoIssuer(args[0])
 			}
-			issuer.EmailProof = proof
+			issuer.EmailProof = given.EmailProof
 			if err := c.Outcome(d.Control.AddIssuer(ctx, &api.AddIssuerRequest{Issuer: issuer})); err != nil {
 				return err
 			}
 			return c.Println(issuer.Name)
 		}),
 	}
-	addEmailProof(cmd, &proof)
+	issuerFlags(cmd, settings.Table{settings.Issuer.Row("email-proof")}, given)
 	return cmd
 }

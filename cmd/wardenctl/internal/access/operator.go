@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/settings"
 	"warden/cmd/wardenctl/internal/ui"
 )
 
@@ -109,9 +111,8 @@ subject has one operator.`
 
 func operatorCreateCommand(c *cli.Run) *cobra.Command {
 	var (
-		role     roleFlags
-		subjects []string
-		bindings []string
+		role    roleFlags
+		request = &api.CreateOperatorRequest{}
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
@@ -130,16 +131,15 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 				if err := cmp.Or(d.Needs(ctx, warden.DockerTLSVersion, "`wardenctl operator create`"), role.needs(ctx, d)); err != nil {
 					return err
 				}
-				if err := d.NeedsIf(ctx, len(bindings) > 0, warden.OIDCVersion, "OIDC"); err != nil {
+				if err := d.NeedsAll(ctx, settings.Operator.Needs(request)); err != nil {
 					return err
 				}
 				if len(grants) == 0 {
 					return warden.Hint(warden.Errorf(warden.CodeInvalid, "creating operator "+warden.Clip(args[0]), "a new operator needs a role"),
 						"add --role, for example `--role deployer --zone prod`")
 				}
-				if err := c.Outcome(d.Control.CreateOperator(ctx,
-					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects,
-						OidcBindings: bindings, ForNs: int64(role.period)})); err != nil {
+				request.Name, request.Grants, request.ForNs = args[0], grants, int64(role.period)
+				if err := c.Outcome(d.Control.CreateOperator(ctx, request)); err != nil {
 					return err
 				}
 				return c.Println(args[0])
@@ -147,8 +147,7 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 		},
 	}
 	role.add(cmd.Flags(), "role of the operator")
-	cmd.Flags().StringArrayVar(&bindings, "oidc", nil, "add a `BINDING` of claims, such as corp:groups=shop (repeatable)")
-	cmd.Flags().StringArrayVar(&subjects, "subject", nil, "bind a certificate's `SUBJECT` to the operator (repeatable)")
+	settings.Operator.Flags(cmd.Flags(), request)
 	return cmd
 }
 
@@ -175,10 +174,8 @@ func needsOperators(ctx context.Context, d *cli.Daemon) error {
 
 func operatorUpdateCommand(c *cli.Run) *cobra.Command {
 	var (
-		role              roleFlags
-		add, remove, keys []string
-		bind, unbind      []string
-		claim, unclaim    []string
+		role    roleFlags
+		request = &api.UpdateOperatorRequest{}
 	)
 	cmd := &cobra.Command{
 		Use:   "update [flags] OPERATOR",
@@ -201,26 +198,21 @@ connections that use the key.
 			if err != nil {
 				return err
 			}
-			if role.period != 0 && len(add) == 0 {
+			if role.period != 0 && len(request.Add) == 0 {
 				return opt.Usage(cmd, "--for needs --grant-add, which keeps the other grants")
 			}
-			if len(grants)+len(add)+len(remove)+len(keys)+len(bind)+len(unbind)+len(claim)+len(unclaim) == 0 {
+			if request.Grants = grants; proto.Size(request) == 0 {
 				return opt.Usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --oidc-add, --oidc-rm, --subject-add or --subject-rm")
 			}
 			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-				if err := role.needs(ctx, d, parseGrants(add)...); err != nil {
+				if err := role.needs(ctx, d, request.Add...); err != nil {
 					return err
 				}
-				if err := d.NeedsIf(ctx, len(bind)+len(unbind) > 0, warden.DockerTLSVersion, "a subject"); err != nil {
+				if err := d.NeedsAll(ctx, settings.Operator.UpdateNeeds(request)); err != nil {
 					return err
 				}
-				if err := d.NeedsIf(ctx, len(claim)+len(unclaim) > 0, warden.OIDCVersion, "OIDC"); err != nil {
-					return err
-				}
-				reply, err := d.Control.UpdateOperator(ctx, &api.UpdateOperatorRequest{
-					Reference: args[0], Grants: grants, Add: parseGrants(add), Remove: parseGrants(remove), RemoveKeys: keys, AddSubjects: bind,
-					RemoveSubjects: unbind, AddOidcBindings: claim, RemoveOidcBindings: unclaim, ForNs: int64(role.period),
-				})
+				request.Reference, request.ForNs = args[0], int64(role.period)
+				reply, err := d.Control.UpdateOperator(ctx, request)
 				if err != nil {
 					return err
 				}
@@ -231,13 +223,8 @@ connections that use the key.
 	}
 	flags := cmd.Flags()
 	role.add(flags, "replace all grants with this role")
-	flags.StringArrayVar(&add, "grant-add", nil, "add a `GRANT`, such as deployer:prod or auditor (repeatable)")
-	flags.StringArrayVar(&remove, "grant-rm", nil, "remove a `GRANT`; a role without zones is removed in all zones (repeatable)")
-	flags.StringArrayVar(&keys, "key-rm", nil, "remove the key or the invitation with this `ID` (repeatable)")
-	flags.StringArrayVar(&claim, "oidc-add", nil, "add a `BINDING` of claims, such as corp:groups=shop (repeatable)")
-	flags.StringArrayVar(&unclaim, "oidc-rm", nil, "remove a `BINDING` of claims, and the keys of its logins (repeatable)")
-	flags.StringArrayVar(&bind, "subject-add", nil, "bind a certificate's `SUBJECT` to the operator (repeatable)")
-	flags.StringArrayVar(&unbind, "subject-rm", nil, "remove a `SUBJECT` from the operator (repeatable)")
+	settings.Operator.UpdateFlags(flags, request)
+	flags.StringArrayVar(&request.RemoveKeys, "key-rm", nil, "remove the key or the invitation with this `ID` (repeatable)")
 	return cmd
 }
 

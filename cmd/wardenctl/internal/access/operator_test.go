@@ -7,6 +7,7 @@ import (
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/settings"
 	"warden/cmd/wardenctl/internal/ui"
 )
 
@@ -52,4 +53,11 @@ func TestOperatorListing(t *testing.T) {
 			t.Errorf("operator ls --filter %s = %q, want %q", filter, got, want)
 		}
 	}
+}
+
+func parseGrants(texts []string) (grants []*api.Grant) {
+	for _, text := range texts {
+		grants = append(grants, settings.ParseGrant(text))
+	}
+	return grants
 }

@@ -3,31 +3,20 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/pflag"
 
 	"warden"
-	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/settings"
 )
 
 // dataPathFlag adds --data-path-port. byDefault is appended to the flag's help.
 func dataPathFlag(flags *pflag.FlagSet, port *uint32, byDefault string) {
 	opt.Var(flags, port, "data-path-port", "port", "UDP `PORT` for the traffic between nodes, which use the next port, too"+byDefault,
-		parseDataPathPort)
-}
-
-// parseDataPathPort reads a port. As in Docker, 0 stands for the default.
-func parseDataPathPort(text string) (uint32, error) {
-	port, err := strconv.ParseUint(text, 10, 16)
-	if err != nil {
-		return 0, errors.New("write a port number, such as 51830")
-	}
-	return api.DataPathOf(uint32(port)).Ports()[0], nil
+		settings.ParseDataPathPort)
 }
 
 // knows refuses the first used flag that the daemon is too old for. It asks the daemon at most

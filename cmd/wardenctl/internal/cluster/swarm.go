@@ -4,8 +4,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/ca"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/settings"
 	"warden/internal/keys/keyio"
 )
 
@@ -30,20 +29,8 @@ func Command(c *cli.Run) *cobra.Command {
 
 func updateCommand(c *cli.Run) *cobra.Command {
 	var (
-		split  keyio.Flags
-		expiry time.Duration
-		lock   bool
-		auto   *bool
-		insist *bool
-		pools  []string
-		place  api.PlacementStrategy
-		port   uint32
-		keep   time.Duration
-		domain string
-		issuer *string
-		ttl    time.Duration
-		beat   time.Duration
-		quotas *api.QuotaChange
+		split   keyio.Flags
+		request = &api.UpdateClusterRequest{}
 	)
 	cmd := &cobra.Command{
 		Use:   "update",
@@ -94,33 +81,24 @@ the one with the fewest tasks of the service, "binpack" the one with the most ta
 Tasks that run stay where they are.`,
 		Example: "  wardenctl swarm update --cert-expiry 30d\n  wardenctl swarm update --autolock=true",
 		Args:    opt.Takes(0, 0),
-		PreRunE: func(cmd *cobra.Command, _ []string) error { return checkSplit(cmd, &split, lock, "--autolock") },
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			return checkSplit(cmd, &split, request.GetAutolock(), "--autolock")
+		},
 	}
 	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-		if domain == "" && cmd.Flags().Changed("trust-domain") {
+		if request.TrustDomain == "" && cmd.Flags().Changed("trust-domain") {
 			return opt.Usage(cmd, "--trust-domain is empty")
 		}
-		if err := d.NeedsAll(ctx, []cli.Feature{
-			{auto != nil, warden.AutoUnlockVersion, "--auto-unlock"},
-			{quotas != nil, warden.QuotasVersion, "--default-quota"},
-			{insist != nil, warden.SharesRequiredVersion, "--unlock-shares"},
-			{len(pools) > 0, warden.NetworksVersion, "--addr-pool-add"},
-			{place != 0, warden.ContainersVersion, "--placement-strategy"},
-			{port != 0, warden.DataPathVersion, "--data-path-port"},
-			{keep != 0, warden.AuditVersion, "--audit-retention"},
-			{domain != "", warden.IdentityVersion, "--trust-domain"},
-			{ttl != 0, warden.IdentityVersion, "--identity-ttl"},
-			{issuer != nil, warden.AudiencesVersion, "--identity-issuer"},
+		beat := time.Duration(request.HeartbeatNs)
+		if err := d.NeedsAll(ctx, append(settings.Cluster.Needs(request), []cli.Feature{
+			{len(request.AddressPoolsAdd) > 0, warden.NetworksVersion, "--addr-pool-add"},
 			// Every version has the default period, so that value needs no upgrade.
 			{beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"},
-		}); err != nil {
+		}...)); err != nil {
 			return err
 		}
-		request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place,
-			DataPathPort: port, AuditRetentionNs: int64(keep), AutoUnlock: auto, SharesRequired: insist, TrustDomain: domain,
-			IdentityTtlNs: int64(ttl), HeartbeatNs: int64(beat), IdentityIssuer: issuer, DefaultQuotas: quotas}
-		if cmd.Flags().Changed("autolock") {
-			return updateAutolock(ctx, c, d, request, lock, &split)
+		if request.Autolock != nil {
+			return updateAutolock(ctx, c, d, request, *request.Autolock, &split)
 		}
 		if proto.Size(request) == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
@@ -131,30 +109,14 @@ Tasks that run stay where they are.`,
 			return err
 		}
 		c.Println("Swarm updated.")
-		if auto != nil {
-			return afterAutoUnlock(ctx, c, d, *auto)
+		if request.AutoUnlock != nil {
+			return afterAutoUnlock(ctx, c, d, *request.AutoUnlock)
 		}
 		return nil
 	})
-	opt.Var(cmd.Flags(), &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d", opt.ParseDuration)
-	cmd.Flags().BoolVar(&lock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
-	opt.Var(cmd.Flags(), &keep, "audit-retention", "duration", "how long the audit log keeps a record, such as 90d (a new cluster has 400d)",
-		opt.ParseDuration)
-	cmd.Flags().StringVar(&domain, "trust-domain", "", "`DOMAIN` of the tasks' SPIFFE IDs, such as prod.example.org")
-	opt.Var(cmd.Flags(), &ttl, "identity-ttl", "duration", "lifetime of the tasks' SVIDs, such as 7d (a new cluster has 72h)",
-		opt.ParseDuration)
-	opt.Var(cmd.Flags(), &issuer, "identity-issuer", "url", "the issuer of the tasks' tokens, such as https://id.example.org",
-		func(s string) (*string, error) { return &s, nil })
+	settings.Cluster.Flags(cmd.Flags(), request)
 	split.Add(cmd.Flags())
-	dataPathFlag(cmd.Flags(), &port, "")
-	opt.QuotaFlag(cmd.Flags(), &quotas, "default-quota", "limit what each zone can use")
-	heartbeatFlag(cmd.Flags(), &beat, "a new cluster has 3s")
-	opt.Var(cmd.Flags(), &auto, "auto-unlock", "allow|forbid",
-		"whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", either("allow", "forbid"))
-	opt.Var(cmd.Flags(), &insist, "unlock-shares", "required|optional",
-		"whether the unlock key must be split into shares (optional in a new cluster)", either("required", "optional"))
-	opt.Var(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", opt.ParseStrategy)
-	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil,
+	cmd.Flags().StringArrayVar(&request.AddressPoolsAdd, "addr-pool-add", nil,
 		"`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")
 	return cmd
 }
@@ -187,15 +149,5 @@ instead.`,
 			c.Println("The brake is off.")
 			return nil
 		}),
-	}
-}
-
-// either returns the parser of a flag that has one word for true and one for false.
-func either(yes, no string) func(string) (*bool, error) {
-	return func(text string) (*bool, error) {
-		if text = strings.ToLower(strings.TrimSpace(text)); text != yes && text != no {
-			return nil, errors.New("use " + yes + " or " + no)
-		}
-		return new(text == yes), nil
 	}
 }

@@ -13,15 +13,17 @@ import (
 	"warden/internal/typed"
 )
 
-// QuotaFlag declares a repeatable flag that takes NAME=LIMIT, or several with commas. *change stays
-// nil unless the flag is given.
-func QuotaFlag(flags *pflag.FlagSet, change **api.QuotaChange, name, help string) {
-	flags.Var(quotaFlag{&EachOf{Kind: "quota", Take: func(text string) error {
-		if *change == nil {
-			*change = &api.QuotaChange{Set: map[string]int64{}}
-		}
-		return addQuotas(*change, text)
-	}}}, name, help+", such as tasks=100,memory=64g; the quotas are "+strings.Join(quota.Names, ", ")+" (repeatable)")
+// QuotaFlag declares a repeatable flag that takes NAME=LIMIT, or several with commas. It calls
+// change only if the flag is given, and adds to the result.
+func QuotaFlag(flags *pflag.FlagSet, change func() *api.QuotaChange, name, help string) {
+	flags.Var(quotaFlag{&EachOf{Kind: "quota", Take: func(text string) error { return addQuotas(change(), text) }}},
+		name, help+", such as tasks=100,memory=64g; the quotas are "+strings.Join(quota.Names, ", ")+" (repeatable)")
+}
+
+// ParseQuotas parses one value of a QuotaFlag.
+func ParseQuotas(text string) (*api.QuotaChange, error) {
+	change := &api.QuotaChange{}
+	return change, addQuotas(change, text)
 }
 
 type quotaFlag struct{ *EachOf }
@@ -47,6 +49,9 @@ func quotaEntries(text string) []string {
 
 // addQuotas adds the entries of a flag to the change. Of two entries with one name, the later wins.
 func addQuotas(change *api.QuotaChange, text string) error {
+	if change.Set == nil {
+		change.Set = map[string]int64{}
+	}
 	for _, entry := range quotaEntries(text) {
 		name, value, ok := strings.Cut(entry, "=")
 		if !ok {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -14,6 +13,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/settings"
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard"
@@ -27,11 +27,7 @@ type founding struct {
 	replace           bool
 	owners, deployers signersChange
 	pools             []string
-	forbid            bool
-	ports             []*api.HostPort
-	policy            api.TaskPolicy
-	offline           time.Duration
-	noExec, readAPI   *bool
+	zone              api.CreateZoneRequest
 }
 
 func guardCommand(c *cli.Run) *cobra.Command {
@@ -59,6 +55,12 @@ a thief's entries, so read "wardenctl zone charter --log" first, and pass your o
 		Args:              opt.Takes(1, 1),
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_ZONE, opt.NoFiles),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
+			policy := cmp.Or(f.zone.TaskPolicy, &api.TaskPolicy{})
+			var noExec *bool
+			if cmd.Flags().Changed("exec") {
+				// A guarded zone never allows exec, so its charter does not say so.
+				noExec, policy.ExecForbidden = new(policy.ExecForbidden), false
+			}
 			switch {
 			case args[0] == warden.DefaultZone:
 				return opt.Usage(cmd, "zone %s cannot be guarded, because hosts join that zone by default", args[0])
@@ -66,12 +68,12 @@ a thief's entries, so read "wardenctl zone charter --log" first, and pass your o
 				return opt.Usage(cmd, "--key-out must name a new file for the zone key")
 			case !f.replace && f.keyFile != "":
 				return opt.Usage(cmd, "--key needs --replace")
-			case f.replace && (f.keyOut != "" || f.forbid || len(f.ports)+len(f.pools)+proto.Size(&f.policy) > 0):
+			case f.replace && (f.keyOut != "" || f.zone.HostNetworkForbidden || len(f.zone.HostPorts)+len(f.pools)+proto.Size(policy) > 0):
 				return opt.Usage(cmd,
 					"--replace keeps the zone key, the policy and the address pools; change them afterwards with `wardenctl zone update`")
 			}
 			warnOfFraming(c, cmd.Flags())
-			return cmp.Or(checkGuardable(f.noExec, f.readAPI), api.CheckOfflineLimit(int64(f.offline)))
+			return cmp.Or(checkGuardable(noExec, &policy.ReadApi), api.CheckOfflineLimit(f.zone.OfflineLimitNs))
 		},
 		RunE: c.With(f.run),
 	}
@@ -85,10 +87,10 @@ a thief's entries, so read "wardenctl zone charter --log" first, and pass your o
 	f.deployers.thresholdFlag(flags, "deployer", " (default 1)")
 	flags.StringSliceVar(&f.pools, "address-pool", nil,
 		"`PREFIX` in which nodes accept the addresses of tasks (repeatable; default: the cluster's pools, if they are private)")
-	newZoneFlags(flags, &f.forbid, &f.ports, &f.policy)
-	offlineFlag(flags, &f.offline)
-	execFlag(flags, &f.noExec)
-	readAPIFlag(flags, &f.readAPI)
+	// A guarded zone has no audiences.
+	settings.Zone.Only(func(r *settings.Row) bool {
+		return r.Signed() && r.Key != "audience" || r.Key == "offline-limit"
+	}).Flags(flags, &f.zone)
 	flags.MarkHidden("exec")
 	flags.MarkHidden("docker-api")
 	c.YesFlag(cmd, "sign without asking")
@@ -108,22 +110,7 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	if err := d.Needs(ctx, warden.GuardVersion, "zone guard"); err != nil {
 		return err
 	}
-	if err := d.NeedsIf(ctx, f.policy.HasLogDestinations(), warden.LogForwardVersion, logFlagsText); err != nil {
-		return err
-	}
-	if err := d.NeedsIf(ctx, f.policy.UsesLineFeeds(), warden.NewOptionsVersion, api.LineFeedsOption); err != nil {
-		return err
-	}
-	if err := d.NeedsIf(ctx, f.policy.SecretEnvForbidden, warden.SecretEnvVersion, "--secret-env"); err != nil {
-		return err
-	}
-	if err := d.NeedsIf(ctx, len(f.policy.ShareServers) > 0, warden.NetworkSharesVersion, "--share-server"); err != nil {
-		return err
-	}
-	if err := d.NeedsIf(ctx, f.policy.AllowsHostMounts(), warden.HostMountsVersion, hostMountsFlagsText); err != nil {
-		return err
-	}
-	if err := d.NeedsIf(ctx, f.policy.HasEgress(), warden.EgressVersion, egressFlagsText); err != nil {
+	if err := needsRules(ctx, d, &f.zone); err != nil {
 		return err
 	}
 	const hint = "ask for that role. An admin can also run the command and name your key with --owner, but then becomes an owner " +
@@ -146,8 +133,8 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	}
 	c.Println(z.Charter().Pin())
 	fmt.Fprintf(c.Stderr, steps, z.Name(), ui.Clean(dir), z.Charter().Pin(), ui.Clean(f.keyOut))
-	if f.offline != 0 {
-		_, err = d.Control.UpdateZone(ctx, &api.UpdateZoneRequest{Reference: z.Name(), OfflineLimitNs: new(int64(f.offline))})
+	if f.zone.OfflineLimitNs != 0 {
+		_, err = d.Control.UpdateZone(ctx, &api.UpdateZoneRequest{Reference: z.Name(), OfflineLimitNs: &f.zone.OfflineLimitNs})
 	}
 	return err
 }
@@ -180,14 +167,15 @@ func (f *founding) start(ctx context.Context, d *cli.Daemon, z *signer.Zone, dir
 	if err != nil {
 		return err
 	}
-	rules := &api.CharterRules{Key: keys.Public(), HostNetworkForbidden: f.forbid, HostPorts: api.ChangeHostPorts(nil, nil, f.ports)}
-	if rules.TaskPolicy, err = f.policy.Normalized(); err != nil {
+	rules := &api.CharterRules{Key: keys.Public(), HostNetworkForbidden: f.zone.HostNetworkForbidden,
+		HostPorts: api.ChangeHostPorts(nil, nil, f.zone.HostPorts)}
+	if rules.TaskPolicy, err = f.zone.TaskPolicy.Normalized(); err != nil {
 		return err
 	}
 	if err := signing.CheckHostPortCount(rules); err != nil {
 		return err
 	}
-	warnOfEgress(f.c, z.Name(), nil, rules.TaskPolicy, &api.UpdateZoneRequest{EgressAdd: f.policy.EgressAllowed})
+	warnOfEgress(f.c, z.Name(), nil, rules.TaskPolicy, &api.UpdateZoneRequest{EgressAdd: f.zone.TaskPolicy.GetEgressAllowed()})
 	if rules.AddressPools, err = f.addressPools(ctx, d); err != nil {
 		return err
 	}

@@ -4,13 +4,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden"
+	"warden/cmd/wardenctl/internal/settings"
 )
 
-// hardened holds the flags and values that --hardened sets. Package production checks the same
-// settings.
-var hardened = map[string]string{"host-network": "forbid", "lost-volume": "wait", "secret-env": "forbid"}
-
-// hardenedVersion is the first apply version that has all these settings.
+// hardenedVersion is the first apply version that has all settings of settings.Hardened.
 const hardenedVersion = max(warden.NetworksVersion, warden.LostVolumesVersion, warden.SecretEnvVersion)
 
 const hardenedHelp = `
@@ -21,7 +18,7 @@ If you also give one of these flags, it wins. --hardened keeps ordinary confinem
 func hardenedFlag(cmd *cobra.Command, on *bool) {
 	cmd.Flags().BoolVar(on, "hardened", false, "use the settings for production")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		for name, value := range hardened {
+		for name, value := range settings.Hardened {
 			if *on && !cmd.Flags().Changed(name) {
 				if err := cmd.Flags().Set(name, value); err != nil {
 					return err

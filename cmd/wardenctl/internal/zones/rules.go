@@ -22,8 +22,8 @@ import (
 
 const rulesHelp = `
 
-In a guarded zone, the owners sign every change except --offline-limit, --lost-volume, --quota, prefixes of names and ranges of ports.
-The change starts from the rules in the guard folder.
+In a guarded zone, the owners sign every change except --offline-limit, --lost-volume, --deploy-on-managers, --quota, prefixes
+of names and ranges of ports. The change starts from the rules in the guard folder.
 Only a guarded zone has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`
 
 // rulesChange holds the flags of "zone update" that only a guarded zone has.
@@ -62,7 +62,8 @@ func (u *rulesChange) given() (flag string) {
 // update signs the change if the zone is guarded. Unless done is true, the caller sends what is
 // left of the request.
 func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, name string, r *api.UpdateZoneRequest) (done bool, err error) {
-	unsigned := &api.UpdateZoneRequest{Quotas: r.Quotas, OwnedRemove: r.OwnedRemove, OwnedAdd: r.OwnedAdd}
+	unsigned := &api.UpdateZoneRequest{Quotas: r.Quotas, OwnedRemove: r.OwnedRemove, OwnedAdd: r.OwnedAdd,
+		DeployOnManagers: r.DeployOnManagers}
 	if u.given() == "" && !signing.Proposes(c) && proto.Equal(r, unsigned) {
 		return false, nil // An admin who is no signer can set these.
 	}
@@ -90,8 +91,9 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 			"set --lost-volume in a separate command; --hardened includes it, so propose --host-network forbid --secret-env forbid instead")
 	}
 	if proto.Size(unsigned) > 0 && signing.Proposes(c) {
-		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "quotas, prefixes of names and ranges of ports need no signature, "+
-			"so they cannot be part of a proposal"), "set them in a separate command")
+		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "",
+			"--deploy-on-managers, quotas, prefixes of names and ranges of ports need no signature, so they cannot be part of a proposal"),
+			"set them in a separate command")
 	}
 	if err := signing.Pull(ctx, c, d, z); err != nil {
 		return false, err
@@ -208,7 +210,7 @@ func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *
 	case len(is.GetShareServers()) > 0 && len(was.GetShareServers()) == 0:
 		rule, since = "a server of shares", warden.NetworkSharesVersion
 	case is.AllowsHostMounts() && !was.AllowsHostMounts():
-		rule, since = hostMountsFlagsText, warden.HostMountsVersion
+		rule, since = "--host-sys or --mount-propagation", warden.HostMountsVersion
 	case is.HasEgress() && !was.HasEgress():
 		rule, since = "an egress list", warden.EgressVersion
 	default:

@@ -1,4 +1,4 @@
-package zones
+package settings
 
 import (
 	"slices"
@@ -16,7 +16,7 @@ func TestLogDestinationsGetTheirCanonicalSpelling(t *testing.T) {
 		"TCP+LF://logs": "tcp+lf://logs:514", "tcp+octets://logs:1": "tcp://logs:1", "udp://logs": "udp://logs",
 	} {
 		flags, policy := pflag.NewFlagSet("", pflag.ContinueOnError), &api.TaskPolicy{}
-		newLogFlags(flags, policy)
+		Zone.Flags(flags, &api.Zone{TaskPolicy: policy})
 		if err := flags.Set("log-destination", text); err != nil || !slices.Equal(policy.LogDestinations, []string{want}) {
 			t.Errorf("--log-destination %s = %q, %v, want %s", text, policy.LogDestinations, err, want)
 		}

@@ -1,0 +1,137 @@
+package settings
+
+import (
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/identity"
+	"warden/internal/state/quota"
+	"warden/internal/typed"
+)
+
+// Cluster has the settings of an api.Cluster.
+var Cluster = Table{
+	{Key: "cert-expiry", field: "leaf_ttl_ns", value: duration, usual: fixed(formatDuration(warden.LeafTTLDefault)), widens: longer,
+		help: "lifetime of node certificates, such as 12h or 90d"},
+	{Key: "audit-retention", field: "audit_retention_ns", value: duration, usual: fixed(formatDuration(api.AuditRetentionDefault)),
+		widens: shorter, needs: since(warden.AuditVersion),
+		help: "how long the audit log keeps a record, such as 90d (a new cluster has 400d)"},
+	{Key: "auto-unlock", field: "auto_unlock", value: allowed, widens: becomes("allow"), needs: since(warden.AutoUnlockVersion),
+		help: "whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)"},
+	{Key: "unlock-shares", field: "shares_required", value: oneOf("required|optional", true, false), widens: becomes("optional"),
+		needs: since(warden.SharesRequiredVersion),
+		help:  "whether the unlock key must be split into shares (optional in a new cluster)"},
+	{Key: "identity-ttl", field: "identity_ttl_ns", value: duration, usual: fixed(formatDuration(warden.IdentityTTL)), widens: longer,
+		needs: since(warden.IdentityVersion),
+		help:  "lifetime of the tasks' SVIDs, such as 7d (a new cluster has 72h)"},
+	{Key: "identity-issuer", field: "identity_issuer", value: trimmed("url"), widens: always, needs: since(warden.AudiencesVersion),
+		usual: of(func(c *api.Cluster) string {
+			return identity.Issuer(&api.Cluster{TrustDomain: identity.TrustDomain(c)})
+		}),
+		help: "the issuer of the tasks' tokens, such as https://id.example.org"},
+	{Key: "default-quota", Shape: Map, field: "default_quotas", value: defaultQuotas, widens: raisesQuota, needs: since(warden.QuotasVersion),
+		help: "limit what each zone can use"},
+	{Key: "dispatcher-heartbeat", field: "heartbeat_ns", value: duration, usual: fixed(formatDuration(warden.HeartbeatPeriod)),
+		help: "period of the heartbeat; a node is down after four periods (a new cluster has 3s)"},
+	{Key: "placement-strategy", field: "placement_strategy", value: strategy, usual: fixed("spread"), needs: since(warden.ContainersVersion),
+		help: "which of the nodes that fit gets a task"},
+	{Key: "data-path-port", field: "data_path_port", value: valueOf("port", ParseDataPathPort, formatCount),
+		usual: fixed(formatCount(warden.TunnelPort)), needs: since(warden.DataPathVersion),
+		help: "UDP `PORT` for the traffic between nodes, which use the next port, too"},
+
+	{Key: "autolock", Compared: true, field: "autolock", value: valueOf("bool", typed.Bool, strconv.FormatBool), widens: becomes("false"),
+		help: "lock each manager after a restart until it gets the unlock key"},
+	{Key: "backup-recipient", Shape: List, Compared: true, field: "backup_recipients", widens: adds,
+		value: valueOf("", parseRecipientID, (*api.BackupRecipient).GetId)},
+	{Key: "default-addr-pool", Shape: List, Compared: true, field: "address_pools", value: spelled("", parsePool).splitBy(commas)},
+	{Key: "default-addr-pool-mask-length", Compared: true, field: "address_mask_length", value: valueOf("", typed.Count[uint32], formatCount),
+		usual: fixed("26")},
+	{Key: "trust-domain", Compared: true, field: "trust_domain", value: trimmed("string"), widens: always, needs: since(warden.IdentityVersion),
+		usual: of(func(c *api.Cluster) string { return identity.TrustDomain(&api.Cluster{Id: c.GetId()}) }),
+		help:  "`DOMAIN` of the tasks' SPIFFE IDs, such as prod.example.org"},
+}
+
+var strategy = oneOf("spread|binpack|random", api.PlacementStrategy_PLACEMENT_STRATEGY_SPREAD.Number(),
+	api.PlacementStrategy_PLACEMENT_STRATEGY_BINPACK.Number(), api.PlacementStrategy_PLACEMENT_STRATEGY_RANDOM.Number())
+
+// NewCluster returns a record in which every setting has the default of a new cluster.
+func NewCluster() *api.Cluster { return &api.Cluster{DefaultQuotas: quota.Defaults()} }
+
+// ClusterUpdate returns the request that makes changes from [DiffCluster], apart from those that
+// are only compared. is is the record that they lead to.
+func ClusterUpdate(is *api.Cluster, changes []Change) *api.UpdateClusterRequest {
+	request := &api.UpdateClusterRequest{}
+	for _, c := range changes {
+		switch m, f := find(request, c.field, true); {
+		case c.Compared:
+		case c.Shape == Map:
+			request.DefaultQuotas = &api.QuotaChange{Set: map[string]int64{}}
+			for _, entry := range c.Added {
+				name, _, _ := strings.Cut(entry, "=")
+				request.DefaultQuotas.Set[name] = limitOf(is, nil, name)
+			}
+		case f.HasPresence():
+			source, field := find(is, c.field, false)
+			m.Set(f, source.Get(field))
+		default: // Zero would keep the present value, so the request spells a default out.
+			parsed, _ := c.value.parse(c.Added[0])
+			m.Set(f, parsed)
+		}
+	}
+	return request
+}
+
+func checkCluster(c *api.Cluster) error {
+	err := cmp.Or(checkLifetime(c.LeafTtlNs, warden.LeafTTLMin, warden.LeafTTLMax),
+		checkLifetime(c.IdentityTtlNs, warden.IdentityTTLMin, warden.IdentityTTLMax),
+		api.CheckAuditRetention(c.AuditRetention()), api.CheckHeartbeat(c.HeartbeatNs), api.DataPathOf(c.DataPathPort).Check())
+	if c.TrustDomain != "" {
+		err = cmp.Or(err, identity.CheckTrustDomain(c, c.TrustDomain))
+	}
+	if c.IdentityIssuer != "" {
+		err = cmp.Or(err, identity.CheckIssuer(c.IdentityIssuer))
+	}
+	return err
+}
+
+func checkLifetime(ns int64, least, most time.Duration) error {
+	if d := time.Duration(ns); d != 0 && (d < least || d > most) {
+		return invalid("want a lifetime from %s to %s", formatDuration(least), formatDuration(most))
+	}
+	return nil
+}
+
+func formatCount(n uint32) string { return fmt.Sprint(n) }
+
+// ParseDataPathPort parses a port, and returns the default port for 0.
+func ParseDataPathPort(text string) (uint32, error) {
+	port, err := typed.Count[uint16](text)
+	if err != nil {
+		return 0, errors.New("write a port number, such as 51830")
+	}
+	return api.DataPathOf(uint32(port)).Ports()[0], nil
+}
+
+func parsePool(text string) (string, error) {
+	pool, err := netip.ParsePrefix(strings.TrimSpace(text))
+	if err != nil {
+		return "", errors.New("want a prefix, such as 10.192.0.0/12")
+	}
+	return pool.String(), nil
+}
+
+// parseRecipientID does not quote the text, which may be a private key.
+func parseRecipientID(text string) (*api.BackupRecipient, error) {
+	if _, err := hex.DecodeString(lower(text)); err != nil {
+		return nil, warden.Hint(invalid("want the ID of a recipient, and not its key"), "`wardenctl backup recipient ls` shows the IDs")
+	}
+	return &api.BackupRecipient{Id: lower(text)}, nil
+}

@@ -1,0 +1,66 @@
+package settings
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"warden/taskspec"
+)
+
+// ZoneUpdates returns the flags of the "zone update" commands that make changes from [DiffZone], in
+// order: one for the zone's rules, and one for each protected service. The words are not quoted.
+func ZoneUpdates(changes []Change) (commands [][]string) {
+	var own, unprotected []string
+	services := map[string][]string{}
+	for _, c := range changes {
+		switch {
+		case c.Row == Protect:
+			own, unprotected = append(own, each("unprotect", c.Removed)...), c.Removed
+			for _, name := range c.Added {
+				services[name] = nil
+			}
+		case c.Service == "":
+			own = append(own, c.arguments()...)
+		case !slices.Contains(unprotected, c.Service):
+			services[c.Service] = append(services[c.Service], c.arguments()...)
+		}
+	}
+	if len(own) > 0 {
+		commands = append(commands, own)
+	}
+	for _, name := range slices.Sorted(maps.Keys(services)) {
+		commands = append(commands, append([]string{"--protect", name}, services[name]...))
+	}
+	return commands
+}
+
+func (c Change) arguments() []string {
+	rule := Zone.Row(c.Key)
+	added := each(rule.updateFlag("add"), c.Added)
+	switch {
+	case c.Shape == One, len(c.Removed) == 0, c.Row == Zone.Row("image") && c.Removed[0] == taskspec.AnyImage:
+		return added
+	case c.Shape == Map:
+		for _, entry := range c.Removed {
+			name, _, _ := strings.Cut(entry, "=")
+			if !slices.ContainsFunc(c.Added, func(other string) bool { return strings.HasPrefix(other, name+"=") }) {
+				added = append(added, "--"+c.Key, name+"=default")
+			}
+		}
+		return added
+	case rule.removeHelp != "":
+		return append(each(rule.updateFlag("rm"), c.Removed), added...)
+	case c.Service != "":
+		return append(each("cap-drop", c.Removed), added...)
+	}
+	// No flag takes a capability off one of the zone's lists without putting it on the other.
+	return each(c.Key, append([]string{"RESET"}, c.all...))
+}
+
+func each(flag string, texts []string) (words []string) {
+	for _, text := range texts {
+		words = append(words, "--"+flag, text)
+	}
+	return words
+}
