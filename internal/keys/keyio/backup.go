@@ -11,3 +11,15 @@ var Backup = Kind{
 	Use:  `To use a backup, run "wardenctl backup verify" or "warden restore"`,
 	Loss: "restore a backup",
 }
+
+// BackupRecipient returns the public half of a key of the kind Backup.
+func (k *NewKey) BackupRecipient() (recipient string, _ error) {
+	err := k.Text.Use(func(text []byte) error {
+		keys, err := backupkey.Parse(text, nil)
+		if err == nil {
+			recipient = backupkey.RecipientOf(keys[0])
+		}
+		return err
+	})
+	return recipient, err
+}

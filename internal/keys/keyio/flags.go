@@ -38,6 +38,15 @@ func (f *Flags) Given() bool {
 	return f.set != nil && slices.ContainsFunc([]string{"shares", "threshold", "share-to", "share-dir"}, f.set.Changed)
 }
 
+// DefaultDir sends the shares to files in dir, unless --share-dir names another directory. It
+// returns the directory that gets them.
+func (f *Flags) DefaultDir(dir string) string {
+	if !f.set.Changed("share-dir") {
+		f.dir = dir
+	}
+	return f.dir
+}
+
 // Check checks the flags and reads the holders' keys. It changes nothing, so a command can call it
 // before any other work. Errors: CodeUsage.
 func (f *Flags) Check() error {

@@ -13,6 +13,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"warden"
 	"warden/api"
@@ -189,5 +190,19 @@ func (k *NewKey) path(i int) string {
 	if len(k.holders) > 0 {
 		extension = "age"
 	}
-	return filepath.Join(k.dir, fmt.Sprintf("%s-%s-share-%d.%s", k.kind.Purpose, k.ID, i+1, extension))
+	return filepath.Join(k.dir, fmt.Sprintf("%s%d.%s", k.kind.sharePrefix(k.ID), i+1, extension))
+}
+
+func (k Kind) sharePrefix(id string) string { return fmt.Sprintf("%s-%s-share-", k.Purpose, id) }
+
+// ShareFiles returns the paths in dir to which NewKey.Write has written shares of the key with this
+// ID. A directory that cannot be read has none.
+func (k Kind) ShareFiles(dir, id string) (paths []string) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), k.sharePrefix(id)) {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths
 }

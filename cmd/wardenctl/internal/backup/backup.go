@@ -9,7 +9,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/backup/backupkey"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/internal/clients/backupcmd"
@@ -58,7 +57,7 @@ If the cluster has a backup key already, choose --add or --rotate. Earlier backu
 				return err
 			}
 			defer key.Wipe()
-			if request.Key, err = publicHalf(key); err != nil {
+			if request.Key, err = key.BackupRecipient(); err != nil {
 				return err
 			}
 			now, err := backupSettings(ctx, d, false)
@@ -96,15 +95,4 @@ If the cluster has a backup key already, choose --add or --rotate. Earlier backu
 	f.StringVar(&request.Name, "name", "", "`NAME` of the key in the list of recipients")
 	f.BoolVarP(&quiet, "quiet", "q", false, "print only the key or its shares")
 	return cmd
-}
-
-func publicHalf(key *keyio.NewKey) (recipient string, _ error) {
-	err := key.Text.Use(func(text []byte) error {
-		keys, err := backupkey.Parse(text, nil)
-		if err == nil {
-			recipient = backupkey.RecipientOf(keys[0])
-		}
-		return err
-	})
-	return recipient, err
 }

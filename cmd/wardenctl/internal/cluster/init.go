@@ -27,6 +27,7 @@ func initCommand(c *cli.Run) *cobra.Command {
 		beat    time.Duration
 		root    = ca.KeyFiles{C: c}
 	)
+	production := productionInit{c: c, request: &request, split: &split, root: &root}
 	announce := func(ctx context.Context, d *cli.Daemon, reply *api.InitReply) {
 		unable := isRootless(ctx, d)
 		writeInit(c.Stdout, reply, firstToken(ctx, d), unable || request.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE)
@@ -38,6 +39,7 @@ func initCommand(c *cli.Run) *cobra.Command {
 		Use:   "init",
 		Short: "Create a cluster with this node as its first manager",
 		Long: `Create a cluster with this node as its first manager.
+` + productionHelp + `
 
 If this host has several addresses, --advertise-addr selects the one that other nodes connect to: an interface (eth0), an IP address
 of this host or one that is translated to it (NAT), or a host name, which other nodes resolve for each connection.
@@ -56,12 +58,19 @@ reach outside the cluster. By default, the command chooses a pool that overlaps 
 
 The traffic between nodes uses two UDP ports: --data-path-port and the next one. Choose another port if a host runs a WireGuard VPN
 on 51820.`,
-		Example: `  wardenctl swarm init --autolock --advertise-addr 192.0.2.1:2377
+		Example: `  wardenctl swarm init --production --advertise-addr 192.0.2.1
+  wardenctl swarm init --autolock --advertise-addr 192.0.2.1:2377
   wardenctl swarm init --cert-expiry 30d --advertise-addr eth0`,
 		Args: opt.Takes(0, 0),
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if root.PassphraseFile != "" && root.RootOut == "" {
 				return opt.Usage(cmd, "--passphrase-file needs --root-out")
+			}
+			if production.on {
+				return production.prepare(cmd)
+			}
+			if cmd.Flags().Changed("keep") {
+				return opt.Usage(cmd, "--keep needs --production")
 			}
 			if err := checkSplit(cmd, &split, request.Autolock, "--autolock"); err != nil {
 				return err
@@ -83,6 +92,9 @@ on 51820.`,
 			}
 			if err := knowsListen(ctx, d, request.Listen); err != nil {
 				return err
+			}
+			if production.on {
+				return production.run(ctx, d)
 			}
 			if !request.Autolock {
 				reply, err := root.Init(ctx, d, &request)
@@ -127,6 +139,7 @@ on 51820.`,
 		"prefix `LENGTH` of the blocks that nodes and networks get from the pool (default 26)")
 	dataPathFlag(flags, &request.DataPathPort, " (default 51820)")
 	heartbeatFlag(flags, &beat, "default 3s")
+	production.addFlags(cmd)
 	split.Add(flags)
 	root.Add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("root-out", "root-kms")
