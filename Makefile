@@ -40,7 +40,8 @@ install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,
 		install -D -m 644 -t $(TO)/lib/systemd/network dist/50-warden.network; \
 		install -D -m 644 -t $(TO)/lib/NetworkManager/conf.d dist/50-warden.conf; \
 		install -D -m 644 -t $(TO)/share/warden/monitoring dist/monitoring/*; \
-		for e in examples/*; do install -D -m 644 -t $(TO)/share/warden/$$e $$e/*; done; \
+		install -D -m 644 -t $(TO)/share/warden/examples examples/cluster.yml; \
+		for e in examples/*/; do install -D -m 644 -t $(TO)/share/warden/$$e $$e/*; done; \
 		for u in warden warden-tasks warden-manager; do sed 's|/usr/bin/warden|$(PREFIX)/bin/warden|' dist/$$u.service >$(TO)/lib/systemd/system/$$u.service; done; \
 		for p in warden wardenctl; do \
 			$(NATIVE_BIN)/$$p man --dir $(TO)/share/man/man1; \
@@ -378,8 +379,9 @@ hosts: needs-hosts setup-vm release ## the packages under enforcing SELinux, und
 FUZZTIME ?= 30s
 FUZZ     ?= .
 fuzz: ## every fuzz target for FUZZTIME
-	@set -e; targets=$$($(GO) test ./fuzz -list '^Fuzz'); for t in $$(echo "$$targets" | grep '^Fuzz' | grep -e '$(FUZZ)'); do \
-		echo "== $$t"; $(GO) test ./fuzz -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x; done
+	@set -e; for p in ./fuzz ./cmd/wardenctl/internal/clusterfile; do \
+		targets=$$($(GO) test $$p -list '^Fuzz'); for t in $$(echo "$$targets" | grep '^Fuzz' | grep -e '$(FUZZ)'); do \
+		echo "== $$t"; $(GO) test $$p -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x; done; done
 
 # Other targets try 100 fixed cases. A failure prints its seed. `RAPID_SEED=N make laws` repeats it.
 CHECKS    ?= 2000

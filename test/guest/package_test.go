@@ -116,6 +116,7 @@ func TestInstall(t *testing.T) {
 	command(t, "rm", "/usr/local/bin/warden")
 	command(t, "test", "-x", "/usr/lib/warden/unlock-tpm2")
 	command(t, "ls", "/usr/share/warden/monitoring/alerts.yml", "/usr/lib/systemd/network/50-warden.network",
+		"/usr/share/warden/examples/cluster.yml",
 		"/usr/lib/NetworkManager/conf.d/50-warden.conf")
 	if got := command(t, "systemctl", "is-enabled", "warden"); got != "enabled\n" {
 		t.Errorf("the unit is %q, want enabled", got)

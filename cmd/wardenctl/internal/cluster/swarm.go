@@ -14,6 +14,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/ca"
 	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/clusterfile"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/settings"
 	"warden/internal/keys/keyio"
@@ -24,7 +25,7 @@ func Command(c *cli.Run) *cobra.Command {
 		"  wardenctl swarm init --advertise-addr 192.0.2.1:2377\n  wardenctl swarm join-token worker",
 		initCommand(c), swarmJoinCommand(c), joinTokenCommand(c), tokenCommand(c), unlockCommand(c), unlockKeyCommand(c), updateCommand(c),
 		rotateDEKCommand(c), ca.Command(c), reconnectCommand(c), guardCommand(c), resetTimeCommand(c), resumeCommand(c),
-		releaseBrakeCommand(c), leaveCommand(c), StatusCommand(c))
+		releaseBrakeCommand(c), leaveCommand(c), StatusCommand(c), clusterfile.ExportCommand(c))
 }
 
 func updateCommand(c *cli.Run) *cobra.Command {
