@@ -15,6 +15,7 @@ import (
 	"warden/control/internal/needs"
 	"warden/control/internal/nodes"
 	"warden/control/internal/report"
+	"warden/internal/clients/specrule"
 	"warden/store"
 )
 
@@ -149,15 +150,10 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 func shutOut(v *store.View, now, next *api.Zone) []string {
 	names := servicesWhere(v, func(sv *api.Service) bool {
 		name, t := sv.GetSpec().GetName(), sv.GetSpec().GetTask()
-		return t.GetZone() == next.Name && forbids(v, next, name, t) && !forbids(v, now, name, t)
+		return t.GetZone() == next.Name &&
+			specrule.ZoneForbids(v.ApplyVersion(), next, name, t) && !specrule.ZoneForbids(v.ApplyVersion(), now, name, t)
 	})
-	return report.Line("running tasks stay as they are, but these services cannot start new ones: ", names, "")
-}
-
-// forbids reports whether the zone refuses new tasks of the service with this spec.
-func forbids(v *store.View, z *api.Zone, service string, t *api.TaskSpec) bool {
-	version := v.ApplyVersion()
-	return api.RefusesHostNetwork(version, z, service, t) || z.TaskPolicy.At(version).For(service).Check(t, nil) != nil
+	return report.Line(specrule.Stopped, names, "")
 }
 
 // RemoveZone removes a zone that no object refers to.

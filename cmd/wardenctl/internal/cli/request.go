@@ -67,6 +67,14 @@ func (d *Daemon) newChange(method string, request any) string {
 	}
 }
 
+type byContentKey struct{}
+
+// ByContent returns a context in which the ID of a change depends on its whole request. It is for a
+// command that plans anew when it is repeated, and may then send another change of the same object.
+func ByContent(ctx context.Context) context.Context {
+	return context.WithValue(ctx, byContentKey{}, true)
+}
+
 // target returns what a request names as the object to change: a reference, the name of what it
 // creates, or a new unlock key.
 func target(request any) string {
@@ -98,7 +106,12 @@ func target(request any) string {
 func (d *Daemon) once(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker,
 	opts ...grpc.CallOption) error {
 	d.changes.Store(true)
-	id := d.newChange(method, request)
+	var content []byte
+	if ctx.Value(byContentKey{}) != nil {
+		// A request that cannot be encoded is never sent.
+		content, _ = proto.MarshalOptions{Deterministic: true}.Marshal(request.(proto.Message))
+	}
+	id := d.newChange(method+string(content), request)
 	ctx = metadata.AppendToOutgoingContext(ctx, api.RequestIDKey, id)
 	for try := 1; ; try++ {
 		start := time.Now()

@@ -15,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/ca"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/clusterfile"
+	"warden/cmd/wardenctl/internal/clusterplan"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/settings"
 	"warden/internal/keys/keyio"
@@ -25,7 +26,7 @@ func Command(c *cli.Run) *cobra.Command {
 		"  wardenctl swarm init --advertise-addr 192.0.2.1:2377\n  wardenctl swarm join-token worker",
 		initCommand(c), swarmJoinCommand(c), joinTokenCommand(c), tokenCommand(c), unlockCommand(c), unlockKeyCommand(c), updateCommand(c),
 		rotateDEKCommand(c), ca.Command(c), reconnectCommand(c), guardCommand(c), resetTimeCommand(c), resumeCommand(c),
-		releaseBrakeCommand(c), leaveCommand(c), StatusCommand(c), clusterfile.ExportCommand(c))
+		releaseBrakeCommand(c), leaveCommand(c), StatusCommand(c), clusterfile.ExportCommand(c), clusterplan.ApplyCommand(c))
 }
 
 func updateCommand(c *cli.Run) *cobra.Command {
