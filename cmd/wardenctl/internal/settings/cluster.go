@@ -92,7 +92,8 @@ func ClusterUpdate(is *api.Cluster, changes []Change) *api.UpdateClusterRequest 
 func checkCluster(c *api.Cluster) error {
 	err := cmp.Or(checkLifetime(c.LeafTtlNs, warden.LeafTTLMin, warden.LeafTTLMax),
 		checkLifetime(c.IdentityTtlNs, warden.IdentityTTLMin, warden.IdentityTTLMax),
-		api.CheckAuditRetention(c.AuditRetention()), api.CheckHeartbeat(c.HeartbeatNs), api.DataPathOf(c.DataPathPort).Check())
+		api.CheckAuditRetention(cmp.Or(time.Duration(c.AuditRetentionNs), api.AuditRetentionDefault)),
+		api.CheckHeartbeat(c.HeartbeatNs), api.DataPathOf(c.DataPathPort).Check())
 	if c.TrustDomain != "" {
 		err = cmp.Or(err, identity.CheckTrustDomain(c, c.TrustDomain))
 	}

@@ -9,10 +9,10 @@ import (
 )
 
 // ZoneUpdates returns the flags of the "zone update" commands that make changes from [DiffZone], in
-// order: one for the zone's rules, and one for each protected service. The words are not quoted.
+// order: first the zone's rules, and then each protected service. The words are not quoted.
 func ZoneUpdates(changes []Change) (commands [][]string) {
-	var own, unprotected []string
-	services := map[string][]string{}
+	var own, resume, unprotected []string
+	services, forward := map[string][]string{}, Zone.Row("log-forward")
 	for _, c := range changes {
 		switch {
 		case c.Row == Protect:
@@ -20,15 +20,17 @@ func ZoneUpdates(changes []Change) (commands [][]string) {
 			for _, name := range c.Added {
 				services[name] = nil
 			}
+		case c.Row == Zone.Row("log-destination") && slices.Equal(forward.Get(c.was), forward.Get(c.is)) &&
+			slices.Contains(c.Removed, forward.Get(c.is)[0]):
+			// An update refuses to remove the destination to which the zone goes on forwarding.
+			own, resume = slices.Concat(own, c.arguments(), []string{"--log-forward", "none"}), each(forward.Key, forward.Get(c.is))
 		case c.Service == "":
 			own = append(own, c.arguments()...)
 		case !slices.Contains(unprotected, c.Service):
 			services[c.Service] = append(services[c.Service], c.arguments()...)
 		}
 	}
-	if len(own) > 0 {
-		commands = append(commands, own)
-	}
+	commands = slices.DeleteFunc([][]string{own, resume}, func(words []string) bool { return len(words) == 0 })
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		commands = append(commands, append([]string{"--protect", name}, services[name]...))
 	}
@@ -55,7 +57,7 @@ func (c Change) arguments() []string {
 		return append(each("cap-drop", c.Removed), added...)
 	}
 	// No flag takes a capability off one of the zone's lists without putting it on the other.
-	return each(c.Key, append([]string{"RESET"}, c.all...))
+	return each(c.Key, append([]string{"RESET"}, c.Get(c.is)...))
 }
 
 func each(flag string, texts []string) (words []string) {

@@ -17,7 +17,7 @@ type Change struct {
 	// true if the opposite change would widen. Both can be true, or neither.
 	Widens, Narrows bool
 
-	all []string // the texts of the setting after the change
+	was, is proto.Message // the two records
 }
 
 // A side is the state before or after a change.
@@ -34,7 +34,7 @@ func (t Table) diff(was, is side) (changes []Change) {
 		}
 		before, after := r.Get(was.record), r.Get(is.record)
 		if was.only, is.only = without(before, after), without(after, before); len(was.only)+len(is.only) > 0 {
-			changes = append(changes, Change{Row: r, Removed: was.only, Added: is.only, all: after,
+			changes = append(changes, Change{Row: r, Removed: was.only, Added: is.only, was: was.record, is: is.record,
 				Widens: r.widens != nil && r.widens(was, is), Narrows: r.widens != nil && r.widens(is, was)})
 		}
 	}

@@ -146,6 +146,11 @@ func (r *Row) Signed() bool {
 }
 
 func normalizeZone(z *api.Zone) (err error) {
+	for _, name := range slices.Concat(z.TaskPolicy.GetCapabilityAdd(), z.TaskPolicy.GetCapabilityDrop()) {
+		if taskspec.CapabilityName(name) == "RESET" {
+			return invalid("RESET is not a capability; the list in a file is always the whole list")
+		}
+	}
 	// With flags, the drop wins. A reviewer of a file should not need to know that.
 	for _, name := range z.TaskPolicy.GetCapabilityAdd() {
 		if slices.Contains(z.TaskPolicy.CapabilityDrop, name) {
