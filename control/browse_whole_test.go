@@ -46,7 +46,7 @@ func TestBrowseByReference(t *testing.T) {
 func TestWholeRecordsAreThoseOfList(t *testing.T) {
 	w := newStaffed(t)
 	for _, actor := range []*api.Actor{root, staffActor("dana"), staffActor("vic"), staffActor("mia")} {
-		for _, kind := range []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_NODE} {
+		for _, kind := range []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_NODE, api.Kind_KIND_OPERATOR} {
 			lines, err := browse(t.Context(), w.As(actor), &api.BrowseRequest{Kind: kind, Whole: true})
 			list, listErr := w.As(actor).List(t.Context(), &api.ListRequest{Kind: kind})
 			if err != nil || listErr != nil || len(lines) != len(list.Objects) || len(lines) == 0 {

@@ -77,7 +77,7 @@ func checkBrowse(r *api.BrowseRequest) error {
 	const op = "listing"
 	keys := api.FilterKeys(r.Kind)
 	switch {
-	case len(keys) == 0 && !(r.GetWhole() && r.Kind == api.Kind_KIND_NETWORK):
+	case len(keys) == 0 && !(r.GetWhole() && (r.Kind == api.Kind_KIND_NETWORK || r.Kind == api.Kind_KIND_OPERATOR)):
 		return warden.Errorf(warden.CodeInvalid, op, "there is no list of kind %d", r.Kind)
 	case len(r.Nodes) > 0 && r.Kind != api.Kind_KIND_TASK,
 		len(r.Services) > 0 && r.Kind != api.Kind_KIND_TASK && r.Kind != api.Kind_KIND_SERVICE:
