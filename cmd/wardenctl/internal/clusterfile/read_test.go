@@ -18,7 +18,7 @@ func parse(t testing.TB, content string) *File {
 	t.Helper()
 	f, err := Parse("f", []byte(content))
 	if err != nil {
-		t.Fatalf("Parse(%.2000q) = %v", content, err)
+		t.Fatalf("Parse(%.200q) = %v", content, err)
 	}
 	return f
 }
