@@ -40,8 +40,9 @@ func (p *Plan) newWalk() *walk {
 			w.directions[e.object] = direction{widens: true}
 		}
 	}
-	if p.options.Caller.GetOperatorId() != "" {
-		w.caller = p.options.Caller.Name
+	// An auditor gets the plan that a manager's socket would get.
+	if who := p.options.Caller; who.GetOperatorId() != "" && w.mayApply(p.old.operators[who.Name]) {
+		w.caller = who.Name
 	}
 	return w
 }

@@ -98,7 +98,7 @@ func howToSet(c settings.Change) (remarks []string) {
 	const only = "is only compared; "
 	switch c.Key {
 	case "autolock", "trust-domain":
-		return []string{only + "correct the file, or run " + command("swarm", "update", "--"+c.Key+"="+c.Added[0])}
+		return []string{only + "correct the file, or run `wardenctl swarm update --" + c.Key + "=" + ui.ShellValue(c.Added[0]) + "`"}
 	case "backup-recipient":
 		if len(c.Added) > 0 {
 			remarks = append(remarks, only+"add each missing key with `wardenctl backup recipient add FILE`")
