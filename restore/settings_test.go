@@ -64,3 +64,13 @@ func TestTheReportOffersNoRemovedBinding(t *testing.T) {
 		"only the remaining issuers are back":   len(v.Cluster().OidcIssuers) == 2 && v.Cluster().OIDCIssuer("gone") == nil,
 	})
 }
+
+func TestDeployersOnManagersSurviveARestore(t *testing.T) {
+	c := newCluster(t)
+	edit(c, c.View().Zone("default"), func(z *api.Zone) { z.DeployOnManagers = true })
+	edit(c, c.View().Managers()[0], func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_ACTIVE })
+	c.do(store.Put(&api.Operator{Id: warden.NewID(), Name: "ci", Grants: []*api.Grant{{Role: "deployer", Zones: []string{"default"}}}}, 0))
+	if v, _ := prepare(t, input(c.backUp(), c.export(1))); !v.Zone("default").DeployOnManagers {
+		t.Error("the restored zone forbids deployers on managers")
+	}
+}

@@ -118,14 +118,21 @@ func audienceWarnings(v *store.View, now, next *api.Zone, removed []string) (war
 	return append(warnings, report.Line("issued tokens stay valid until they expire. These services use an audience that the zone no longer allows: ", names, "")...)
 }
 
-// deployWarnings says what a zone gives up when it begins to allow deployers on managers. now is
-// nil for a new zone.
-func deployWarnings(now, next *api.Zone) []string {
-	if now.GetDeployOnManagers() || !next.DeployOnManagers {
+// deployWarnings says what a zone gives up when it begins to allow deployers on managers, or gives
+// them another way to the host. now is nil for a new zone.
+func deployWarnings(now, next *api.Zone) (warnings []string) {
+	if !next.DeployOnManagers {
 		return nil
 	}
-	return []string{"the deployers of zone " + next.Name + " may run tasks on its managers. " +
-		"A task that escapes on a manager gets every key of the cluster"}
+	var had []string
+	if now.GetDeployOnManagers() {
+		had = WaysToHost(now)
+	} else {
+		warnings = []string{"the deployers of zone " + next.Name + " may run tasks on its managers. " +
+			"A task that escapes on a manager gets every key of the cluster"}
+	}
+	added := slices.DeleteFunc(WaysToHost(next), func(way string) bool { return slices.Contains(had, way) })
+	return append(warnings, report.Line("a deployer may need no escape to take over a manager, because the zone allows ", added, "")...)
 }
 
 // servicesWhere returns the sorted names of the services that meet the condition.
@@ -168,4 +175,33 @@ func setuidWarnings(v *store.View, now, next *api.Zone) (warnings []string) {
 		warnings = append(warnings, "the zone allows only strict confinement, with which set-uid programs never work")
 	}
 	return warnings
+}
+
+// WaysToHost lists the rules that give every service of the zone access to its host. Each bind
+// mount counts, because a task can write there as root, and only the admin knows what the host does
+// with those files. The allowances of protected services do not count, because only admins use them.
+func WaysToHost(z *api.Zone) (ways []string) {
+	p := z.GetTaskPolicy()
+	if !api.ForbidsHostNetwork(z) {
+		ways = append(ways, "the host's network")
+	}
+	for _, path := range p.GetBindMounts() {
+		ways = append(ways, "a mount of "+path)
+	}
+	for _, c := range p.GetCapabilityAdd() {
+		// A strict zone lists even the standard capabilities.
+		if !slices.Contains(taskspec.Policy{}.Capabilities(), c) {
+			ways = append(ways, "the capability "+c)
+		}
+	}
+	for _, port := range z.HostPorts {
+		ways = append(ways, "the host's port "+port.Text())
+	}
+	if p.GetSetuidAllowed() {
+		ways = append(ways, "set-uid programs")
+	}
+	if p.GetHostSysAllowed() {
+		ways = append(ways, "the host's /sys")
+	}
+	return ways
 }

@@ -78,13 +78,13 @@ var (
 		Text: "these managers run without root, so they answer no published port: $Hosts. Point load balancers at the workers"})
 	SetupNoSchedule = declare(Note, "setup-backup-schedule", Kind{AllZones: true, Step: 6, Check: "backup-schedule",
 		Text: "these managers write no backups: $Hosts. Set WARDEN_BACKUP_DIR in their /etc/warden/environment, " +
-			"and restart them one at a time"})
+			"as `warden setup` does, and restart them one at a time"})
 	SetupVolumeBackup = declare(Note, "setup-volume-backup", Kind{AllZones: true, Step: 6, Check: "volume-backup",
 		Text:     "the cluster knows of no backup of these volumes: $Volumes. A backup stops the tasks of its volume while it runs",
 		Remedies: []Remedy{do(policy.Deploy, "Back each one up", "wardenctl volume backup --recipient $Recipient --node $Node $Volume $File")}})
 	SetupNoMetrics = declare(Note, "setup-metrics", Kind{AllZones: true, Step: 7, Check: "metrics",
 		Text: "these managers serve no metrics, so their alerts are silent: $Hosts. " +
-			"Set WARDEN_METRICS in their /etc/warden/environment, and restart them one at a time"})
+			"Set WARDEN_METRICS in their /etc/warden/environment, as `warden setup` does, and restart them one at a time"})
 	SetupNotScraped = declare(Note, "setup-scrapes", Kind{AllZones: true, Step: 7, Check: "scrapes",
 		Text:  "these managers have not been scraped recently: $Hosts. Check Prometheus's targets and the firewalls",
 		Means: "Nobody has read a manager's metrics in the last ten minutes, or since the manager started."})

@@ -115,13 +115,18 @@ func countManagers(f facts, add report) {
 			n++
 		}
 	}
+	var d *difference
 	switch {
 	case len(f.nodes) == 1 && f.isServer(f.nodes[0]):
 		add("", finding.SetupOneServer.New())
 	case n < managersMin:
-		add("", finding.SetupFewManagers.New(namelist.Plural(n, "manager", "managers"), managersMin))
+		d = add("", finding.SetupFewManagers.New(namelist.Plural(n, "manager", "managers"), managersMin))
 	case n%2 == 0:
-		add("", finding.SetupEvenManagers.New(n, n-1))
+		d = add("", finding.SetupEvenManagers.New(n, n-1))
+	}
+	if i := slices.IndexFunc(f.nodes, f.isServer); d != nil && i >= 0 {
+		zone := shellword.Quote(f.nodes[i].GetZone())
+		d.Command = "wardenctl swarm join-token --uses 1 --zone " + zone + " manager | ssh HOST warden setup server"
 	}
 }
 

@@ -47,6 +47,10 @@ func TestEachDifferenceHasItsCommand(t *testing.T) {
 		"four managers":     {func(f *facts) { f.nodes = append(f.nodes, manager("m4")) }, mint},
 		"a paused manager": {func(f *facts) { f.nodes[1].Availability = api.Availability_AVAILABILITY_PAUSE },
 			"manager-tasks/m2: node update --availability drain m2"},
+		"too few servers": {func(f *facts) {
+			f.nodes, f.zones[0].DeployOnManagers = f.nodes[1:], true
+			f.nodes[0].Zone, f.nodes[0].Availability = "prod", api.Availability_AVAILABILITY_ACTIVE
+		}, "managers: swarm join-token --uses 1 --zone prod manager | ssh HOST warden setup server"},
 		"no autolock":        {func(f *facts) { f.cluster.Autolock = false }, "autolock: swarm update --autolock=true"},
 		"a long token":       {func(f *facts) { f.tokens[0].ExpiresNs++ }, revoke},
 		"an endless token":   {func(f *facts) { f.tokens[0].ExpiresNs = 0 }, revoke},
