@@ -110,7 +110,8 @@ func IssuerCommand(i *api.OIDCIssuer) string {
 	for _, r := range Issuer {
 		for _, text := range r.Export(i) {
 			if has(i, r.field) {
-				command += " --" + r.Key + " " + cmp.Or(map[string]string{"keys": "FILE", "public-secret": "TEXT"}[r.Key], shellword.Quote(text))
+				placeholder := map[string]string{"keys": "FILE", "public-secret": "TEXT"}[r.Key]
+				command += " --" + r.Key + " " + cmp.Or(placeholder, shellword.Quote(text))
 			}
 		}
 	}

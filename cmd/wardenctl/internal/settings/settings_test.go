@@ -83,7 +83,8 @@ func mustRead(t *testing.T, kind, text string) proto.Message {
 
 func TestExportHasOneSpellingAndNoDefaults(t *testing.T) {
 	for _, c := range [][3]string{
-		{"cluster", "cert-expiry 2160h; placement-strategy SPREAD; data-path-port 0; default-quota cpus=none stored=1024m tasks=default", ""},
+		{"cluster", "cert-expiry 2160h; placement-strategy SPREAD; data-path-port 0", ""},
+		{"cluster", "default-quota cpus=none stored=1024m tasks=default", ""},
 		{"cluster", "cert-expiry 90m; default-quota tasks=none; autolock TRUE", "1h30m tasks=none true"},
 		{"zone", "confinement Ordinary; image nginx *; log-forward None; offline-limit 0s; quota tasks=default; exec ALLOW", ""},
 		{"zone", "cap-add cap_net_admin KILL kill; image nginx; port-range 80,82 81", "KILL NET_ADMIN docker.io/library/nginx 80-82"},

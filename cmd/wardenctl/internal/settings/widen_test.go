@@ -212,7 +212,8 @@ func TestZoneUpdatesOfProtectedServices(t *testing.T) {
 	was := protecting(&api.ProtectedService{Name: "a", Setuid: true},
 		&api.ProtectedService{Name: "b", Capabilities: []string{"KILL"}, Images: []string{"*"}})
 	is := protecting(&api.ProtectedService{Name: "b", HostSys: true}, &api.ProtectedService{Name: "c"})
-	want := [][]string{{"--unprotect", "a"}, strings.Fields("--protect b --cap-drop KILL --image-rm * --host-sys allow"), {"--protect", "c"}}
+	want := [][]string{{"--unprotect", "a"},
+		strings.Fields("--protect b --cap-drop KILL --image-rm * --host-sys allow"), {"--protect", "c"}}
 	if got := ZoneUpdates(DiffZone(was, is, nil, nil)); !slices.EqualFunc(got, want, slices.Equal) {
 		t.Errorf("ZoneUpdates = %q, want %q", got, want)
 	}
