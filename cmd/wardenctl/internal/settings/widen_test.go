@@ -218,3 +218,14 @@ func TestZoneUpdatesOfProtectedServices(t *testing.T) {
 		t.Errorf("ZoneUpdates = %q, want %q", got, want)
 	}
 }
+
+// Too few drawn zones have this combination.
+func TestCapDropOfAStrictZoneLimitsAProtectedService(t *testing.T) {
+	was := mustRead(t, "zone", "confinement strict; cap-drop KILL; protect logs").(*api.Zone)
+	was.TaskPolicy.Protected("logs").OrdinaryConfinement = true
+	is := api.Clone(was)
+	is.TaskPolicy.CapabilityDrop = nil
+	if !widens(DiffZone(was, is, nil, nil)) {
+		t.Errorf("DiffZone(%v, %v) does not widen", was, is)
+	}
+}
