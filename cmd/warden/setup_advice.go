@@ -49,7 +49,7 @@ func (s *setup) adviseFirewall(ctx context.Context) {
 	})
 	fmt.Fprint(s.cmd.OutOrStdout(), firewall.Advice(ports))
 	if !isKnown {
-		s.say("If you give the cluster another --data-path-port, open that UDP port and the next one instead.")
+		s.say("If the cluster has another --data-path-port, open that UDP port and the next one instead.")
 	}
 }
 

@@ -125,7 +125,10 @@ func (s *setup) readPipe(ctx context.Context) ([]byte, error) {
 
 // checkMember refuses a host that is something else than the command line says.
 func (s *setup) checkMember(ctx context.Context) error {
+	owner, _ := foreignOwner(s.dir)
 	switch m := s.member; {
+	case owner == convert.Nobody && !s.convertsHost():
+		return checkOwner(s.dir)
 	case m != nil && s.ticket != nil && !s.knowsRoot(ctx, s.ticket.Token.RootHash):
 		return warden.Hint(warden.Errorf(warden.CodeInitialized, "", "this host belongs to cluster %s, but the token is from another cluster, "+
 			"or from before a rotation of the root CA", plain(m.ClusterID)), "to stay, repeat the command without a token. "+
@@ -182,7 +185,7 @@ func (s *setup) prepareJoin(ctx context.Context) error {
 			t.Role, s.role, s.nodeRole()), mint)
 	case t.Guarded && s.guard.pin == "":
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the token is for a guarded zone"),
-			"add --guard PIN --guard-key FILE. Take the pin from a signer, never from a manager")
+			"add --guard PIN --guard-key FILE. Take the pin from a signer, and never log in to this host from a manager")
 	case len(s.request.Addresses) > 0:
 	case len(t.Addresses) == 0:
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "the token came without the address of a manager"),

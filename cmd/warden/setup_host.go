@@ -109,21 +109,21 @@ func (s *setup) writeSettings(context.Context) (err error) {
 // convertsHost reports whether this run takes root away. A member would be locked afterwards.
 func (s *setup) convertsHost() bool { return s.role == ca.RoleManager && s.member == nil }
 
-// makeBackupFolder creates the folder for the daemon's user. A folder of the admin's choice keeps
-// its owner if it exists, because other programs may use it.
+// makeBackupFolder gives the daemon's user the usual folder. One that the admin chose stays as it
+// is, because other programs may use it. The conversion warns if the account cannot write there.
 func (s *setup) makeBackupFolder(context.Context) (err error) {
-	dir := filepath.Clean(s.inForce()[hostsetup.BackupDir])
-	if s.role == ca.RoleWorker || !filepath.IsAbs(dir) {
+	const dir = hostsetup.BackupFolder
+	if s.role == ca.RoleWorker || filepath.Clean(s.inForce()[hostsetup.BackupDir]) != dir {
 		return nil
 	}
 	var owner convert.Owner
-	if s.convertsHost() || isRootless(s.dir) {
+	if owner.UID, _ = foreignOwner(s.dir); s.convertsHost() {
 		if owner, err = convert.MakeAccount(); err != nil {
 			return err
 		}
 	}
 	var stat unix.Stat_t
-	if unix.Stat(dir, &stat) == nil && (dir != hostsetup.BackupFolder || stat.Uid != 0 || owner.UID == 0) {
+	if unix.Lstat(dir, &stat) == nil && (stat.Uid != 0 || owner.UID == 0) {
 		return nil
 	}
 	parent := filepath.Dir(dir)
@@ -155,7 +155,7 @@ func (s *setup) dropRoot(ctx context.Context) error {
 func (s *setup) startDaemon(ctx context.Context) error {
 	systemctl := func(verb, done string) error {
 		if !systemd.IsInit() {
-			return withoutSystemd(verb + " `warden run` with the variables of " + convert.SettingsFile + " in its environment")
+			return withoutSystemd(verb + " `warden run` as the owner of " + s.dir + ", with the variables of " + convert.SettingsFile)
 		}
 		if err := convert.Systemctl(verb); err != nil {
 			return err
@@ -168,13 +168,13 @@ func (s *setup) startDaemon(ctx context.Context) error {
 			return err
 		}
 	}
-	isStale := s.changed
+	isStale := s.changed // without a view of the daemon's process
 	if s.daemon.variables != nil {
 		isStale = hostsetup.IsStale(s.settings, s.daemon.variables, s.daemon.flags)
 	}
 	switch {
 	case !isStale:
-	case s.daemon.GetRole() == api.Role_ROLE_MANAGER:
+	case s.daemon.GetRole() == api.Role_ROLE_MANAGER || s.member != nil && s.role != ca.RoleWorker:
 		s.warn("the new settings apply after `systemctl restart warden`. Restart one manager at a time. With autolock, have the unlock key ready")
 	default:
 		return systemctl("restart", "Restarted")

@@ -12,8 +12,9 @@ import (
 // TestSetup runs `warden setup` in each role, repeats it, and makes an operator's mistakes.
 func TestSetup(t *testing.T) {
 	t.Parallel()
-	hosts := bed.New(t).Hosts([]string{"m1", "m2", "w1"}, bed.WithSystem(""))
-	m1, m2, w1, dir := hosts[0], hosts[1], hosts[2], t.TempDir()
+	testcluster.Need(t, "ssh-keygen")
+	hosts := bed.New(t).Hosts([]string{"m1", "m2", "w1", "w2"}, bed.WithSystem(""))
+	m1, m2, w1, w2, dir := hosts[0], hosts[1], hosts[2], hosts[3], t.TempDir()
 	run := func(h *bed.Host, script string, patterns ...string) string {
 		t.Helper()
 		out, err := h.Shell(dir, "set -e; "+script)
@@ -45,13 +46,13 @@ func TestSetup(t *testing.T) {
 	keepsDaemon(w1, "! warden setup manager <worker", "the token is for a worker")
 	keepsDaemon(w1, "! grep -o 'WDNTKN[^ ]*' worker | warden setup worker", "without the address")
 	keepsDaemon(w1, "! warden setup worker $(grep -o 'WDNTKN[^ ]*' worker)", "other users can read arguments")
-	keepsDaemon(w1, "! sed 's/--token/--guard PIN --guard-key FILE &/' worker | warden setup worker", "from a signer")
 	keepsDaemon(w1, "! warden setup --guard '' --guard-key '' worker <worker", "needs both")
 	keepsDaemon(w1, "! warden setup --advertise-addr 0.0.0.0 worker <worker", "nobody can connect")
 	run(w1, "ls -A /etc/warden", "^$")
 
-	t.Log("A run was interrupted before the restart.")
-	run(w1, "echo WARDEN_METRICS="+w1.IP+":9000 >/etc/warden/environment")
+	t.Log("Without systemd, a run ends before the restart. The next run does the rest.")
+	keepsDaemon(w1, "! unshare -pf --mount-proc warden setup worker <worker", "WARDEN_METRICS", "restart `warden run`")
+	run(w1, "sed -i s/9377/9000/ /etc/warden/environment")
 	run(m1, "ssh w1 warden setup worker <worker", "^Restarted", "as a worker", "51830.51831/udp", "9000", changed)
 	for _, input := range []string{"<worker", "", "--token-file deleted"} {
 		keepsDaemon(w1, "warden setup worker "+input, same)
@@ -75,12 +76,21 @@ func TestSetup(t *testing.T) {
 	run(m2, "grep -o 'WDNTKN[^ ]*' manager | warden setup server "+m1.IP, "as a server", "51830-51831", changed)
 	run(m1, "wardenctl node ls", `m2 .* Active`, `m1 .* Drain`)
 
-	t.Log("A removed node stays out, and a rebooted manager stays locked.")
+	t.Log("A removed node stays out until its daemon restarts.")
 	run(m1, "wardenctl node rm --force w1")
 	testcluster.Await(t, limit, func() error { _, err := w1.Shell("/", "wardenctl status 2>&1 | grep 'were deleted'"); return err })
 	run(m1, "! wardenctl swarm join-token worker | ssh w1 warden setup worker", "was removed")
 	run(m1, "ssh w1 systemctl restart warden; ! wardenctl swarm join-token -q worker | ssh w1 warden setup server "+m1.IP,
 		"has joined as a worker")
+
+	t.Log("A guarded host takes its pin only from the command line.")
+	run(m1, `export WARDEN_GUARD_DIR=charters; for k in owner spare; do ssh-keygen -q -t ed25519 -N '' -f $k; done
+wardenctl zone guard --yes --sign-key owner --owner spare.pub --key-out pci.key pci
+wardenctl swarm join-token --zone pci worker >guarded; wardenctl zone charter -q pci >pin`)
+	keepsDaemon(w2, "! warden setup worker <guarded", "from a signer")
+	run(w2, "warden setup --guard $(cat pin) --guard-key pci.key worker <guarded; wardenctl swarm guard | grep $(cat pin)", "in zone pci")
+
+	t.Log("A rebooted manager stays locked.")
 	m1.PowerOff()
 	m1.Boot()
 	run(m1, "warden setup --first manager", "^Started", "is locked", changed)

@@ -219,7 +219,23 @@ curl -sSf --noproxy '*' --cacert certs/ca.pem --cert certs/cert.pem --key certs/
 	c.run("wardenctl service create --detach=false --name web -p 80:80 host warden-echo serve web 80")
 	await(t, "the task answers", answers)
 
-	t.Log("A host without a cluster is converted. A purge leaves no link to the unit.")
-	c.run("wardenctl swarm leave --force; warden convert; " + dpkg + "-P warden")
+	t.Log("`warden setup` mends a killed run, and joins without root from a unit like cloud-init's.")
+	const other = "wardenctl -H unix:///tmp/other/sock "
+	c.run("wardenctl swarm leave --force; rm -r calls /etc/warden/environment /var/backups/warden; systemctl restart warden")
+	c.run("install -d -o nobody /tmp/other; systemd-run --uid nobody " +
+		"warden run --state-dir /tmp/other/state --socket /tmp/other/sock --hostname other --listen " + address + ":2400")
+	c.await(other + "version")
+	c.run(other + "swarm init --autolock >/dev/null; " + other + "swarm join-token --uses 1 manager >token")
+	c.run("warden setup --first server", "Restarted the daemon")
+	c.run("CUT=7 PATH=/srv/killer:$PATH warden setup manager <token || echo exit $?", "exit 137")
+	c.run("systemd-run -p Type=oneshot -p After=network-online.target warden setup --token-file /srv/token manager")
+	c.run("printf s3cret | " + other + "secret create db-password -")
+	c.runsAs("warden-manager", "warden-manager")
+	c.run("stat -c %U /var/backups/warden; curl -sSf --noproxy '*' $(sed -n s/WARDEN_METRICS=//p /etc/warden/environment)/metrics",
+		"^warden-manager\n")
+	c.keepsDaemon("warden setup manager <token", "Nothing changed")
+
+	t.Log("A purge leaves no link to the unit.")
+	c.run(dpkg + "-P warden")
 	c.run("find /etc/systemd/system /etc/warden -name 'warden*.service' -o -name without-root", "^$")
 }

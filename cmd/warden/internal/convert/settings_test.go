@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -41,4 +42,23 @@ func TestWarnings(t *testing.T) {
 			t.Errorf("with %s=%s, Warnings(%v) = %q, want %q", c.variable, c.path, c.to, got, c.want)
 		}
 	}
+}
+
+func TestAddSettingsKeepsTheAdminsFile(t *testing.T) {
+	file, link := t.TempDir()+"/warden/environment", t.TempDir()+"/link"
+	add := func(path, want string, mode os.FileMode) {
+		t.Helper()
+		if err := AddSettings(path, []string{"A=1", "B=2"}); err != nil {
+			t.Fatal(err)
+		}
+		got, _ := os.ReadFile(file)
+		if info, _ := os.Stat(file); string(got) != want || info.Mode() != mode {
+			t.Errorf("AddSettings(%s) = %q with %v, want %q with %v", path, got, info.Mode(), want, mode)
+		}
+	}
+	add(file, "A=1\nB=2\n", 0o600)
+	if err := errors.Join(os.WriteFile(file, []byte("# mine\nC=3"), 0), os.Chmod(file, 0o640), os.Symlink(file, link)); err != nil {
+		t.Fatal(err)
+	}
+	add(link, "# mine\nC=3\n\nA=1\nB=2\n", 0o640)
 }
