@@ -113,6 +113,9 @@ func (p *productionInit) run(ctx context.Context, d *cli.Daemon) error {
 	if isNew {
 		err = p.create(ctx, d)
 	}
+	if cli.Code(err) == warden.CodeInitialized { // The daemon may just have completed an interrupted call.
+		err = p.checkOwn(ctx, d, info)
+	}
 	if err == nil {
 		err = p.finish(ctx, d)
 	}

@@ -1,0 +1,101 @@
+package e2e
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"warden/test/bed"
+	"warden/test/testcluster"
+)
+
+const productionInit = "wardenctl swarm init --production "
+
+var anyPrintedKey = regexp.MustCompile(`WDNKEY-|WDNSHR-|WDNTKN-|AGE-SECRET-KEY-`)
+
+// initHost is a host whose working directory has the small file system "disk".
+type initHost struct {
+	*testing.T
+	host *bed.Host
+	dir  string
+}
+
+func TestProductionInit(t *testing.T) {
+	t.Parallel()
+	h := initHost{t, bed.New(t).Hosts([]string{"m1"})[0], t.TempDir()}
+	h.wants("mkdir disk; mount -t tmpfs t disk", "")
+	h.wholeKeys()
+	h.wants("wardenctl swarm leave --force; ! "+productionInit+"--keep disk/keys", "has the keys of another cluster")
+	h.wants("mv disk/keys old", "")
+	h.sharesAndRootKey()
+	h.wants("! "+productionInit+"--keep old", "whose unlock key is not in")
+}
+
+// wants runs a script, which must succeed, match the pattern and print no key.
+func (h initHost) wants(script, pattern string) {
+	h.Helper()
+	out, err := h.host.Shell(h.dir, "set -e; "+script)
+	if err != nil || !regexp.MustCompile(pattern).MatchString(out) || anyPrintedKey.MatchString(out) {
+		h.Fatalf("%s = %v, want %q and no key:\n%s", script, err, pattern, out)
+	}
+}
+
+// initOnGrowingDisk repeats the init on a disk that grows by so many blocks after each failure.
+// Each file takes one block.
+func (h initHost) initOnGrowingDisk(flags string, blocks ...int) {
+	h.Helper()
+	size := 0
+	for _, more := range blocks {
+		size += more
+		h.wants(fmt.Sprintf("mount -o remount,nr_blocks=%d disk; ! %s", size, productionInit+flags), "(?s)repeat the command.*no space left")
+	}
+	h.wants("mount -o remount,nr_blocks=99 disk; "+productionInit+flags, "(?s)Swarm initialized.*Move the folder off this host")
+}
+
+// keysWork restarts the manager, and uses the keys in these files.
+func (h initHost) keysWork(unlock, backup string) {
+	h.Helper()
+	h.host.Stop()
+	h.host.Start()
+	h.wants("! "+productionInit+"--keep disk/keys", "swarm unlock")
+	h.wants("cd disk/keys; cat "+unlock+" | wardenctl swarm unlock", "unlocked")
+	testcluster.AwaitSuccess(h, h.host, "node", "ls")
+	h.wants("rm -f b.age; wardenctl backup create b.age; (cd disk/keys; cat "+backup+") >key; "+
+		"wardenctl backup verify b.age --identity key --root disk/keys/root.pem", "The file is whole")
+}
+
+func (h initHost) wholeKeys() {
+	for flags, want := range map[string]string{
+		"--autolock=false":                "needs autolock",
+		"--production=false --keep keys":  "--keep needs --production",
+		"--keep .":                        "has other files",
+		"--shares 3":                      "--threshold",
+		"--root-out warden-keep/root.pem": "another name",
+	} {
+		h.wants("! "+productionInit+flags, want)
+	}
+	h.wants("ls -A", "^disk\n$")
+	h.wants("! "+productionInit+"--cert-expiry 1000d", "(?s)repeat the command.*lifetime")
+	h.wants("sha256sum warden-keep/* >sum; "+productionInit+"; sha256sum -c sum; wardenctl swarm leave --force", "unlock.key: OK")
+
+	h.initOnGrowingDisk("--keep disk/keys --availability active", 1, 1, 1, 1)
+	h.wants("cd disk/keys; stat -c %a . *; cat .gitignore", `^700\n(600\n){4}\*\n$`)
+	h.wants("cat disk/keys/README.txt", "(?s)\nunlock.key\n.*\nbackup.key\n.*\nroot.pem\n")
+	h.wants("wardenctl swarm token ls -q", "^$")
+	testcluster.AwaitOutput(h, h.host, "^prod\n", "node", "ls", "--format", "{{.Zone}}")
+	h.keysWork("unlock.key", "backup.key")
+
+	// A repetition does not undo an admin's change.
+	h.wants("wardenctl zone update --secret-env allow prod; "+productionInit+"--keep disk/keys", "nothing was changed")
+	self := strings.TrimSpace(h.host.Ctl("node", "ls", "-q"))
+	wantDifferences(h.T, h.host, "admin", "logs", "manager-tasks/"+self, "managers", "secret-env/prod")
+}
+
+func (h initHost) sharesAndRootKey() {
+	h.wants("echo open sesame >phrase", "")
+	// The disk is full at the second share of the unlock key, and then at that of the backup key.
+	h.initOnGrowingDisk("--keep disk/keys --shares 2 --threshold 2 --root-out disk/keys/root-key.pem --passphrase-file phrase", 2, 5)
+	h.wants("cd disk/keys; grep -x root-key.pem README.txt; ! ls *.key", "")
+	h.keysWork("$(grep ^unlock- README.txt)", "$(grep ^backup- README.txt)")
+}
