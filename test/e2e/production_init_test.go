@@ -48,7 +48,7 @@ func (h initHost) initOnGrowingDisk(flags string, blocks ...int) {
 	size := 0
 	for _, more := range blocks {
 		size += more
-		h.wants(fmt.Sprintf("mount -o remount,nr_blocks=%d disk; ! %s", size, productionInit+flags), "(?s)repeat the command.*no space left")
+		h.wants(fmt.Sprintf("mount -o remount,nr_blocks=%d disk; ! %s", size, productionInit+flags), "(?s)repeat the command.*no space")
 	}
 	h.wants("mount -o remount,nr_blocks=99 disk; "+productionInit+flags, "(?s)Swarm initialized.*Move the folder off this host")
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -18,21 +19,60 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestProductionPage runs each step of the page, and ends with a cluster that passes
-// `status --production`. It then weakens the cluster, and mends it with the printed commands.
+// startProduction writes the page's cluster.yml, and runs the section for one size of cluster.
+func startProduction(t *testing.T, size string, hosts []*bed.Host) *manualPage {
+	t.Helper()
+	page := openPage(t, "start/production.md", hosts)
+	_, file, _ := strings.Cut(page.text, "```yaml\n")
+	file, _, _ = strings.Cut(file, "```")
+	file = strings.ReplaceAll(file, "10.0.0.4", page.hosts["m4"].IP)
+	if size != "Six hosts" {
+		file = strings.Replace(file, "# deploy-on-managers", "deploy-on-managers", 1)
+	}
+	if err := os.WriteFile(filepath.Join(page.dir, "cluster.yml"), []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	page.run(size)
+	return page
+}
+
+// TestProductionPageWithServers sets up the small clusters, where CI then deploys as a deployer.
+func TestProductionPageWithServers(t *testing.T) {
+	t.Parallel()
+	for size, names := range map[string][]string{"One server": {"m1"}, "Three servers": {"m1", "m2", "m3"}} {
+		t.Run(size, func(t *testing.T) {
+			t.Parallel()
+			b := bed.New(t)
+			servers, outside := b.Hosts(names, bed.WithSystem("")), b.Host("m4")
+			receiveLogs(t, outside, servers)
+			page := startProduction(t, size, append(servers, outside))
+			page.run("Finish")
+			page.run("5. Operators and CI")
+			shell(t, outside, page.dir, "set -e; unset WARDEN_HOST; export WARDEN_CONFIG=$PWD/ci; "+
+				"wardenctl login --invitation "+page.token+" "+servers[0].Address()+"; "+
+				"wardenctl service create --detach=false --zone prod --name web --mode global --network bridge host sleep 3600")
+			testcluster.AwaitRunning(t, servers[0], "web", len(servers))
+			page.run("Check the result")
+		})
+	}
+}
+
+// TestProductionPage sets up six hosts, runs each step of the page, and ends with a cluster that
+// passes `status --production`. It then weakens the cluster, and mends it with the printed commands.
 func TestProductionPage(t *testing.T) {
 	t.Parallel()
 	testcluster.Need(t, "nginx", "openssl", "curl")
 	files := needFirewalls(t)
-	b := bed.New(t)
-	hosts := b.Hosts([]string{"m1", "m2", "m3", "m4", "w1", "w2", "w3"})
-	m1, page := hosts[0], openPage(t, "start/production.md", hosts)
-	for _, h := range hosts {
-		// Each host gets ufw, its own /etc, and its own folder for backups.
-		if out, err := h.Run("sh", "-c", unpack+"mount -t tmpfs t /var/backups", t.TempDir(), files); err != nil {
-			t.Fatalf("preparing %s: %v\n%s", h.Name, err, out)
-		}
-	}
+	hosts := bed.New(t).Hosts([]string{"m1", "m2", "m3", "m4", "w1", "w2", "w3"}, bed.WithSystem(files))
+	m1, page := hosts[0], startProduction(t, "Six hosts", hosts)
+	testcluster.AwaitSuccess(t, m1, "status", "--production", "--accept", "admin,logs") // The first backup needs no command.
+	wantDifferences(t, m1, "admin", "logs")
+	page.run("Finish")
+	page.text = strings.Replace(page.text, "scp -rp root@m1:", "cp -rp ", 1) // The hosts share a folder.
+	page.run("Move the keys off the cluster")
+	page.unlockKey = strings.TrimSpace(shell(t, m1, page.dir, "cat safe/warden-keep/unlock.key"))
+	shell(t, hosts[2], "/", "rm /etc/warden/environment") // Step 2 restarts m3 without its settings.
+
 	examples, err := filepath.Abs("../../examples")
 	if err != nil {
 		t.Fatal(err)
@@ -42,13 +82,12 @@ func TestProductionPage(t *testing.T) {
 	shell(t, m1, page.dir, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=www.example.org "+
 		"-keyout key.pem -out chain.pem")
 
-	steps := regexp.MustCompile(`(?m)^## (.+)$`).FindAllStringSubmatch(page.text, -1)
-	for _, step := range steps {
-		page.run(step[1])
-		switch {
-		case strings.HasPrefix(step[1], "3. "):
-			wantDifferences(t, m1, "admin", "backup", "host-network/default", "logs", "lost-volume/default", "secret-env/default")
-		case strings.Contains(step[1], "TLS"):
+	for _, section := range strings.Split(page.text[strings.Index(page.text, "\n## 1. "):], "\n## ") {
+		heading, _, _ := strings.Cut(section, "\n")
+		if strings.Contains(section, "```") {
+			page.run(heading)
+		}
+		if strings.Contains(heading, "TLS") {
 			shell(t, m1, "/", "wardenctl service create --detach=false --zone prod --name web --network web host python3 -m http.server 8000")
 			testcluster.Await(t, limit, func() error {
 				_, err := m1.Shell(page.dir, "curl -fsS --cacert chain.pem --resolve www.example.org:443:"+hosts[5].IP+" https://www.example.org/")
@@ -59,10 +98,9 @@ func TestProductionPage(t *testing.T) {
 			wantDifferences(t, m1, "logs-not-arriving/prod")
 			receiveLogs(t, hosts[3], hosts[4:])
 			awaitLogFinding(t, m1, false)
-			// The page's commands have set up only m1.
 			out := m1.Ctl("status", "--production")
-			if !strings.Contains(out, "write no backups: m2, m3.") || !strings.Contains(out, "alerts are silent: m2, m3.") {
-				t.Errorf("status --production = %s, want notes about the backups and the metrics of m2 and m3", out)
+			if !strings.Contains(out, "write no backups: m3.") || !strings.Contains(out, "alerts are silent: m3.") {
+				t.Errorf("status --production = %s, want notes about the backups and the metrics of m3", out)
 			}
 		}
 	}

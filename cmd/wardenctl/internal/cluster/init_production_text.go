@@ -38,7 +38,7 @@ and apart from the backups. The cluster cannot show a key again.
   Loss:    "wardenctl swarm ca" prints it again. Without the cluster, you cannot tell a forged backup from a true one.
   Theft:   The certificate is public. But whoever can replace this copy can make a forged backup pass.
 `
-	noteRootKey = `  Purpose: The root key signs a new issuing CA, for example after the removal of a manager. Keep its passphrase elsewhere.
+	noteRootKey = `  Purpose: The root key signs a new issuing CA, for example after a manager's removal. Keep its passphrase elsewhere.
   Command: wardenctl swarm ca --rotate --root-in %s
   Loss:    The cluster needs a new root: "wardenctl swarm ca --rotate --root-out FILE".
   Theft:   With the passphrase, the thief can sign certificates and forge backups. Give the cluster a new root.
