@@ -47,7 +47,8 @@ func Parse(content string) (first *yaml.Node, second int, _ *Fault) {
 		return nil, 0, &Fault{Text: fmt.Sprintf("the file has more than %d keys, items and commas", ValuesMax/2), TooLarge: true}
 	}
 	if i := tagDirective(content); i >= 0 {
-		return nil, 0, &Fault{Line: strings.Count(content[:i], "\n") + 1, Text: "the directive %TAG is not supported", Hint: "remove the line"}
+		return nil, 0, &Fault{Line: strings.Count(content[:i], "\n") + 1, Text: "the directive %TAG is not supported",
+			Hint: "remove the line"}
 	}
 	for decoder := yaml.NewDecoder(strings.NewReader(content)); ; {
 		var doc yaml.Node
@@ -147,9 +148,11 @@ func Entries(mapping *yaml.Node) iter.Seq2[Entry, *Fault] {
 			var fault *Fault
 			switch earlier, repeated := lines[id]; {
 			case key.Kind != yaml.ScalarNode:
-				e.Value, fault = nil, &Fault{Line: e.Line, Text: "a key is a list or a mapping", Hint: "quote a value that starts with {{ or ["}
+				e.Value = nil
+				fault = &Fault{Line: e.Line, Text: "a key is a list or a mapping", Hint: "quote a value that starts with {{ or ["}
 			case repeated:
-				fault = &Fault{Line: e.Line, Text: fmt.Sprintf("the key is given twice, first on line %d", earlier), Hint: "remove one of them"}
+				fault = &Fault{Line: e.Line, Text: fmt.Sprintf("the key is given twice, first on line %d", earlier),
+					Hint: "remove one of them"}
 				if e.Merge {
 					fault.Hint = "merge several anchors with one key: <<: [*a, *b]"
 				}

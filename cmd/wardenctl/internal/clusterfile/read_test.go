@@ -108,7 +108,8 @@ var spellings = [][2]string{
 	{"zones: {007: {}, no: {}, 1e3: {audience: 0x10}, null: {}}", "zones: {'007': {}, 'no': {}, '1e3': {audience: ['0x10']}, 'null': {}}"},
 	{"zones: {a: {secret-env: allow, hardened: true}}", "zones: {a: {host-network: forbid, lost-volume: wait}}"},
 	{"zones: {a: {hardened: false, image: '*', bind-mount: []}}", "zones: {a: {}}"},
-	{"zones: {a: &a {exec: forbid, setuid: allow}, b: {<<: *a, exec: allow}}", "zones: {a: {exec: forbid, setuid: allow}, b: {setuid: allow}}"},
+	{"zones: {a: &a {exec: forbid, setuid: allow}, b: {<<: *a, exec: allow}}",
+		"zones: {a: {exec: forbid, setuid: allow}, b: {setuid: allow}}"},
 	{"\ufeffzones:\r\n  a\u200b:\r\n    exec: forbid\u200b\r\n", "zones: {a: {exec: forbid}}"},
 	{"operators: {a: {grant: 'viewer:b,a'}}", "operators: {a: {grant: [viewer:a, viewer:b]}}"},
 }
