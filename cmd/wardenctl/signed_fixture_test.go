@@ -37,7 +37,7 @@ const plaintext = "hunter2-e81c"
 
 // desk is the working directory of the only signer of zone pci, and a manager without nodes.
 type desk struct {
-	t      *testing.T
+	t      testing.TB
 	store  *store.Store
 	keys   *guard.Keys
 	signer ssh.Signer
@@ -138,6 +138,8 @@ func (c deskCluster) NodeStates(ids []string) []*api.NodeState {
 }
 
 func (deskCluster) Managers() *api.ManagerList { return nil }
+
+func (deskCluster) AwaitManagers(context.Context, uint64) []string { return nil }
 
 type deskStream struct {
 	grpc.ServerStream
