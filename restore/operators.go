@@ -45,7 +45,8 @@ func (r *restorer) lockOperatorsOut() error {
 		next := api.Clone(o)
 		next.Keys, next.Subjects, next.OidcBindings = nil, nil, nil
 		if bindings := r.Later.remainingBindings(o); len(bindings) > 0 {
-			r.Warnings = append(r.Warnings, "operator "+o.Name+" has lost its OIDC bindings. Check the issuers in `wardenctl oidc ls`, "+
+			r.Warnings = append(r.Warnings, "operator "+o.Name+" has lost its OIDC bindings. The cluster's file brings them back. "+
+				"If you have none, check the issuers in `wardenctl oidc ls`, "+
 				"and add the bindings that still hold with `wardenctl operator update "+o.Name+" --oidc-add`: "+strings.Join(bindings, "; "))
 			if slices.ContainsFunc(bindings, func(b string) bool { return oidcrule.WouldWiden(o, b) }) {
 				r.Warnings = append(r.Warnings, "operator "+o.Name+" had bindings from release 0.4. "+

@@ -50,6 +50,9 @@ func (o *restoreOptions) writeNextSteps(w io.Writer, r restore.Report) error {
 	if o.host.Lock.Recipient != nil {
 		steps = append(steps, "unlock it with the new key: wardenctl swarm unlock")
 	}
+	// The file comes before the invitations, because the backup may have wider grants.
+	const apply = "wardenctl swarm apply --prune cluster.yml"
+	steps = append(steps, "if you keep the cluster's file, apply its newest version, and check each line that widens access: "+apply)
 	// Signers and deployers must be able to log in while the cluster is still held.
 	if r.Operators > 0 {
 		steps = append(steps, "check the grants of each operator, and invite the operator again: wardenctl operator invite NAME")
@@ -71,7 +74,11 @@ func (o *restoreOptions) writeNextSteps(w io.Writer, r restore.Report) error {
 	for _, z := range r.Guarded {
 		steps = append(steps, "on a signer's machine, with the newest guard folder, bring back the signed changes: "+z.Push())
 	}
-	steps = append(steps, "repeat the lost changes, and see what the resume will do: wardenctl swarm resume --dry-run", "end the hold: wardenctl swarm resume")
+	if len(r.Guarded) > 0 {
+		steps = append(steps, "if the plan of the cluster's file has left differences in guarded zones, apply the file again: "+apply)
+	}
+	steps = append(steps, "repeat the lost changes, and see what the resume will do: wardenctl swarm resume --dry-run",
+		"end the hold: wardenctl swarm resume")
 	for _, z := range r.Guarded {
 		steps = append(steps, "on a signer's machine, check the nodes once their tasks run: wardenctl zone verify "+z.Name)
 	}

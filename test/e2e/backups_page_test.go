@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"warden/test/bed"
+	"warden/test/oidctest"
 	"warden/test/testcluster"
 )
 
@@ -109,9 +111,23 @@ func TestBackupsPage(t *testing.T) {
 	})
 }
 
+// providerOn serves an identity provider on the host's loopback address, and returns its URL.
+func providerOn(t *testing.T, h *bed.Host) string {
+	l, err := h.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := oidctest.New("http://" + l.Addr().String())
+	server := &http.Server{Handler: p}
+	go server.Serve(l) // ends with Close
+	t.Cleanup(func() { server.Close() })
+	return p.URL
+}
+
 // TestRestoreWithoutAnExport: the only manager is restored on its own host, with a split unlock key
 // and an offline root. A renewed node is approved by its key. A node that was removed after the
-// backup is not approved, and stays out after the resume.
+// backup is not approved, and stays out after the resume. The printed step applies the cluster's
+// file during the hold.
 func TestRestoreWithoutAnExport(t *testing.T) {
 	t.Parallel()
 	b, dir := bed.New(t), t.TempDir()
@@ -122,7 +138,12 @@ func TestRestoreWithoutAnExport(t *testing.T) {
 	removed.Join(m.Token("worker"), m)
 	b.AwaitReady(m, 3)
 	serveWeb(t, b, m, hosts[1:])
+	shell(t, m, dir, "wardenctl oidc add corp --issuer "+providerOn(t, m)+" && wardenctl operator create leaver --role auditor && "+
+		"wardenctl operator create team --role admin --oidc corp:sub=1 --subject CN=team")
 	shell(t, m, dir, "wardenctl backup key -q >key && wardenctl backup create cluster.age")
+	shell(t, m, dir, "wardenctl oidc add forge --issuer "+providerOn(t, m)+" && wardenctl operator rm leaver && "+
+		"wardenctl zone create shop && wardenctl zone update --exec forbid default && wardenctl swarm update --audit-retention 500d && "+
+		"wardenctl operator create ci --role deployer --zone shop --oidc forge:sub=2 && wardenctl swarm export >cluster.yml")
 
 	const newCA = "echo passphrase | wardenctl swarm ca --rotate --root-in root.key"
 	removed.Stop()
@@ -148,6 +169,15 @@ func TestRestoreWithoutAnExport(t *testing.T) {
 	m.Start()
 	shell(t, m, dir, "grep WDNSHR report | tail -n 2 | wardenctl swarm unlock")
 	shell(t, m, dir, newCA+" --detach")
+
+	apply := strings.TrimSpace(shell(t, m, dir, "grep -o 'wardenctl swarm apply.*' report"))
+	refused(apply, "the plan widens access")
+	plan := shell(t, m, dir, apply+" --yes && wardenctl swarm export | cmp - cluster.yml")
+	for _, back := range []string{"issuer forge", "operator ci", "oidc: forge:sub=2", "oidc: corp:sub=1", "subject: CN=team"} {
+		if !strings.Contains(plan, "+ "+back+"  (widens access)") {
+			t.Errorf("%s printed\n%s\nwant %q marked as widening", apply, plan, back)
+		}
+	}
 
 	nodes := []string{"node", "ls", "--format", "{{.Hostname}} {{.Status}}"}
 	testcluster.AwaitOutput(t, m, `renewed Waiting \(new key\)`, nodes...)

@@ -58,10 +58,11 @@ var (
 	Upgrading = declare(Note, "upgrading", Kind{Alert: "WardenVersionsDiffer",
 		Text: "an upgrade is under way: new features become available when all managers are upgraded; not upgraded yet: $Hosts"})
 	Held = declare(Problem, "held", Kind{
-		Text:     "$Text",
-		Advice:   "; `wardenctl swarm resume --dry-run` shows what is left to do",
-		Means:    "The cluster is held after a restore, so no task starts, stops or changes.",
-		Remedies: []Remedy{asAdmin("See what is left to do", "wardenctl swarm resume --dry-run")}})
+		Text:   "$Text",
+		Advice: "; `wardenctl swarm resume --dry-run` shows what is left to do",
+		Means:  "The cluster is held after a restore, so no task starts, stops or changes.",
+		Remedies: []Remedy{asAdmin("See what is left to do", "wardenctl swarm resume --dry-run"),
+			asAdmin("Compare the restored rules with the cluster's file", "wardenctl swarm apply --prune --dry-run $File")}})
 	OutdatedWhileHeld = declare(Problem, "held-old-values", Kind{Hidden: true,
 		Text:     "$Text",
 		Means:    "The cluster is held, and the restore has brought back old values of secrets or configs.",
