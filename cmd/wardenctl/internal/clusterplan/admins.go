@@ -1,7 +1,6 @@
 package clusterplan
 
 import (
-	"maps"
 	"slices"
 
 	"warden"
@@ -20,7 +19,12 @@ func (p *Plan) adminWithLogin(o *api.Operator) bool {
 }
 
 func (s *state) anyOperator(is func(*api.Operator) bool) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(s.operators)), is)
+	for _, o := range s.operators {
+		if is(o) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayApply reports whether the caller could make a step if o were the caller's record.
