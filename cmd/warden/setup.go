@@ -95,7 +95,8 @@ func (s *setup) did(format string, args ...any) {
 // run keeps no record of its progress. Each step looks at the host, and does what is left.
 func (s *setup) run(ctx context.Context) error {
 	if os.Geteuid() != 0 {
-		return warden.Hint(warden.Errorf(warden.CodePermissions, "", "only root can write the host's settings"), "run the command with sudo")
+		return warden.Hint(warden.Errorf(warden.CodePermissions, "", "only root can write the host's settings"),
+			"run the command with sudo")
 	}
 	// The account must be able to enter new parent folders.
 	defer syscall.Umask(syscall.Umask(0o022))
@@ -135,7 +136,8 @@ func (s *setup) run(ctx context.Context) error {
 func (s *setup) join(ctx context.Context) error {
 	return s.connect(func(conn *grpc.ClientConn) error {
 		if s.request.Guard != nil && s.daemon.GetApplyVersion() < warden.GuardVersion { // It would join unguarded.
-			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon is too old for guarded zones"), "systemctl restart warden")
+			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon is too old for guarded zones"),
+				"systemctl restart warden")
 		}
 		reply, err := api.NewLocalClient(conn).Join(ctx, &s.request)
 		if err != nil {
@@ -161,7 +163,8 @@ func (s *setup) reportMember() error {
 		s.warn("this node reports a problem: see `wardenctl status`")
 	}
 	if s.role == ca.RoleManager && !isRootless(s.dir) {
-		s.warn("this manager runs as root. `warden convert` changes that, and restarts the daemon. If it should run tasks, its role is server")
+		s.warn("this manager runs as root. `warden convert` changes that, and restarts the daemon. " +
+			"If it should run tasks, its role is server")
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ func (s *setup) readArguments(args []string) error {
 	case s.first && args[0] == ca.RoleWorker:
 		return usage("the first host must be a manager or a server")
 	case s.first && (len(args) > 1 || given("token-file")):
-		return usage("the first host joins nothing, so it takes neither a token nor a manager's address. --advertise-addr names its own address")
+		return usage("the first host joins nothing, so it takes neither a token nor a manager's address. " +
+			"--advertise-addr names its own address")
 	case s.tokenFile == "":
 		return usage("--token-file is empty")
 	case guarded && (s.guard.pin == "" || s.guard.keyFile == "" || s.guard.keyFile == "-"):
@@ -130,13 +131,14 @@ func (s *setup) checkMember(ctx context.Context) error {
 	case owner == convert.Nobody && !s.convertsHost():
 		return checkOwner(s.dir)
 	case m != nil && s.ticket != nil && !s.knowsRoot(ctx, s.ticket.Token.RootHash):
-		return warden.Hint(warden.Errorf(warden.CodeInitialized, "", "this host belongs to cluster %s, but the token is from another cluster, "+
-			"or from before a rotation of the root CA", plain(m.ClusterID)), "to stay, repeat the command without a token. "+
-			"To change clusters, first run `wardenctl swarm leave`, which stops this node's tasks and deletes its keys")
+		return warden.Hint(warden.Errorf(warden.CodeInitialized, "", "this host belongs to cluster %s, "+
+			"but the token is from another cluster, or from before a rotation of the root CA", plain(m.ClusterID)),
+			"to stay, repeat the command without a token. "+
+				"To change clusters, first run `wardenctl swarm leave`, which stops this node's tasks and deletes its keys")
 	case m != nil && m.Role != s.nodeRole():
 		return otherRole("this host has already joined as a "+plain(m.Role), m.Role, m.NodeID)
 	case m != nil && s.guard.pin != "" && !m.Guarded:
-		return warden.Hint(warden.Errorf(warden.CodeInitialized, "", "this host has joined without a guard, and a member cannot become guarded"),
+		return warden.Hint(warden.Errorf(warden.CodeInitialized, "", "this host has joined without a guard, so it cannot become guarded"),
 			"use a fresh host for a guarded zone")
 	case s.role != ca.RoleManager && isRootless(s.dir):
 		return warden.Hint(warden.Errorf(warden.CodeConflict, "", "this host runs without root, but a %s needs root for its tasks", s.role),

@@ -175,7 +175,8 @@ func (s *setup) startDaemon(ctx context.Context) error {
 	switch {
 	case !isStale:
 	case s.daemon.GetRole() == api.Role_ROLE_MANAGER || s.member != nil && s.role != ca.RoleWorker:
-		s.warn("the new settings apply after `systemctl restart warden`. Restart one manager at a time. With autolock, have the unlock key ready")
+		s.warn("the new settings apply after `systemctl restart warden`. " +
+			"Restart one manager at a time. With autolock, have the unlock key ready")
 	default:
 		return systemctl("restart", "Restarted")
 	}

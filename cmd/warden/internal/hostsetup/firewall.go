@@ -29,7 +29,8 @@ type Firewall struct {
 func FindFirewall(ask func(args ...string) string) Firewall {
 	const run = "To open this host's firewall, run:"
 	const save = "To open this host's firewall, run these commands, and add the rules to those that it loads at boot:"
-	ufw := Firewall{heading: run, open: "ufw allow %[2]s/%[1]s", openTo: "ufw allow from %[3]s to any port %[2]s proto %[1]s", through: ":"}
+	ufw := Firewall{heading: run, open: "ufw allow %[2]s/%[1]s",
+		openTo: "ufw allow from %[3]s to any port %[2]s proto %[1]s", through: ":"}
 	status := ask("ufw", "status")
 	if strings.Contains(status, "Status: active") {
 		return ufw

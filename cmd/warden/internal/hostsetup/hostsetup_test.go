@@ -22,7 +22,8 @@ func TestParseTicket(t *testing.T) {
 	var token string
 	_ = minted.Text().Use(func(text []byte) error { token = string(text); return nil })
 	const addresses, all, bare = "m1:2377 [fd00::1]:2377", "worker [m1:2377 [fd00::1]:2377] 0 ", " [] 0 false"
-	whole := "To add a worker to this swarm, run the following command:\n\n    wardenctl swarm join --token " + token + " " + addresses + "\n"
+	whole := "To add a worker to this swarm, run the following command:\n\n" +
+		"    wardenctl swarm join --token " + token + " " + addresses + "\n"
 	with := func(old, text string) string { return strings.ReplaceAll(whole, old, text) }
 	for _, c := range [][2]string{
 		{"\ufeff \r\n", "none"},
