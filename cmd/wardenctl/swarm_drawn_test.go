@@ -34,10 +34,10 @@ var samples = map[string]string{
 	"offline-limit": "12h 90m", "deploy-on-managers": "allow", "name-prefix": "shop pay", "port-range": "8000-8099 8100",
 	"quota": "tasks=20 tasks=none services=99 cpus=1.5 stored=1025k",
 
-	"issuer": "https://a.example.test https://a.example.test https://b.example.test", "client-id": "warden other",
+	"issuer": "https://a.example.test https://b.example.test", "client-id": "warden other",
 	"scope": "email groups", "redirect": "http://localhost:8250/back", "ttl": "10m 2h", "email-proof": "required optional",
 
-	"grant":   "admin auditor backup deployer:prod deployer:prod,test maintainer:test viewer:default observer:prod drainer:test",
+	"grant":   "admin auditor backup deployer:prod deployer:prod,test maintainer:test deployer:default viewer:prod drainer:test",
 	"oidc":    "corp:groups=shop corp:email=ann@example.test corp:email=Ann@example.test forge:repository_id=42",
 	"subject": "CN=jenkins,O=Acme CN=portal",
 }
@@ -80,6 +80,7 @@ func drawCommands(t *rapid.T) (commands []string) {
 	for _, flag := range drawFlags(t, settings.Cluster, 2) {
 		add("swarm update", flag)
 	}
+	add("zone update default --deploy-on-managers=", drawWord(t, "allow forbid"))
 	add("zone update default", asUpdate(settings.Zone, drawFlags(t, settings.Zone, 8)))
 	for _, zone := range []string{"prod", "test"} {
 		add("zone create ", zone, strings.Join(drawFlags(t, settings.Zone, rapid.SampledFrom([]int{3, 16}).Draw(t, "")), ""))
@@ -90,6 +91,8 @@ func drawCommands(t *rapid.T) (commands []string) {
 	for _, name := range []string{"corp", "forge"} {
 		add("oidc add --client-id=warden --issuer=https://", name, ".example.test ", name, strings.Join(drawFlags(t, settings.Issuer, 4), ""))
 	}
+	// This operator stays while its issuers and zones change.
+	add("operator create team --role deployer --zone prod --oidc corp:groups=team --oidc forge:repository_id=7")
 	for _, name := range []string{"ann", "bob", "ci"} {
 		add("operator create --role auditor ", name)
 		for _, flag := range drawFlags(t, settings.Operator, 1) {
