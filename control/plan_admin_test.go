@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -61,7 +62,8 @@ func TestAnAdminsPlanIsJudgedAsItsCalls(t *testing.T) {
 			for i, s := range steps {
 				method, request := callOf(s.step)
 				_, err := w.ask(t.Context(), caller, method, request)
-				if v := verdicts[i]; (err != nil) != (v.Effect == api.StepEffect_STEP_EFFECT_REFUSED) || err != nil && v.Findings[0].Text != err.Error() {
+				v := verdicts[i]
+				if (err != nil) != (v.Effect == api.StepEffect_STEP_EFFECT_REFUSED) || err != nil && v.Findings[0].Text != err.Error() {
 					t.Errorf("%s(%v) by %s = %v, but the verdict is %v", method, request, who, err, v)
 				}
 				if caller == root && warden.CodeOf(err) != s.want {
@@ -69,6 +71,32 @@ func TestAnAdminsPlanIsJudgedAsItsCalls(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestAFollowerTriesAnAdminsPlan(t *testing.T) {
+	t.Parallel()
+	cluster, guarded := storetest.Cluster(warden.NewID()), storetest.Zone("pci")
+	cluster.ApplyVersion, guarded.Guard = warden.ApplyVersion, &api.ZoneGuard{}
+	cluster.Meta, guarded.Meta = &api.Meta{Version: 1}, &api.Meta{Version: 1}
+	caughtUp := func(context.Context, *api.ForwardRequest) (*api.ForwardReply, error) { return &api.ForwardReply{}, nil }
+	s := follower(t, caughtUp, cluster, guarded)
+	replace := func(z *api.Zone) *api.PlanStep {
+		return planStep("UpdateZone", &api.UpdateZoneRequest{Reference: "pci", Replacement: z})
+	}
+	issuer := &api.OIDCIssuer{Name: "corp", Url: "https://id.example.test"}
+	for step, want := range map[*api.PlanStep]string{
+		planStep("AddIssuer", &api.AddIssuerRequest{Issuer: issuer}):             "CHANGES",
+		planStep("RemoveZone", &api.ReferenceRequest{Reference: "none"}):         "REFUSED [0]:not-found",
+		planStep("UpdateCluster", &api.UpdateClusterRequest{ReleaseBrake: true}): "REFUSED [0]:invalid",
+		replace(&api.Zone{WaitForLostVolumes: true}):                             "CHANGES",
+		replace(&api.Zone{HostNetworkForbidden: true}):                           "REFUSED [0]:denied",
+		replace(&api.Zone{DeployOnManagers: true}):                               "REFUSED [0]:wrong-zone",
+	} {
+		v := do[*api.CheckPlanReply](t, s, "CheckPlan", &api.CheckPlanRequest{Steps: []*api.PlanStep{step}}).Verdicts[0]
+		if verdictText(v) != want {
+			t.Errorf("the verdict on {%v} = %v, want %s", step, v, want)
+		}
 	}
 }
 
