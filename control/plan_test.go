@@ -157,3 +157,10 @@ func TestAPlanReportsAQuotaOnce(t *testing.T) {
 		t.Errorf("the verdict = %s, want one refusal", got)
 	}
 }
+
+func TestADeployersPlanHasFewerSteps(t *testing.T) {
+	amongTenants(t, "deployer:a", func(t *testing.T, w tenancy) {
+		_, err := w.ask(t.Context(), w.alice, "CheckPlan", &api.CheckPlanRequest{Steps: slices.Repeat([]*api.PlanStep{{}}, 4097)})
+		wantError(t, "CheckPlan(4097 steps)", err, warden.CodeTooLarge, "the limit is 4096")
+	})
+}
