@@ -39,12 +39,13 @@ operators:
 	apply(bob, file, "--dry-run --prune", 0, "+ grant: admin  (widens access)", "cannot start new ones: web", "have not tried")
 	apply(bob, file, "--check", 1, "! operator alice", "the cluster differs")
 	apply(bob, file, "--yes", 3, "only an admin")
+	testcluster.AwaitOutput(t, m, "denied", "audit", "ls", "--operator", "bob")
 	apply(alice, file, "--yes", 3, "standard input:3: ", "overlaps with what zone old owns")
 	apply(alice, file, "--prune", 2, "repeat the command with --yes")
 	apply(alice, strings.Replace(file, "bob", "carol", 1), "--prune --yes", 3, "the last admin")
 	apply(bob, before, "--check", 0, "agree")
 
-	apply(alice, file, "--prune --yes", 0, "cannot start new ones: web", "use the node's network", "Applied. The cluster and the file agree.")
+	apply(alice, file, "--prune --yes", 0, "cannot start new ones: web", "use the node's network", "agree")
 	apply(bob, file, "--check", 0, "agree")
 	wantRefusal(t, alice, "", "zone", "ls")
 }

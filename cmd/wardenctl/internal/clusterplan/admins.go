@@ -50,12 +50,14 @@ func (w *walk) putOperator(name string, next *api.Operator) {
 func (w *walk) checkAdmins() {
 	switch {
 	case w.lastAdmin != "":
-		w.refuse(warden.Hint(warden.Errorf(warden.CodeDenied, "", "the apply would lock out operator %s, who is the last admin", w.lastAdmin),
+		w.refuse(warden.Hint(warden.Errorf(warden.CodeDenied, "",
+			"the apply would lock out operator %s, who is the last admin", w.lastAdmin),
 			"keep that operator's grant and login as they are, until another admin of the file has logged in; "+
 				"`wardenctl operator invite NAME` makes an invitation"), operatorNamed(w.lastAdmin))
 	case w.callerEnds == 0:
 	case w.callerEnds < len(w.Steps):
-		w.refuse(warden.Hint(warden.Errorf(warden.CodeDenied, "", "the apply would end your own access as operator %s before its last step", w.caller),
+		w.refuse(warden.Hint(warden.Errorf(warden.CodeDenied, "",
+			"the apply would end your own access as operator %s before its last step", w.caller),
 			"apply the file as another admin, or at a manager's socket"), operatorNamed(w.caller))
 	default:
 		w.note("the last step ends your own access as an admin")

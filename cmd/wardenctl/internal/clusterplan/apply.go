@@ -21,7 +21,7 @@ import (
 )
 
 // namesShown bounds the objects that one message names.
-const namesShown = 20
+const namesShown = 10
 
 // apply is one run of the command.
 type apply struct {
@@ -144,7 +144,8 @@ func (a *apply) try(ctx context.Context, d *cli.Daemon, p *Plan) error {
 	case err != nil:
 		return err
 	case len(reply.Verdicts) != len(p.Steps):
-		return warden.Errorf(warden.CodeInternal, "checking the plan", "the manager has judged %d of %d steps", len(reply.Verdicts), len(p.Steps))
+		return warden.Errorf(warden.CodeInternal, "checking the plan",
+			"the manager has judged %d of %d steps", len(reply.Verdicts), len(p.Steps))
 	}
 	var refusals []error
 	for i, verdict := range reply.Verdicts {
@@ -178,7 +179,7 @@ func (a *apply) warn(s Step, warnings ...string) {
 	}
 }
 
-// failure gives the error of a step the line of its object, and the object's name in place of its ID.
+// failure gives the error of a step the object's line, and its name in place of its ID.
 func (p *Plan) failure(s Step, err error) error {
 	text := err.Error()
 	if in, ok := s.basis.(stored); ok && in.GetId() != "" && s.object != theSettings {

@@ -3,11 +3,13 @@ package clusterplan
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/clusterfile"
 	"warden/cmd/wardenctl/internal/settings"
+	"warden/internal/state/quota"
 )
 
 // This file decides what becomes of each object. It fills in the plan's goal and its entries.
@@ -28,7 +30,7 @@ func narrows(c settings.Change) bool  { return c.Narrows }
 
 func (p *Plan) compareSettings() {
 	p.goal.cluster = p.file.Cluster
-	p.add(updates, theSettings, diffSettings(p.old.cluster, p.goal.cluster))
+	p.add(updates, theSettings, p.byQuota(diffSettings(p.old.cluster, p.goal.cluster), nil, nil))
 	stated := func(key string) bool { return p.file.Has(theSettings.path(key)...) }
 	for _, c := range where(settings.DiffCluster(p.old.cluster, p.file.Cluster, stated), compared) {
 		p.add(leaves, theSettings, []settings.Change{c}, howToSet(c)...)
@@ -36,7 +38,31 @@ func (p *Plan) compareSettings() {
 }
 
 func (p *Plan) diffZone(old, next *api.Zone) []settings.Change {
-	return where(settings.DiffZone(old, next, p.old.cluster, p.goal.cluster), applied)
+	return p.byQuota(where(settings.DiffZone(old, next, p.old.cluster, p.goal.cluster), applied), old, next)
+}
+
+// byQuota gives each quota a change of its own, so that only the limits that rise are marked. Nil
+// zones have the default quotas.
+func (p *Plan) byQuota(changes []settings.Change, old, next *api.Zone) (all []settings.Change) {
+	for _, c := range changes {
+		if c.Shape != settings.Map {
+			all = append(all, c)
+			continue
+		}
+		for i, name := range quota.Names {
+			named := func(text string) bool { return strings.HasPrefix(text, name+"=") }
+			was, is := limit(p.old.cluster, old, quota.Resource(i)), limit(p.goal.cluster, next, quota.Resource(i))
+			if removed, added := where(c.Removed, named), where(c.Added, named); len(removed)+len(added) > 0 {
+				all = append(all, settings.Change{Row: c.Row, Removed: removed, Added: added, Widens: is > was, Narrows: is < was})
+			}
+		}
+	}
+	return all
+}
+
+// limit returns a zone's limit for comparisons. The conversion makes quota.None the highest.
+func limit(c *api.Cluster, z *api.Zone, r quota.Resource) uint64 {
+	return uint64(quota.Limit(&api.Cluster{ApplyVersion: warden.ApplyVersion, DefaultQuotas: c.DefaultQuotas}, z, r))
 }
 
 func (p *Plan) compareZone(o object, old, want *api.Zone) {
@@ -45,7 +71,8 @@ func (p *Plan) compareZone(o object, old, want *api.Zone) {
 		p.unlistedZone(o, old)
 	case want.Guard != nil && old.GetGuard() == nil:
 		p.add(leaves, o, nil, "is guarded in the file, but the cluster has no charter for it, so its settings and new grants must wait",
-			"upload its charter with "+command("zone", "push", o.name)+", or start one with `wardenctl zone guard`, and apply the file again")
+			"upload its charter with "+command("zone", "push", o.name)+
+				", or start one with `wardenctl zone guard`, and apply the file again")
 	case old == nil:
 		p.goal.zones[o.name] = want
 		p.add(creates, o, p.diffZone(nil, want))
@@ -84,7 +111,8 @@ func (p *Plan) unlistedZone(o object, old *api.Zone) {
 		}
 	}
 	if old.Guard != nil {
-		p.add(leaves, o, nil, "is not in the file, but an apply removes no charter; add the zone there, or run "+command("zone", "rm", o.name))
+		p.add(leaves, o, nil,
+			"is not in the file, but an apply removes no charter; add the zone there, or run "+command("zone", "rm", o.name))
 		return
 	}
 	delete(p.goal.zones, o.name)
@@ -171,7 +199,7 @@ func (p *Plan) updateOperator(o object, old, next *api.Operator) {
 			remarks = append(remarks, "keeps the grant "+g.Text())
 		}
 	}
-	// A binding to a replaced issuer admits other people, so the plan shows it as removed and added.
+	// A binding to a replaced issuer admits other people, so it counts as removed and added.
 	unbound := withRights(old, partsOf(old), p.survivingBindings(old), old.Subjects)
 	p.goal.operators[o.name] = next
 	p.add(updates, o, append(settings.DiffOperator(old, unbound), settings.DiffOperator(unbound, next)...), remarks...)

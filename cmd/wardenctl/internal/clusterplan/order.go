@@ -138,13 +138,11 @@ func (w *walk) stricterSettings() *api.Cluster {
 			w.refuse(err, theSettings, c.Key)
 		}
 	}
-	lower := &api.QuotaChange{Set: map[string]int64{}}
-	for name, limit := range w.goal.cluster.DefaultQuotas {
-		if was, limited := stricter.DefaultQuotas[name]; limit != quota.None && (!limited || was == quota.None || limit < was) {
-			lower.Set[name] = limit
-		}
+	stricter.DefaultQuotas = map[string]int64{}
+	for i, name := range quota.Names {
+		r := quota.Resource(i)
+		stricter.DefaultQuotas[name] = int64(min(limit(w.old.cluster, nil, r), limit(w.goal.cluster, nil, r)))
 	}
-	stricter.DefaultQuotas, _ = quota.Changed(stricter.DefaultQuotas, lower) // The file's limits are valid.
 	return stricter
 }
 

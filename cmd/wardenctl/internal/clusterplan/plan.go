@@ -64,7 +64,8 @@ func New(cluster *clusterfile.Setup, file *clusterfile.File, options Options) (*
 	if id := file.Cluster.Id; id != "" && id != cluster.Cluster.Id {
 		return nil, warden.Hint(warden.Errorf(warden.CodeWrongCluster, file.Place(clusterfile.ClusterKey),
 			"the file is for cluster %s, but this is cluster %s", warden.Clip(id), cluster.Cluster.Id),
-			"check the connection with `wardenctl whoami`. To use the file for this cluster, remove that line, or put this cluster's ID there")
+			"check the connection with `wardenctl whoami`. "+
+				"To use the file for this cluster, remove that line, or put this cluster's ID there")
 	}
 	p := &Plan{options: options, file: file, old: stateOf(cluster), goal: stateOf(cluster)}
 	wanted := stateOf(&file.Setup)

@@ -152,7 +152,7 @@ func TestRefusals(t *testing.T) {
 
 func TestText(t *testing.T) {
 	p, err := planOf(t, "zones: {a: {hardened: true, cap-drop: [KILL]}, old: {}, pci: {}}; operators: {temp: {}}",
-		corp+"settings: {autolock: true, cert-expiry: 30d}; operators: {bob: {grant: ['deployer:a']}}; "+
+		corp+"settings: {autolock: true, default-quota: {tasks: 9, stored: none}}; operators: {bob: {grant: ['deployer:a']}}; "+
 			"zones: {a: {host-network: forbid, image: [r.example/*]}, pci: {image: [r.example/*], quota: {tasks: 5}}}", false)
 	if err != nil {
 		t.Fatal(err)

@@ -97,7 +97,8 @@ func (w *walk) setIssuer(name string, next *api.OIDCIssuer) {
 		old = nil
 	}
 	if next != nil && len(settings.DiffIssuer(old, next)) > 0 {
-		w.step(issuerNamed(name), old, w.old.cluster, &api.PlanStep{Of: &api.PlanStep_AddIssuer{AddIssuer: &api.AddIssuerRequest{Issuer: next}}})
+		w.step(issuerNamed(name), old, w.old.cluster,
+			&api.PlanStep{Of: &api.PlanStep_AddIssuer{AddIssuer: &api.AddIssuerRequest{Issuer: next}}})
 	}
 	w.now.issuers[name] = next
 }
@@ -106,7 +107,8 @@ func (w *walk) setIssuer(name string, next *api.OIDCIssuer) {
 func (w *walk) unbind(issuer string) {
 	for _, name := range names(w.now.operators) {
 		o := w.now.operators[name]
-		if kept := where(o.GetOidcBindings(), func(b string) bool { return api.IssuerOf(b) != issuer }); len(kept) < len(o.GetOidcBindings()) {
+		kept := where(o.GetOidcBindings(), func(b string) bool { return api.IssuerOf(b) != issuer })
+		if len(kept) < len(o.GetOidcBindings()) {
 			w.putOperator(name, withRights(o, partsOf(o), kept, o.Subjects))
 			w.raised[o.Id] = true
 		}

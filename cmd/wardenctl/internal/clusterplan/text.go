@@ -35,8 +35,8 @@ func (p *Plan) String() string {
 		fmt.Fprintf(&b, "Note: %s.\n", ui.Clean(note))
 	}
 	if len(p.Steps) > 0 {
-		fmt.Fprintf(&b, "\nPlan: %d to create, %d to change, %d to remove. %s access.\n", p.count(creates), p.count(updates), p.count(removes),
-			namelist.Plural(p.Widenings(), "change widens", "changes widen"))
+		fmt.Fprintf(&b, "\nPlan: %d to create, %d to change, %d to remove. %s access.\n", p.count(creates), p.count(updates),
+			p.count(removes), namelist.Plural(p.Widenings(), "change widens", "changes widen"))
 	}
 	return b.String()
 }
@@ -104,7 +104,8 @@ func howToSet(c settings.Change) (remarks []string) {
 			remarks = append(remarks, only+"add each missing key with `wardenctl backup recipient add FILE`")
 		}
 		if len(c.Removed) > 0 {
-			remarks = append(remarks, only+"correct the file, or run "+command(append([]string{"backup", "recipient", "rm"}, c.Removed...)...))
+			remarks = append(remarks,
+				only+"correct the file, or run "+command(append([]string{"backup", "recipient", "rm"}, c.Removed...)...))
 		}
 		return remarks
 	case "default-addr-pool":
