@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"syscall"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -63,16 +64,22 @@ func (p Purpose) bad(flag string) error {
 }
 
 // Listen listens on the address in flag, and logs a warning if other hosts may be able to reach it.
-// Errors: CodeUsage, CodeUnavailable.
+// On Linux, the host need not have that address: a node's work must not depend on its metrics, and
+// a VPN's address may come later. Errors: CodeUsage, CodeUnavailable.
 func (p Purpose) Listen(flag string, logger *slog.Logger) (net.Listener, error) {
 	addr, exposed, err := p.Address(flag)
 	if err != nil {
 		return nil, err
 	}
 	l, err := net.Listen("tcp", addr)
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		logger.Error("nobody can read "+p.Name+" until this host has the address", "address", addr,
+			"hint", "if the host's address has changed, correct "+p.Flag+" or its variable, and restart the daemon")
+		l, err = (&net.ListenConfig{Control: bindFreely}).Listen(context.Background(), "tcp", addr)
+	}
 	if err != nil {
 		return nil, warden.Hint(warden.Recode(warden.CodeUnavailable, "opening "+addr+" for "+p.Name, err),
-			"another program uses it, or this host does not have the address: choose another with "+p.Flag)
+			"another program may use the port: choose another address with "+p.Flag)
 	}
 	if exposed {
 		logger.Warn("opened "+p.Name+" to other hosts", "address", l.Addr().String(),

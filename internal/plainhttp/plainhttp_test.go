@@ -70,6 +70,20 @@ func TestListenWarns(t *testing.T) {
 	}
 }
 
+// `warden setup` writes the host's address into the settings. The daemon must still start after that
+// address has changed. The test sends no packet.
+func TestListenOnAnAddressThatTheHostLacks(t *testing.T) {
+	var log bytes.Buffer
+	const address = "203.0.113.77:9377"
+	l, err := purpose.Listen(address, slog.New(slog.NewTextHandler(&log, nil)))
+	if err != nil {
+		t.Fatalf("Listen(%s) = %v, want a listener", address, err)
+	}
+	if l.Close(); l.Addr().String() != address || !strings.Contains(log.String(), "until this host has the address") {
+		t.Errorf("Listen(%s) = %s, and logs %s; want that address, and an error in the log", address, l.Addr(), &log)
+	}
+}
+
 // Serve returns when its context ends, and closes the connections that clients still hold open.
 func TestServe(t *testing.T) {
 	l, err := purpose.Listen("0", slog.New(slog.DiscardHandler))
