@@ -80,8 +80,11 @@ func (p *manualPage) run(heading string) {
 }
 
 func (p *manualPage) try(h *bed.Host, command, shown string) error {
-	if command == "wardenctl swarm unlock" {
+	switch {
+	case command == "wardenctl swarm unlock":
 		command = "echo " + p.unlockKey + " | " + command
+	case strings.HasPrefix(command, "wardenctl swarm apply"): // A person answers at a terminal.
+		command = "echo y | SHELL=/bin/sh script -qec '" + command + "' /dev/null"
 	}
 	out, err := h.Shell(p.dir, command)
 	if m := pageToken.FindStringSubmatch(out); m != nil {
