@@ -62,6 +62,7 @@ zones:                             # see `wardenctl zone create --help`
         bind-mount: [/var/log]
 
   lab:
+    # guarded: true                # only compared; `wardenctl zone guard` starts such a zone
     cap-add: [NET_ADMIN]
     cap-drop: [CHOWN]
     host-port: [53/udp]            # ports of their own node that tasks may call

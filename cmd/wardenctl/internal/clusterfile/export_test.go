@@ -31,7 +31,6 @@ func TestExport(t *testing.T) {
 	ending := &api.Grant{Role: "auditor", EndsNs: 1}
 	s.Operators[1].Grants = append(s.Operators[1].Grants, ending)
 	s.Operators = append(s.Operators, &api.Operator{Name: "guest", Grants: []*api.Grant{ending}}, &api.Operator{Name: "007"})
-	s.Zones[1].Guard = &api.ZoneGuard{}
 	s.Cluster.OidcIssuers[0].PublicSecret = "not in the file"
 	out, errs := exported(t, s)
 	clitest.Golden(t, "export.txt", []byte(out+errs))

@@ -28,11 +28,7 @@ func Format(s *Setup) []byte {
 		for _, service := range byName(z.GetTaskPolicy().GetProtectedServices()) {
 			services = append(services, object(service.Name, rows(settings.Allowance, service))...)
 		}
-		lines := object(z.Name, append(rows(settings.Zone, z), block(settings.Protect.Key, services)...))
-		if z.Guard != nil {
-			lines[0] += " # guarded: only its signers change the rules in its charter"
-		}
-		zones = append(zones, lines...)
+		zones = append(zones, object(z.Name, append(rows(settings.Zone, z), block(settings.Protect.Key, services)...))...)
 	}
 	for _, issuer := range byName(s.Cluster.GetOidcIssuers()) {
 		issuers = append(issuers, object(issuer.Name, rows(settings.Issuer, issuer))...)

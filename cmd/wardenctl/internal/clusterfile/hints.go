@@ -55,7 +55,7 @@ func keyHint(key string, known []string) string {
 	case has("grant") && word == "for":
 		return "the file has only lasting grants; give others with `wardenctl operator update --for`"
 	case has(hardenedKey) && strings.HasPrefix(word, "guard"):
-		return "only its signers can guard a zone; see `wardenctl zone guard --help`"
+		return "write \"guarded: true\" for a zone that has a charter; only `wardenctl zone guard` starts one"
 	case has(ZonesKey) && slices.Contains([]string{"services", "networks", "volumes", "secrets", "configs"}, word):
 		return stackHint
 	case slices.Contains(topKeys, word):

@@ -30,7 +30,11 @@ func narrows(c settings.Change) bool  { return c.Narrows }
 
 func (p *Plan) compareSettings() {
 	p.goal.cluster = p.file.Cluster
-	p.add(updates, theSettings, p.byQuota(diffSettings(p.old.cluster, p.goal.cluster), nil, nil))
+	var remarks []string
+	if path := api.DataPathOf(p.goal.cluster.DataPathPort); path != api.DataPathOf(p.old.cluster.DataPathPort) {
+		remarks = []string{"the traffic between nodes moves to the UDP ports " + path.String() + ", so open them in all firewalls first"}
+	}
+	p.add(updates, theSettings, p.byQuota(diffSettings(p.old.cluster, p.goal.cluster), nil, nil), remarks...)
 	stated := func(key string) bool { return p.file.Has(theSettings.path(key)...) }
 	for _, c := range where(settings.DiffCluster(p.old.cluster, p.file.Cluster, stated), compared) {
 		p.add(leaves, theSettings, []settings.Change{c}, howToSet(c)...)
@@ -70,9 +74,10 @@ func (p *Plan) compareZone(o object, old, want *api.Zone) {
 	case want == nil:
 		p.unlistedZone(o, old)
 	case want.Guard != nil && old.GetGuard() == nil:
+		// An ordinary zone with that name would run unsigned tasks, and show its secrets to managers.
 		p.add(leaves, o, nil, "is guarded in the file, but the cluster has no charter for it, so its settings and new grants must wait",
-			"upload its charter with "+command("zone", "push", o.name)+
-				", or start one with `wardenctl zone guard`, and apply the file again")
+			"let a signer upload the charter with "+command("zone", "push", o.name)+
+				", or start one with `wardenctl zone guard`; then apply the file again")
 	case old == nil:
 		p.goal.zones[o.name] = want
 		p.add(creates, o, p.diffZone(nil, want))
@@ -86,6 +91,9 @@ func (p *Plan) compareZone(o object, old, want *api.Zone) {
 		p.add(updates, o, p.diffZone(old, next))
 		if signed := p.diffZone(next, want); len(signed) > 0 {
 			p.add(leaves, o, signed, howToSign(o.name, signed)...)
+		}
+		if old.Guard != nil && want.Guard == nil && p.file.Has(o.path("guarded")...) {
+			p.add(leaves, o, nil, "is not guarded in the file, but an apply removes no charter; correct the file")
 		}
 	}
 }

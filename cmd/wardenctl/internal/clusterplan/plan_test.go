@@ -11,15 +11,12 @@ import (
 	"warden/cmd/wardenctl/internal/clusterfile"
 )
 
-// fileOf parses a file in which "; " stands for a line break. The zone pci is guarded.
+// fileOf parses a file in which "; " stands for a line break.
 func fileOf(t *testing.T, text string) *clusterfile.File {
 	t.Helper()
 	file, err := clusterfile.Parse("f.yml", []byte(strings.ReplaceAll(text, "; ", "\n")))
 	if err != nil {
 		t.Fatal(err)
-	}
-	if z := byName(file.Zones)["pci"]; z != nil {
-		z.Guard = &api.ZoneGuard{}
 	}
 	return file
 }
@@ -123,7 +120,11 @@ func TestOrderOfSteps(t *testing.T) {
 			"zones: {a: {}, b: {}}; operators: {temp: {grant: [auditor]}}", "zones: {b: {}}", "update temp -auditor"},
 		{"the zone default is reset", "zones: {default: {exec: forbid}, b: {}}", "zones: {b: {}}", "update default"},
 		{"a guarded zone does not come back unguarded",
-			"operators: {x: {}}", "zones: {pci: {}}; operators: {x: {grant: [auditor, 'deployer:pci']}}", "update x +auditor"},
+			"operators: {x: {}}", "zones: {pci: {guarded: true}}; operators: {x: {grant: [auditor, 'deployer:pci']}}", "update x +auditor"},
+		{"an ordinary zone with the name of a guarded one gets no new deployer",
+			"zones: {pci: {}}; operators: {x: {grant: ['viewer:pci']}, y: {}}",
+			"zones: {pci: {guarded: true}}; operators: {x: {grant: ['viewer:pci']}, y: {grant: [auditor, 'deployer:pci']}}",
+			"update y +auditor"},
 	} {
 		if p, err := planOf(t, tt.cluster, tt.file, true); err != nil {
 			t.Errorf("%s: New() = %v", tt.name, err)
@@ -150,8 +151,26 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+// An export of a guarded zone must not pass the check of a cluster in which the zone is ordinary.
+func TestTheFileSaysWhetherAZoneIsGuarded(t *testing.T) {
+	export := string(clusterfile.Format(&fileOf(t, "zones: {pci: {guarded: true}}").Setup))
+	for _, tt := range []struct{ cluster, file, want string }{
+		{"zones: {pci: {guarded: true}}", export, ""},
+		{"zones: {pci: {guarded: true}}", "zones: {pci: {}}", ""},
+		{"zones: {pci: {guarded: true}}", "zones: {pci: {guarded: false}}", "an apply removes no charter"},
+		{"zones: {pci: {}}", export, "wardenctl zone push pci"},
+		{"zones: {}", export, "wardenctl zone push pci"},
+	} {
+		p, err := planOf(t, tt.cluster, tt.file, true)
+		if err != nil || len(p.Steps) > 0 || p.Differs() != (tt.want != "") || !strings.Contains(p.String(), tt.want) {
+			t.Errorf("New(%s, %s) = %v, %v; want no step, and the difference %q", tt.cluster, tt.file, p, err, tt.want)
+		}
+	}
+}
+
 func TestText(t *testing.T) {
-	p, err := planOf(t, "zones: {a: {hardened: true, cap-drop: [KILL]}, old: {}, pci: {}}; operators: {temp: {}}",
+	p, err := planOf(t, "settings: {data-path-port: 4000}; operators: {temp: {}}; "+
+		"zones: {a: {hardened: true, cap-drop: [KILL]}, old: {}, pci: {guarded: true}}",
 		corp+"settings: {autolock: true, default-quota: {tasks: 9, stored: none}}; operators: {bob: {grant: ['deployer:a']}}; "+
 			"zones: {a: {host-network: forbid, image: [r.example/*]}, pci: {image: [r.example/*], quota: {tasks: 5}}}", false)
 	if err != nil {

@@ -79,8 +79,7 @@ func asPlanned[T proto.Message](planned, found T) bool {
 		return len(diffSettings(was, any(found).(*api.Cluster))) == 0
 	case *api.Zone:
 		is := any(found).(*api.Zone)
-		return was.GetId() == is.GetId() && (was.GetGuard() == nil) == (is.GetGuard() == nil) &&
-			len(settings.DiffZone(was, is, nil, nil)) == 0
+		return was.GetId() == is.GetId() && len(settings.DiffZone(was, is, nil, nil)) == 0
 	case *api.Operator:
 		is := any(found).(*api.Operator)
 		return was.GetId() == is.GetId() && len(settings.DiffOperator(was, is)) == 0 && len(without(endingParts(is), endingParts(was))) == 0

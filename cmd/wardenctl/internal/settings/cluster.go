@@ -45,7 +45,8 @@ var Cluster = Table{
 	{Key: "placement-strategy", field: "placement_strategy", value: strategy, usual: fixed("spread"),
 		needs: since(warden.ContainersVersion),
 		help:  "which of the nodes that fit gets a task"},
-	{Key: "data-path-port", field: "data_path_port", value: valueOf("port", ParseDataPathPort, formatCount),
+	// Every node then listens on other ports, which its firewall may not expect.
+	{Key: "data-path-port", field: "data_path_port", value: valueOf("port", ParseDataPathPort, formatCount), widens: always,
 		usual: fixed(formatCount(warden.TunnelPort)), needs: since(warden.DataPathVersion),
 		help: "UDP `PORT` for the traffic between nodes, which use the next port, too"},
 

@@ -33,9 +33,9 @@ func (t Table) Flags(flags *pflag.FlagSet, request proto.Message) {
 var defaultInHelp = lazy.Regexp(` \(default \w+\)|; default \w+`)
 
 // UpdateFlags declares the flags that fill in the request of an update: KEY, or for most lists
-// KEY-add and KEY-rm.
+// KEY-add and KEY-rm. Settings that are only compared get no flag.
 func (t Table) UpdateFlags(flags *pflag.FlagSet, request proto.Message) {
-	for _, r := range t {
+	for _, r := range t.Only(func(r *Row) bool { return !r.Compared }) {
 		help := cmp.Or(r.updateHelp, defaultInHelp().ReplaceAllString(r.help, ""))
 		r.declare(flags, r.updateFlag("add"), help, request, r.updateField("add"))
 		if r.removeHelp != "" {

@@ -21,7 +21,7 @@ var kinds = map[string]struct {
 	record     proto.Message
 	noSettings string
 }{
-	"zone":      {append(Table{Protect}, Zone...), &api.Zone{}, "id meta name guard"},
+	"zone":      {append(Table{Protect}, Zone...), &api.Zone{}, "id meta name"},
 	"allowance": {Allowance, &api.ProtectedService{}, "name"},
 	"issuer":    {Issuer, &api.OIDCIssuer{}, "name wants_groups"},
 	"operator":  {Operator, &api.Operator{}, "id meta name keys spent_id_tokens wide_oidc_bindings"},

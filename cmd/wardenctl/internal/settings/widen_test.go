@@ -25,6 +25,7 @@ func TestWhatWidens(t *testing.T) {
 	for _, c := range [][4]string{
 		{"cluster", "cert-expiry 30d; audit-retention 500d; identity-ttl 1d; unlock-shares required; autolock true", "<", ""},
 		{"cluster", "", "<", "auto-unlock allow; default-quota tasks=none"},
+		{"cluster", "data-path-port 51830", "<>", ""},
 		{"cluster", "", "=", "placement-strategy binpack"},
 		{"zone", "offline-limit 1h; lost-volume wait; exec forbid; image nginx; protect logs; quota tasks=9; cap-drop KILL", "<", ""},
 		{"zone", "offline-limit 1h", "<", "offline-limit 2h; deploy-on-managers allow; host-port 53; quota tasks=300000"},
@@ -78,7 +79,10 @@ func drawTexts(t *rapid.T, r *Row) []string {
 	return rapid.SliceOfN(rapid.SampledFrom(choices), 0, map[Shape]int{One: 1, List: 2, Map: 2}[r.Shape]).Draw(t, r.Key)
 }
 
-var zoneRows = slices.Concat(Zone, Allowance, Table{Protect})
+var (
+	zoneRules = Zone.Only(func(r *Row) bool { return !r.Compared })
+	zoneRows  = slices.Concat(zoneRules, Allowance, Table{Protect})
+)
 
 // redraw returns a copy of the zone with drawn values for the rows. It protects at most "logs".
 func redraw(t *rapid.T, z *api.Zone, rows ...*Row) *api.Zone {
@@ -181,7 +185,7 @@ func TestWhatAllowsMoreIsMarked(t *testing.T) {
 
 func TestZoneUpdatesMakeTheChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		z, want := redraw(t, &api.Zone{}, Zone...), redraw(t, &api.Zone{}, Zone...)
+		z, want := redraw(t, &api.Zone{}, zoneRules...), redraw(t, &api.Zone{}, zoneRules...)
 		commands := ZoneUpdates(DiffZone(z, want, nil, nil))
 		for _, words := range commands {
 			flags, r := pflag.NewFlagSet("", pflag.ContinueOnError), &api.UpdateZoneRequest{}

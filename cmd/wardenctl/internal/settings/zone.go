@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -12,6 +13,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/internal/network/egress"
+	"warden/internal/typed"
 	"warden/taskspec"
 )
 
@@ -30,6 +32,7 @@ var (
 
 // Zone has the settings of an api.Zone, apart from its protected services.
 var Zone = Table{
+	{Key: "guarded", Compared: true, field: "guard", value: guarded},
 	{Key: "host-network", field: "host_network_forbidden", value: forbidden, widens: becomes("allow"), needs: needsHost,
 		help: "whether tasks can use the host network (default allow)"},
 	{Key: "host-port", Shape: List, field: "host_ports", value: valueOf("port", parseHostPort, (*api.HostPort).Text), widens: adds,
@@ -119,6 +122,19 @@ var Zone = Table{
 		help: "limit what the zone can use"},
 }
 
+// guarded says only whether the zone has a charter. The pin stays out of the file, because an export
+// comes from a manager, and hosts must take their pin from a signer.
+var guarded = value{
+	get: of(func(z *api.Zone) []string { return []string{strconv.FormatBool(z.GetGuard() != nil)} }),
+	set: func(record proto.Message, text string) error {
+		on, err := typed.Bool(text)
+		if on {
+			record.(*api.Zone).Guard = &api.ZoneGuard{}
+		}
+		return err
+	},
+}
+
 // Protect has the names of a zone's protected services. Set gives each an empty allowance.
 var Protect = &Row{Key: "protect", Shape: List, field: "task_policy.protected_services", widens: removes,
 	value: valueOf("", func(name string) (*api.ProtectedService, error) { return &api.ProtectedService{Name: name}, nil },
@@ -144,7 +160,7 @@ var Allowance = Table{
 func (r *Row) Signed() bool {
 	top, _, _ := strings.Cut(r.field, ".")
 	_, inCharter := find(&api.CharterRules{}, top, false)
-	return inCharter != nil && !r.Compared || slices.Contains(Allowance, r)
+	return inCharter != nil || slices.Contains(Allowance, r)
 }
 
 func normalizeZone(z *api.Zone) (err error) {
