@@ -12,8 +12,7 @@ import (
 var ownParsers = map[string]int{
 	// Ports.
 	"cmd/warden/docker.go": 1, "cmd/warden/release_port.go": 2, "cmd/wardenctl/internal/cli/ssh.go": 1,
-	"cmd/wardenctl/internal/cluster/addresses.go": 1, "cmd/wardenctl/internal/opt/ports.go": 1,
-	"dockerspec/container_network.go": 3, "stack/compose/ports.go": 2,
+	"cmd/wardenctl/internal/opt/ports.go": 1, "dockerspec/container_network.go": 3, "stack/compose/ports.go": 2,
 	// Users, groups and file modes.
 	"cmd/wardenctl/internal/secrets/reference.go": 2, "cmd/wardenctl/internal/services/mount.go": 2, "dockerspec/container_mounts.go": 2,
 	"dockerspec/service_files.go": 1, "dockerspec/service_mounts.go": 1, "stack/compose/check.go": 1,

@@ -45,13 +45,17 @@ func TestANewCallStatesItsFirstVersion(t *testing.T) {
 	}
 }
 
-// CheckPlan makes each step with the rule of the call that has the step's name.
+// CheckPlan makes each step with the rule of the call that has the step's name. A step of a stack
+// needs no more than CheckPlan's own right. Any other step needs an admin, and
+// TestAnAdminsPlanIsJudgedAsItsCalls holds that a deployer cannot try it.
 func TestEachStepOfAPlanIsACall(t *testing.T) {
 	fields := new(api.PlanStep).ProtoReflect().Descriptor().Oneofs().Get(0).Fields()
 	for i := range fields.Len() {
 		name := fields.Get(i).JSONName()
-		if rule := RuleOf(strings.ToUpper(name[:1]) + name[1:]); rule.GetRight() != RuleOf("CheckPlan").Right || rule.Object == 0 {
-			t.Errorf("the step %s has the rule %v, want one with an object and the right of CheckPlan", name, rule)
+		rule := RuleOf(strings.ToUpper(name[:1]) + name[1:])
+		ofStack := rule.GetRight() == RuleOf("CheckPlan").Right && rule.Object != 0
+		if !ofStack && rule.GetRight() != RuleOf("CreateZone").Right {
+			t.Errorf("the step %s has the rule %v, want an admin's, or one with an object and the right of CheckPlan", name, rule)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func redraw(t *rapid.T, z *api.Zone, rows ...*Row) *api.Zone {
 }
 
 func drawZone(t *rapid.T) *api.Zone {
-	return redraw(t, &api.Zone{}, slices.Concat(Zone, Table{Protect}, Allowance)...)
+	return redraw(t, &api.Zone{}, slices.Concat(zoneRules, Table{Protect}, Allowance)...)
 }
 
 // probes returns tasks that each need one thing from their zone.
