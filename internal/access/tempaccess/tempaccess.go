@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/policy"
+	"warden/taskspec"
 )
 
 // End is the end of a caller's access. A nil End refuses nothing.
@@ -57,9 +58,9 @@ func (e *End) Call(request any) error {
 	return e.refuse(inRequest(request))
 }
 
-// OpenZone checks the change of a zone that afterwards allows deployers on managers. old may be nil.
-// The caller may have a deployer's lasting key, and a mount of the daemon's socket would make that
-// deployer an admin. Errors: CodeDenied.
+// OpenZone checks the change of a zone that afterwards allows deployers on managers. old may be
+// nil. The caller may have a deployer's lasting key, and a mount of the daemon's socket would make
+// that deployer an admin. Errors: CodeDenied.
 func (e *End) OpenZone(old, next *api.Zone) error {
 	was, now := old.GetTaskPolicy().Values(), next.GetTaskPolicy().Values()
 	switch {
@@ -67,12 +68,18 @@ func (e *End) OpenZone(old, next *api.Zone) error {
 	case !old.GetDeployOnManagers():
 		return e.refuse("allow deployers on managers")
 	case adds(was.BindMounts, now.BindMounts), adds(was.Capabilities(), now.Capabilities()),
+		was.Strict && !now.Strict, !runsHostPrograms(was) && runsHostPrograms(now),
 		!was.Setuid && now.Setuid, !was.HostSys && now.HostSys, !was.Propagation && now.Propagation,
 		api.ForbidsHostNetwork(old) && !api.ForbidsHostNetwork(next),
 		len(api.ChangeHostPorts(next.GetHostPorts(), old.GetHostPorts(), nil)) > 0:
 		return e.refuse("give tasks more access to their host in a zone that allows deployers on managers")
 	}
 	return nil
+}
+
+// runsHostPrograms reports whether tasks may have the image that reads the host's own files.
+func runsHostPrograms(p taskspec.Policy) bool {
+	return slices.Contains(p.AllowedImages(), taskspec.AnyImage) || slices.Contains(p.Images, warden.HostImage)
 }
 
 // ManagerEnters checks the move of a manager into a zone that allows deployers on managers. The
