@@ -194,7 +194,9 @@ type CreateOperatorRequest struct {
 	// See UpdateOperatorRequest.for_ns.
 	ForNs int64 `protobuf:"varint,4,opt,name=for_ns,json=forNs,proto3" json:"for_ns,omitempty"`
 	// See Operator.oidc_bindings. They require apply version 13.
-	OidcBindings  []string `protobuf:"bytes,200,rep,name=oidc_bindings,json=oidcBindings,proto3" json:"oidc_bindings,omitempty"`
+	OidcBindings []string `protobuf:"bytes,200,rep,name=oidc_bindings,json=oidcBindings,proto3" json:"oidc_bindings,omitempty"`
+	// If true, grants may be empty. The cluster's file can have an operator without a grant.
+	WithoutGrants bool `protobuf:"varint,5,opt,name=without_grants,json=withoutGrants,proto3" json:"without_grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +264,13 @@ func (x *CreateOperatorRequest) GetOidcBindings() []string {
 		return x.OidcBindings
 	}
 	return nil
+}
+
+func (x *CreateOperatorRequest) GetWithoutGrants() bool {
+	if x != nil {
+		return x.WithoutGrants
+	}
+	return false
 }
 
 // UpdateOperatorRequest changes an operator's grants or subjects, or removes keys.
@@ -852,13 +861,14 @@ const file_operator_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x03 \x01(\x03R\texpiresNs\x12\x1c\n" +
 	"\taddresses\x18\x04 \x03(\tR\taddresses\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xae\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xd5\x01\n" +
 	"\x15CreateOperatorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\x1a\n" +
 	"\bsubjects\x18\x03 \x03(\tR\bsubjects\x12\x15\n" +
 	"\x06for_ns\x18\x04 \x01(\x03R\x05forNs\x12$\n" +
-	"\roidc_bindings\x18\xc8\x01 \x03(\tR\foidcBindings\"\xab\x03\n" +
+	"\roidc_bindings\x18\xc8\x01 \x03(\tR\foidcBindings\x12%\n" +
+	"\x0ewithout_grants\x18\x05 \x01(\bR\rwithoutGrants\"\xab\x03\n" +
 	"\x15UpdateOperatorRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12(\n" +
 	"\x06grants\x18\x02 \x03(\v2\x10.warden.v1.GrantR\x06grants\x12\"\n" +

@@ -169,7 +169,7 @@ func TestRefusals(t *testing.T) {
 		{method: "InviteOperator", req: &api.InviteOperatorRequest{Name: "alice"}, code: warden.CodeInvalid},
 		{method: "UpdateOperator", req: &api.UpdateOperatorRequest{Reference: "alice"}, code: warden.CodeNotFound},
 		{method: "RemoveOperator", req: ref("alice"), code: warden.CodeNotFound},
-		{method: "CreateOperator", req: &api.CreateOperatorRequest{Name: "alice", Grants: typedGrants("deployer")}, code: warden.CodeInvalid},
+		{method: "CreateOperator", req: &api.CreateOperatorRequest{Name: "alice"}, code: warden.CodeInvalid, text: "needs a role"},
 		{method: "AddIssuer", req: &api.AddIssuerRequest{Issuer: &api.OIDCIssuer{Name: "a", Url: "http://a.example"}}, code: warden.CodeInvalid, text: "HTTPS"},
 		{method: "RemoveIssuer", req: ref("corp"), code: warden.CodeNotFound, text: "no OIDC issuer"},
 		{method: "ExportKey", req: &api.ExportKeyRequest{}, code: warden.CodeInvalid},

@@ -17,8 +17,7 @@ import (
 // This file has the calls that give Docker's clients an identity: operators who are known by the
 // subject of a certificate, and exported keys.
 
-// CreateOperator creates an operator who has no key and no invitation. The operator may have no
-// grant, because an export of the cluster can have such operators.
+// CreateOperator creates an operator who has no key and no invitation.
 func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequest) (*api.ChangeReply, error) {
 	op := "creating operator " + warden.Clip(r.Name)
 	if err := warden.CheckName("operator", r.Name); err != nil {
@@ -39,6 +38,8 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 				fmt.Sprintf("bind a subject with `wardenctl operator update %s --subject-add SUBJECT`", o.Name))
 		case v.Operator(id) != nil:
 			return c, core.UsedBefore(op)
+		case len(r.Grants) == 0 && !r.WithoutGrants:
+			return c, needsRole(op)
 		}
 		o, err := invited(s, v, &api.InviteOperatorRequest{Name: r.Name, Grants: r.Grants, ForNs: r.ForNs})
 		if err == nil {

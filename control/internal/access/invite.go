@@ -42,8 +42,7 @@ func InviteOperator(ctx context.Context, s *core.Call, r *api.InviteOperatorRequ
 			return c, warden.Wrap(op, err)
 		}
 		if o.Meta == nil && len(o.Grants) == 0 {
-			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a new operator needs a role"),
-				"add --role, for example `--role deployer --zone prod`")
+			return c, needsRole(op)
 		}
 		if c.ID = o.Id; o.Meta == nil {
 			c.Ops, c.Create = []*api.Operation{store.Put(o, 0)}, true
@@ -72,6 +71,11 @@ func InviteOperator(ctx context.Context, s *core.Call, r *api.InviteOperatorRequ
 	}
 	reply.Addresses = nodes.ManagerAddresses(s)
 	return reply, token.InvitationText().Use(func(b []byte) error { reply.Invitation = string(b); return nil })
+}
+
+func needsRole(op string) error {
+	return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a new operator needs a role"),
+		"add --role, for example `--role deployer --zone prod`")
 }
 
 // invited returns the operator that the request invites. The record has no Meta if it is new. An

@@ -134,10 +134,6 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 				if err := d.NeedsAll(ctx, settings.Operator.Needs(request)); err != nil {
 					return err
 				}
-				if len(grants) == 0 {
-					return warden.Hint(warden.Errorf(warden.CodeInvalid, "creating operator "+warden.Clip(args[0]), "a new operator needs a role"),
-						"add --role, for example `--role deployer --zone prod`")
-				}
 				request.Name, request.Grants, request.ForNs = args[0], grants, int64(role.period)
 				if err := c.Outcome(d.Control.CreateOperator(ctx, request)); err != nil {
 					return err

@@ -13,9 +13,10 @@ type Step struct {
 	// trial must not fail over a login.
 	Call *api.PlanStep
 
-	object  object
-	basis   proto.Message // the record as the steps before have left it; a nil pointer if there is none
-	version uint64        // of the stored record; 0 if an earlier step has raised it
+	object object
+	// the record as the steps before have left it; a nil pointer if there is none
+	basis   proto.Message
+	version uint64 // of the stored record; 0 if an earlier step has raised it
 }
 
 // A walk leads from the old state to the goal. Each of its set methods adds the step for one
@@ -124,7 +125,7 @@ func (w *walk) setOperator(name string, next *api.Operator) {
 		call.Of = &api.PlanStep_RemoveOperator{RemoveOperator: &api.ReferenceRequest{Reference: old.Id}}
 	case old == nil:
 		call.Of = &api.PlanStep_CreateOperator{CreateOperator: &api.CreateOperatorRequest{Name: name, Grants: next.Grants,
-			Subjects: next.Subjects, OidcBindings: next.OidcBindings}}
+			Subjects: next.Subjects, OidcBindings: next.OidcBindings, WithoutGrants: len(next.Grants) == 0}}
 	default:
 		request := operatorUpdate(old, next)
 		if proto.Size(request) == 0 {
