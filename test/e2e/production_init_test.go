@@ -77,7 +77,13 @@ func (h initHost) wholeKeys() {
 	}
 	h.wants("ls -A", "^disk\n$")
 	h.wants("! "+productionInit+"--cert-expiry 1000d", "(?s)repeat the command.*lifetime")
-	h.wants("sha256sum warden-keep/* >sum; "+productionInit+"; sha256sum -c sum; wardenctl swarm leave --force", "unlock.key: OK")
+	h.wants("sha256sum warden-keep/* >sum; "+productionInit+"; sha256sum -c sum", "unlock.key: OK")
+	h.wants("! wardenctl status --production", "keys-on-host .* delete /.*/warden-keep\n")
+	h.wants("mv warden-keep moved; ! wardenctl status --production | grep keys-on-host", "")
+
+	// The folder has this cluster's unlock key, but a second init has completed it.
+	h.wants("cd moved; echo another >root.pem; echo another >README.txt; ! "+productionInit+"--keep .", "another cluster has taken")
+	h.wants("wardenctl swarm leave --force", "")
 
 	h.initOnGrowingDisk("--keep disk/keys --availability active", 1, 1, 1, 1)
 	h.wants("cd disk/keys; stat -c %a . *; cat .gitignore", `^700\n(600\n){4}\*\n$`)
@@ -97,5 +103,8 @@ func (h initHost) sharesAndRootKey() {
 	// The disk is full at the second share of the unlock key, and then at that of the backup key.
 	h.initOnGrowingDisk("--keep disk/keys --shares 2 --threshold 2 --root-out disk/keys/root-key.pem --passphrase-file phrase", 2, 5)
 	h.wants("cd disk/keys; grep -x root-key.pem README.txt; ! ls *.key", "")
+	// A run that continues with another --root-out must still name the file that has the key.
+	h.wants("rm disk/keys/README.txt; "+productionInit+"--keep disk/keys --root-out disk/keys/other.pem --passphrase-file phrase; "+
+		"grep -x root-key.pem disk/keys/README.txt; ! grep other.pem disk/keys/README.txt", "its choices stay")
 	h.keysWork("$(grep ^unlock- README.txt)", "$(grep ^backup- README.txt)")
 }

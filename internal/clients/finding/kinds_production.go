@@ -6,15 +6,15 @@ import "warden/policy"
 var (
 	SetupFewManagers = declare(Difference, "setup-few-managers", Kind{AllZones: true, Step: 1, Check: "managers",
 		Text: "the cluster has $Managers, so it cannot lose any; it needs $N. " +
-			"A single server passes if it runs tasks in a zone that allows deployers on managers",
+			"A cluster of only one node passes if that node runs tasks in a zone that allows deployers on managers",
 		Remedies: []Remedy{addManager}})
 	SetupEvenManagers = declare(Difference, "setup-even-managers", Kind{AllZones: true, Step: 1, Check: "managers",
 		Text:     "the cluster has $N managers, which tolerate no more failures than $Fewer",
 		Remedies: []Remedy{addManager}})
 	SetupManagerTasks = declare(Difference, "setup-manager-tasks", Kind{AllZones: true, Step: 1, Check: "manager-tasks",
 		Text: "manager $Host can run tasks, and a task that escapes there gets every key. A drain stops its tasks, " +
-			"so move its volumes first. If the manager is meant to run tasks, also those of deployers, " +
-			"state that with `wardenctl zone update --deploy-on-managers allow $Zone`",
+			"so move its volumes first. To keep tasks on this manager, and to allow deployers there, " +
+			"run `wardenctl zone update --deploy-on-managers allow $Zone`",
 		Remedies: []Remedy{asAdmin("Drain it", "wardenctl node update --availability drain $Node")}})
 	SetupAutolock = declare(Difference, "setup-autolock", Kind{AllZones: true, Step: 2, Check: "autolock",
 		Text: "autolock is off, so a manager's disk reveals every secret",
@@ -71,6 +71,10 @@ var (
 	SetupServers = declare(Note, "setup-deploy-on-managers", Kind{AllZones: true, Step: 1, Check: "deploy-on-managers",
 		Text: "zone $Zone allows deployers to run tasks on these managers: $Hosts. A task that escapes there gets every key, " +
 			"and one that fills the disk or the memory can stop the manager"})
+	SetupKeysOnHost = declare(Note, "setup-keys-on-host", Kind{AllZones: true, Step: 2, Check: "keys-on-host",
+		Text: "the keys of `swarm init --production` are still on this manager, so autolock does not protect its disk. " +
+			"Store them off the cluster, and then delete $Folders",
+		Means: "The command ran on a manager, and found keys in the folder `warden-keep` of the working or the home directory."})
 	SetupRootManagers = declare(Note, "setup-manager-root", Kind{AllZones: true, Step: 1, Check: "manager-root",
 		Text: "these managers run as root, so a flaw in the daemon can cost the host: $Hosts. " +
 			"A manager without root answers no published port; see `warden convert --help` on its host"})

@@ -16,6 +16,8 @@ import (
 type endpoint struct {
 	// Name is the other side in messages, such as "the daemon at /run/warden.sock".
 	Name string
+	// OnThisHost is true for a daemon's socket on the machine that runs wardenctl.
+	OnThisHost bool
 	// dial opens a connection that carries gRPC. ctx bounds only the dialling.
 	dial func(ctx context.Context) (net.Conn, error)
 	// Unreachable explains an error of dial to the user.
@@ -50,6 +52,7 @@ func hostEndpoint(host string) (endpoint, error) {
 	path, err := socketPath(host, "")
 	return endpoint{
 		Name:        "the daemon at " + path,
+		OnThisHost:  true,
 		dial:        func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", path) },
 		Unreachable: func(err error) error { return unreachable(path, err) },
 	}, err

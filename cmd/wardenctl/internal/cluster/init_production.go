@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/pem"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,10 +15,14 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/ca/pemfile"
 	"warden/clusterhealth"
 	"warden/cmd/wardenctl/internal/ca"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/production"
+	"warden/cmd/wardenctl/internal/settings"
+	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/keys/keyio"
 	"warden/internal/shellword"
 )
@@ -28,10 +34,10 @@ const (
 )
 
 const productionHelp = `
---production turns autolock on, creates the zone prod, hardens both zones, and makes a backup key. It mints no token and prints no
-key. The keys, the root certificate and a note on each file go into the folder --keep, on the machine that runs wardenctl. Keep that
-folder off the cluster. --shares splits both keys. With --availability active, the node moves to the zone prod. If the command fails
-or is interrupted, repeat it: it continues with the keys in the folder.`
+--production turns autolock on, creates the zone prod, hardens prod and default, and makes a backup key. It mints no token and prints
+no key. The keys, the root certificate and a note on each file go into the folder --keep, on the machine that runs wardenctl. Keep
+that folder off the cluster. --shares splits the unlock key and the backup key. With --availability active, the node moves to the
+zone prod. If the command fails or is interrupted, repeat it: it continues with the keys in the folder.`
 
 // productionInit is `swarm init --production`. Each key is on disk before the cluster learns its
 // public half, and each step can be repeated.
@@ -50,7 +56,7 @@ type productionInit struct {
 
 func (p *productionInit) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&p.on, "production", false, "set up autolock, hardened zones and a backup key, and write the keys to a folder")
-	cmd.Flags().StringVar((*string)(&p.folder), "keep", "warden-keep", "new `FOLDER` for the keys of --production")
+	cmd.Flags().StringVar((*string)(&p.folder), "keep", production.KeepFolder, "new `FOLDER` for the keys of --production")
 }
 
 // prepare checks the flags, and asks for the passphrase of a new root key.
@@ -112,8 +118,11 @@ func (p *productionInit) run(ctx context.Context, d *cli.Daemon) error {
 	}
 	if isNew {
 		err = p.create(ctx, d)
+	} else if !p.folder.has(keepNote) {
+		p.c.Note("an earlier run has created the cluster, so its choices stay, such as the address, the pools and the root key")
 	}
-	if cli.Code(err) == warden.CodeInitialized { // The daemon may just have completed an interrupted call.
+	// The daemon may just have completed an interrupted call.
+	if cli.Code(err) == warden.CodeInitialized {
 		err = p.checkOwn(ctx, d, info)
 	}
 	if err == nil {
@@ -151,10 +160,41 @@ func (p *productionInit) checkOwn(ctx context.Context, d *cli.Daemon, info *api.
 			shellword.Quote(p.folder.path(keyFile(keyio.Unlock)))+"`, and repeat this command")
 	}
 	cluster, err := d.Cluster(ctx)
-	if err == nil && len(p.filesOf(keyio.Unlock, cluster.GetUnlockKeyId())) == 0 {
+	switch {
+	case err != nil:
+		return err
+	case len(p.filesOf(keyio.Unlock, cluster.GetUnlockKeyId())) == 0:
 		return p.otherCluster()
+	case p.folder.has(keepRoot) && !holdsRoot(p.folder.path(keepRoot), cluster) && !p.folder.names(cluster.GetId()):
+		return warden.Hint(warden.Errorf(warden.CodeExists, "", "another cluster has taken %s over since this init began", p.folder),
+			"both clusters have the same unlock key, so run `wardenctl swarm unlock-key --rotate`. "+
+				"`wardenctl status --production` says what this cluster lacks")
 	}
-	return err
+	return nil
+}
+
+// holdsRoot reports whether a file has the cluster's root certificate. The file of --root-out has
+// that certificate beside the key.
+func holdsRoot(path string, cluster *api.Cluster) bool {
+	data, _ := ui.ReadFile("", path, pemfile.BytesMax)
+	defer clear(data)
+	certs, _ := pemfile.Certificates(data)
+	return slices.ContainsFunc(certs, func(c *x509.Certificate) bool { return bytes.Equal(c.Raw, cluster.GetRootCert()) })
+}
+
+// rootKeyFile returns the name of the file with the cluster's root key, or a placeholder. An
+// earlier run may have had another --root-out, so the folder is searched too.
+func (p *productionInit) rootKeyFile(cluster *api.Cluster) string {
+	entries, _ := os.ReadDir(string(p.folder))
+	for _, e := range entries {
+		if e.Name() != keepRoot && holdsRoot(p.folder.path(e.Name()), cluster) {
+			return e.Name()
+		}
+	}
+	if p.root.RootOut != "" && holdsRoot(p.root.RootOut, cluster) {
+		return p.nameOf(p.root.RootOut)
+	}
+	return "FILE-OF-ROOT-OUT"
 }
 
 // holdsWhole reports whether the folder has the key with this ID in one file.
@@ -193,7 +233,8 @@ func (p *productionInit) storedKey(kind keyio.Kind) (*keyio.NewKey, error) {
 		return nil, err
 	}
 	if key.Record != nil {
-		if err := key.Write(p.c.Stdout.W, false); err != nil { // This prints only paths and holders.
+		// This prints only paths and holders.
+		if err := key.Write(p.c.Stdout.W, false); err != nil {
 			key.Wipe()
 			return nil, err
 		}
@@ -241,7 +282,7 @@ func (p *productionInit) finish(ctx context.Context, d *cli.Daemon) error {
 	}
 	if p.folder.has(keepNote) {
 		p.c.Println("This cluster is set up already, and nothing was changed.")
-		p.printNext(cluster, node)
+		p.printNext(d, cluster, node)
 		return nil
 	}
 	if err := p.folder.add(keepRoot, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cluster.GetRootCert()})); err != nil {
@@ -260,7 +301,7 @@ func (p *productionInit) finish(ctx context.Context, d *cli.Daemon) error {
 		return err
 	}
 	p.printResult(node)
-	p.printNext(cluster, node)
+	p.printNext(d, cluster, node)
 	return nil
 }
 
@@ -274,10 +315,7 @@ func setUpZones(ctx context.Context, d *cli.Daemon, node *api.Node) error {
 		return err
 	}
 	for _, zone := range []string{productionZone, warden.DefaultZone} {
-		_, err = d.Control.UpdateZone(ctx, &api.UpdateZoneRequest{
-			Reference: zone, HostNetworkForbidden: new(true), WaitForLostVolumes: new(true), SecretEnvForbidden: new(true),
-		})
-		if err != nil {
+		if _, err = d.Control.UpdateZone(ctx, settings.Harden(zone)); err != nil {
 			return err
 		}
 	}

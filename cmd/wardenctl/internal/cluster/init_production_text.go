@@ -2,12 +2,11 @@ package cluster
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
-	"os"
 	"strings"
 
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/keys/keyio"
 	"warden/internal/shellword"
@@ -72,10 +71,7 @@ func (p *productionInit) note(cluster *api.Cluster) []byte {
 	entry(backup, noteBackup, backup)
 	entry([]string{keepRoot}, noteRoot, backup)
 	if cluster.GetRootPlace() == api.RootPlace_ROOT_PLACE_FILE {
-		file := []string{"FILE-OF-ROOT-OUT"}
-		if p.root.RootOut != "" {
-			file[0] = p.nameOf(p.root.RootOut)
-		}
+		file := []string{p.rootKeyFile(cluster)}
 		entry(file, noteRootKey, file)
 	}
 	b.WriteString(noteTail)
@@ -102,11 +98,11 @@ func (p *productionInit) printResult(node *api.Node) {
 }
 
 // printNext says where the keys are, and names the next commands.
-func (p *productionInit) printNext(cluster *api.Cluster, node *api.Node) {
+func (p *productionInit) printNext(d *cli.Daemon, cluster *api.Cluster, node *api.Node) {
 	word := func(text string) string { return ui.Clean(shellword.Quote(text)) }
 	folder := string(p.folder)
 	p.c.Printf("\n%s explains each key. The cluster has no copy of these keys.\n", ui.Clean(p.folder.path(keepNote)))
-	if strings.HasPrefix(cmp.Or(p.c.Host, os.Getenv("WARDEN_HOST")), "ssh://") {
+	if !d.To.OnThisHost {
 		p.c.Println("Store the folder in a password manager or a safe, and never on a host of the cluster.")
 	} else {
 		// The copy is named after the cluster, so that it cannot overwrite the keys of another one.
@@ -124,12 +120,15 @@ func (p *productionInit) printNext(cluster *api.Cluster, node *api.Node) {
 	for _, join := range joins {
 		p.c.Printf("    %s swarm join-token --uses 1 %s\n", ctl, join)
 	}
-	p.c.Printf(`
-Then set the cluster's rules, invite an admin, and see what is left:
+	p.c.Printf("\nUnless you have written cluster.yml, save the output of `%s swarm export` under that name.\n"+
+		"Add yourself to that file, as in \"operators: {NAME: {grant: [admin]}}\".\n", ctl)
+	if takesTasks(node) {
+		p.c.Println(`To let deployers such as CI run tasks on managers, give the zone prod "deploy-on-managers: allow".`)
+	}
+	p.c.Printf(`Then apply the file, get your invitation, and see what is left:
 
-    %[1]s swarm export   # prints a start for cluster.yml
     %[1]s swarm apply cluster.yml
-    %[1]s operator invite NAME --role admin
+    %[1]s operator invite NAME
     %[1]s status --production
 `, ctl)
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -35,6 +36,12 @@ func keyFile(kind keyio.Kind) string { return string(kind.Purpose) + ".key" }
 func (f keepFolder) path(name string) string { return filepath.Join(string(f), name) }
 
 func (f keepFolder) has(name string) bool { return exists(f.path(name)) }
+
+// names reports whether the folder's note is about the cluster with this ID.
+func (f keepFolder) names(clusterID string) bool {
+	note, _ := os.ReadFile(f.path(keepNote))
+	return bytes.Contains(note, []byte(clusterID))
+}
 
 func exists(path string) bool {
 	_, err := os.Lstat(path)

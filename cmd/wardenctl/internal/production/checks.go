@@ -40,6 +40,7 @@ type facts struct {
 	operators  []*api.Operator
 	volumes    []*api.Volume
 	status     *api.StatusReply
+	keyFolders []string // on the manager's host, if the command runs there
 }
 
 // A difference is one way in which the cluster departs from the page, or a note. Its fields are the
@@ -61,7 +62,7 @@ type report func(object string, f *api.Finding) *difference
 
 // checks is in the order of the page.
 var checks = []func(facts, report){
-	countManagers, managerTasks, managerUsers, autolock, joinTokens,
+	countManagers, managerTasks, managerUsers, autolock, keysOnHost, joinTokens,
 	zoneSetting(finding.SetupHostNetwork, func(z *api.Zone) bool { return api.ForbidsHostNetwork(z) }),
 	zoneSetting(finding.SetupLostVolume, (*api.Zone).GetWaitForLostVolumes),
 	zoneSetting(finding.SetupSecretEnv, func(z *api.Zone) bool { return z.GetTaskPolicy().GetSecretEnvForbidden() }),

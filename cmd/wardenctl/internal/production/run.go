@@ -71,6 +71,9 @@ func read(ctx context.Context, d *cli.Daemon) (f facts, err error) {
 	if f.cluster, err = d.Cluster(ctx); err != nil {
 		return f, err
 	}
+	if d.To.OnThisHost {
+		f.keyFolders = keyFolders()
+	}
 	f.status, err = d.Control.Status(ctx, &api.StatusRequest{})
 	if ns := f.status.GetFacts().GetCluster().GetLastBackupNs(); ns != 0 {
 		f.lastBackup = time.Unix(0, ns)

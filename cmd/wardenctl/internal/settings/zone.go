@@ -21,6 +21,16 @@ import (
 // given wins. Package production checks the same settings.
 var Hardened = map[string]string{"host-network": "forbid", "lost-volume": "wait", "secret-env": "forbid"}
 
+// Harden returns the request that gives a zone the settings of Hardened.
+func Harden(zone string) *api.UpdateZoneRequest {
+	request := &api.UpdateZoneRequest{Reference: zone}
+	for key, text := range Hardened {
+		r := Zone.Row(key)
+		_ = r.value.put(request, r.updateField("add"), text) // The texts are valid.
+	}
+	return request
+}
+
 var (
 	needsHost       = feature{warden.NetworksVersion, "--host-network or --host-port"}
 	needsPolicy     = feature{warden.ContainersVersion, "a zone's choice of what may run there"}
@@ -122,8 +132,8 @@ var Zone = Table{
 		help: "limit what the zone can use"},
 }
 
-// guarded says only whether the zone has a charter. The pin stays out of the file, because an export
-// comes from a manager, and hosts must take their pin from a signer.
+// guarded says only whether the zone has a charter. The pin stays out of the file, because an
+// export comes from a manager, and hosts must take their pin from a signer.
 var guarded = value{
 	get: of(func(z *api.Zone) []string { return []string{strconv.FormatBool(z.GetGuard() != nil)} }),
 	set: func(record proto.Message, text string) error {
