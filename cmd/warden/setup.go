@@ -36,8 +36,8 @@ necessary, and joins. It prints the commands that open the host's firewall, but 
 Standard input takes the output of "wardenctl swarm join-token". A bare token also needs ADDR, the address of a manager or a URL of
 discovery. A terminal asks for the token, and does not show it.
 
-You can repeat the command, also after an interruption. A member of a cluster needs no token, and is never restarted if it is a
-manager. The last line is "This host is set up." or "Nothing changed."`,
+You can repeat the command, also after an interruption. A host that has joined needs no token. The command never restarts a
+manager that has joined. The last line is "This host is set up." or "Nothing changed."`,
 		Example: `  warden setup --first manager
   wardenctl swarm join-token --uses 1 manager | ssh m2 warden setup manager
   warden setup --token-file /run/token worker 10.0.0.1`,
@@ -135,7 +135,8 @@ func (s *setup) run(ctx context.Context) error {
 
 func (s *setup) join(ctx context.Context) error {
 	return s.connect(func(conn *grpc.ClientConn) error {
-		if s.request.Guard != nil && s.daemon.GetApplyVersion() < warden.GuardVersion { // It would join unguarded.
+		// It would join unguarded.
+		if s.request.Guard != nil && s.daemon.GetApplyVersion() < warden.GuardVersion {
 			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon is too old for guarded zones"),
 				"systemctl restart warden")
 		}
@@ -143,7 +144,8 @@ func (s *setup) join(ctx context.Context) error {
 		if err != nil {
 			return api.FromError(err)
 		}
-		if got := reply.GetRole().Word(); got != s.nodeRole() { // A bare token does not show its role.
+		// A bare token does not show its role.
+		if got := reply.GetRole().Word(); got != s.nodeRole() {
 			return otherRole("the token was for a "+got+", so this host has joined as a "+got, got, reply.GetNodeId())
 		}
 		s.did("Joined the cluster as a %s: node %s in zone %s.", s.role, plain(reply.GetNodeId()), plain(reply.GetZone()))
@@ -164,7 +166,7 @@ func (s *setup) reportMember() error {
 	}
 	if s.role == ca.RoleManager && !isRootless(s.dir) {
 		s.warn("this manager runs as root. `warden convert` changes that, and restarts the daemon. " +
-			"If it should run tasks, its role is server")
+			"If it should run tasks, run `wardenctl node update --availability active " + plain(s.member.NodeID) + "`, and use the role server")
 	}
 	return nil
 }

@@ -76,7 +76,8 @@ func (s *setup) checkDaemon() error {
 	case d.InfoReply != nil && !s.isStateDir(d.StateDir):
 		return warden.Hint(warden.Errorf(warden.CodeConflict, "", "the daemon uses %q instead of %s", d.StateDir, s.dir),
 			"set WARDEN_STATE_DIR in "+convert.SettingsFile+", and restart the daemon")
-	case d.GetState() == daemon.StateEvicted: // A script that runs every night must not undo a removal.
+	case d.GetState() == daemon.StateEvicted:
+		// A script that runs every night must not undo a removal.
 		return warden.Hint(warden.Errorf(warden.CodeEvicted, "", "this node was removed from its cluster"),
 			"if the host is trustworthy and should join anew, run `systemctl restart warden`, and repeat the command with a new token")
 	}
@@ -124,7 +125,7 @@ func (s *setup) readPipe(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// checkMember refuses a host that is something else than the command line says.
+// checkMember refuses a host whose cluster, role or guard differs from the command line.
 func (s *setup) checkMember(ctx context.Context) error {
 	owner, _ := foreignOwner(s.dir)
 	switch m := s.member; {
@@ -173,7 +174,12 @@ func plain(name string) string { return regexp.MustCompile(`[^\w.-]`).ReplaceAll
 
 // prepareJoin completes the request, and refuses a join that is known to go wrong.
 func (s *setup) prepareJoin(ctx context.Context) error {
-	mint := "on a manager, run: wardenctl swarm join-token --uses 1 " + s.nodeRole() + " | ssh HOST warden setup " + s.role
+	token := s.nodeRole()
+	// Without a zone, the host would join the zone default, and might get no tasks.
+	if s.role != ca.RoleManager {
+		token = "--zone ZONE " + token
+	}
+	mint := "on a manager, run: wardenctl swarm join-token --uses 1 " + token + " | ssh HOST warden setup " + s.role
 	switch t := s.ticket; {
 	case s.first || s.member != nil:
 		return nil

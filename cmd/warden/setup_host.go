@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -21,6 +22,7 @@ import (
 	"warden/cmd/warden/internal/hostsetup"
 	"warden/internal/durable"
 	"warden/internal/systemd"
+	"warden/internal/unixsocket"
 )
 
 // runningDaemon describes the host's daemon. It is zero if the daemon does not answer.
@@ -50,13 +52,15 @@ func (s *setup) askDaemon(ctx context.Context, wait bool) error {
 
 // listenerOf returns the ID of the process that listens on a socket, or 0.
 func listenerOf(socket string) int32 {
-	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	conn, err := net.Dial("unix", socket)
 	if err != nil {
 		return 0
 	}
-	defer unix.Close(fd)
-	_ = unix.Connect(fd, &unix.SockaddrUnix{Name: socket}) // Without a peer, the ID is 0.
-	peer, _ := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	defer conn.Close()
+	peer, err := unixsocket.Peer(conn)
+	if err != nil {
+		return 0
+	}
 	return peer.Pid
 }
 

@@ -43,6 +43,7 @@ func TestSetup(t *testing.T) {
 
 	t.Log("Mistakes change nothing.")
 	keepsDaemon(w1, "! false | warden setup manager", "no join token", "--first")
+	keepsDaemon(w1, "! false | warden setup worker", "no join token", "--zone ZONE worker")
 	keepsDaemon(w1, "! warden setup manager <worker", "the token is for a worker")
 	keepsDaemon(w1, "! grep -o 'WDNTKN[^ ]*' worker | warden setup worker", "without the address")
 	keepsDaemon(w1, "! warden setup worker $(grep -o 'WDNTKN[^ ]*' worker)", "other users can read arguments")
