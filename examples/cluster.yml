@@ -37,7 +37,7 @@ zones:                             # see `wardenctl zone create --help`
     host-network: forbid
     lost-volume: wait              # a task whose volume is lost waits for an operator
     secret-env: forbid
-    exec: forbid                   # nobody runs commands in tasks
+    exec: forbid                   # nobody runs commands in tasks, or backs up or moves volumes
     confinement: strict
     image:                         # without this key, any image may run
       - registry.example.org/shop/*

@@ -89,7 +89,7 @@ func (s site) moveTo(file string, goal *store.View, cut int32) {
 	}
 }
 
-// A power is one right of whoever comes in by one way.
+// A power is one right that a binding, a subject or an operator's keys give.
 type power struct {
 	operator string
 	way      string // a binding, a subject, or "" for the operator's own keys

@@ -70,8 +70,8 @@ func TestListenWarns(t *testing.T) {
 	}
 }
 
-// `warden setup` writes the host's address into the settings. The daemon must still start after that
-// address has changed. The test sends no packet.
+// `warden setup` writes the host's address into the settings. The daemon must still start after
+// that address has changed. The test sends no packet.
 func TestListenOnAnAddressThatTheHostLacks(t *testing.T) {
 	var log bytes.Buffer
 	const address = "203.0.113.77:9377"

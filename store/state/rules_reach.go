@@ -26,7 +26,8 @@ func opensManagers(version uint32, z *api.Zone) bool {
 
 // orOpenManagers returns the last sentences of a hint, which offer the setting and name its cost.
 func orOpenManagers(zone string) string {
-	return fmt.Sprintf(". If the managers must run the tasks, run `wardenctl zone update --deploy-on-managers allow %s`. "+
+	return fmt.Sprintf(". If the managers must run the tasks, run `wardenctl zone update --deploy-on-managers allow %s`, "+
+		"or put `deploy-on-managers: allow` into that zone of the cluster's file. "+
 		"A deployer's task that escapes on a manager then gets every key of the cluster", zone)
 }
 

@@ -58,20 +58,24 @@ func TestProductionPageWithServers(t *testing.T) {
 }
 
 // TestProductionPage sets up six hosts, runs each step of the page, and ends with a cluster that
-// passes `status --production`. It then weakens the cluster, and mends it with the printed commands.
+// passes `status --production`. It then weakens the cluster, and mends it with the printed
+// commands.
 func TestProductionPage(t *testing.T) {
 	t.Parallel()
 	testcluster.Need(t, "nginx", "openssl", "curl")
 	files := needFirewalls(t)
 	hosts := bed.New(t).Hosts([]string{"m1", "m2", "m3", "m4", "w1", "w2", "w3"}, bed.WithSystem(files))
 	m1, page := hosts[0], startProduction(t, "Six hosts", hosts)
-	testcluster.AwaitSuccess(t, m1, "status", "--production", "--accept", "admin,logs") // The first backup needs no command.
+	// The first backup needs no command.
+	testcluster.AwaitSuccess(t, m1, "status", "--production", "--accept", "admin,logs")
 	wantDifferences(t, m1, "admin", "logs")
 	page.run("Finish")
-	page.text = strings.Replace(page.text, "scp -rp root@m1:", "cp -rp ", 1) // The hosts share a folder.
+	// The hosts share a folder.
+	page.text = strings.Replace(page.text, "scp -rp root@m1:", "cp -rp ", 1)
 	page.run("Move the keys off the cluster")
 	page.unlockKey = strings.TrimSpace(shell(t, m1, page.dir, "cat safe/warden-keep/unlock.key"))
-	shell(t, hosts[2], "/", "rm /etc/warden/environment") // Step 2 restarts m3 without its settings.
+	// Step 2 restarts m3 without its settings.
+	shell(t, hosts[2], "/", "rm /etc/warden/environment")
 
 	examples, err := filepath.Abs("../../examples")
 	if err != nil {

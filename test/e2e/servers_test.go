@@ -10,8 +10,8 @@ import (
 	"warden/test/bed"
 )
 
-// TestDeployerOnServers follows the hint of the refusal, and then works as a maintainer, who has all
-// rights of a deployer, on one server and on three.
+// TestDeployerOnServers follows the hint of the refusal, and then works as a maintainer, who has
+// all rights of a deployer, on one server and on three.
 func TestDeployerOnServers(t *testing.T) {
 	t.Parallel()
 	b, dir := bed.New(t), t.TempDir()
@@ -26,7 +26,8 @@ func TestDeployerOnServers(t *testing.T) {
 	m.Ctl(firstCommand(t, refusal, "If the managers must run the tasks")...)
 
 	const refused = `\[(denied|wrong-zone|in-use)\]`
-	// ci runs a command, whose output must match want. The command must succeed unless want is refused.
+	// ci runs a command, whose output must match want. The command must succeed unless want is
+	// refused.
 	ci := func(command, want string) {
 		t.Helper()
 		argv := []string{"env", "-C", dir, "WARDEN_CONFIG=" + filepath.Join(dir, "config"), "WARDEN_HOST=", "WARDEN_CONTEXT=",

@@ -18,7 +18,8 @@ func egressWarnings(s *core.Call, v *store.View, now, next *api.Zone, r *api.Upd
 		return warnings
 	}
 	var away []string
-	leads := s.Store.IsLeader() // Any manager checks plans, but only the leader knows which nodes are away.
+	// Any manager checks plans, but only the leader knows which nodes are away.
+	leads := s.Store.IsLeader()
 	for _, n := range v.Nodes() {
 		if leads && n.Zone == next.Name && s.Cluster.NodeStates([]string{n.Id})[0].Liveness != api.Liveness_LIVENESS_READY {
 			away = append(away, n.Hostname)

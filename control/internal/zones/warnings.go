@@ -179,7 +179,8 @@ func setuidWarnings(v *store.View, now, next *api.Zone) (warnings []string) {
 
 // WaysToHost lists the rules that give every service of the zone access to its host. Each bind
 // mount counts, because a task can write there as root, and only the admin knows what the host does
-// with those files. The allowances of protected services do not count, because only admins use them.
+// with those files. The allowances of protected services do not count, because only admins use
+// them.
 func WaysToHost(z *api.Zone) (ways []string) {
 	p := z.GetTaskPolicy()
 	if !api.ForbidsHostNetwork(z) {

@@ -21,8 +21,8 @@ type Zones struct {
 }
 
 // Of returns the zones of the workers if the default zone cannot run tasks. In a cluster without
-// workers, it returns the zones of the managers that run tasks. It returns nil if there are neither,
-// and as soon as it meets a worker or an active manager in the default zone.
+// workers, it returns the zones of the managers that run tasks. It returns nil if there are
+// neither, and as soon as it meets a worker or an active manager in the default zone.
 func Of(nodes iter.Seq[*api.Node]) *Zones {
 	workers, servers := map[string]bool{}, map[string]bool{}
 	for n := range nodes {

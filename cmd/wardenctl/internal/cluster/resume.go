@@ -23,10 +23,10 @@ func resumeCommand(c *cli.Run) *cobra.Command {
 		Short: "End the hold that follows a restore",
 		Long: `End the hold that follows a restore, and list the tasks that this affects.
 
-After "warden restore", the cluster is held: tasks keep running, and nodes get no orders and no secrets. Apply the cluster's file
-with "wardenctl swarm apply --prune", approve the nodes, repeat the other changes that the backup lacks, and check the result with
---dry-run. When the hold ends, the nodes stop every task that is newer than the backup, and the cluster starts the tasks that its
-services lack.
+After "warden restore", the cluster is held: tasks keep running, and nodes get no orders and no secrets. If you keep the cluster's
+file, run "wardenctl swarm apply --prune FILE". Then approve the nodes, repeat the other changes that the backup lacks, and check the
+result with --dry-run. When the hold ends, the nodes stop every task that is newer than the backup, and the cluster starts the tasks
+that its services lack.
 
 The command refuses while the managers lack signed changes of a guarded zone, also with --force. A signer brings them back with
 "wardenctl zone push".`,

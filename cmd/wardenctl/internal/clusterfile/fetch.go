@@ -24,7 +24,8 @@ import (
 func Fetch(ctx context.Context, d *cli.Daemon) (*Setup, error) {
 	// The cluster's record comes last, because reading it proves that the caller still sees all.
 	zones, err := cli.Listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone)
-	if cli.Code(err) == warden.CodeDenied && d.Remote != nil { // The manager's hint offers a role that is not enough.
+	// The manager's hint offers a role that is not enough.
+	if cli.Code(err) == warden.CodeDenied && d.Remote != nil {
 		return nil, warden.Hint(d.Explain(ctx, err), "only an auditor or an admin can read the cluster's rules")
 	}
 	if err == nil {

@@ -133,7 +133,8 @@ func (r *reader) merged(v value, write string, depth int) (all []value) {
 			r.fail(e, fault.Text, fault.Hint)
 		case entry.Merge:
 			sources = r.items(value{e.Node, v.path, e.line})
-		case strings.IndexFunc(entry.Key, unicode.IsSpace) == 0: // It may be meant for another mapping.
+		case strings.IndexFunc(entry.Key, unicode.IsSpace) == 0:
+			// It may be meant for another mapping.
 			r.fail(e, "the key starts with a space or a no-break space", "indent with ordinary spaces, outside of quotes")
 		case r.once(lines, key, e):
 			all = append(all, e)

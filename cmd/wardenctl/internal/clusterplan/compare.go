@@ -74,7 +74,8 @@ func (p *Plan) compareZone(o object, old, want *api.Zone) {
 	case want == nil:
 		p.unlistedZone(o, old)
 	case want.Guard != nil && old.GetGuard() == nil:
-		// An ordinary zone with that name would run unsigned tasks, and show its secrets to managers.
+		// An ordinary zone with that name would run unsigned tasks, and show its secrets to
+		// managers.
 		p.add(leaves, o, nil, "is guarded in the file, but the cluster has no charter for it, so its settings and new grants must wait",
 			"let a signer upload the charter with "+command("zone", "push", o.name)+
 				", or start one with `wardenctl zone guard`; then apply the file again")

@@ -71,7 +71,7 @@ var strategy = oneOf("spread|binpack|random", api.PlacementStrategy_PLACEMENT_ST
 func NewCluster() *api.Cluster { return &api.Cluster{DefaultQuotas: quota.Defaults()} }
 
 // ClusterUpdate returns the request that makes changes from [DiffCluster], apart from those that
-// are only compared. is is the record that they lead to.
+// are only compared. The record has the settings after the changes.
 func ClusterUpdate(is *api.Cluster, changes []Change) *api.UpdateClusterRequest {
 	request := &api.UpdateClusterRequest{}
 	for _, c := range changes {

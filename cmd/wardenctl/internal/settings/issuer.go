@@ -23,7 +23,7 @@ var Issuer = Table{
 	// Without a client, the issuer admits the tokens of CI jobs instead.
 	{Key: "client-id", field: "client_id", value: trimmed("string"), widens: always,
 		help: "`ID` of the client for logins with a browser"},
-	// Scopes decide which claims a token has, and no scopes stand for several.
+	// Scopes decide which claims a token has, and an empty list means the default scopes.
 	{Key: "scope", Shape: List, field: "scopes", value: names, widens: always,
 		help: "`SCOPE` to request (repeatable; default profile, email, and groups if offered)"},
 	{Key: "redirect", field: "redirect_url", value: trimmed("string"), usual: fixed(oidcrule.DefaultRedirect), widens: always,

@@ -59,7 +59,8 @@ func ParseGrant(text string) *api.Grant {
 	return g
 }
 
-// normalizeOperator drops the grants that end. It leaves to the plan whether zones and issuers exist.
+// normalizeOperator drops the grants that end. It leaves to the plan whether zones and issuers
+// exist.
 func normalizeOperator(o *api.Operator) (err error) {
 	zones := map[string][]string{}
 	for _, g := range o.LastingGrants() {

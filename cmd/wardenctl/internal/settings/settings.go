@@ -52,16 +52,18 @@ type Row struct {
 	Shape    Shape
 	Compared bool // a plan shows a difference, but an apply does not change the setting
 
-	field  string // the path of the field in the record, such as "task_policy.images"
-	value  value
-	usual  func(record proto.Message) string // the text of an unset field, if that is not its zero value
-	widens judge                             // nil if the setting is not about access
+	field string // the path of the field in the record, such as "task_policy.images"
+	value value
+	// the text of an unset field, if that is not its zero value
+	usual  func(record proto.Message) string
+	widens judge // nil if the setting is not about access
 	needs  feature
 
 	help       string // of the flag
 	updateHelp string // of the flag that changes the setting or adds to it, if that differs
 	removeHelp string // of the flag KEY-rm, if there is one
-	update     string // the path in an update's request, if that is not the field's name; * is add or remove
+	// the path in an update's request, if that is not the field's name; * is add or remove
+	update string
 }
 
 // Get returns the setting as canonical texts, also if it has its default. record may be a nil

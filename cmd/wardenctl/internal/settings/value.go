@@ -13,8 +13,8 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 )
 
-// A value converts between texts and a field, or one entry of a list. It leaves to [Normalize] what
-// managers check too, so that a flag with such a mistake fails as the managers say.
+// A value converts between texts and a field, or one entry of a list. It skips the checks that
+// managers make, so that a wrong flag gets the managers' error. [Normalize] makes them for a file.
 type value struct {
 	kind   string // the type of the flag
 	split  func(text string) ([]string, error)

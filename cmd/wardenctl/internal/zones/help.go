@@ -49,4 +49,4 @@ const managersHelp = `
 
 --deploy-on-managers allow is for clusters of one or three servers, whose managers also run tasks. Without it, a zone cannot have
 both deployers and such a manager. With it, a deployer's task that escapes on a manager gets every key of the cluster, and so
-every secret that is not in a guarded zone. Only an admin whose grant does not end can allow it.`
+every secret that is not in a guarded zone. An admin whose grant ends, or who has logged in with OIDC, cannot allow it.`
