@@ -37,18 +37,6 @@ func TestAZoneCanAllowDeployersOnManagers(t *testing.T) {
 	}
 	move := put(manager, func(n *api.Node) { n.NextZone = "pci" })
 	wantOutcome(t, "a move to a zone without the setting", w.apply(move), warden.CodeInUse, "--deploy-on-managers allow pci")
-
-	// Ordinary confinement makes a task root in a bind mount, even without capabilities.
-	const strict = api.Confinement_CONFINEMENT_STRICT
-	wantOutcome(t, "stricter rules", alice.commit(allow(&api.TaskPolicy{Confinement: strict, Images: []string{"r.example/*"}})), "", "")
-	for name, p := range map[string]*api.TaskPolicy{
-		"ordinary confinement": {CapabilityDrop: []string{"ALL"}, Images: []string{"r.example/*"}},
-		"the image host":       {Confinement: strict, Images: []string{warden.HostImage}},
-		"any image":            {Confinement: strict},
-	} {
-		wantOutcome(t, name, alice.commit(allow(p)), warden.CodeDenied, "would outlast the grant")
-	}
-	wantOutcome(t, "another registry", alice.commit(allow(&api.TaskPolicy{Confinement: strict, Images: []string{"s.example/*"}})), "", "")
 	wantOutcome(t, "forbidding it", w.apply(w.deployOnManagers("default", false)), warden.CodeInUse, "deployers (alice)")
 	w.ok(store.Put(storetest.Placed(w.webTask, w.manager), 1))
 	w.ok(w.managerBecomes(api.Availability_AVAILABILITY_DRAIN))
@@ -81,6 +69,18 @@ func TestOnlyALastingAdminBringsDeployersToManagers(t *testing.T) {
 		wantOutcome(t, name, alice.commit(op), warden.CodeDenied, "would outlast the grant")
 	}
 	wantOutcome(t, "another rule", alice.commit(allow(&api.TaskPolicy{ExecForbidden: true})), "", "")
+
+	// Ordinary confinement makes a task root in a bind mount, even without capabilities.
+	const strict = api.Confinement_CONFINEMENT_STRICT
+	wantOutcome(t, "stricter rules", alice.commit(allow(&api.TaskPolicy{Confinement: strict, Images: []string{"r.example/*"}})), "", "")
+	for name, p := range map[string]*api.TaskPolicy{
+		"ordinary confinement": {CapabilityDrop: []string{"ALL"}, Images: []string{"r.example/*"}},
+		"the image host":       {Confinement: strict, Images: []string{warden.HostImage}},
+		"any image":            {Confinement: strict},
+	} {
+		wantOutcome(t, name, alice.commit(allow(p)), warden.CodeDenied, "would outlast the grant")
+	}
+	wantOutcome(t, "another registry", alice.commit(allow(&api.TaskPolicy{Confinement: strict, Images: []string{"s.example/*"}})), "", "")
 	wantOutcome(t, "forbidding it", alice.commit(w.deployOnManagers("pci", false)), "", "")
 
 	w.ok(w.deployOnManagers("default", true))
