@@ -133,13 +133,18 @@ func countManagers(f facts, add report) {
 
 func managerTasks(f facts, add report) {
 	servers := map[string][]string{} // host names by zone
+	hasWorkers := slices.ContainsFunc(f.nodes, func(n *api.Node) bool { return !isManager(n) })
 	for _, n := range f.nodes {
 		switch {
 		case f.isServer(n):
 			servers[n.GetZone()] = append(servers[n.GetZone()], n.GetHostname())
 		case managerTakesTasks(n):
 			// Host names need not be unique, so the difference is named after the node's ID.
-			add(n.GetId(), finding.SetupManagerTasks.New(n, n.GetZone()))
+			d := add(n.GetId(), finding.SetupManagerTasks.New(n, n.GetZone()))
+			// People paste the command, and a drain would leave the tasks nowhere to run.
+			if !hasWorkers {
+				d.Command = "wardenctl swarm join-token --uses 1 --zone " + shellword.Quote(n.GetZone()) + " worker | ssh HOST warden setup worker"
+			}
 		}
 	}
 	for _, zone := range slices.Sorted(maps.Keys(servers)) {

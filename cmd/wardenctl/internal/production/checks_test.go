@@ -118,7 +118,7 @@ func TestAcceptNamesOneDifferenceOrOneCheck(t *testing.T) {
 	if err := CheckAccepted(accepted); err != nil {
 		t.Errorf("CheckAccepted(%q) = %v", accepted, err)
 	}
-	if err := CheckAccepted([]string{"tokens"}); err == nil || !strings.Contains(err.Error(), "autolock, token,") {
+	if err := CheckAccepted([]string{"tokens"}); err == nil || !strings.Contains(err.Error(), "autolock, keys-on-host, token,") {
 		t.Errorf("CheckAccepted(tokens) = %v, want a refusal that lists the checks", err)
 	}
 }
@@ -146,8 +146,14 @@ func TestServersPassOnlyAsAStatedChoice(t *testing.T) {
 		for _, n := range f.nodes {
 			n.Zone, n.Availability, n.Description.Executor = "prod", api.Availability_AVAILABILITY_ACTIVE, "process"
 		}
-		if found, notes := compare(f, []string{"unchecked"}); ids(found) != c.found || ids(notes) != c.notes {
+		found, notes := compare(f, []string{"unchecked"})
+		if ids(found) != c.found || ids(notes) != c.notes {
 			t.Errorf("compare(%d servers, allowed: %v) = %q, %q, want %q, %q", c.servers, c.allowed, ids(found), ids(notes), c.found, c.notes)
+		}
+		for _, d := range found {
+			if strings.Contains(d.Command, "drain") {
+				t.Errorf("compare(%d servers) offers %q, want no drain in a cluster without workers", c.servers, d.Command)
+			}
 		}
 	}
 }
