@@ -158,6 +158,8 @@ func (c *checker) unknown(s *shape, key string, n *node) {
 	case invisible.First(key) != "":
 		c.fail(n, "the key has "+invisible.First(key), "type the line again with ordinary spaces")
 		return
+	case n.parent.parent == nil && slices.Contains([]string{"cluster", "settings", "zones", "issuers", "operators"}, key):
+		hint = "this key belongs in the cluster's file, which is for `wardenctl swarm apply FILE`"
 	case n.parent.parent == nil && n.get("image") != nil:
 		hint = "put the service under the key services"
 	case s.keys["deploy"] != nil && s.keys["deploy"].keys[key] != nil:
