@@ -41,6 +41,8 @@ operators:
 	apply(bob, file, "--yes", 3, "only an admin")
 	testcluster.AwaitOutput(t, m, "denied", "audit", "ls", "--operator", "bob")
 	apply(alice, file, "--yes", 3, "standard input:3: ", "overlaps with what zone old owns")
+	// The operator of a refused zone is no further fault.
+	apply(alice, "zones: {new: {name-prefix: [shop]}}\noperators: {ci: {grant: ['deployer:new']}}", "--yes", 3, "error: ", "refuse 1 step")
 	apply(alice, file, "--prune", 2, "repeat the command with --yes")
 	apply(alice, strings.Replace(file, "bob", "carol", 1), "--prune --yes", 3, "the last admin")
 	apply(bob, before, "--check", 0, "agree")

@@ -148,6 +148,7 @@ func (a *apply) try(ctx context.Context, d *cli.Daemon, p *Plan) error {
 			"the manager has judged %d of %d steps", len(reply.Verdicts), len(p.Steps))
 	}
 	var refusals []error
+	lacks := false // A new zone or issuer was refused, so the operators who refer to it fail too.
 	for i, verdict := range reply.Verdicts {
 		s := p.Steps[i]
 		var refusal error = warden.Errorf(warden.CodeInvalid, "", "the managers refuse the change")
@@ -158,8 +159,10 @@ func (a *apply) try(ctx context.Context, d *cli.Daemon, p *Plan) error {
 				refusal = warden.Hint(warden.Errorf(warden.Code(f.Code), "", "%s", f.Text), f.Hint)
 			}
 		}
-		if verdict.Effect == api.StepEffect_STEP_EFFECT_REFUSED {
+		follows := lacks && s.object.section == clusterfile.OperatorsKey && warden.CodeOf(refusal) == warden.CodeNotFound
+		if verdict.Effect == api.StepEffect_STEP_EFFECT_REFUSED && !follows {
 			refusals = append(refusals, p.failure(s, refusal))
+			lacks = lacks || s.Call.GetCreateZone() != nil || s.Call.GetAddIssuer() != nil
 		}
 	}
 	if len(refusals) > 0 {
