@@ -28,7 +28,7 @@ func TestAnAdminsPlanIsJudgedAsItsCalls(t *testing.T) {
 		{planStep("UpdateZone", &api.UpdateZoneRequest{Reference: "new", ReadApi: new(true), Replacement: &api.Zone{}}), warden.CodeInvalid},
 		{planStep("AddIssuer", &api.AddIssuerRequest{Issuer: issuer, Version: stale}), warden.CodeConflict},
 		{planStep("AddIssuer", &api.AddIssuerRequest{Issuer: issuer}), ""},
-		{planStep("CreateOperator", &api.CreateOperatorRequest{Name: "new", OidcBindings: []string{"new:sub=1"}}), ""},
+		{planStep("CreateOperator", &api.CreateOperatorRequest{Name: "new", OidcBindings: []string{"new:sub=1"}, WithoutGrants: true}), ""},
 		{planStep("UpdateOperator", &api.UpdateOperatorRequest{Reference: "new", Version: 1, Add: typedGrants("deployer:new")}), ""},
 		{planStep("RemoveZone", &api.ReferenceRequest{Reference: "new"}), warden.CodeInUse},
 		{planStep("UpdateOperator", &api.UpdateOperatorRequest{Reference: "new", Version: stale}), warden.CodeConflict},
@@ -103,7 +103,7 @@ func TestAFollowerTriesAnAdminsPlan(t *testing.T) {
 func TestAPlanMeetsTheLimitOfOperators(t *testing.T) {
 	t.Parallel()
 	w, plan := newWorld(t), &api.CheckPlanRequest{}
-	do[*api.ChangeReply](t, w.Server, "CreateOperator", &api.CreateOperatorRequest{Name: "first"})
+	do[*api.ChangeReply](t, w.Server, "CreateOperator", &api.CreateOperatorRequest{Name: "first", WithoutGrants: true})
 	for i := range warden.OperatorsMax {
 		// The warnings about two open zones must leave room for the refusal.
 		create := &api.CreateOperatorRequest{Name: fmt.Sprint("o", i), Grants: typedGrants("deployer:default,pci")}
