@@ -166,7 +166,8 @@ func (s *setup) reportMember() error {
 	}
 	if s.role == ca.RoleManager && !isRootless(s.dir) {
 		s.warn("this manager runs as root. `warden convert` changes that, and restarts the daemon. " +
-			"If it should run tasks, run `wardenctl node update --availability active " + plain(s.member.NodeID) + "`, and use the role server")
+			"If it should run tasks, although a task that escapes gets every key, use the role server, " +
+			"and run `wardenctl node update --availability active " + plain(s.member.NodeID) + "`")
 	}
 	return nil
 }
