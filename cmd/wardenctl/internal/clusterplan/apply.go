@@ -41,8 +41,8 @@ func ApplyCommand(c *cli.Run) *cobra.Command {
 The command first prints a plan: + creates, ~ changes, - removes, and ! marks a difference that an apply leaves. The managers try
 all steps before anything changes. If a change widens access or removes an object, the command asks you, or needs --yes.
 
-A missing key means the default, and a list is the whole list. Objects that the file lacks are removed only with --prune. An apply
-changes no key of an operator who stays. It leaves grants that end by themselves, and never removes the last admin. For the signed
+A missing key means the default, and a list is the whole list. Objects that the file lacks are removed only with --prune. An operator
+who stays needs no new invitation. An apply leaves grants that end by themselves, and never removes the last admin. For the signed
 rules of a guarded zone, and for settings that are only compared, the plan names the command to run.
 
 You can repeat an apply that was interrupted. An auditor can use --dry-run and --check. --timeout applies to each step.`,

@@ -93,8 +93,8 @@ func (p *Plan) compareZone(o object, old, want *api.Zone) {
 		if signed := p.diffZone(next, want); len(signed) > 0 {
 			p.add(leaves, o, signed, howToSign(o.name, signed)...)
 		}
-		if old.Guard != nil && want.Guard == nil && p.file.Has(o.path("guarded")...) {
-			p.add(leaves, o, nil, "is not guarded in the file, but an apply removes no charter; correct the file")
+		if old.Guard != nil && want.Guard == nil {
+			p.add(leaves, o, nil, `is guarded, so add "guarded: true" to the file; otherwise a new cluster would get an ordinary zone`)
 		}
 	}
 }

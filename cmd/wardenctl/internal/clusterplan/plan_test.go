@@ -156,8 +156,7 @@ func TestTheFileSaysWhetherAZoneIsGuarded(t *testing.T) {
 	export := string(clusterfile.Format(&fileOf(t, "zones: {pci: {guarded: true}}").Setup))
 	for _, tt := range []struct{ cluster, file, want string }{
 		{"zones: {pci: {guarded: true}}", export, ""},
-		{"zones: {pci: {guarded: true}}", "zones: {pci: {}}", ""},
-		{"zones: {pci: {guarded: true}}", "zones: {pci: {guarded: false}}", "an apply removes no charter"},
+		{"zones: {pci: {guarded: true}}", "zones: {pci: {}}", `add "guarded: true"`},
 		{"zones: {pci: {}}", export, "wardenctl zone push pci"},
 		{"zones: {}", export, "wardenctl zone push pci"},
 	} {
@@ -172,7 +171,8 @@ func TestText(t *testing.T) {
 	p, err := planOf(t, "settings: {data-path-port: 4000}; operators: {temp: {}}; "+
 		"zones: {a: {hardened: true, cap-drop: [KILL]}, old: {}, pci: {guarded: true}}",
 		corp+"settings: {autolock: true, default-quota: {tasks: 9, stored: none}}; operators: {bob: {grant: ['deployer:a']}}; "+
-			"zones: {a: {host-network: forbid, image: [r.example/*]}, pci: {image: [r.example/*], quota: {tasks: 5}}}", false)
+			"zones: {a: {host-network: forbid, image: [r.example/*]}, "+
+			"pci: {guarded: true, image: [r.example/*], quota: {tasks: 5}}}", false)
 	if err != nil {
 		t.Fatal(err)
 	}
