@@ -133,7 +133,6 @@ func countManagers(f facts, add report) {
 
 func managerTasks(f facts, add report) {
 	servers := map[string][]string{} // host names by zone
-	hasWorkers := slices.ContainsFunc(f.nodes, func(n *api.Node) bool { return !isManager(n) })
 	for _, n := range f.nodes {
 		switch {
 		case f.isServer(n):
@@ -141,8 +140,13 @@ func managerTasks(f facts, add report) {
 		case managerTakesTasks(n):
 			// Host names need not be unique, so the difference is named after the node's ID.
 			d := add(n.GetId(), finding.SetupManagerTasks.New(n, n.GetZone()))
-			// People paste the command, and a drain would leave the tasks nowhere to run.
-			if !hasWorkers {
+			// People paste the command, so it must not leave a zone's tasks nowhere to run. A
+			// manager is in the zone default unless somebody has chosen another.
+			relieves := func(w *api.Node) bool {
+				return !isManager(w) && (w.GetZone() == n.GetZone() || n.GetZone() == warden.DefaultZone)
+			}
+			if !slices.ContainsFunc(f.nodes, relieves) {
+				d.Text += ". Otherwise add a worker, and then drain the manager"
 				d.Command = "wardenctl swarm join-token --uses 1 --zone " + shellword.Quote(n.GetZone()) + " worker | ssh HOST warden setup worker"
 			}
 		}

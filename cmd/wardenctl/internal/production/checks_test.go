@@ -14,7 +14,7 @@ var now = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 func in(d time.Duration) int64 { return now.Add(d).UnixNano() }
 
 func manager(id string) *api.Node {
-	return &api.Node{Id: id, Hostname: id, Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER,
+	return &api.Node{Id: id, Hostname: id, Zone: "default", Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER,
 		Availability: api.Availability_AVAILABILITY_DRAIN, Description: &api.NodeDescription{Version: "1"}}
 }
 
@@ -47,6 +47,8 @@ func TestEachDifferenceHasItsCommand(t *testing.T) {
 		"four managers":     {func(f *facts) { f.nodes = append(f.nodes, manager("m4")) }, mint},
 		"a paused manager": {func(f *facts) { f.nodes[1].Availability = api.Availability_AVAILABILITY_PAUSE },
 			"manager-tasks/m2: node update --availability drain m2"},
+		"the only node of its zone": {func(f *facts) { f.nodes[1].Zone, f.nodes[1].Availability = "lab", api.Availability_AVAILABILITY_ACTIVE },
+			"manager-tasks/m2: swarm join-token --uses 1 --zone lab worker | ssh HOST warden setup worker"},
 		"too few servers": {func(f *facts) {
 			f.nodes, f.zones[0].DeployOnManagers = f.nodes[1:], true
 			f.nodes[0].Zone, f.nodes[0].Availability = "prod", api.Availability_AVAILABILITY_ACTIVE
