@@ -135,7 +135,7 @@ func (s *setup) run(ctx context.Context) error {
 
 func (s *setup) join(ctx context.Context) error {
 	return s.connect(func(conn *grpc.ClientConn) error {
-		// It would join unguarded.
+		// An older daemon ignores the guard, and would join unguarded.
 		if s.request.Guard != nil && s.daemon.GetApplyVersion() < warden.GuardVersion {
 			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon is too old for guarded zones"),
 				"systemctl restart warden")
@@ -166,8 +166,8 @@ func (s *setup) reportMember() error {
 	}
 	if s.role == ca.RoleManager && !isRootless(s.dir) {
 		s.warn("this manager runs as root. `warden convert` changes that, and restarts the daemon. " +
-			"If it should run tasks, although a task that escapes gets every key, use the role server, " +
-			"and run `wardenctl node update --availability active " + plain(s.member.NodeID) + "`")
+			"If it should run tasks, use `warden setup server`. It takes the tasks of its own zone after " +
+			"`wardenctl node update --availability active " + plain(s.member.NodeID) + "`. A task that escapes there gets every key")
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ const (
 	readBytesMax = 128 << 20         // of all files, with secrets and configs
 	filesMax     = 1000              // stack files; a file counts each time that it is included
 	depthMax     = yamlfile.DepthMax // of nested values, and of chains of include or extends
-	// after aliases, extends, env files and port ranges are expanded
+	// valuesMax counts values after aliases, extends, env files and port ranges are expanded.
 	valuesMax    = yamlfile.ValuesMax
 	textBytesMax = yamlfile.TextBytesMax // of these values
 	problemsMax  = yamlfile.FaultsMax    // errors; warnings have the same limit

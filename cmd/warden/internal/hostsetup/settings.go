@@ -49,7 +49,7 @@ func OwnAddress(host advertise.Host, given, managers []string) (netip.Addr, erro
 // address. Pure, apart from isTaken.
 func Missing(have convert.Settings, isManager bool, own netip.Addr, isTaken func(string) bool) (lines, warnings []string) {
 	listen := func(name, host, port string) {
-		// The daemon would not start.
+		// The daemon does not start if the address is taken.
 		if address := net.JoinHostPort(host, port); isTaken(address) {
 			warnings = append(warnings, fmt.Sprintf("%s stays unset, because another program uses %s. Choose another port in %s",
 				name, address, convert.SettingsFile))

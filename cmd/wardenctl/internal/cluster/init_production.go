@@ -167,8 +167,8 @@ func (p *productionInit) checkOwn(ctx context.Context, d *cli.Daemon, info *api.
 		return p.otherCluster()
 	case p.folder.has(keepRoot) && !holdsRoot(p.folder.path(keepRoot), cluster) && !p.folder.names(cluster.GetId()):
 		return warden.Hint(warden.Errorf(warden.CodeExists, "", "another cluster has taken %s over since this init began", p.folder),
-			"both clusters have the same unlock key, so run `wardenctl swarm unlock-key --rotate`. "+
-				"`wardenctl status --production` says what this cluster lacks")
+			"both clusters have the same unlock key, so run `"+p.wardenctl()+" swarm unlock-key --rotate`. "+
+				"`"+p.wardenctl()+" status --production` says what this cluster lacks")
 	}
 	return nil
 }
