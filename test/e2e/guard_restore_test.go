@@ -120,6 +120,9 @@ func TestThePrintedStepsRestoreAGuardedZone(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	m.Ctl("zone", "update", "--lost-volume", "wait", "pci") // No charter records this setting.
+	clusterFile := m.Ctl("swarm", "export")
+
 	report, steps, _ := strings.Cut(restore("--audit", export), "Next:\n")
 	before := len(starts(w))
 	if want := "password was rotated to version 2, and is back at version 1; `wardenctl zone push pci` brings"; !strings.Contains(report, want) {
@@ -131,6 +134,12 @@ func TestThePrintedStepsRestoreAGuardedZone(t *testing.T) {
 		case strings.Contains(step, "start the daemon"):
 			m.Start()
 		case strings.Contains(step, "wait until"): // The next step waits.
+		case command == "swarm apply --prune cluster.yml":
+			testcluster.AwaitSuccess(t, m, "zone", "ls")
+			m.CtlIn(clusterFile, "swarm", "apply", "--prune", "-")
+			if got := m.Ctl("swarm", "export"); got != clusterFile {
+				t.Errorf("the export after %s =\n%s\nwant\n%s", command, got, clusterFile)
+			}
 		case command == "node ls":
 			testcluster.AwaitOutput(t, m, "w1 .*Waiting", args...)
 		case command == "operator invite NAME":
