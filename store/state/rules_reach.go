@@ -70,7 +70,8 @@ func ruleReach(x *tx, old, next *api.Node) error {
 		for o := range each[*api.Operator](x.txn, api.Kind_KIND_OPERATOR, byZone, zone) {
 			if deploysOnlyIn(o.KnownTo(x.version()), zone) {
 				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "operators who are not admins can deploy in zone %s, so a manager there must be drained and have no tasks", zone),
-					"give the node `--availability drain` first, or choose another zone; `wardenctl operator ls` shows the grants"+orOpenManagers(zone))
+					"give the node `--availability drain` first, or choose another zone; `wardenctl operator ls` shows the grants"+
+						orOpenManagers(zone))
 			}
 		}
 	}

@@ -126,9 +126,14 @@ func countManagers(f facts, add report) {
 		d = add("", finding.SetupEvenManagers.New(n, n-1))
 	}
 	if i := slices.IndexFunc(f.nodes, f.isServer); d != nil && i >= 0 {
-		zone := shellword.Quote(f.nodes[i].GetZone())
-		d.Command = "wardenctl swarm join-token --uses 1 --zone " + zone + " manager | ssh HOST warden setup server"
+		d.Command = joinBeside(f.nodes[i], "manager", "server")
 	}
+}
+
+// joinBeside returns the command that adds a host to the zone of n.
+func joinBeside(n *api.Node, tokenRole, hostRole string) string {
+	return "wardenctl swarm join-token --uses 1 --zone " + shellword.Quote(n.GetZone()) + " " + tokenRole +
+		" | ssh HOST warden setup " + hostRole
 }
 
 func managerTasks(f facts, add report) {
@@ -147,7 +152,7 @@ func managerTasks(f facts, add report) {
 			}
 			if !slices.ContainsFunc(f.nodes, relieves) {
 				d.Text += ". Otherwise add a worker, and then drain the manager"
-				d.Command = "wardenctl swarm join-token --uses 1 --zone " + shellword.Quote(n.GetZone()) + " worker | ssh HOST warden setup worker"
+				d.Command = joinBeside(n, "worker", "worker")
 			}
 		}
 	}
