@@ -297,7 +297,7 @@ func do[R proto.Message](t *testing.T, s *control.Server, method string, req pro
 	t.Helper()
 	reply, err := call(t.Context(), s, method, req)
 	if err != nil {
-		t.Fatalf("%s(%v) = %v", method, req, err)
+		t.Fatalf("%s(%.2000v) = %v", method, req, err)
 	}
 	return reply.(R)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"warden"
@@ -101,19 +102,23 @@ func TestAFollowerTriesAnAdminsPlan(t *testing.T) {
 	}
 }
 
+// A manager ends a plan after 30 seconds. A plan of this size can take longer under the race
+// detector on a busy machine, so the test uses the clock of synctest, which stands still meanwhile.
 func TestAPlanMeetsTheLimitOfOperators(t *testing.T) {
 	t.Parallel()
-	w, plan := newWorld(t), &api.CheckPlanRequest{}
-	do[*api.ChangeReply](t, w.Server, "CreateOperator", &api.CreateOperatorRequest{Name: "first", WithoutGrants: true})
-	for i := range warden.OperatorsMax {
-		// The warnings about two open zones must leave room for the refusal.
-		create := &api.CreateOperatorRequest{Name: fmt.Sprint("o", i), Grants: typedGrants("deployer:default,pci")}
-		plan.Steps = append(plan.Steps, planStep("CreateOperator", create))
-	}
-	last := do[*api.CheckPlanReply](t, w.Server, "CheckPlan", plan).Verdicts[warden.OperatorsMax-2:]
-	if got, want := verdictText(last[0])+", "+verdictText(last[1]), "CHANGES, REFUSED [0]:too-large"; got != want {
-		t.Errorf("the last verdicts = %s, want %s", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w, plan := newWorld(t), &api.CheckPlanRequest{}
+		do[*api.ChangeReply](t, w.Server, "CreateOperator", &api.CreateOperatorRequest{Name: "first", WithoutGrants: true})
+		for i := range warden.OperatorsMax {
+			// The warnings about two open zones must leave room for the refusal.
+			create := &api.CreateOperatorRequest{Name: fmt.Sprint("o", i), Grants: typedGrants("deployer:default,pci")}
+			plan.Steps = append(plan.Steps, planStep("CreateOperator", create))
+		}
+		last := do[*api.CheckPlanReply](t, w.Server, "CheckPlan", plan).Verdicts[warden.OperatorsMax-2:]
+		if got, want := verdictText(last[0])+", "+verdictText(last[1]), "CHANGES, REFUSED [0]:too-large"; got != want {
+			t.Errorf("the last verdicts = %s, want %s", got, want)
+		}
+	})
 }
 
 func TestAReplacementWarnsAsFlagsDo(t *testing.T) {
