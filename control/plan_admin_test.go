@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/control"
 	"warden/store/storetest"
 )
 
@@ -118,6 +119,26 @@ func TestAPlanMeetsTheLimitOfOperators(t *testing.T) {
 		if got, want := verdictText(last[0])+", "+verdictText(last[1]), "CHANGES, REFUSED [0]:too-large"; got != want {
 			t.Errorf("the last verdicts = %s, want %s", got, want)
 		}
+	})
+}
+
+// slowStates takes 20 seconds to tell the states of nodes.
+type slowStates struct{ control.Cluster }
+
+func (s slowStates) NodeStates(ids []string) []*api.NodeState {
+	time.Sleep(20 * time.Second)
+	return s.Cluster.NodeStates(ids)
+}
+
+func TestASlowPlanNamesItsLimit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.config.Cluster = slowStates{w.cluster}
+		// Each step asks for the state of the zone's only node.
+		step := planStep("UpdateZone", &api.UpdateZoneRequest{Reference: "default", EgressListed: new(true)})
+		_, err := call(t.Context(), control.New(w.config), "CheckPlan", &api.CheckPlanRequest{Steps: []*api.PlanStep{step, step, step}})
+		wantError(t, "CheckPlan(3 steps of 20 s)", err, warden.CodeTimeout, "2 of 3 steps", "30s at most")
 	})
 }
 

@@ -65,8 +65,10 @@ func CheckPlan(ctx context.Context, s *core.Call, r *api.CheckPlanRequest) (*api
 	p := &rehearsal{real: s, state: s.Seen().Trial(), work: searchWorkMax, texts: planTextsMax}
 	reply := &api.CheckPlanReply{}
 	for _, step := range r.Steps {
-		if err := ctx.Err(); err != nil {
-			return nil, warden.Recode(warden.CodeTimeout, op, err)
+		if ctx.Err() != nil {
+			err := warden.Errorf(warden.CodeTimeout, op, "time ran out after %d of %d steps", len(reply.Verdicts), len(r.Steps))
+			return nil, warden.Hint(err, "repeat the command when the manager is less busy. A manager checks a plan for "+
+				planFor.String()+" at most, and the check changes nothing")
 		}
 		reply.Verdicts = append(reply.Verdicts, p.judge(ctx, step))
 	}
