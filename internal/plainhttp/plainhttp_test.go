@@ -74,12 +74,13 @@ func TestListenWarns(t *testing.T) {
 // that address has changed. The test sends no packet.
 func TestListenOnAnAddressThatTheHostLacks(t *testing.T) {
 	var log bytes.Buffer
-	const address = "203.0.113.77:9377"
+	const host = "203.0.113.77"
+	const address = host + ":0"
 	l, err := purpose.Listen(address, slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatalf("Listen(%s) = %v, want a listener", address, err)
 	}
-	if l.Close(); l.Addr().String() != address || !strings.Contains(log.String(), "until this host has the address") {
+	if l.Close(); !strings.HasPrefix(l.Addr().String(), host+":") || !strings.Contains(log.String(), "until this host has the address") {
 		t.Errorf("Listen(%s) = %s, and logs %s; want that address, and an error in the log", address, l.Addr(), &log)
 	}
 }

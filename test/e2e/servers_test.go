@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"warden/test/bed"
+	"warden/test/testcluster"
 )
 
 // TestDeployerOnServers follows the hint of the refusal, and then works as a maintainer, who has
@@ -55,6 +56,7 @@ secrets: {pw: {x-warden: {generate: true}}}
 	ci("stack deploy --detach=false -c stack.yml shop", "")
 	ci("service create --detach --name web --mode global -p 80:80 host "+bed.EchoPath+" serve web 80", "")
 	callers(t, client, "tcp", m.IP+":80", 1, client.IP)
+	testcluster.AwaitOutput(t, m, "started", "service", "logs", "shop_db")
 	ci("service logs shop_db", "started")
 	ci("service exec shop_db cmp /run/secrets/pw /data/pw", "")
 	ci("service exec shop_db test ! -e "+m.Socket(), "")
