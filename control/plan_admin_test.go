@@ -103,8 +103,9 @@ func TestAFollowerTriesAnAdminsPlan(t *testing.T) {
 	}
 }
 
-// A manager ends a plan after 30 seconds. A plan of this size can take longer under the race
-// detector on a busy machine, so the test uses the clock of synctest, which stands still meanwhile.
+// A manager stops checking a plan after 30 seconds. Checking this plan can take longer under the
+// race detector on a busy machine. The test therefore uses synctest's clock, which stands still
+// while the test computes.
 func TestAPlanMeetsTheLimitOfOperators(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

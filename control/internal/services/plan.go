@@ -67,8 +67,8 @@ func CheckPlan(ctx context.Context, s *core.Call, r *api.CheckPlanRequest) (*api
 	for _, step := range r.Steps {
 		if ctx.Err() != nil {
 			err := warden.Errorf(warden.CodeTimeout, op, "time ran out after %d of %d steps", len(reply.Verdicts), len(r.Steps))
-			return nil, warden.Hint(err, "repeat the command when the manager is less busy. A manager checks a plan for "+
-				planFor.String()+" at most, and the check changes nothing")
+			return nil, warden.Hint(err, "repeat the command when the manager is less busy. A check may take "+
+				planFor.String()+" at most. It changes nothing")
 		}
 		reply.Verdicts = append(reply.Verdicts, p.judge(ctx, step))
 	}
