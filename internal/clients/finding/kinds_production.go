@@ -16,7 +16,8 @@ var (
 			"so move its volumes first. To keep tasks on this manager, and to allow deployers there, " +
 			"run `wardenctl zone update --deploy-on-managers allow $Zone`",
 		Means: "A manager can run tasks, and its zone does not allow deployers on managers. " +
-			"If no worker could take over, the printed command adds a worker instead of draining the manager.",
+			"If that zone has no worker, the printed command adds one instead of draining the manager. " +
+			"For a manager in the zone `default`, a worker of any zone counts.",
 		Remedies: []Remedy{asAdmin("Drain it", "wardenctl node update --availability drain $Node")}})
 	SetupAutolock = declare(Difference, "setup-autolock", Kind{AllZones: true, Step: 2, Check: "autolock",
 		Text: "autolock is off, so a manager's disk reveals every secret",

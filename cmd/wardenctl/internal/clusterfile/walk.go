@@ -134,7 +134,7 @@ func (r *reader) merged(v value, write string, depth int) (all []value) {
 		case entry.Merge:
 			sources = r.items(value{e.Node, v.path, e.line})
 		case strings.IndexFunc(entry.Key, unicode.IsSpace) == 0:
-			// The space may be meant as indentation, so the key may belong to another mapping.
+			// The space may be indentation. Without it, the key could be in the wrong mapping.
 			r.fail(e, "the key starts with a space or a no-break space", "indent with ordinary spaces, outside of quotes")
 		case r.once(lines, key, e):
 			all = append(all, e)

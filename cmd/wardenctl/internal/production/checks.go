@@ -145,8 +145,9 @@ func managerTasks(f facts, add report) {
 		case managerTakesTasks(n):
 			// Host names need not be unique, so the difference is named after the node's ID.
 			d := add(n.GetId(), finding.SetupManagerTasks.New(n, n.GetZone()))
-			// People paste the command, so it must not leave a zone's tasks nowhere to run. A
-			// manager is in the zone default unless somebody has chosen another.
+			// People paste the printed command, so it drains the manager only if its zone has a
+			// worker. For a manager in the zone default, a worker of any zone counts: managers
+			// start there, and a production cluster keeps its workers in other zones.
 			relieves := func(w *api.Node) bool {
 				return !isManager(w) && (w.GetZone() == n.GetZone() || n.GetZone() == warden.DefaultZone)
 			}
