@@ -30,7 +30,7 @@ func TestJavaCallsHAProxy(t *testing.T) {
 		}
 		return nil
 	}
-	m.Ctl("swarm", "init", "--availability", "active")
+	initProdServer(t, m)
 	shell(t, m, dir, steps[1])
 	testcluster.Await(t, 5*limit, call)
 	if host := strings.TrimSpace(m.Ctl("service", "inspect", "--format", "{{.Endpoint.Hostname}}", "shop_api")); !strings.Contains(command, "//"+host+":") {

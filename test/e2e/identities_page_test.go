@@ -46,6 +46,12 @@ func TestIdentitiesPage(t *testing.T) {
 	})
 }
 
+// initProdServer starts a cluster on m, which then runs the tasks of the hardened zone prod.
+func initProdServer(t *testing.T, m *bed.Host) {
+	t.Helper()
+	m.Ctl("swarm", "init", "--production", "--availability", "active", "--keep", filepath.Join(t.TempDir(), "keep"))
+}
+
 // runIdentitiesExample creates the services with the code block that follows the words create.
 func runIdentitiesExample(t *testing.T, m *bed.Host, image, create string) {
 	dir := t.TempDir()
@@ -54,7 +60,7 @@ func runIdentitiesExample(t *testing.T, m *bed.Host, image, create string) {
 			t.Fatal(err)
 		}
 	}
-	m.Ctl("swarm", "init", "--availability", "active")
+	initProdServer(t, m)
 	shell(t, m, dir, "set -e; export IMAGE='"+image+"'\n"+identitiesBlock(t, create))
 	ps := []string{"service", "ps", "shop_db", "shop_web", "shop_app", "shop_other"}
 	calls := func() error {

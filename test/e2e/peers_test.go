@@ -114,16 +114,18 @@ func monitorGuarded(t *testing.T, m *bed.Host, signed string) {
 func TestEtcdFindsItsPeers(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)
-	managers, workers := b.Cluster(1, 1)
-	m := managers[0]
-	m.Ctl("node", "update", "--availability", "active", m.Name)
+	hosts := b.Hosts([]string{"m1", "w1"})
+	m, workers := hosts[0], hosts[1:]
+	initProdServer(t, m)
+	workers[0].Join(m.Token("--zone", "prod", "worker"), m)
+	b.AwaitReady(m, len(hosts))
 	for _, args := range pageCommands(t, "### Programs that form a cluster") {
 		m.CtlFor(5*limit, args...)
 	}
 	testcluster.AwaitRunning(t, m, "etcd", 3)
 
-	m.Ctl("zone", "update", "--host-sys", "allow", "--mount-propagation", "allow", "default")
-	m.Ctl("stack", "deploy", "--detach", "-c", ringFile(t, ""), "app")
+	m.Ctl("zone", "update", "--host-sys", "allow", "--mount-propagation", "allow", "prod")
+	m.Ctl("stack", "deploy", "--detach", "--zone", "prod", "-c", ringFile(t, ""), "app")
 	awaitRing(t, m)
 
 	value := filepath.Join(t.TempDir(), "value")
@@ -132,9 +134,10 @@ func TestEtcdFindsItsPeers(t *testing.T) {
 	}
 	m.Ctl("secret", "create", "Last_Word", value)
 	m.Ctl("config", "create", "Notes", value)
-	m.Ctl("network", "create", "Extra")
+	m.Ctl("network", "create", "--zone", "prod", "Extra")
 	const prelude = `export ETCDCTL_ENDPOINTS=etcd:2379; retry() { until "$@"; do sleep 0.5; done; }; `
-	m.Ctl("service", "create", "--name", "Client", "--network", "kv", "--network", "name=Extra,alias=Me", "--secret", "Last_Word", "--config", "source=Notes,target=/etc/notes",
+	m.Ctl("service", "create", "--zone", "prod", "--name", "Client", "--network", "kv", "--network", "name=Extra,alias=Me",
+		"--secret", "Last_Word", "--config", "source=Notes,target=/etc/notes",
 		"--constraint", "node.hostname=="+workers[0].Name, "--stop-grace-period", "5m", "host", "sh", "-c", prelude+`
 		stop() {
 			retry sh -c 'etcdctl get removed | grep -q yes'
@@ -154,8 +157,8 @@ func TestEtcdFindsItsPeers(t *testing.T) {
 	m.Ctl("secret", "rm", "Last_Word")
 	m.Ctl("config", "rm", "Notes")
 	m.Ctl("network", "rm", "Extra")
-	m.Ctl("service", "create", "--detach", "--name", "reader", "--network", "kv", "--mode", "replicated-job", "host", "sh", "-c",
-		prelude+`retry etcdctl put removed yes; retry sh -c 'etcdctl get last | grep farewell'`)
+	m.Ctl("service", "create", "--detach", "--zone", "prod", "--name", "reader", "--network", "kv", "--mode", "replicated-job",
+		"host", "sh", "-c", prelude+`retry etcdctl put removed yes; retry sh -c 'etcdctl get last | grep farewell'`)
 	testcluster.AwaitOutput(t, m, "farewell farewell\n", "service", "logs", "--raw", "reader")
 	if out := m.Ctl("node", "rm", "--force", "--compromised", workers[0].Name); !strings.Contains(out, "Last_Word") {
 		t.Errorf("node rm --compromised = %q, want the removed secret among those that the node had", out)

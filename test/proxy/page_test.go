@@ -13,6 +13,20 @@ import (
 	"warden/test/testcluster"
 )
 
+// production makes a cluster whose workers are in the hardened zone prod, as in
+// docs/start/production.md. Its manager runs no tasks.
+func production(t *testing.T, b *bed.Bed, workers ...string) (m *bed.Host, w []*bed.Host) {
+	t.Helper()
+	hosts := b.Hosts(append([]string{"m1"}, workers...))
+	m, w = hosts[0], hosts[1:]
+	m.Ctl("swarm", "init", "--production", "--keep", filepath.Join(t.TempDir(), "keep"))
+	for _, h := range w {
+		h.Join(m.Token("--zone", "prod", "worker"), m)
+	}
+	b.AwaitReady(m, len(hosts))
+	return m, w
+}
+
 // TestPage runs the commands of docs/run/proxy.md on a cluster, and calls the services from
 // outside, on every node, also while they are updated.
 func TestPage(t *testing.T) {
@@ -23,7 +37,7 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := bed.New(t)
-	m, w := b.Cluster(1, 2)
+	m, w := production(t, b, "w1", "w2")
 	client := b.Client("client")
 	run := func(text string) {
 		for _, line := range regexp.MustCompile(`(?m)^wardenctl (.*)$`).FindAllStringSubmatch(text, -1) {
@@ -31,7 +45,7 @@ func TestPage(t *testing.T) {
 			if last := len(args) - 1; args[0] == "config" { // its file is on the page
 				args[last] = write(t, filepath.Base(args[last]))
 			}
-			m[0].Ctl(args...)
+			m.Ctl(args...)
 		}
 	}
 	answers := func(want string, argv ...string) {
@@ -39,7 +53,7 @@ func TestPage(t *testing.T) {
 		testcluster.Await(t, time.Minute, func() error {
 			out, err := client.Run(argv...)
 			if err != nil || !strings.Contains(out, want) {
-				ps, _, _ := m[0].Try("service", "ps", "proxy")
+				ps, _, _ := m.Try("service", "ps", "proxy")
 				return fmt.Errorf("%v: %v: %s\n%s", argv, err, out, ps)
 			}
 			return nil
@@ -51,7 +65,7 @@ func TestPage(t *testing.T) {
 	run(text)
 	// No request may fail during the update, so all tasks must be ready before it, and each proxy
 	// must have found the shop. Each of the 16 connections reaches one of the proxies by chance.
-	m[0].Ctl("service", "scale", "--detach=false", "shop=2", "proxy=2")
+	m.Ctl("service", "scale", "--detach=false", "shop=2", "proxy=2")
 	for _, at := range w {
 		answers("Directory listing", "curl", "-sSf", "--fail-early", "-m", "5", "-H", shop, "-H", "Connection: close", "http://"+at.IP+"/?[1-16]")
 		answers("404", "curl", "-sI", "-m", "5", "-H", shop, "-o", "/dev/null", "-w", "%{http_code}", "http://"+at.IP+"/etc/passwd")
@@ -73,14 +87,14 @@ func TestPage(t *testing.T) {
 			}
 		}
 	}()
-	m[0].Ctl("service", "update", "--detach=false", "--env-add", "VERSION=2", "shop")
+	m.Ctl("service", "update", "--detach=false", "--env-add", "VERSION=2", "shop")
 	close(end)
 	<-ended
 	if len(failed) > 0 {
 		t.Errorf("%d of %d requests over an update failed, the first: %s", len(failed), asked, failed[0])
 	}
 
-	m[0].Ctl("service", "rm", "proxy")
+	m.Ctl("service", "rm", "proxy")
 	_, text, _ = strings.Cut(rest, "nginx\n")
 	run(text)
 	for _, at := range w {
@@ -97,8 +111,9 @@ func TestNetworksPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, w := bed.New(t).Cluster(1, 1)
-	if out, err := m[0].Shell(t.TempDir(), "set -e"+strings.Split(string(page), "```")[1]); err != nil {
+	b := bed.New(t)
+	m, w := production(t, b, "w1")
+	if out, err := m.Shell(t.TempDir(), "set -e"+strings.Split(string(page), "```")[1]); err != nil {
 		t.Fatalf("the example fails: %v: %s", err, out)
 	}
 	for command, want := range map[string]string{
@@ -107,7 +122,7 @@ func TestNetworksPage(t *testing.T) {
 		"curl -sI " + w[0].IP + "/run/secrets/db-password":                   "404 File not found",
 	} {
 		testcluster.Await(t, time.Minute, func() error {
-			if out, stderr, _ := m[0].Try("service", "exec", "web", "sh", "-c", command); !strings.Contains(out, want) {
+			if out, stderr, _ := m.Try("service", "exec", "web", "sh", "-c", command); !strings.Contains(out, want) {
 				return fmt.Errorf("%s = %q, %q, want %q", command, out, stderr, want)
 			}
 			return nil
