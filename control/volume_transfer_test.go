@@ -157,6 +157,18 @@ func withGroup(t *testing.T) *copyWorld {
 	return copying(t, w1, copier("w2"), db, volumeOn(w1, "data", "db", 1), volumeOn(w1, "logs", "db", 1))
 }
 
+func TestStatusSaysWhoCopiesAVolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := withGroup(t)
+		w.ask = func(*api.TransferStart) error {
+			w.wantStatus("a backup of volume data is under way on node w1, by root (uid 0) since", "by 0")
+			return warden.Errorf(warden.CodeUnavailable, "", "the node was asked")
+		}
+		r := &api.VolumeTransferRequest{References: []string{"data"}, Recipients: []string{someRecipient}}
+		wantError(t, "the backup", api.FromError(w.As(root).BackUpVolume(r, w.output())), warden.CodeUnavailable, "the node was asked")
+	})
+}
+
 func TestOldNodeIsRemovedDuringAMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := withGroup(t)

@@ -13,6 +13,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
+	"warden/internal/access/actorname"
 	"warden/internal/clients/finding"
 	"warden/internal/shellword"
 	"warden/scheduler"
@@ -39,9 +40,9 @@ type hold struct {
 
 // steps returns one operation for each volume.
 func (h *hold) steps(step api.HoldVolume_Step) (ops []*api.Operation) {
+	by := actorname.Text(h.job.Actor.Kind, h.job.Actor.Name)
 	for _, v := range h.volumes {
-		ops = append(ops, holdStep(step, v, &api.VolumeHold{Id: h.id, Purpose: h.job.purpose, By: h.job.Actor.Name,
-			Incoming: v.Meta == nil}))
+		ops = append(ops, holdStep(step, v, &api.VolumeHold{Id: h.id, Purpose: h.job.purpose, By: by, Incoming: v.Meta == nil}))
 	}
 	return ops
 }
