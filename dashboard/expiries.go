@@ -103,11 +103,11 @@ func (s *scene) tokenRow(t *api.Token, operator string) expiryRow {
 		return expiryRow{Kind: "invitation", Name: cmp.Or(operator, id), Detail: "not used yet",
 			Step: new(s.needing(policy.Administer, "", s.step("Withdraw it", "operator update %s --key-rm %s", cmp.Or(reference(operator, id), id), t.GetId())))}
 	}
-	zone, uses := cmp.Or(t.GetZone(), warden.DefaultZone), "any number of nodes"
+	zone, uses := cmp.Or(t.GetZone(), warden.DefaultZone), "unlimited uses"
 	if t.GetUsesMax() > 0 {
-		uses = fmt.Sprintf("%d more of %d nodes", t.GetUsesMax()-t.GetUses(), t.GetUsesMax())
+		uses = fmt.Sprintf("%d of %d uses left", t.GetUsesMax()-t.GetUses(), t.GetUsesMax())
 	}
-	detail := fmt.Sprintf("admits %s as %s in zone %s", uses, t.GetRole().Word(), zone)
+	detail := fmt.Sprintf("for %ss in zone %s, %s", t.GetRole().Word(), zone, uses)
 	if bound := strings.TrimSpace(t.GetHostname() + " " + t.GetCidr()); bound != "" {
 		detail += ", bound to " + bound
 	}

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/internal/access/actorname"
 	"warden/policy"
 )
 
@@ -66,12 +68,11 @@ func (s *scene) clusterRow() clusterRow {
 	st := s.status
 	row := clusterRow{
 		ID: s.me.GetClusterId(), Source: s.source, Manager: s.me.GetHostname(), Leader: st.GetLeaderHostname(), Version: s.me.GetVersion(),
-		Caller: s.me.GetKind() + " " + s.me.GetName(), Autolock: st.GetAutolock(),
+		Caller: actorname.Text(s.me.GetKind(), s.me.GetName()), Autolock: st.GetAutolock(),
 		Managers: st.GetManagers(), ManagersReachable: st.GetManagersReachable(), Workers: st.GetWorkers(), WorkersReady: st.GetWorkersReady(),
 		TasksWanted: st.GetTasksWanted(), TasksRunning: st.GetTasksRunning(), Limits: s.limits(),
 	}
 	if s.me.GetKind() == policy.KindOperator {
-		row.Caller = s.me.GetName()
 		for _, g := range s.me.GetGrants() {
 			row.Grants = append(row.Grants, g.Text())
 		}
@@ -176,6 +177,15 @@ func (s *scene) networkRow(n *api.Network) any {
 	return networkRow{Name: n.GetName(), Zones: n.GetZones(), Internal: n.GetInternal(), Partial: slices.ContainsFunc(n.GetZones(), hidden)}
 }
 
+// actorOf names the author of a record. A node chooses its own host name, so its ID stays beside it.
+func (s *scene) actorOf(r *api.AuditRecord) string {
+	kind, name := r.GetActorKind(), r.GetActorName()
+	if n := s.nodes[name]; kind == policy.KindNode && n != nil {
+		name = fmt.Sprintf("%s (%.12s)", n.GetHostname(), name)
+	}
+	return actorname.Text(kind, name)
+}
+
 // objectsShown is the most objects that a row of the audit log names.
 const objectsShown = 5
 
@@ -185,11 +195,8 @@ func (s *scene) auditRows() map[string]any {
 	for _, piece := range s.audit {
 		for _, r := range piece.GetRecords() {
 			row := auditRow{
-				Number: r.GetNumber(), Time: millis(r.GetTimeNs()), Actor: r.GetActorName(), Action: r.GetAction(), Refused: r.GetCode(),
+				Number: r.GetNumber(), Time: millis(r.GetTimeNs()), Actor: s.actorOf(r), Action: r.GetAction(), Refused: r.GetCode(),
 				Count: r.GetCount(), Address: r.GetAddress(), Via: piece.GetHostnames()[r.GetVia()],
-			}
-			if r.GetActorKind() != policy.KindOperator {
-				row.Actor = strings.TrimSpace(r.GetActorKind() + " " + r.GetActorName())
 			}
 			if person := r.GetPerson(); person != "" {
 				row.Actor += ", " + person

@@ -4,7 +4,7 @@ import { announce } from './announce.js';
 import { h, visible } from './dom.js';
 import { icon } from './icons.js';
 import { tables } from './model.js';
-import { mark, name, nodeLink, prose, serviceLink } from './parts.js';
+import { mark, name, nodeLink, prose, serviceLink, whole } from './parts.js';
 import { redraw } from './redraw.js';
 import { capital } from './words.js';
 
@@ -17,7 +17,7 @@ export function command(text) {
   const onclick = (event) => copy(text, event.currentTarget.previousSibling);
   return h('div.command',
     // Each word is a box, so that no line ends at the hyphen of a flag.
-    h('code', text.split(' ').map((word, i) => [i > 0 && ' ', h('span', word)])),
+    h('code', text.split(' ').map((word, i) => [i > 0 && ' ', whole(word)])),
     h('button', { type: 'button', 'aria-label': `Copy ${text}`, onclick },
       icon(done ? 'check' : 'copy'), done ? 'Copied' : 'Copy'));
 }
@@ -49,7 +49,7 @@ export const step = ({ text, command: line }) =>
 const LEVELS = {
   unwell: { tone: 'bad', text: 'Problem' },
   warning: { tone: 'warn', text: 'Warning' },
-  note: { tone: 'info', text: 'Advice' },
+  note: { tone: 'info', text: 'Note' },
 };
 
 // A finding's text has the form "what is wrong: why".

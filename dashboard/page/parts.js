@@ -7,8 +7,22 @@ import { cluster } from './model.js';
 import { href } from './route.js';
 import { date, number, relative, sentence } from './words.js';
 
+// A line may end after a separator in a name, but not before the number in "web.1" or "10.0.0.1".
+const JOINTS = /(?<=[_/=@.,:])(?=\p{L})/u;
+const LONGEST = 300; // A longer text gets no joints, because each joint costs an element.
+
+const jointed = (text) => text.split(JOINTS).map((part, i) => [i > 0 && h('wbr'), part]);
+
+// whole shows a word that moves to the next line in one piece, unless it is longer than a line.
+export const whole = (word) => h('span.whole', jointed(word));
+
 // name shows what a user typed. Text that runs from right to left does not affect its neighbours.
-export const name = (text) => h('bdi', text);
+export function name(text) {
+  const typed = String(text ?? '');
+  if (typed.length > LONGEST || !JOINTS.test(typed)) return h('bdi', typed);
+  if (!typed.includes(' ')) return h('bdi', jointed(typed));
+  return h('bdi', typed.split(/( )/).map((word) => (JOINTS.test(word) ? whole(word) : word)));
+}
 
 // unseen is a text for screen readers only.
 export const unseen = (text) => h('span.unseen', text);

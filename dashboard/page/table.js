@@ -3,7 +3,7 @@ import { h } from './dom.js';
 
 // table describes a table of any length. A column is { title, cell, width }: cell returns the
 // content for a row, and width is 'narrow', 'medium', 'wide' or absent for a share of the rest. The
-// first column names the row. On a phone, each row becomes a card that repeats the titles.
+// first column names the row. In a narrow window, each row becomes a card with the titles.
 export function table(label, rows, columns) {
   const draw = (row, i) => h('tr', { key: row.key, 'aria-rowindex': i + 2 },
     columns.map(({ title, cell }, column) => (column

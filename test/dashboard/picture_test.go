@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -95,24 +96,55 @@ func TestPicture(t *testing.T) {
 	if os.Getenv("WARDEN_TEST_SHOTS") == "" {
 		return
 	}
-	tour := func(prefix string) {
-		for _, view := range views {
-			p.visit(view)
-			p.shot(prefix + view)
-		}
-		for _, detail := range [][2]string{{"nodes", "app-1"}, {"services", "storefront"}, {"secrets", "db-password"}, {"theft", "pay-1"}} {
-			p.visit(detail[0])
-			p.follow(detail[1])
-			p.see("#view h2", ".")
-			p.shot(prefix + detail[0] + "-" + detail[1])
-		}
+	file := filepath.Join(t.TempDir(), "monitoring.yml")
+	check(t, os.WriteFile(file, []byte(monitoringFile), 0o600))
+	ctl("stack deploy --detach -c " + file + " monitoring")
+	testcluster.AwaitRunning(t, m, "monitoring_prometheus", 1)
+	for _, width := range []int{390, 920, 1400} {
+		p.tour("light", width)
 	}
-	tour("light-")
-	p.scheme("dark")
-	tour("dark-")
-	p.scheme("light")
-	p.do(chromedp.EmulateViewport(390, 1400, chromedp.EmulateMobile))
-	tour("phone-")
+	p.tour("dark", 1400)
+}
+
+// monitoringFile adds what the shop lacks: a stack with long names, a volume, and a task that fails.
+const monitoringFile = `services:
+  prometheus:
+    image: host
+    command: [` + bed.EchoPath + `, serve, metrics, "9090"]
+    x-warden: {host_program: true}
+    ports: ["19090:9090"]
+    secrets: [db-password]
+    volumes: ["timeseries:/mnt"]
+  alertmanager:
+    image: host
+    command: [sh, -c, exit 3]
+    x-warden: {host_program: true}
+    deploy: {restart_policy: {delay: 1h}}
+secrets:
+  db-password: {external: true}
+volumes:
+  timeseries:
+`
+
+// tour checks the layout of each view of the shop, and saves a picture of it.
+func (p *tab) tour(scheme string, width int) {
+	p.scheme(scheme)
+	p.do(chromedp.EmulateViewport(int64(width), 1400))
+	look := func(name string) {
+		p.shot(fmt.Sprint(scheme, "-", width, "-", name))
+		p.checkFits(name, width)
+	}
+	for _, view := range views {
+		p.visit(view)
+		look(view)
+	}
+	for _, detail := range [][2]string{{"nodes", "app-1"}, {"services", "monitoring_prometheus"}, {"services", "monitoring_alertmanager"},
+		{"stacks", "monitoring"}, {"secrets", "db-password"}, {"theft", "pay-1"}} {
+		p.visit(detail[0])
+		p.follow(detail[1])
+		p.see("#view h2", ".")
+		look(detail[0] + "-" + detail[1])
+	}
 }
 
 // loggedIn logs an admin in with the context "shop", and starts her dashboard. Only the bed reaches

@@ -57,7 +57,7 @@ func TestDashboard(t *testing.T) {
 	} {
 		m.Ctl(strings.Fields(line)...)
 	}
-	m.Ctl("service", "create", "--name", "picky", "--constraint", "node.labels.x=="+markup, "host", "sleep", "1000")
+	m.Ctl("service", "create", "--name", "picky_mail_dispatcher", "--constraint", "node.labels.x=="+markup, "host", "sleep", "1000")
 	testcluster.AwaitRunning(t, m, "web", 2)
 	testcluster.AwaitRunning(t, m, long, 1)
 	s.dashboard = atSocket(t, m.Sock)
@@ -109,7 +109,7 @@ func (s *story) views(t *testing.T) {
 	p.visit("services/%zz")
 	p.see("h1", "No such service")
 	p.visit("expiry")
-	p.see("#view tbody", "^[^.]*Join token .* mule .*Node certificate .*Root CA")
+	p.see("#view tbody", "^[^.]*for workers in zone default, unlimited uses Join token .* mule .*Node certificate .*Root CA")
 	p.visit("reach?q=backend")
 	p.see(".matrix tbody", "^db Itself Shared network No shop Shared network Itself May call out Outside No Open ports only Itself$")
 	s.manager.Ctl("zone", "update", "--egress", "listed", "pci")
@@ -119,7 +119,10 @@ func (s *story) views(t *testing.T) {
 	p.visit("reach?q=zone:default") // web is on the host network, and zed in an internal network.
 	p.see(".matrix tbody tr:nth-child(2)", "^web .* If on the same node May call out$")
 	p.visit("audit?q=create+secret")
-	p.see("#view tbody", "^Create secret .* secret web-key")
+	p.see("#view tbody", `^Create secret .* secret web-key.* root \(uid 0\)`)
+	p.see("#who", `root \(uid 0\)`)
+	p.visit("audit?q=node+mule")
+	p.see("#view td[data-title=Actor]", `node mule \(`+s.worker.ID()[:12])
 
 	for _, view := range views {
 		if p.visit(view); strings.Contains(p.text("body"), testcluster.Canary) {
@@ -199,16 +202,25 @@ func (s *story) typedText(t *testing.T) {
 	p.holds(`(() => { try { document.body.innerHTML = '<b>' } catch { return true } })()`)
 }
 
-// checkReadable checks the contrast, the width, and the names for screen readers.
+// checkFits checks that the view fits the window, and that each word fits its box in one piece.
+func (p *tab) checkFits(view string, width int) {
+	p.t.Helper()
+	if got := eval[int](p, `() => document.documentElement.scrollWidth`); got > width {
+		p.t.Errorf("%s is %d px wide, want at most %d", view, got, width)
+	}
+	if broken := eval[[]string](p, p.script("broken.js")); len(broken) > 0 {
+		p.t.Errorf("%s at %d px has words that do not fit: %q", view, width, broken)
+	}
+}
+
+// checkReadable checks the contrast, the layout, and the names for screen readers.
 func (p *tab) checkReadable(view string, width int) {
 	p.t.Helper()
 	p.settle()
 	if faint := eval[[]string](p, p.script("contrast.js")); len(faint) > 0 {
 		p.t.Errorf("%s at %d px has texts with too little contrast: %q", view, width, faint)
 	}
-	if got := eval[int](p, `() => document.documentElement.scrollWidth`); got > width {
-		p.t.Errorf("%s is %d px wide, want at most %d", view, got, width)
-	}
+	p.checkFits(view, width)
 	for _, n := range call(p, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
 		named := []string{`"link"`, `"button"`, `"searchbox"`, `"table"`, `"heading"`, `"image"`}
 		needsName := !n.Ignored && slices.Contains(named, string(n.Role.Value))
@@ -218,25 +230,28 @@ func (p *tab) checkReadable(view string, width int) {
 	}
 }
 
-// readable checks each view in the light on a laptop, and in the dark on a phone.
+// readable checks each view in the light on a laptop, and in the dark on a phone. In between, it
+// checks only the layout.
 func (s *story) readable(t *testing.T) {
 	p := open(t, s.dashboard)
 	all := append(slices.Clone(views), "nodes/"+s.worker.ID(), "theft/"+s.worker.ID(),
 		"services/"+s.manager.Line("service", "inspect", "--format", "{{.ID}}", long))
-	checkAll := func(width int) (background string) {
+	checkAll := func(width int, check func(view string, width int)) (background string) {
 		for _, view := range all {
 			p.visit(view)
 			if strings.HasPrefix(view, "theft/") {
 				p.see(".steps", "wardenctl") // The report comes with a request of its own.
 			}
-			p.checkReadable(view, width)
+			check(view, width)
 		}
 		return eval[string](p, `() => getComputedStyle(document.documentElement).backgroundColor`)
 	}
-	light := checkAll(1440)
+	light := checkAll(1440, p.checkReadable)
+	p.do(chromedp.EmulateViewport(920, 900))
+	checkAll(920, p.checkFits)
 	p.phone()
 	p.scheme("dark")
-	if dark := checkAll(390); dark == light {
+	if dark := checkAll(390, p.checkReadable); dark == light {
 		t.Errorf("the background is %s in the dark, as in the light", dark)
 	}
 }

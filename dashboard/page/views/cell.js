@@ -18,7 +18,7 @@ export function cell({ node, tasks }) {
     class: `${colourOf(task.service)} ${taskState(task).tone === 'good' ? '' : 'hollow'}`,
     title: `${taskName(task)}: ${taskState(task).text}`,
   });
-  return h('a.cell', { key: node.key, class: state.tone, href: href('nodes', node.key) },
+  return h('a.cell', { key: node.key, class: state.tone, title: node.name, href: href('nodes', node.key) },
     h('span.line', name(node.name), mark(state)),
     h('span.dots', { 'aria-hidden': 'true' },
       !tasks.length && (node.role === 'manager' ? nodeRole(node) : 'No tasks'),

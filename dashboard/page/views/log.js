@@ -41,7 +41,7 @@ function lines(question) {
       day(time) !== day(answer.lines[i - 1]?.time ?? answer.read) && h('span.day', day(time)),
       h('time', { title: date(time) }, clock(time)),
       h('span.writer', { title: task }, name(task ?? 'new task')),
-      h('span.printed', stderr && unseen('Standard error: '), name(plain(text))))));
+      h('span.printed', stderr && unseen('Standard error: '), h('bdi', plain(text))))));
 }
 
 // plain removes colour codes and a final carriage return, and expands tabs. Other control

@@ -16,7 +16,7 @@ const MOST_ZONES = 6;
 const MOST_NODES = 12;
 
 export function overview() {
-  const advice = model.findings().filter(({ level }) => level === 'note');
+  const notes = model.findings().filter(({ level }) => level === 'note');
   const { zones, nodes, services } = model.tables;
   return {
     title: 'Overview',
@@ -26,7 +26,7 @@ export function overview() {
       limits('zones'),
       figures(),
       h('div.split',
-        h('div.stack', attention(), zoneList(), quotas(), advice.length > 0 && panel('Advice', list('advice', advice))),
+        h('div.stack', attention(), zoneList(), quotas(), notes.length > 0 && panel('Notes', list('notes', notes))),
         h('div.stack', managers(), expiring(), activity())),
     ],
   };

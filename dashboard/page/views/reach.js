@@ -93,7 +93,7 @@ function matrix(rows) {
       h('thead', h('tr',
         h('th.muted', { scope: 'col' }, 'Caller ↓  Called →'),
         rows.map((to) => h('th', { key: to.key, scope: 'col', title: to.name }, name(to.name))),
-        h('th.muted', { scope: 'col' }, 'Outside'))),
+        h('th.muted', { scope: 'col' }, h('span', 'Outside')))),
       h('tbody',
         rows.map((from) => h('tr', { key: from.key },
           h('th', { scope: 'row' }, serviceLink(from)),

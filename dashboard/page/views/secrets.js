@@ -55,7 +55,7 @@ export function secretsView({ filter, matches }) {
       { title: 'Age', width: 'medium', cell: (secret) => [age(secret), certificate(secret)] },
       { title: 'Renewal', cell: renewal },
       { title: 'Zones', width: 'narrow', cell: zones },
-      { title: 'Services', width: 'medium', cell: (secret) => several(users(secret), serviceLink, all(secret)) },
+      { title: 'Services', cell: (secret) => several(users(secret), serviceLink, all(secret)) },
       { title: 'Nodes', width: 'narrow', cell: (secret) => [several(holders(secret), nodeLink, all(secret)), past(secret)] },
     ]))],
   };

@@ -28,7 +28,7 @@ const state = (task) => [
 
 export function tasksPanel(tasks, { withNodes, more = [] }) {
   const columns = [
-    { title: 'Task', cell: title },
+    { title: 'Task', width: more.length ? 'broad' : null, cell: title },
     withNodes && { title: 'Node', cell: place },
     { title: 'State', width: more.length ? 'broad' : null, cell: state },
     ...more,
