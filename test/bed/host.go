@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -223,7 +224,7 @@ func (b *Bed) AwaitReady(at *Host, n int) {
 	})
 }
 
-// Address is where the daemon serves as a manager.
+// Address is where the daemon serves as a manager, unless the test sets WARDEN_LISTEN.
 func (h *Host) Address() string { return h.IP + ":2377" }
 
 // Setenv adds variables of the form NAME=VALUE to the environment of the daemon's next starts.
@@ -278,7 +279,7 @@ func (h *Host) startOnly() error {
 	if h.isRunning() {
 		return errors.New("it runs")
 	}
-	argv := append([]string{"warden", "run", "--state-dir", h.state, "--socket", h.sock, "--listen", h.Address(), "--hostname", h.Name,
+	argv := append([]string{"warden", "run", "--state-dir", h.state, "--socket", h.sock, "--hostname", h.Name,
 		"--log-level", "debug", "--executor", "process"}, h.args...)
 	if h.engine != nil && h.engine.ended == nil {
 		if err := h.startEngine(); err != nil {
@@ -292,6 +293,9 @@ func (h *Host) startOnly() error {
 			return err
 		}
 		env = append(env, settings...)
+	}
+	if !slices.ContainsFunc(env, func(v string) bool { return strings.HasPrefix(v, "WARDEN_LISTEN=") }) {
+		argv = slices.Insert(argv, 2, "--listen", h.Address())
 	}
 	return h.daemon.start(h, "the daemon", Program{Path: h.Warden(), UID: h.uid, Argv: argv, Env: env, Log: h.Log})
 }
@@ -371,13 +375,18 @@ func (h *Host) end(s syscall.Signal) { h.b.t.Helper(); h.daemon.end(h, "the daem
 func (h *Host) Run(argv ...string) (string, error) { return h.ns.run("", argv...) }
 
 // Shell runs a command line in the folder dir of the host, as an operator who is logged in there:
-// warden and wardenctl use the host's state directory and socket.
+// warden and wardenctl use the host's state directory and socket. docker uses the host's engine, if
+// the host has one.
 func (h *Host) Shell(dir, line string) (string, error) { return h.Run(h.shell(dir, line)...) }
 
 func (h *Host) shell(dir, line string) []string {
 	path := h.Programs + ":" + standIns + ":" + os.Getenv("PATH")
-	return []string{"env", "--chdir", dir, "PATH=" + path, "WARDEN_CONFIG=" + filepath.Join(h.dir, "config"),
-		"WARDEN_HOST=unix://" + h.sock, "WARDEN_STATE_DIR=" + h.state, "WARDEN_LISTEN=" + h.Address(), h.clock.env(), "sh", "-c", line}
+	argv := []string{"env", "--chdir", dir, "PATH=" + path, "WARDEN_CONFIG=" + filepath.Join(h.dir, "config"),
+		"WARDEN_HOST=unix://" + h.sock, "WARDEN_STATE_DIR=" + h.state, "WARDEN_LISTEN=" + h.Address(), h.clock.env()}
+	if h.engine != nil {
+		argv = append(argv, "DOCKER_HOST="+h.EngineHost(), "DOCKER_CONFIG="+filepath.Join(h.dir, "docker"))
+	}
+	return append(argv, "sh", "-c", line)
 }
 
 // Root returns the path, from outside, of the host's root directory: its disk and its /proc show
