@@ -22,7 +22,7 @@ import (
 
 const (
 	publicStacks = "../../../shared/stacks"
-	page         = "../../docs/start/from-swarm.md"
+	page         = "../../docs/reference/stack-files.md"
 )
 
 // dataPaths are the bind mounts that the zone allows. They leave out what gives a task the node:
