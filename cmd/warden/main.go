@@ -21,6 +21,7 @@ import (
 	"warden/executor/process"
 	"warden/identity/workloadapi"
 	"warden/image"
+	"warden/internal/helptext"
 	"warden/internal/invisible"
 	"warden/internal/manpage"
 	"warden/internal/releases"
@@ -54,31 +55,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	debug.SetTraceback("none")
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: 0, Max: 0})
-	root := &cobra.Command{
-		Use:           "warden",
-		Short:         "Security-first PKI and secrets orchestrator: the daemon",
-		Version:       version + " release " + releases.Number,
-		SilenceUsage:  true,
-		SilenceErrors: true,
-		Args:          cobra.NoArgs,
-	}
-	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
-	root.SetOut(stdout)
-	root.SetErr(stderr)
-	root.SetArgs(args)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
-		return warden.Recode(warden.CodeUsage, "", typedflag.Plain(err))
-	})
-	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { warnOfEmpty(cmd, args) }
-	root.AddCommand(runCommand(), devCommand(), devChildCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
-		setupCommand(), convertCommand(), stopTasksCommand(), forgetEngineCommand(), releasePortCommand(),
-		manpage.Command("warden", version), &cobra.Command{
-			Use: "version", Short: "Print the version", Args: cobra.NoArgs,
-			Run: func(cmd *cobra.Command, _ []string) {
-				fmt.Fprintln(cmd.OutOrStdout(), root.Name(), root.Version)
-			},
-		})
-	typedflag.Adopt(root, func(text string) { fmt.Fprintf(stderr, "warden: warning: %s\n", text) }, nameFlags...)
+	root := newRoot(args, stdout, stderr)
 	err := root.ExecuteContext(ctx)
 	if err == nil {
 		return 0
@@ -101,4 +78,41 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return 3
 	}
 	return 1
+}
+
+// newRoot returns the tree of commands, ready to run args.
+func newRoot(args []string, stdout, stderr io.Writer) *cobra.Command {
+	root := &cobra.Command{
+		Use:           "warden",
+		Short:         "Security-first PKI and secrets orchestrator: the daemon",
+		Example:       "  warden setup --first manager\n  warden run\n  warden dev --managers 3 --workers 2",
+		Version:       version + " release " + releases.Number,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Args:          cobra.NoArgs,
+		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
+	root.SetOut(stdout)
+	root.SetErr(stderr)
+	root.SetArgs(args)
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
+		return warden.Recode(warden.CodeUsage, "", typedflag.Plain(err))
+	})
+	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { warnOfEmpty(cmd, args) }
+	root.AddCommand(runCommand(), devCommand(), devChildCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
+		setupCommand(), convertCommand(), stopTasksCommand(), forgetEngineCommand(), releasePortCommand(),
+		manpage.Command("warden", version), &cobra.Command{
+			Use: "version", Short: "Print the version", Example: "  warden version", Args: cobra.NoArgs,
+			Run: func(cmd *cobra.Command, _ []string) {
+				fmt.Fprintln(cmd.OutOrStdout(), root.Name(), root.Version)
+			},
+		})
+	typedflag.Adopt(root, func(text string) { fmt.Fprintf(stderr, "warden: warning: %s\n", text) }, nameFlags...)
+	helptext.Install(root, groupsOfHelp, stdout)
+	root.InitDefaultCompletionCmd()
+	if completion, _, err := root.Find([]string{"completion"}); err == nil {
+		completion.Example = "  source <(warden completion bash)"
+	}
+	return root
 }

@@ -36,6 +36,7 @@ The command names the services that have volumes on the other managers. Their ta
 wait for lost volumes. --lost-volume wait changes the zones to that setting. If you have recovered without the flag, you can repeat the command
 with it before you start the daemon.
 
+# A locked manager
 A locked manager needs the unlock key, or enough of its shares. On a terminal, the command asks for the key or for one share after the other, and
 does not show them. Otherwise it reads the key or all shares from standard input or from --key-file.`,
 		Example: "  systemctl stop warden\n  warden recover --dry-run\n  warden recover\n  systemctl start warden",

@@ -47,6 +47,7 @@ With --audit, the command repeats the removals since the backup, learns the node
 ` + backupcmd.KeyHelp + `
 
 With autolock, the command prints a new unlock key, which is split like the old one unless you say otherwise.
+# Splitting keys
 ` + keyio.Help,
 		Example: "  warden restore cluster.age --root root.pem --audit audit.jsonl --dry-run\n  warden restore cluster.age --root root.pem --audit audit.jsonl",
 		Args:    cobra.ExactArgs(1),

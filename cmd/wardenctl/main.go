@@ -27,7 +27,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -37,6 +36,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/stacks"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/helptext"
 	"warden/internal/manpage"
 	"warden/internal/releases"
 	"warden/internal/typedflag"
@@ -88,7 +88,8 @@ func newRoot(c *cli.Run, args ...string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "wardenctl",
 		Short: "Operate a Warden cluster",
-		Long: `Operate a Warden cluster through the Unix socket of one of its daemons, or from your own machine after "wardenctl login".
+		Long: `Operate a Warden cluster. Commands go through the Unix socket of one of its daemons. After "wardenctl login",
+they also work from your own machine.
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		Example: `  wardenctl swarm init --autolock
@@ -103,8 +104,13 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 	}
 	opt.AsGroup(root)
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
-	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), "{{if .Runnable}}", "{{if and .Runnable (not .HasAvailableSubCommands)}}"))
 	root.SetFlagErrorFunc(opt.FlagError)
+	c.AddFlags(root)
+	addNouns(root, c, args)
+	root.AddCommand(manpage.Command("wardenctl", version))
+	addDockerFlags(root)
+	c.KeepToHosts(root)
+	helptext.Install(root, groupsOfHelp, c.Stdout.W)
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
 		// --help for an unknown command is an error.
@@ -114,13 +120,6 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		}
 		help(cmd, args)
 	})
-	c.AddFlags(root)
-	addNouns(root, c, args)
-	root.AddCommand(manpage.Command("wardenctl", version))
-	addDockerFlags(root)
-	c.KeepToHosts(root)
-	opt.WrapLong(root)
-	root.SetHelpCommand(opt.HelpCommand())
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
 		opt.AsGroup(completion)

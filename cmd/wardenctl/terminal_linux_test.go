@@ -36,3 +36,16 @@ func TestListsFitATerminalUnlessAFlagAsksOtherwise(t *testing.T) {
 		}
 	}
 }
+
+func TestHelpFillsTheTerminal(t *testing.T) {
+	help := func(w io.Writer) { run(t.Context(), []string{"service", "update", "--help"}, nil, w, t.Output()) }
+	for want, shown := range map[int]string{50: ptytest.Screen(t, 50, help), 120: ptytest.Screen(t, 300, help)} {
+		widest := 0
+		for line := range strings.SplitSeq(shown, "\n") {
+			widest = max(widest, len([]rune(line)))
+		}
+		if widest > want || widest < want-5 {
+			t.Errorf("the widest line of the help has %d columns, want just up to %d", widest, want)
+		}
+	}
+}

@@ -1,7 +1,7 @@
 // Package manpage generates manual pages from the commands of a program, so that each help text is
 // written once.
 //
-// A page contains the text of "--help", arranged in the sections of man-pages(7). Pages have no
+// A page contains the full help, arranged in the sections of man-pages(7). Pages have no
 // date, so the same program always produces the same bytes. Hidden commands and flags are omitted.
 package manpage
 
@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"warden"
+	"warden/internal/helptext"
 )
 
 // Command returns the hidden subcommand "man", to be added to a program's root command. version is
@@ -37,9 +37,9 @@ each as PROGRAM-COMMAND.1.`,
 			if dir != "" {
 				return writeAll(dir, cmd.Root(), version)
 			}
-			found, rest, err := cmd.Root().Find(args)
-			if err != nil || len(rest) > 0 {
-				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "unknown command: %s", warden.Clip(strings.Join(args, " "))), fmt.Sprintf("see `%s help`", program))
+			found, err := helptext.Find(cmd.Root(), args)
+			if err != nil {
+				return err
 			}
 			text := Page(found, version)
 			if markdown {
@@ -77,36 +77,29 @@ func name(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath
 
 // Page returns the manual page of a command in the man macros of roff. Pure.
 func Page(cmd *cobra.Command, version string) string {
-	cmd.InitDefaultHelpFlag()
-	cmd.InitDefaultVersionFlag()
 	var p page
 	p.line(`.TH "%s" "1" "" "%s" "%s Manual"`, strings.ToUpper(text(name(cmd))), text(cmd.Root().Name()+" "+version), "Warden")
 	p.section("NAME")
 	p.line(`%s \- %s`, text(name(cmd)), text(strings.ToLower(cmd.Short[:min(1, len(cmd.Short))])+cmd.Short[min(1, len(cmd.Short)):]))
 	p.section("SYNOPSIS")
-	switch _, arguments, _ := strings.Cut(cmd.Use, " "); {
-	case cmd.HasAvailableSubCommands():
-		p.line(`\fB%s\fR \fICOMMAND\fR`, text(cmd.CommandPath()))
-	default:
-		p.line(`\fB%s\fR %s`, text(cmd.CommandPath()), text(arguments))
+	for _, line := range helptext.Usage(cmd) {
+		p.line("\\fB%s\\fR%s\n.br", text(cmd.CommandPath()), text(strings.TrimPrefix(line, cmd.CommandPath())))
 	}
-	p.section("DESCRIPTION")
-	p.prose(description(cmd))
-	p.commands(cmd)
-	p.options("OPTIONS", cmd.NonInheritedFlags())
-	p.options("GLOBAL OPTIONS", cmd.InheritedFlags())
 	if cmd.Example != "" {
 		p.section("EXAMPLES")
-		p.block(strings.Split(cmd.Example, "\n"))
+		p.shell(cmd.Example)
 	}
+	p.section("DESCRIPTION")
+	p.markup(cmp.Or(helptext.Description(cmd), cmd.Short+"."))
+	p.groups("COMMANDS", helptext.Commands(cmd), func(e helptext.Entry) string { return `\fB` + text(name(cmd)+"-"+e.Name) + `\fR(1)` })
+	p.groups("OPTIONS", helptext.Flags(cmd), option)
+	p.groups("GLOBAL OPTIONS", []helptext.Section{{Title: helptext.PlainFlags, Entries: helptext.GlobalFlags(cmd)}}, option)
 	if cmd.HasParent() {
 		p.section("SEE ALSO")
 		p.line(`\fB%s\fR(1)`, text(name(cmd.Parent())))
 	}
 	return p.String()
 }
-
-func description(cmd *cobra.Command) string { return cmp.Or(cmd.Long, cmd.Short+".") }
 
 // page is a manual page that is being built.
 type page struct{ strings.Builder }
@@ -115,69 +108,61 @@ func (p *page) line(format string, args ...any) { fmt.Fprintf(p, format+"\n", ar
 
 func (p *page) section(title string) { p.line(".SH %s", title) }
 
-// prose writes paragraphs that are separated by empty lines. An indented paragraph keeps its line
-// breaks.
-func (p *page) prose(s string) {
-	for paragraph := range strings.SplitSeq(s, "\n\n") {
-		lines := strings.Split(strings.Trim(paragraph, "\n"), "\n")
-		if strings.HasPrefix(lines[0], " ") || strings.HasPrefix(lines[0], "\t") {
-			p.block(lines)
-			continue
+// markup writes a text in the markup of package helptext.
+func (p *page) markup(s string) {
+	for _, b := range helptext.Blocks(s) {
+		switch {
+		case b.Prose != "":
+			p.line(".PP\n%s", text(b.Prose))
+		case b.Command != "":
+			p.shell(b.Command)
 		}
-		p.line(".PP")
-		for _, l := range lines {
-			if l != "" {
-				p.line("%s", text(l))
+		for _, r := range b.Rows {
+			if r.Term == "" {
+				p.line(".IP\n%s", text(r.Text))
+			} else {
+				p.line(".TP\n%s\n%s", text(r.Term), text(r.Text))
 			}
 		}
 	}
 }
 
-// block writes an indented block and keeps its line breaks.
-func (p *page) block(lines []string) {
+// shell writes commands so that they fit between the margins of a page of 80 columns.
+func (p *page) shell(commands string) {
 	p.line(".PP\n.RS 4\n.nf")
-	for _, l := range lines {
-		p.line("%s", text(strings.TrimSpace(l)))
+	for command := range strings.Lines(commands) {
+		for _, l := range helptext.WrapCommand(command, 66) {
+			p.line("%s", text(l))
+		}
 	}
 	p.line(".fi\n.RE")
 }
 
-func (p *page) commands(cmd *cobra.Command) {
-	if !cmd.HasAvailableSubCommands() {
-		return
+// groups writes a section with a subsection for each group. head returns an entry's name in roff.
+func (p *page) groups(title string, groups []helptext.Section, head func(helptext.Entry) string) {
+	if len(groups) > 0 {
+		p.section(title)
 	}
-	p.section("COMMANDS")
-	for _, sub := range cmd.Commands() {
-		if sub.IsAvailableCommand() {
-			p.line(".TP\n\\fB%s\\fR(1)\n%s.", text(name(sub)), text(sub.Short))
+	for _, g := range groups {
+		if g.Title != helptext.PlainCommands && g.Title != helptext.PlainFlags {
+			p.line(".SS %s", text(g.Title))
 		}
+		for _, e := range g.Entries {
+			p.line(".TP\n%s\n%s", head(e), text(e.Text))
+		}
+		p.markup(g.Details)
 	}
 }
 
-func (p *page) options(title string, flags *pflag.FlagSet) {
-	if !flags.HasAvailableFlags() {
-		return
+func option(e helptext.Entry) string {
+	head := `\fB` + text("--"+e.Name) + `\fR`
+	if e.Shorthand != "" {
+		head = `\fB` + text("-"+e.Shorthand) + `\fR, ` + head
 	}
-	p.section(title)
-	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Hidden || f.Deprecated != "" {
-			return
-		}
-		head := `\fB` + text("--"+f.Name) + `\fR`
-		if f.Shorthand != "" {
-			head = `\fB` + text("-"+f.Shorthand) + `\fR, ` + head
-		}
-		value, usage := pflag.UnquoteUsage(f)
-		if value != "" {
-			head += ` \fI` + text(value) + `\fR`
-		}
-		switch f.DefValue {
-		case "", "0", "0s", "false", "[]":
-		default:
-			usage += " (default " + f.DefValue + ")"
-		}
-		p.line(".TP\n%s\n%s", head, text(usage))
-	})
+	if e.Value != "" {
+		head += ` \fI` + text(e.Value) + `\fR`
+	}
+	return head
 }
 
 // text escapes a line so that roff prints it literally. Pure.

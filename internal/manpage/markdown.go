@@ -1,10 +1,12 @@
 package manpage
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
+
+	"warden/internal/helptext"
 )
 
 // Markdown returns the help of a command, and of all commands below it, as sections of the manual.
@@ -19,40 +21,16 @@ func (p *page) markdown(cmd *cobra.Command) {
 	depth := min(2, strings.Count(cmd.CommandPath(), " "))
 	p.line("\n%s %s\n", strings.Repeat("#", 2+depth), cmd.CommandPath())
 	// The help is plain text, so it stands in blocks of code, where no character is markup.
-	p.line("```text\n%s", strings.TrimSpace(description(cmd)))
-	if !cmd.HasAvailableSubCommands() {
-		_, arguments, _ := strings.Cut(cmd.Use, " ")
-		p.line("\nUsage: %s", strings.TrimSpace(cmd.CommandPath()+" "+arguments))
-	}
-	if len(cmd.Aliases) > 0 {
-		p.line("Aliases: %s", strings.Join(cmd.Aliases, ", "))
-	}
-	if cmd.Example != "" {
-		p.line("\nExamples:\n%s", cmd.Example)
-	}
-	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Name != "help" {
-			flags.AddFlag(f)
+	p.line("```text\n%s```", helptext.Style{Width: 110, Full: true, WholeCommands: true, OwnOnly: true}.Help(cmd))
+	for _, group := range helptext.Commands(cmd) {
+		p.line("\n%s:\n", group.Title)
+		for _, e := range slices.DeleteFunc(group.Entries, func(e helptext.Entry) bool { return e.Name == "completion" }) {
+			p.line("- [%s](#%s-%[1]s): %[3]s", e.Name, name(cmd), e.Text)
 		}
-	})
-	if flags.HasAvailableFlags() {
-		p.line("\nFlags:\n%s", strings.TrimRight(flags.FlagUsagesWrapped(120), "\n"))
 	}
-	p.line("```")
-	var subs []*cobra.Command
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() && sub.Name() != "completion" {
-			subs = append(subs, sub)
+			p.markdown(sub)
 		}
-	}
-	if len(subs) > 0 {
-		p.line("")
-	}
-	for _, sub := range subs {
-		p.line("- [%s](#%s): %s", sub.Name(), name(sub), sub.Short)
-	}
-	for _, sub := range subs {
-		p.markdown(sub)
 	}
 }

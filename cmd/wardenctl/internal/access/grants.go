@@ -18,13 +18,18 @@ import (
 	"warden/policy"
 )
 
-const rolesHelp = `Five roles apply to zones. A viewer lists and inspects. An observer also reads logs, but no values. A drainer
-is a viewer who also drains and removes workers. A deployer reads logs and values, runs commands in tasks, and changes services, secrets, configs,
-networks and volumes. A deployer can therefore read every secret of the zone. A maintainer is a deployer and a drainer who also adds,
-labels and moves workers.
+const rolesHelp = `Five roles apply to zones:
+  viewer      lists and inspects
+  observer    also reads logs, but no values
+  drainer     is a viewer who also drains and removes workers
+  deployer    reads logs and values, runs commands in tasks, and changes services, secrets, configs, networks and volumes.
+              A deployer can therefore read every secret of the zone
+  maintainer  is a deployer and a drainer who also adds, labels and moves workers
 
-Three roles apply to the whole cluster. The role backup takes encrypted backups and sees nothing. An auditor views all zones and
-reads the audit log. An admin may do everything.`
+Three roles apply to the whole cluster:
+  backup      takes encrypted backups and sees nothing
+  auditor     views all zones and reads the audit log
+  admin       may do everything`
 
 // roleFlags are --role and --zone, which together make one grant, and --for.
 type roleFlags struct {

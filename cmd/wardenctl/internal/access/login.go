@@ -40,9 +40,12 @@ commands go to this cluster. If the login fails, repeat it.
 Other users of this host can read command lines. --invitation-file reads the invitation from a file instead, or from standard input
 if FILE is "-". A terminal does not echo the invitation.
 
+With --oidc, an identity provider vouches for you instead. For a registry of images, use "wardenctl registry login".
+
+# OIDC
 ` + oidcLoginHelp + `
 
-To log in to a registry of images, use "wardenctl registry login".
+
 
 ` + cli.AddressForms,
 		Example: `  wardenctl login --invitation WDNINV-1-... 192.0.2.1:2377

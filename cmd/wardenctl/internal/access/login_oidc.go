@@ -23,7 +23,7 @@ const (
 	githubVariable = "ACTIONS_ID_TOKEN_REQUEST_URL"
 )
 
-const oidcLoginHelp = `With --oidc, an identity provider vouches for you instead. An admin gets that command from "wardenctl oidc add".
+const oidcLoginHelp = `An admin gets the command with --oidc from "wardenctl oidc add".
 The ID token comes from the first of these: --id-token-file, the variable ` + tokenVariable + `, GitHub Actions, your browser. The
 key ends within hours and does not renew. "wardenctl login --oidc ISSUER" alone repeats the login of an existing context, which
 --context or --name can choose. With a new --name or --as, it makes a second context for the same cluster. You have ten minutes

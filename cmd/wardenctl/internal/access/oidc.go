@@ -51,6 +51,7 @@ Managers fetch the provider's keys, through HTTPS_PROXY if the daemon has it. Wi
 command when the keys change. Repeating it with the same name and URL replaces all other settings, and keeps the bindings and
 --email-proof.
 
+# Mail addresses
 ` + emailProofHelp,
 		Example: `  wardenctl oidc add corp --issuer https://id.example.org --client-id warden
   wardenctl oidc add gitlab --issuer https://gitlab.example.org --keys jwks.json --ttl 1h`,

@@ -180,7 +180,7 @@ func operatorUpdateCommand(c *cli.Run) *cobra.Command {
 ROLE or ROLE:ZONE[,ZONE...]. A change of the grants ends the operator's open connections on all managers. Removing a key ends the
 connections that use the key.
 
-` + subjectsHelp + "\n\n" + bindingsHelp + "\n\n" + rolesHelp,
+` + rolesHelp + "\n\n" + bindingsHelp + "\n\n# Ways to log in\n" + subjectsHelp,
 		Example: `  wardenctl operator update alice --role viewer --zone prod
   wardenctl operator update alice --grant-add deployer:test --grant-rm auditor
   wardenctl operator update alice --grant-add maintainer:prod --for 4h

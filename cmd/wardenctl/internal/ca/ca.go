@@ -36,6 +36,7 @@ flags say where the new root key is:
 --root-in FILE brings the present root key back from its file. Alone, it keeps that root and signs a new issuing CA. Beside
 --root-out, it cross-signs. An offline root key also signs its revocation list each time: see "wardenctl swarm ca crl --help".
 
+# Rotation
 --rotate-issuing creates a new issuing CA under the same root. Every node then gets a new certificate, and join tokens stay valid.
 A certificate of the old issuing CA is accepted only with a key that the cluster has on record, so a stolen key of the old CA
 cannot create nodes.`,

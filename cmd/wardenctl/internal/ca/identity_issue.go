@@ -30,8 +30,7 @@ func identityIssueCommand(c *cli.Run) *cobra.Command {
 bundle", a host outside the cluster speaks mutual TLS with tasks.
 
 Make the key and the CSR on that host:
-  openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=host \
-    -keyout key.pem -out host.csr
+	openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=host -keyout key.pem -out host.csr
 
 Only the public key of the CSR is used. Nothing renews the certificate, and only a rotation of the CA invalidates the certificate
 before its expiry. Only admins may issue certificates, and the audit log records each one.`,

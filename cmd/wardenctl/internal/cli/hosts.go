@@ -86,7 +86,8 @@ func atHost(host string, err error) error {
 }
 
 // AddressForms explains the argument ADDR.
-const AddressForms = `ADDR is HOST[:PORT], a list of these with commas, or a URL at which this command looks the managers up:
+const AddressForms = `# Addresses
+ADDR is HOST[:PORT], a list of these with commas, or a URL at which this command looks the managers up:
 
   file:///etc/warden/managers    one address on each line
   dns://managers.example.com     SRV records, or else A and AAAA records

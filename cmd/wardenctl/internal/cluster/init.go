@@ -39,19 +39,33 @@ func initCommand(c *cli.Run) *cobra.Command {
 		Use:   "init",
 		Short: "Create a cluster with this node as its first manager",
 		Long: `Create a cluster with this node as its first manager.
+
+For a real cluster, use --production. It turns autolock on, creates the hardened zone prod, and makes a backup key. The keys go
+into the folder --keep: keep that folder off the cluster. If the command fails or is interrupted, repeat it.
+
+Without --production, the command prints a join token, and with --autolock an unlock key that is stored nowhere. Keep both secret.
+
+Managers run tasks only with --availability active. If this host has several addresses, choose one with --advertise-addr.
+
+# Production
 ` + productionHelp + `
 
+# This node
 If this host has several addresses, --advertise-addr selects the one that other nodes connect to: an interface (eth0), an IP address
 of this host or one that is translated to it (NAT), or a host name, which other nodes resolve for each connection.
 
+# Locking managers
 --autolock prints an unlock key once and stores it nowhere: a manager that restarts stays locked until it gets this key. Managers
 run tasks only with --availability active. The command that is printed for workers contains a join token: keep it secret.
 
+# Splitting keys
 ` + keyio.Help + `
 
+# Root key
 The key of the root CA is in the replicated state, unless --root-out writes it to a file or --root-kms keeps it in an HSM. "swarm
 ca" changes that later.
 
+# Network
 Tasks and virtual IPs get their addresses from --default-addr-pool. The pool must not contain addresses that nodes or tasks have to
 reach outside the cluster. By default, the command chooses a pool that overlaps no route of this host. "swarm update
 --addr-pool-add" adds more later.

@@ -34,6 +34,9 @@ is never sent over the network. On a node that waits for approval, a token of it
 Other users of this host can read command lines. --token-file reads the token from a file instead, or from standard input if FILE is "-"; a
 terminal does not show it.
 
+ADDR is the HOST[:PORT] of a manager, or a URL of discovery.
+
+# Guarded zones
 With --guard and --guard-key, a fresh host joins the guarded zone of the key file, and runs only what the zone's signers have signed. The host
 stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A later join never moves the host to another chain: only
 "wardenctl swarm guard PIN" does.
@@ -129,6 +132,9 @@ through another manager, or through its host name. Run the command on managers f
 worker that does not reconnect. The node accepts only a manager of its own cluster, which must prove that it has its key, and learns
 the other addresses from it. A daemon that runs with --discovery finds the managers by itself.
 
+After a restore, the command may fail with [wrong-key] for 10 minutes. The node goes on trying by itself.
+
+# After a restore
 A manager that was restored from a backup has a new key, which the node accepts ` + ui.Span(warden.PinStale) + ` after its last contact with a
 manager. Until then the command fails with [wrong-key], but you need not repeat it: the node keeps the address, also over a restart,
 and goes on trying by itself. The node also keeps trying an address at which nothing answers yet. "wardenctl status" on the node

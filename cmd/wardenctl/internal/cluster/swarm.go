@@ -39,30 +39,41 @@ func updateCommand(c *cli.Run) *cobra.Command {
 		Short: "Change the settings of the cluster",
 		Long: `Change the settings of the cluster. After a change of --cert-expiry all nodes renew their certificates within a minute.
 
+--autolock=true prints a new unlock key once. Keep it: a manager that restarts stays locked until it gets this key.
+With --autolock=false, managers store their keys unencrypted.
+
+# Locking managers
 --autolock=true creates an unlock key and prints it once. A manager that restarts then stays locked until it gets this key, and its disk cannot
 be read without it. ` + rotationReach + `
 
+# Splitting keys
 ` + keyio.Help + `
 
+# Locking managers
 --autolock=false turns the lock off: managers store their keys unencrypted.
 
 --auto-unlock allow lets each manager that runs with "warden run --unlock-program" unlock itself, for example with its TPM. The
 unlock key still opens every manager. --auto-unlock forbid ends that, and gives every manager a new DEK and node key. Turning
 autolock off forbids it, too.
 
+# Splitting keys
 --unlock-shares required refuses every change that would replace the shares of the unlock key with a whole key, or turn autolock
 off. --unlock-shares optional allows such changes, and ends the note of "wardenctl status" about one that was made.
 
+# Network
 --addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.
 
+# Audit log
 --audit-retention says how long the audit log keeps a record, from 7d to 3660d. Only time during which the cluster has a leader
 counts, so a jump of the clock prunes nothing. After you shorten the retention, the older records are removed within minutes: export
 them first.
 
+# Network
 --data-path-port moves the traffic between nodes to this UDP port and the next one. Open both ports in all firewalls first. Open
 connections continue: each node creates a new tunnel key on a new port, and keeps its old port until its peers have reached the new
 one.
 
+# Identity
 --trust-domain sets the DOMAIN in the SPIFFE IDs of tasks. Set it before the first service gets an identity. Later the domain can
 change only while no service or task has an identity, and the change discards the workload CA.
 
@@ -72,9 +83,11 @@ can do without managers for the other two thirds.
 --identity-issuer sets the URL at which clouds find the keys for the tasks' tokens; see "wardenctl identity publish". Each token names
 this URL as its issuer. An empty URL restores the default, which is https:// and the trust domain.
 
+# Nodes
 --dispatcher-heartbeat says how fast a silent node counts as down: after four periods, which is 12s in a new cluster. The period is
 from 1s to 1h.
 
+# Tasks
 --default-quota sets the limits of each zone that has none of its own; see "wardenctl zone update --quota". The secrets and configs
 without zones count as one further zone. A new cluster has tasks=250000,stored=1g, and an upgraded cluster has none.
 

@@ -28,13 +28,19 @@ func unlockKeyCommand(c *cli.Run) *cobra.Command {
 		Long: `Show the ID of the unlock key, and which managers are sealed under it. The key itself cannot be shown again: the
 cluster has no copy.
 
+--rotate prints a new key once. Keep the old key until all managers are sealed under the new one. The old key still opens earlier
+copies of a manager's disk: if one was stolen, also run "wardenctl secret rotate" and "wardenctl swarm ca --rotate-issuing".
+
+# Rotation
 --rotate creates a new unlock key, prints it once, and waits until every reachable manager is sealed under it. ` + rotationReach + `
 
 A manager that is down during the rotation needs the old key at its next start. It then reseals its state under the new key before it does
 anything else. Keep the old key until all managers are sealed under the new one.
 
+# Splitting keys
 ` + keyio.Help + `
 
+# Checking a key
 --verify checks a key or one share, which it reads like "swarm unlock". It unlocks nothing, and does not send the key or share anywhere. It
 also works on a locked manager.`,
 		Example: `  wardenctl swarm unlock-key

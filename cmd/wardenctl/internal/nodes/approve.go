@@ -36,6 +36,7 @@ After "warden restore", every node waits. Approve only nodes that were not remov
 key)" if its key is in neither the backup nor the export. --all skips such a node. Compare its key with "wardenctl status" on that
 host, and approve it by name.
 
+# A restore without the audit log
 If the restore had no export of the audit log, a removed node waits like any other. --all then names the nodes first, and asks if
 standard input is a terminal.`,
 		Example: "  wardenctl node approve worker-1\n  wardenctl node approve --all",

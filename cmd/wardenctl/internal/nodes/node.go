@@ -194,6 +194,7 @@ volumes and images; it gets its certificate for the new zone; and it takes tasks
 "node ls" shows how far it is. The move waits for a node that is down. To take it back before the second step is done, give the
 old zone again.
 
+# Addresses
 Tasks with a network of their own cannot call programs of nodes at the addresses that managers see. --address-add refuses them
 another address of the node's host, such as that of a second network card. "wardenctl network check" names addresses that nodes
 report and nobody has added.`,

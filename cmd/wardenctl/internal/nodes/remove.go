@@ -35,13 +35,22 @@ keys of a removed node are never accepted again.
 The volumes of the node are abandoned, and their data stays on that host. The command names each service that loses a volume. At a
 terminal it asks first, unless you pass --yes or --compromised.
 
+The removal of a manager replaces the keys that it knew, and revokes all tokens.
+
+For a stolen host, use --compromised. It revokes the host's join tokens, and lists the secrets that the node had and what you have
+to do. With --rotate, it also sets new values. An outside system may still accept a stolen value, so "status" shows each one until
+its step is done.
+
+# Managers
 The removal of a node that is or was a manager replaces the keys that it knew, and revokes all tokens. Each folder for Docker's
 clients then needs a new export. The command first names the operators who have such folders, and asks in the same way. --dry-run
 only shows what would stop.
 
+# A node that still runs
 A node that is not down is removed only with --force. Join tokens stay valid, and a warning names those with which the host could
 join again.
 
+# A stolen host
 --compromised implies --force and assumes that an attacker knows the node's keys and everything that it held. It revokes every
 join token that the host can have. It lists every secret version that the node was ever assigned, the host's other credentials,
 what Warden has done, and what you have to do. An admin can also pass it for a node that was removed earlier.

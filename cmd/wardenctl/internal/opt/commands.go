@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -17,22 +16,6 @@ import (
 	"warden/internal/namelist"
 	"warden/internal/typedflag"
 )
-
-func HelpCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "help [COMMAND]",
-		Short:   "Show the help of a command",
-		Example: "  wardenctl help service create",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			found, rest, err := cmd.Root().Find(args)
-			if err != nil || len(rest) > 0 {
-				return unknownCommand(cmd, args...)
-			}
-			found.InitDefaultHelpFlag()
-			return found.Help()
-		},
-	}
-}
 
 // Group returns a command that only has subcommands. Without arguments it prints its help. An
 // unknown subcommand is a usage error.
@@ -88,45 +71,6 @@ func Takes(least, most int) cobra.PositionalArgs {
 // Usage returns a CodeUsage error that points to the command's help.
 func Usage(cmd *cobra.Command, format string, args ...any) error {
 	return warden.Hint(warden.Errorf(warden.CodeUsage, "", format, args...), fmt.Sprintf("see `%s --help`", cmd.CommandPath()))
-}
-
-// helpWidth is how many columns the paragraphs of a help text fill.
-const helpWidth = 100
-
-// WrapLong breaks the long help of all commands into lines of helpWidth. A paragraph with indented
-// lines is a table, and stays as it is.
-func WrapLong(cmd *cobra.Command) {
-	paragraphs := strings.Split(cmd.Long, "\n\n")
-	for i, p := range paragraphs {
-		if !strings.Contains(p, "\n  ") {
-			paragraphs[i] = wrap(p, helpWidth)
-		}
-	}
-	cmd.Long = strings.Join(paragraphs, "\n\n")
-	for _, sub := range cmd.Commands() {
-		WrapLong(sub)
-	}
-}
-
-// wrap wraps text at width columns. It does not break longer words. Pure.
-func wrap(text string, width int) string {
-	var b strings.Builder
-	column := 0
-	for word := range strings.FieldsSeq(text) {
-		n := utf8.RuneCountInString(word)
-		switch {
-		case column == 0:
-		case column+1+n > width:
-			b.WriteByte('\n')
-			column = 0
-		default:
-			b.WriteByte(' ')
-			column++
-		}
-		b.WriteString(word)
-		column += n
-	}
-	return b.String()
 }
 
 const (

@@ -76,7 +76,8 @@ func (u *serviceChange) addContainer(c *cli.Run, flags *pflag.FlagSet) {
 	} {
 		flags.StringArrayVar(&l.list.add, u.adds(l.name), nil, l.help+" (repeatable)")
 		if !u.create {
-			flags.StringArrayVar(&l.list.remove, l.name+"-rm", nil, "remove it again: "+l.help+" (repeatable)")
+			word, _ := pflag.UnquoteUsage(flags.Lookup(u.adds(l.name)))
+			flags.StringArrayVar(&l.list.remove, l.name+"-rm", nil, "remove the `"+word+"` that --"+l.name+"-add has added (repeatable)")
 		}
 	}
 	flags.Var(k.sysctlAdd, u.adds("sysctl"), "set a kernel parameter of the tasks' own namespaces (repeatable)")

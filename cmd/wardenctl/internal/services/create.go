@@ -27,20 +27,34 @@ func createCommand(c *cli.Run) *cobra.Command {
 
 IMAGE is an image of a registry, or "host". "host" runs a program of the node itself, with the node's files read-only.
 
+Flags come before IMAGE. Tasks find each --secret as a file in /run/secrets. Put no secret into --env or --label, whose values
+"service inspect" shows.
+
+The node replaces placeholders in --hostname, in the values of --env, and in a volume's name and a
+mount's target:
+  {{.Service.ID}} {{.Service.Name}} {{.Service.Labels}} {{index .Service.Labels "KEY"}}
+  {{.Node.ID}} {{.Node.Hostname}} {{.Node.Platform.OS}} {{.Node.Platform.Architecture}}
+  {{.Task.ID}} {{.Task.Name}} {{.Task.Slot}}
+Other text in braces stays as it is. {{"{{"}} stands for two braces.
+
+# Secrets and configs
 Each task finds its secrets as files in ` + warden.SecretsDir + `, or at the path that target= names. A service follows its
 secrets: "secret rotate" replaces its tasks, one at a time unless --update-parallelism says otherwise. NAME@3 pins version 3
 instead. --config does the same for files that are no secret; they can be at any path. "service inspect" shows the values of --env
 and --label: put no secret there.
 
+# Checking and waiting
 At a terminal the command waits until the tasks have run for ` + warden.UpdateMonitor.String() + ` and shows their progress. If no
 node can run them, or they keep failing, it prints the reason and ends; the service remains. Ctrl-C stops only the waiting. In a
 script the command returns the ID at once; with --detach=false it waits, too, until a minute passes without progress. Grace periods,
 update delays and --update-monitor do not count. --timeout limits the whole wait.
 
+# Network
 With --publish 80:8080, every node of the zone answers on port 80, wherever the tasks run. Services that share a --network reach
 each other by name. Without these flags, tasks of the image "host" use the network of their node, and reach every task there;
 --network bridge prevents that. Tasks of other images reach only the outside world and published ports.
 
+# Placement
 A constraint compares node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.KEY or
 engine.labels.KEY with a value, by == or !=. A node must match all constraints.` + mountHelp + roundsHelp + taskIdentityHelp,
 		Example: `  wardenctl service create --name web --replicas 3 -p 80:8080 host python3 -m http.server 8080 --directory /usr/share/doc

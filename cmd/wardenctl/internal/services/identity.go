@@ -16,6 +16,7 @@ import (
 
 const taskIdentityHelp = `
 
+# Identity
 With --identity, each task gets a certificate for its service's name and host name, such as shop_api and api.shop.svc.warden.internal.
 Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem, combined.pem, keystore.p12, truststore.p12
 and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `.

@@ -19,9 +19,10 @@ import (
 	"warden/taskspec"
 )
 
-// mountHelp says what --mount understands, and lists the placeholders.
+// mountHelp says what --mount understands.
 const mountHelp = `
 
+# Storage
 --mount has the keys of Docker:
   type=volume|bind|tmpfs       a folder that the node keeps for tasks (default), a file or folder of
                                the node itself, or memory
@@ -43,15 +44,9 @@ const mountHelp = `
   tmpfs-size=BYTES             such as 64m; it counts towards the task's memory
   tmpfs-mode=MODE              octal (default 1777)
   tmpfs-uid=N, tmpfs-gid=N     the owner of the tmpfs
-An operator must allow bind mounts: wardenctl zone update --bind-mount-add /PATH ZONE
-and the servers of shares: wardenctl zone update --share-server-add SERVER ZONE
-
-The node replaces placeholders in --hostname, in the values of --env, and in a volume's name and a
-mount's target:
-  {{.Service.ID}}  {{.Service.Name}}  {{.Service.Labels}}  {{index .Service.Labels "KEY"}}
-  {{.Node.ID}}  {{.Node.Hostname}}  {{.Node.Platform.OS}}  {{.Node.Platform.Architecture}}
-  {{.Task.ID}}  {{.Task.Name}}  {{.Task.Slot}}
-Other text in braces stays as it is. {{"{{"}} stands for two braces.`
+An operator must allow bind mounts, and the servers of shares:
+	wardenctl zone update --bind-mount-add /PATH ZONE
+	wardenctl zone update --share-server-add SERVER ZONE`
 
 // inlinePassword matches a password that is not empty. In a password, two commas stand for one.
 var inlinePassword = lazy.Regexp(`(?is)volume-opt.*[=,"\s]pass(word2?)?=([^,"]|,,|"[^,])`)

@@ -45,7 +45,7 @@ func (p *policyChange) add(u *serviceChange, flags *pflag.FlagSet, kind, when st
 	opt.Var(flags, &p.failureRatio, kind+"-max-failure-ratio", "ratio",
 		"part of the tasks, from 0 to 1, that may fail before the failure action is taken"+u.byDefault("0"), typed.Ratio)
 	opt.Var(flags, &p.action, kind+"-failure-action", actions,
-		"what to do when more new tasks fail than that"+u.byDefault(taskspec.ActionPause), parse)
+		"what to do when too many new tasks fail"+u.byDefault(taskspec.ActionPause), parse)
 	opt.Var(flags, &p.order, kind+"-order", "stop-first|start-first",
 		"stop the old task before the new one starts, or once the new one takes connections"+u.byDefault(taskspec.OrderStopFirst),
 		opt.WordOf(api.UpdateOrder_UPDATE_ORDER_STOP_FIRST, api.UpdateOrder_UPDATE_ORDER_START_FIRST))

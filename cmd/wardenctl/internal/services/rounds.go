@@ -16,6 +16,7 @@ import (
 
 const roundsHelp = `
 
+# Jobs
 --schedule or --every runs a job again and again; each run is a round. Rounds do not overlap, and all the times that were missed
 give one round as soon as possible. A round that hangs delays all later ones, unless --job-timeout ends it. "service update --force"
 starts a round. "service scale" to 0 suspends the job. If a suspended job misses rounds, it runs once as soon as you scale it up.

@@ -30,6 +30,12 @@ func updateCommand(c *cli.Run) *cobra.Command {
 replaces the entry with the same key; for a secret or config the key is its target file: "--secret-add db@4" pins version 4,
 "--secret-add db" follows the current version again.
 
+0 removes a reservation, a limit or a delay.
+
+By default, tasks are replaced one at a time, and the update pauses if a new task fails. "service logs" then shows what the task has
+printed, and "service rollback" goes back. Any "service update" continues the update, even one without flags.
+
+# Updates
 Tasks are replaced if the image, command, environment, container labels, zone, secrets, configs, networks, identity, log limits or
 resources change, or with --force. Tasks are replaced one at a time: the new task must run before the next old one stops.
 --update-parallelism and --update-delay change that. A new constraint replaces only tasks on nodes that do not match it. Changes of
@@ -41,9 +47,7 @@ ends or fails sooner, or takes no connections within
 ` + warden.UpdateDeadline.String() + `, the update is paused: no more tasks are replaced, and a task that starts during the
 pause runs the last version that worked. With --update-failure-action rollback, all tasks go back to that version. The same applies
 after a secret or config is rotated. "service ls", "service ps" and "status" show a paused update. "service logs" shows what
-the failed task has printed, and "service rollback" goes back. Any "service update" continues the update, even one without flags.
-
-0 removes a reservation, a limit or a delay.`,
+the failed task has printed, and "service rollback" goes back. Any "service update" continues the update, even one without flags.`,
 		Example: `  wardenctl service update --env-add MODE=fast --secret-add db-password@4 web
   wardenctl service update --update-parallelism 2 --update-delay 30s web -- python3 -m http.server 8080 --directory /usr/share/doc
   wardenctl service update --force web

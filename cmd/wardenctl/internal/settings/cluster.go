@@ -23,7 +23,8 @@ var Cluster = Table{
 		help: "lifetime of node certificates, such as 12h or 90d"},
 	{Key: "audit-retention", field: "audit_retention_ns", value: duration, usual: fixed(formatDuration(api.AuditRetentionDefault)),
 		widens: shorter, needs: since(warden.AuditVersion),
-		help: "how long the audit log keeps a record, such as 90d (a new cluster has 400d)"},
+		help: "how long the audit log keeps a record, such as 90d (a new cluster has 400d); " +
+			"a shorter time removes older records within minutes, so export them first"},
 	{Key: "auto-unlock", field: "auto_unlock", value: allowed, widens: becomes("allow"), needs: since(warden.AutoUnlockVersion),
 		help: "whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)"},
 	{Key: "unlock-shares", field: "shares_required", value: oneOf("required|optional", true, false), widens: becomes("optional"),
@@ -48,7 +49,7 @@ var Cluster = Table{
 	// Every node then listens on other ports, which its firewall may not expect.
 	{Key: "data-path-port", field: "data_path_port", value: valueOf("port", ParseDataPathPort, formatCount), widens: always,
 		usual: fixed(formatCount(warden.TunnelPort)), needs: since(warden.DataPathVersion),
-		help: "UDP `PORT` for the traffic between nodes, which use the next port, too"},
+		help: "UDP `PORT` for the traffic between nodes, which use the next port, too; open both in all firewalls first"},
 
 	{Key: "autolock", Compared: true, field: "autolock", value: valueOf("bool", typed.Bool, strconv.FormatBool), widens: becomes("false"),
 		help: "lock each manager after a restart until it gets the unlock key"},
@@ -61,7 +62,8 @@ var Cluster = Table{
 	{Key: "trust-domain", Compared: true, field: "trust_domain", value: trimmed("string"), widens: always,
 		needs: since(warden.IdentityVersion),
 		usual: of(func(c *api.Cluster) string { return identity.TrustDomain(&api.Cluster{Id: c.GetId()}) }),
-		help:  "`DOMAIN` of the tasks' SPIFFE IDs, such as prod.example.org"},
+		help: "`DOMAIN` of the tasks' SPIFFE IDs, such as prod.example.org; " +
+			"set it before the first service gets an identity"},
 }
 
 var strategy = oneOf("spread|binpack|random", api.PlacementStrategy_PLACEMENT_STRATEGY_SPREAD.Number(),

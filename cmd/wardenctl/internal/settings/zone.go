@@ -116,7 +116,8 @@ var Zone = Table{
 		help:  "whether a task whose volume is lost starts with an empty one, or waits (default empty)"},
 	{Key: "offline-limit", field: "offline_limit_ns", value: durationOf(opt.ZeroOr(opt.ParseDuration)), widens: longer,
 		needs: since(warden.OfflineVersion),
-		help:  "stop the tasks of a node that has heard no manager for this long, such as 12h; 0 for no limit"},
+		help: "stop the tasks of a node that has heard no manager for this long, such as 12h; 0 for no limit. " +
+			"If all managers are down or locked for longer, all tasks of the zone stop"},
 	{Key: "deploy-on-managers", field: "deploy_on_managers", value: allowed, widens: becomes("allow"),
 		needs: since(warden.DeployOnManagersVersion),
 		help:  "whether deployers' tasks can run on managers, where a task that escapes gets every key of the cluster (default forbid)"},

@@ -41,6 +41,9 @@ The command creates the listed networks, secrets, configs and services. It remov
 zone that the charter does not list. Each service gets its newest order, unless that order was rolled back. Existing services keep
 their number of replicas.
 
+After a restore, a global job runs again. Update the folder before you use --replace.
+
+# After a restore, or in a new cluster
 A charter does not record scaling, automatic rollbacks, or the end of a job. After a restore, the command asks the nodes what they
 run. After a restore and in a zone without nodes, a replicated job gets 0 replicas, so that it does not run again. --scale
 overrides these choices. A global job has no replicas, so it runs again. The command warns of such a job, and of each service
@@ -49,6 +52,7 @@ whose past it cannot know.
 If the zone has no nodes yet, a service that the command creates gets no new volumes. Its tasks wait until you confirm the volumes
 that the nodes bring along, with "wardenctl volume confirm", or until you run "wardenctl service accept-empty".
 
+# Replacing the charter
 Update the folder before you use --replace, because an outdated folder puts the old charter back on the managers.`,
 		Example: "  wardenctl zone push --dry-run pci\n  wardenctl zone push pci\n" +
 			"  wardenctl --context new --guard-dir ./charters zone push --scale worker=0 pci",

@@ -54,6 +54,9 @@ A service is in the zone that its file names, or else in that of --zone. New net
 services that use them. If another team has created the stack, the files or --zone must name that zone. A stack in a guarded zone
 is in no other zone, and one signature covers all its changes.
 
+At a terminal, or with --detach=false, the command waits, and fails unless all services come up.
+
+# Checking and waiting
 At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C
 then stops only the waiting. In a script the command returns at once. With --detach=false it waits there, too, and gives up after
 a minute without progress. --timeout limits the whole command.

@@ -31,7 +31,8 @@ with age. The file gets its name only when it is complete. It may replace an ear
 The tasks that use the volume are stopped meanwhile. With --live they keep running, and the archive is not a snapshot: a database
 may not be able to start from it.
 
-To read the archive without Warden: age -d -i KEYFILE FILE | tar -x --numeric-owner --xattrs --xattrs-include='*'`,
+To read the archive without Warden:
+	age -d -i KEYFILE FILE | tar -x --numeric-owner --xattrs --xattrs-include='*'`,
 		Example:           "  wardenctl volume backup --recipient backup.pub data data.tar.age",
 		Args:              opt.Takes(2, 2),
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_VOLUME, cobra.ShellCompDirectiveDefault),

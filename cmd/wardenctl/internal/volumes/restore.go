@@ -31,11 +31,16 @@ archive needs no key, and is encrypted on the way. A guarded zone takes only enc
 If the archive is from another volume, the command warns, and asks at a terminal. The node keeps the replaced data for a day, while
 its disk has room, and "wardenctl volume revert" brings it back.
 
+If the volume's node is lost, remove that node, and name another one with --node.
+
+# Passwords
 Old data can hold old passwords. The command therefore runs the jobs that renew the passwords of the volume's services, and
 names the secrets that have changed since the backup.
 
+# A lost node
 If the volume's node is lost, remove that node, and name another one with --node. The task that lost the volume then starts there.
 
+# The key
 ` + backupcmd.KeyHelp + ` The key stays on this machine: the node gets only the key of this one file.`,
 		Example: "  wardenctl volume restore --identity backup.key data data.tar.age\n" +
 			"  docker cp db:/data/. - | wardenctl volume restore data -\n" +

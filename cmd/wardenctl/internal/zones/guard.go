@@ -41,11 +41,14 @@ The zone must be new or empty. Run the command on your own machine, never on a m
 The command writes the first entry of the zone's charter to the folder --guard-dir, writes the zone key to --key-out, and prints
 the pin. Hosts join with the pin and the zone key. The context remembers the folder and --sign-key.
 
+Owners sign the rules, and deployers sign what runs. Keep a spare owner's key offline. Read the full help before you use --replace.
+
+# Signers
 Owners sign the rules: the signers, the policy and the zone key. Deployers sign services, secrets, configs and networks. Your own
 key gets both roles, and --owner and --deployer add others. Keep a spare owner's key offline. Owners choose the deployers, so
-raise --owner-threshold together with --deployer-threshold. The policy comes only from the flags, which "wardenctl zone create
---help" explains. A guarded zone has no exec and no read-only API.
+raise --owner-threshold together with --deployer-threshold. The policy comes only from the flags, which "wardenctl help --full zone create" explains. A guarded zone has no exec and no read-only API.
 
+# Zone key
 --replace is for lost or stolen keys of owners. It starts a new charter with the zone key, the policy and the lines that the
 folder has, but with only the signers that you name. Each node then needs "wardenctl swarm guard PIN". The folder may have pulled
 a thief's entries, so read "wardenctl zone charter --log" first, and pass your own copy of the zone key with --key.`,

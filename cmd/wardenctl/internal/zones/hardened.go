@@ -12,11 +12,13 @@ const hardenedVersion = max(warden.NetworksVersion, warden.LostVolumesVersion, w
 
 const hardenedHelp = `
 
+# Production
 --hardened stands for --host-network forbid --lost-volume wait --secret-env forbid, which "wardenctl status --production" asks for.
 If you also give one of these flags, it wins. --hardened keeps ordinary confinement, because most public images need it to start.`
 
 func hardenedFlag(cmd *cobra.Command, on *bool) {
-	cmd.Flags().BoolVar(on, "hardened", false, "use the settings for production")
+	cmd.Flags().BoolVar(on, "hardened", false,
+		"use the settings for production: --host-network forbid --lost-volume wait --secret-env forbid")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		for name, value := range settings.Hardened {
 			if *on && !cmd.Flags().Changed(name) {

@@ -13,6 +13,7 @@ import (
 
 const logsHelp = `
 
+# Logs
 Nodes can forward the output of tasks. DEST is journald, or a syslog server as tcp://HOST:PORT or tcp+tls://HOST:PORT.
 Each record begins with its length. For a receiver that expects a line feed after each record, write tcp+lf:// or tcp+tls+lf://.
 --log-forward sends the output of all tasks of the zone there, also of those that run already. A service can name its own

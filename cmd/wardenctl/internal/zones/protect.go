@@ -13,6 +13,7 @@ import (
 
 const protectHelp = `
 
+# Protected services
 --protect SERVICE leaves a service of the zone to admins, together with its secrets, configs, networks, volumes and registry login. The
 service need not exist yet. The other flags of the same command then change only the service's allowance, which is what it may do
 beyond the zone's rules. These flags can do that: --bind-mount-add, --cap-add, --image-add, --share-server-add,

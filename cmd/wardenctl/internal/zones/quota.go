@@ -9,6 +9,7 @@ import (
 
 const quotaHelp = `
 
+# Sharing the cluster
 --quota limits what the zone's teams can ask for: services, tasks, reserved cpus and memory, the bytes that are stored for them,
 addresses, and published ports. The limit "none" allows any use, and "default" returns to the limit of "wardenctl swarm update
 --default-quota". A lower limit removes nothing. If cpus or memory has a limit, each new task must reserve or limit it.`

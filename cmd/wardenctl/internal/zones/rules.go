@@ -22,6 +22,7 @@ import (
 
 const rulesHelp = `
 
+# Guarded zones
 In a guarded zone, the owners sign every change except --offline-limit, --lost-volume, --deploy-on-managers, --quota, prefixes
 of names and ranges of ports. The change starts from the rules in the guard folder.
 Only a guarded zone has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`

@@ -86,10 +86,11 @@ func updateCommand(c *cli.Run) *cobra.Command {
 		Use:   "update [flags] ZONE",
 		Short: "Change what may run in a zone, what tasks can reach on their nodes, and how long they run without a manager",
 		Long: `Change what may run in a zone, what its tasks can reach on their nodes, and how long they run without a manager.` +
-			hardenedHelp + "\n\n" + hostNetworkHelp + egressHelp + taskPolicyHelp + `
+			`
 
 Running tasks continue when the zone forbids what they have, but their services cannot start new ones. Only a task with
-a share that the egress list forbids is stopped.` + protectHelp + ownedHelp +
+a share that the egress list forbids is stopped.` +
+			hardenedHelp + "\n\n" + hostNetworkHelp + egressHelp + taskPolicyHelp + protectHelp + ownedHelp +
 			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + managersHelp + quotaHelp + rulesHelp,
 		Example: `  wardenctl zone update --host-network forbid pci
   wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci
