@@ -48,7 +48,7 @@ var groupsOfHelp = helptext.Layout{
 			Checking and waiting: dry-run detach quiet yes
 			Guarded zones: propose unguarded`,
 		"wardenctl swarm ca": `
-			Output: status cross-signed
+			Output: status cross-signed format
 			Rotation: rotate rotate-issuing deadline on-deadline detach quiet
 			Root key: ca-cert ca-key root-out root-in root-kms store-root-key passphrase-file`,
 		"wardenctl swarm init":   clusterHelp,

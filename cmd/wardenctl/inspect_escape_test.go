@@ -91,8 +91,9 @@ func TestNoInspectOrListControlsTheTerminal(t *testing.T) {
 			}
 		}
 		show(noun, "inspect", "--format", "{{.}}", name)
-		if cmd.Flag("pretty") != nil {
-			show(noun, "inspect", "--pretty", name)
+		if out := show(noun, "inspect", "--pretty", name); json.Valid([]byte(out)) || !strings.Contains(out, " "+name+"\n") ||
+			!strings.Contains(out, "mark") {
+			t.Errorf("%s inspect --pretty = %q, want text with the name and with what was typed", noun, out)
 		}
 		if ls, _, _ := cmd.Parent().Find([]string{"ls"}); ls.Name() == "ls" {
 			for _, format := range []string{"", "json", "{{.}}"} {

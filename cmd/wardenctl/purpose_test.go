@@ -56,6 +56,8 @@ var attemptsByCommand = map[string][]attempt{
 	"service logs":      {onHidden("hidden", "read logs", "service"), onHidden(hiddenTask, "read logs", "task")},
 	"service exec":      {onHidden("hidden id", "exec", "service"), onHidden("--node hidden own id", "exec", "node")},
 	"task exec":         {onHidden(hiddenTask+" id", "exec", "task"), onHidden("hidden.1 id", "exec", "service")},
+	"task logs":         {onHidden(hiddenTask, "read logs", "task")},
+	"task ls":           {onHidden("--zone hidden", "inspect", "zone"), {"--zone default", ""}},
 	"task inspect":      {onHidden(hiddenTask, "inspect", "task")},
 	"stack deploy":      {{"-d -c hidden.yml new", "check plan [not-found] network/hidden"}},
 
@@ -147,6 +149,11 @@ func (ordinaryHost) Info(context.Context, *api.InfoRequest) (*api.InfoReply, err
 // asDana makes the commands of the test call the manager as its operator, from an empty folder. It
 // returns a function that runs a command, and returns its exit code and all of its output.
 func asDana(t *testing.T, m *audittest.Manager) func(args ...string) (int, string) {
+	return against(t, m.Dana(), ordinaryHost{})
+}
+
+// against is like asDana, for any servers.
+func against(t *testing.T, control api.ControlServer, local api.LocalServer) func(args ...string) (int, string) {
 	dir, err := os.MkdirTemp("", "dana") // The path from t.TempDir can be too long for a socket.
 	if err != nil {
 		t.Fatal(err)
@@ -157,8 +164,8 @@ func asDana(t *testing.T, m *audittest.Manager) func(args ...string) (int, strin
 		t.Fatal(err)
 	}
 	server := grpc.NewServer()
-	api.RegisterControlServer(server, m.Dana())
-	api.RegisterLocalServer(server, ordinaryHost{})
+	api.RegisterControlServer(server, control)
+	api.RegisterLocalServer(server, local)
 	go server.Serve(l) // ends with Stop
 	t.Cleanup(server.Stop)
 	t.Chdir(dir)

@@ -138,7 +138,7 @@ func oidcListCommand(c *cli.Run) *cobra.Command {
 		Short:   "List the identity providers",
 		Example: "  wardenctl oidc ls\n  wardenctl oidc ls --format '{{.Login}}'",
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := flags.Wanted()
+			f, err := flags.Wanted(ctx, c, d)
 			if err != nil {
 				return err
 			}

@@ -23,10 +23,10 @@ func operatorListCommand(c *cli.Run) *cobra.Command {
 	flags := cli.ListFlags{Keys: []string{"id", "name", "role", "zone"}}
 	return flags.Ls(&cobra.Command{
 		Short:   "List operators",
-		Long:    "List operators. The filter zone=ZONE shows everybody who can see the zone, including admins and auditors.",
-		Example: "  wardenctl operator ls\n  wardenctl operator ls --filter zone=prod",
+		Long:    "List operators. --zone shows everybody who can see the zone, including admins and auditors.",
+		Example: "  wardenctl operator ls\n  wardenctl operator ls --zone prod",
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := flags.Wanted()
+			f, err := flags.Wanted(ctx, c, d)
 			if err != nil {
 				return err
 			}
@@ -119,8 +119,8 @@ func keysText(o *api.Operator, invited int, now time.Time) string {
 func operatorInspectCommand(c *cli.Run) *cobra.Command {
 	return c.Inspect(api.Kind_KIND_OPERATOR, &cobra.Command{
 		Use:     "inspect OPERATOR...",
-		Short:   "Show operators as JSON, with their keys and unused invitations",
-		Example: "  wardenctl operator inspect alice",
+		Short:   "Show operators as JSON or text, with their keys and unused invitations",
+		Example: "  wardenctl operator inspect --pretty alice",
 	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
 		operators, invited, err := operators(ctx, d, false, ref)
 		if err != nil {

@@ -46,6 +46,9 @@ volumes of a node. An exposure says that a node has received a version of a secr
 			if err := cli.CheckPeriod(request.SinceNs, request.UntilNs); err != nil {
 				return err
 			}
+			if request.Zone != "" { // The log also has the records of removed zones.
+				cli.Zones{request.Zone}.Doubt(ctx, c, d, f.Local)
+			}
 			request.Local, request.Tail = f.Local, uint64(max(0, tail))
 			l := ui.Listing{Key: "Number", Rows: ui.RowsOf(nil),
 				Shown: []string{"Number", "Time", "Operator", "Address", "Via", "Action", "Result", "Object", "Details"},

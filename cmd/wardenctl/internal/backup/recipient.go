@@ -82,7 +82,7 @@ func recipientListCommand(c *cli.Run) *cobra.Command {
 		Short:   "List the recipients of backups",
 		Example: "  wardenctl backup recipient ls\n  wardenctl backup recipient ls --format '{{.Key}}'",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := flags.Wanted()
+			f, err := flags.Wanted(ctx, c, d)
 			if err != nil {
 				return err
 			}

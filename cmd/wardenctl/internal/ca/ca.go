@@ -18,6 +18,7 @@ import (
 func Command(c *cli.Run) *cobra.Command {
 	var rotate, issuing, status, cross bool
 	r := &rotation{c: c, files: KeyFiles{C: c}}
+	var format string
 	cmd := &cobra.Command{
 		Use:   "ca",
 		Short: "Print the root certificate, or rotate the root or the issuing CA",
@@ -52,6 +53,9 @@ cannot create nodes.`,
 					return opt.Usage(cmd, "--%s needs --rotate", name)
 				}
 			}
+			if format != "" && !status {
+				return opt.Usage(cmd, "--format needs --status")
+			}
 			if rotate || cmd.Flags().Changed("root-in") {
 				return r.rotate(cmd)
 			}
@@ -68,7 +72,7 @@ cannot create nodes.`,
 				case issuing:
 					return writeIssuing(c, now)
 				case status:
-					return writeCAStatus(ctx, c, d, now)
+					return writeCAStatus(ctx, c, d, now, format)
 				case cross:
 					return writeCross(c, now)
 				}
@@ -86,6 +90,8 @@ cannot create nodes.`,
 	flags.StringVar(&r.caKey, "ca-key", "", "`FILE` with the key of --ca-cert")
 	flags.StringVar(&r.rootIn, "root-in", "", "`FILE` with the present root key, as --root-out wrote it")
 	flags.BoolVar(&r.store, "store-root-key", false, "keep the new root key in the replicated state, although the present one is elsewhere")
+	ui.FormatFlag(cmd, &format)
+	flags.Lookup("format").Usage += " (with --status)"
 	r.files.Add(cmd)
 	r.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("rotate", "rotate-issuing", "status", "cross-signed")

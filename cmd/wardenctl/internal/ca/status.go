@@ -15,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/nodes"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
 	"warden/internal/namelist"
 )
 
@@ -33,10 +34,20 @@ func atDeadline(r *api.RootRotation) string {
 }
 
 // writeCAStatus implements `swarm ca --status`.
-func writeCAStatus(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Cluster) error {
+func writeCAStatus(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Cluster, format string) error {
 	found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE})
 	if err != nil {
 		return err
+	}
+	fields := []string{"ID", "Hostname", "Status", "Certificate", "Error"}
+	table := ui.Listing{Fields: fields, Shown: fields, Rows: found.Rows(func(l *api.Line) ui.Row {
+		r := nodes.Row(l, "", true)
+		r["Certificate"], r["Error"] = string(clusterhealth.CertificateOf(now, l.GetObject().GetNode(), l.GetNode())),
+			l.GetNode().GetRenewError()
+		return r
+	})}
+	if format != "" {
+		return ui.WriteReport(c.Stdout, format, caView(now), "Nodes", table)
 	}
 	line := func(head, text string) { c.Printf("%-13s%s\n", head, ui.Clean(text)) }
 	about := func(der []byte) string {
@@ -68,13 +79,26 @@ func writeCAStatus(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Clus
 		line("Rotation:", "ended at "+ui.Moment(r.GetEndedNs()))
 	}
 	c.Println()
-	fields := []string{"ID", "Hostname", "Status", "Certificate", "Error"}
-	return ui.Listing{Fields: fields, Shown: fields, Rows: found.Rows(func(l *api.Line) ui.Row {
-		r := nodes.Row(l, "", true)
-		r["Certificate"], r["Error"] = string(clusterhealth.CertificateOf(now, l.GetObject().GetNode(), l.GetNode())),
-			l.GetNode().GetRenewError()
-		return r
-	})}.Write(c.Stdout, "")
+	return table.Write(c.Stdout, "")
+}
+
+// caView returns the facts of `swarm ca --status` for --format. Pure.
+func caView(now *api.Cluster) dockerview.Object {
+	about := func(der []byte) dockerview.Object {
+		cert, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil
+		}
+		return dockerview.Object{{"Subject", cert.Subject.String()}, {"NotAfter", warden.FormatTime(cert.NotAfter)},
+			{"SHA256", fmt.Sprintf("%x", sha256.Sum256(der))}}
+	}
+	r := now.GetRootRotation()
+	return dockerview.Object{
+		{"Root", about(now.GetRootCert())}, {"RootKey", now.RootKeyPlace()}, {"Issuing", about(now.GetIssuingCert())},
+		{"IssuingExposed", now.GetIssuingExposed()}, {"CSRWaits", len(now.GetIssuingCsr()) > 0},
+		{"Rotation", dockerview.Object{{"UnderWay", r.UnderWay()}, {"StartedAt", dockerview.Stamp(r.GetStartedNs())},
+			{"Deadline", dockerview.Stamp(r.GetDeadlineNs())}, {"EndedAt", dockerview.Stamp(r.GetEndedNs())}}},
+	}
 }
 
 // progress is a snapshot of a root rotation.

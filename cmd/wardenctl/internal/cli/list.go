@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,15 +38,13 @@ func CheckPeriod(since, until int64) error {
 
 type view func(ctx context.Context, d *Daemon, reference string) (dockerview.Object, error)
 
-// Inspect makes cmd the inspect command of a kind. With facts, it has --pretty.
+// Inspect makes cmd the inspect command of a kind. Without facts, --pretty prints all fields.
 func (c *Run) Inspect(kind api.Kind, cmd *cobra.Command, view view, facts ...ui.Fact) *cobra.Command {
 	var format string
 	cmd.Args, cmd.ValidArgsFunction = opt.Takes(1, -1), c.Names(kind)
 	cmd.RunE = c.Reading(c.Inspecting(&format, view, facts...))
 	ui.FormatFlag(cmd, &format)
-	if len(facts) > 0 {
-		ui.PrettyFlag(cmd, &format, "show what matters most as text")
-	}
+	ui.PrettyFlag(cmd, &format, "show what matters most as text")
 	return cmd
 }
 
@@ -86,12 +85,13 @@ type ListFlags struct {
 	Ids     bool // --no-resolve: show IDs instead of names; only for lists of tasks
 	Local   bool
 	Filters []string
+	Zones   Zones
 }
 
 func (f *ListFlags) filterKeys() []string { return append(api.FilterKeys(f.Kind), f.Keys...) }
 
 // Add declares the flags on cmd. The help names the keys of the filters. A list of tasks also gets
-// --no-resolve.
+// --no-resolve, and a list with the key zone gets --zone.
 func (f *ListFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Format, "format", "",
@@ -103,6 +103,9 @@ func (f *ListFlags) Add(cmd *cobra.Command) {
 		flags.StringArrayVarP(&f.Filters, "filter", "f", nil,
 			"show only entries that match `KEY=VALUE` (repeatable); keys: "+strings.Join(keys, ", "))
 		cmd.RegisterFlagCompletionFunc("filter", opt.Keys(keys))
+	}
+	if slices.Contains(f.filterKeys(), "zone") {
+		f.Zones.Add(cmd)
 	}
 	if f.Kind == api.Kind_KIND_TASK {
 		flags.BoolVar(&f.Ids, "no-resolve", false, "show the IDs of services and nodes, not their names")
@@ -130,15 +133,24 @@ func (f *ListFlags) Print(c *Run, l ui.Listing) error {
 	return l.Write(c.Stdout, f.Format)
 }
 
-// Wanted parses --filter. Errors: CodeUsage.
-func (f *ListFlags) Wanted() (opt.Filters, error) {
-	return opt.ParseFilters(f.Filters, f.filterKeys()...)
+// Wanted parses --filter, and adds the values of --zone to the key zone. An unknown zone in a filter
+// gets only a warning, because scripts rely on the exit code. Errors: CodeUsage, CodeNotFound.
+func (f *ListFlags) Wanted(ctx context.Context, c *Run, d *Daemon) (opt.Filters, error) {
+	wanted, err := opt.ParseFilters(f.Filters, f.filterKeys()...)
+	if err != nil {
+		return nil, err
+	}
+	Zones(wanted["zone"]).Doubt(ctx, c, d, f.Local)
+	if len(f.Zones) > 0 {
+		wanted["zone"] = append(wanted["zone"], f.Zones...)
+	}
+	return wanted, f.Zones.Check(ctx, d, f.Local)
 }
 
 // Browsing is like Run.Reading, but first builds the request from the flags, and passes it to list.
 func (f *ListFlags) Browsing(c *Run, list func(context.Context, *Daemon, *api.BrowseRequest, []string) error) runE {
 	return c.Reading(func(ctx context.Context, d *Daemon, args []string) error {
-		r, err := f.Request()
+		r, err := f.request(ctx, c, d)
 		if err != nil {
 			return err
 		}
@@ -146,9 +158,9 @@ func (f *ListFlags) Browsing(c *Run, list func(context.Context, *Daemon, *api.Br
 	})
 }
 
-// Request builds the BrowseRequest from the flags. Errors: CodeUsage.
-func (f *ListFlags) Request() (*api.BrowseRequest, error) {
-	wanted, err := f.Wanted()
+// request builds the BrowseRequest from the flags. Errors: those of Wanted.
+func (f *ListFlags) request(ctx context.Context, c *Run, d *Daemon) (*api.BrowseRequest, error) {
+	wanted, err := f.Wanted(ctx, c, d)
 	if err == nil && f.Kind == api.Kind_KIND_TASK {
 		err = wanted.OneOf("desired-state", "running", "shutdown", "complete")
 	}

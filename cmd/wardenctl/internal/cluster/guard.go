@@ -21,7 +21,7 @@ import (
 )
 
 func guardCommand(c *cli.Run) *cobra.Command {
-	var keyFile string
+	var keyFile, format string
 	cmd := &cobra.Command{
 		Use:   "guard [PIN] [--key FILE]",
 		Short: "Show or change the pin and the zone keys of this guarded host",
@@ -36,7 +36,7 @@ such a chain. Take the pin from a signer, never from a manager.
   wardenctl --host ssh://w1.example swarm guard --key pci.key`,
 		Args: opt.Takes(0, 1),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			return swarmGuard(ctx, c, d, args, keyFile)
+			return swarmGuard(ctx, c, d, args, keyFile, format)
 		}),
 	}
 	opt.Var(cmd.Flags(), &keyFile, "key", "FILE", "file with the zone keys, \"-\" for standard input", func(path string) (string, error) {
@@ -45,10 +45,11 @@ such a chain. Take the pin from a signer, never from a manager.
 		}
 		return path, nil
 	})
+	ui.FormatFlag(cmd, &format)
 	return cmd
 }
 
-func swarmGuard(ctx context.Context, c *cli.Run, d *cli.Daemon, args []string, keyFile string) error {
+func swarmGuard(ctx context.Context, c *cli.Run, d *cli.Daemon, args []string, keyFile, format string) error {
 	if keyFile != "" {
 		c.WillSendKey(d, "the zone key")
 	}
@@ -80,6 +81,11 @@ func swarmGuard(ctx context.Context, c *cli.Run, d *cli.Daemon, args []string, k
 		if g, err = d.Local.SetGuard(ctx, request); err != nil {
 			return err
 		}
+	}
+	if format != "" {
+		return ui.WriteObjects(c.Stdout, []dockerview.Object{{{"Zone", g.GetZone()}, {"Pin", hex.EncodeToString(g.GetPin())},
+			{"Entry", hostEntryText(g)}, {"ZoneKeys", dockerview.List(g.GetKeyIds())}, {"CharterKey", g.GetCharterKeyId()},
+			{"Trouble", g.GetReport().GetTrouble()}, {"LastRefusal", hostRefusalText(g, time.Now())}}}, format)
 	}
 	tw := tabwriter.NewWriter(c.Stdout, 0, 1, 2, ' ', 0)
 	for _, line := range [][2]string{

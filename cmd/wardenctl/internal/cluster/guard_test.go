@@ -37,7 +37,7 @@ func TestAZoneKeyGoesToNoHostOfAnotherZone(t *testing.T) {
 	d := &cli.Daemon{Local: guardedMember{zone: "dmz"}}
 	c := &cli.Run{Console: ui.Console{Stdin: strings.NewReader(string(keys.Encode()))}}
 	for command, err := range map[string]error{
-		"swarm guard": swarmGuard(t.Context(), c, d, nil, "-"),
+		"swarm guard": swarmGuard(t.Context(), c, d, nil, "-", ""),
 		"swarm join":  mayGetGuard(t.Context(), d, &api.GuardSettings{Keys: keys.Encode()}),
 	} {
 		if warden.CodeOf(err) != warden.CodeDenied {

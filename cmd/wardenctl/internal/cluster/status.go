@@ -52,8 +52,6 @@ The exit code is 1 if there is a difference that you have not named with --accep
 			switch err := production.CheckAccepted(accepted); {
 			case len(accepted) > 0 && !forProduction:
 				return opt.Usage(cmd, "--accept needs --production")
-			case forProduction && format != "":
-				return opt.Usage(cmd, "--production has no --format; use --json")
 			case err != nil:
 				return opt.Usage(cmd, "%w", err)
 			}
@@ -64,7 +62,7 @@ The exit code is 1 if there is a difference that you have not named with --accep
 				return warden.Errorf(warden.CodeUsage, "reading flags", "use either --json or --format, not both")
 			}
 			if forProduction {
-				return production.Run(ctx, d, c.Stdout, accepted, asJSON)
+				return production.Run(ctx, d, c.Stdout, accepted, asJSON, format)
 			}
 			health, err := readHealth(ctx, d)
 			if err != nil {

@@ -151,8 +151,9 @@ func boundTo(hostname, cidr string) string {
 
 func tokenCommand(c *cli.Run) *cobra.Command {
 	revoke := &cobra.Command{
-		Use:   "revoke TOKEN-ID...",
-		Short: "Revoke join tokens",
+		Use:     "revoke TOKEN-ID...",
+		Aliases: []string{"rm", "remove"},
+		Short:   "Revoke join tokens",
 		Long: `Revoke join tokens by their IDs. Nodes that have joined with them stay in the cluster; "wardenctl node rm" removes
 them.`,
 		Example:           "  wardenctl swarm token revoke 7kq0d2m4x1zz",
@@ -170,7 +171,7 @@ func tokenListCommand(c *cli.Run) *cobra.Command {
 		Short:   "List join tokens, without their secrets",
 		Example: "  wardenctl swarm token ls\n  wardenctl swarm token ls --filter role=manager -q",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := flags.Wanted()
+			f, err := flags.Wanted(ctx, c, d)
 			if err == nil {
 				err = f.OneOf("role", "manager", "worker")
 			}

@@ -12,6 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
 	"warden/internal/keys/keyio"
 )
 
@@ -22,6 +23,7 @@ func unlockKeyCommand(c *cli.Run) *cobra.Command {
 	var rotate, verify, quiet bool
 	var keyFile string
 	var split keyio.Flags
+	var format string
 	cmd := &cobra.Command{
 		Use:   "unlock-key",
 		Short: "Show which unlock key locks the managers, verify it, or rotate it",
@@ -67,7 +69,7 @@ also works on a locked manager.`,
 				case rotate:
 					return rotateUnlockKey(ctx, c, d, now, &split, quiet)
 				default:
-					return showUnlockKey(ctx, c, d, now, quiet)
+					return showUnlockKey(ctx, c, d, now, quiet, format)
 				}
 			})(cmd, args)
 		},
@@ -77,8 +79,12 @@ also works on a locked manager.`,
 	cmd.Flags().BoolVar(&verify, "verify", false, "check a key or a share without unlocking")
 	cmd.Flags().StringVar(&keyFile, "key-file", "-", "`FILE` with the key or share for --verify, \"-\" for the terminal or standard input")
 	split.Add(cmd.Flags())
+	ui.FormatFlag(cmd, &format)
 	cmd.MarkFlagsMutuallyExclusive("verify", "rotate")
 	cmd.MarkFlagsMutuallyExclusive("verify", "quiet")
+	for _, other := range []string{"rotate", "verify", "quiet"} {
+		cmd.MarkFlagsMutuallyExclusive("format", other)
+	}
 	return cmd
 }
 
@@ -110,13 +116,17 @@ func describeSplit(record *api.KeyShares) string {
 	return fmt.Sprintf("Unlocking takes %d of the key's %d shares.", record.GetThreshold(), len(record.GetDigests()))
 }
 
-func showUnlockKey(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Cluster, quiet bool) error {
+func showUnlockKey(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Cluster, quiet bool, format string) error {
 	if quiet {
 		return c.Println(ui.Clean(now.GetUnlockKeyId()))
 	}
 	managers, err := managerSeals(ctx, d)
 	if err != nil {
 		return err
+	}
+	if split := now.GetUnlockShares(); format != "" {
+		return ui.WriteReport(c.Stdout, format, dockerview.Object{{"ID", now.GetUnlockKeyId()}, {"Shares", len(split.GetDigests())},
+			{"Threshold", split.GetThreshold()}, {"SharesRequired", now.GetSharesRequired()}}, "Managers", sealListing(managers, now))
 	}
 	c.Printf(`The unlock key is %s. The key itself cannot be shown again: the cluster has no copy. If it is lost, run "wardenctl swarm unlock-key --rotate"
 while the managers are running.

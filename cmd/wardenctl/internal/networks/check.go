@@ -15,11 +15,13 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
 	"warden/internal/namelist"
 )
 
 func checkCommand(c *cli.Run) *cobra.Command {
-	return &cobra.Command{
+	var format string
+	cmd := &cobra.Command{
 		Use:   "check [SERVICE [SERVICE|ADDRESS:PORT]]",
 		Short: "Find out why services cannot reach each other",
 		Long: `Find out why services cannot reach each other. For each problem, the command names the node and says what to do.
@@ -54,9 +56,11 @@ their nodes. The exit code is 1 if something is wrong.`,
 			if err != nil {
 				return err
 			}
-			return writeFindings(c.Stdout, reply)
+			return writeFindings(c.Stdout, reply, format)
 		}),
 	}
+	ui.FormatFlag(cmd, &format)
+	return cmd
 }
 
 // isAddress reports whether an argument is meant as an address, and not as a service.
@@ -67,13 +71,18 @@ func isAddress(arg string) bool {
 
 // writeFindings prints each finding with its node and its hint. It returns an error if there are
 // problems, so that the exit code is not zero.
-func writeFindings(w io.Writer, reply *api.DiagnoseNetworkReply) error {
+func writeFindings(w io.Writer, reply *api.DiagnoseNetworkReply, format string) (err error) {
 	found := reply.GetFindings()
-	if len(found) == 0 {
-		_, err := fmt.Fprintf(w, "No problems found. Checked %s.\n", namelist.Plural(int(reply.GetNodes()), "node", "nodes"))
-		return cmp.Or(ui.WriteFailed(err), writeAll(w, reply.GetNotes(), "note: "))
+	if format != "" {
+		view := dockerview.Object{{"Nodes", reply.GetNodes()}, {"Problems", findingViews(found)}, {"Notes", findingViews(reply.GetNotes())}}
+		err = ui.WriteObjects(w, []dockerview.Object{view}, format)
+	} else {
+		if len(found) == 0 {
+			_, err = fmt.Fprintf(w, "No problems found. Checked %s.\n", namelist.Plural(int(reply.GetNodes()), "node", "nodes"))
+		}
+		err = cmp.Or(ui.WriteFailed(err), writeAll(w, found, ""), writeAll(w, reply.GetNotes(), "note: "))
 	}
-	if err := cmp.Or(writeAll(w, found, ""), writeAll(w, reply.GetNotes(), "note: ")); err != nil {
+	if err != nil || len(found) == 0 {
 		return err
 	}
 	return ui.WithExit(warden.Errorf(warden.CodeUnavailable, "checking the network", "%s",
@@ -95,4 +104,13 @@ func writeAll(w io.Writer, all []*api.NodeFinding, prefix string) error {
 		}
 	}
 	return nil
+}
+
+func findingViews(all []*api.NodeFinding) []dockerview.Object {
+	views := make([]dockerview.Object, len(all))
+	for i, f := range all {
+		views[i] = dockerview.Object{{"NodeID", f.GetNodeId()}, {"Node", f.GetHostname()},
+			{"Text", f.GetFinding().GetText()}, {"Hint", f.GetFinding().GetHint()}}
+	}
+	return views
 }

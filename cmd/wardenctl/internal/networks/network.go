@@ -96,7 +96,7 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 	flags.VarP(&opt.EachOf{Kind: "value", Take: func(text string) error { return takeOption(&request, text) }}, "opt", "o",
 		"set the MTU of tasks with "+api.MTUOption+"=BYTES (default: nodes probe their paths)")
 	flags.BoolVar(&request.Internal, "internal", false, "do not connect the network to the world outside the cluster")
-	flags.Var(labels, "label", "set a label (repeatable)")
+	flags.VarP(labels, "label", "l", "set a label (repeatable)")
 	flags.StringArrayVar(&request.Zones, "zone", nil,
 		"`ZONE` whose services can use the network (repeatable; default \""+warden.DefaultZone+"\")")
 	return cmd
@@ -122,9 +122,9 @@ func listCommand(c *cli.Run) *cobra.Command {
 	flags := cli.ListFlags{Keys: []string{"id", "name", "label", "zone", "driver", "scope"}}
 	return flags.Ls(&cobra.Command{
 		Short:   "List networks",
-		Example: "  wardenctl network ls\n  wardenctl network ls --filter zone=pci --format '{{.Name}} {{.Services}}'",
+		Example: "  wardenctl network ls\n  wardenctl network ls --zone pci --format '{{.Name}} {{.Services}}'",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := flags.Wanted()
+			f, err := flags.Wanted(ctx, c, d)
 			if err != nil {
 				return err
 			}
@@ -153,7 +153,7 @@ func networkListing(reply *api.ListReply, flags *cli.ListFlags, f opt.Filters, n
 	for _, n := range networks {
 		if !f.Fits("id", opt.Prefix(n.GetId())) || !f.Fits("name", opt.Prefix(n.GetName())) || !f.Fits("label", label(n.GetLabels())) ||
 			!f.Fits("driver", opt.Word(dockerview.NetworkDriver)) || !f.Fits("scope", opt.Word(dockerview.NetworkScope)) ||
-			!f.Fits("zone", func(want string) bool { return slices.Contains(n.GetZones(), want) }) {
+			!f.Fits("zone", opt.Among(n.GetZones()...)) {
 			continue
 		}
 		rows = append(rows, ui.Row{
@@ -173,8 +173,8 @@ func networkListing(reply *api.ListReply, flags *cli.ListFlags, f opt.Filters, n
 func inspectCommand(c *cli.Run) *cobra.Command {
 	return c.Inspect(api.Kind_KIND_NETWORK, &cobra.Command{
 		Use:   "inspect NETWORK...",
-		Short: "Show networks as JSON, with their services, virtual IPs and tasks",
-		Example: `  wardenctl network inspect backend
+		Short: "Show networks as JSON or text, with their services, virtual IPs and tasks",
+		Example: `  wardenctl network inspect --pretty backend
   wardenctl network inspect --format '{{range .Services}}{{.Name}} {{.VIP}}{{println}}{{end}}' backend`,
 	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
 		reply, err := d.List(ctx, api.Kind_KIND_NETWORK, false, ref)

@@ -55,3 +55,8 @@ func Prefix(have string) func(string) bool {
 func Word(have string) func(string) bool {
 	return func(want string) bool { return strings.EqualFold(have, want) }
 }
+
+// Among returns a test for an exact match of one of the words.
+func Among(have ...string) func(string) bool {
+	return func(want string) bool { return slices.Contains(have, want) }
+}

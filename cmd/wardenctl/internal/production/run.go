@@ -21,18 +21,22 @@ import (
 const unchecked = "Warden cannot check who has the keys, whether a restore was practised, whether alerts reach a person, " +
 	"the firewalls, TLS at the edge, or the patches of hosts."
 
-// Run prints the differences, as JSON if asJSON is true. It returns an error with exit code 1 if
-// one of them is not accepted.
-func Run(ctx context.Context, d *cli.Daemon, w io.Writer, accepted []string, asJSON bool) error {
+// Run prints the differences, as JSON if asJSON is true, or else by the format if there is one. It
+// returns an error with exit code 1 if one of them is not accepted.
+func Run(ctx context.Context, d *cli.Daemon, w io.Writer, accepted []string, asJSON bool, format string) error {
 	f, err := read(ctx, d)
 	if err != nil {
 		return err
 	}
 	found, notes := compare(f, accepted)
 	open := unaccepted(found)
-	if asJSON {
-		err = ui.WriteObject(w, dockerview.Object{{"Ready", len(open) == 0}, {"Differences", found}, {"Notes", notes}})
-	} else {
+	view := dockerview.Object{{"Ready", len(open) == 0}, {"Differences", found}, {"Notes", notes}}
+	switch {
+	case asJSON:
+		err = ui.WriteObject(w, view)
+	case format != "":
+		err = ui.WriteObjects(w, []dockerview.Object{view}, format)
+	default:
 		err = write(w, open, unaccepted(notes), len(found)-len(open))
 	}
 	if err != nil || len(open) == 0 {

@@ -139,6 +139,7 @@ func lists(c *cli.Run, k FileKind, example string) *cobra.Command {
 	flags := cli.ListFlags{Kind: k.Kind}
 	return flags.Ls(&cobra.Command{
 		Short:   "List " + k.Noun + "s",
+		Long:    "List " + k.Noun + "s. --zone leaves out those without zones, which are not limited to any zone.",
 		Example: example,
 		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
 			if err := k.known(ctx, d, "ls"); err != nil {

@@ -104,11 +104,20 @@ The manager asks the registry whether the password is right.`,
 }
 
 func registryListCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Keys: []string{"registry", "zone"}}
 	return flags.Ls(&cobra.Command{
 		Short:   "List the registries that nodes can log in to",
+		Long:    "--zone leaves out the logins without zones, which serve every zone that has no login of its own.",
 		Example: "  wardenctl registry ls",
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			f, err := flags.Wanted(ctx, c, d)
+			if err != nil {
+				return err
+			}
+			fits := func(line *api.Line) bool {
+				s := line.GetObject().GetSecret()
+				return cli.IsLogin(line) && f.Fits("registry", opt.Prefix(s.Login.Registry)) && f.Fits("zone", opt.Among(s.Zones...))
+			}
 			found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET, Local: flags.Local})
 			if err != nil {
 				return err
@@ -117,7 +126,7 @@ func registryListCommand(c *cli.Run) *cobra.Command {
 			return flags.Print(c, ui.Listing{
 				Fields: []string{"ID", "Registry", "User", "Zones", "CreatedAt", "UpdatedAt", "Name"},
 				Shown:  []string{"Registry", "User", "Zones", "UpdatedAt"},
-				Rows: found.Only(cli.IsLogin).Rows(func(line *api.Line) ui.Row {
+				Rows: found.Only(fits).Rows(func(line *api.Line) ui.Row {
 					s := line.GetObject().GetSecret()
 					return ui.Row{"ID": s.GetId(), "Registry": s.GetLogin().GetRegistry(), "User": s.GetLogin().GetUser(),
 						"Zones": strings.Join(s.GetZones(), ","), "Name": s.GetName(),

@@ -23,7 +23,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create [flags] IMAGE [COMMAND...]",
 		Short: "Create a service",
-		Long: `Create a service: a number of tasks that run one image in one zone. Tasks that end are replaced.
+		Long: `A service is a number of tasks that run one image in one zone. Tasks that end are replaced.
 
 IMAGE is an image of a registry, or "host". "host" runs a program of the node itself, with the node's files read-only.
 
@@ -32,8 +32,10 @@ Flags come before IMAGE. Tasks find each --secret as a file in /run/secrets. Put
 
 The node replaces placeholders in --hostname, in the values of --env, and in a volume's name and a
 mount's target:
-  {{.Service.ID}} {{.Service.Name}} {{.Service.Labels}} {{index .Service.Labels "KEY"}}
-  {{.Node.ID}} {{.Node.Hostname}} {{.Node.Platform.OS}} {{.Node.Platform.Architecture}}
+  {{.Service.ID}} {{.Service.Name}} {{.Service.Labels}}
+  {{index .Service.Labels "KEY"}}
+  {{.Node.ID}} {{.Node.Hostname}}
+  {{.Node.Platform.OS}} {{.Node.Platform.Architecture}}
   {{.Task.ID}} {{.Task.Name}} {{.Task.Slot}}
 Other text in braces stays as it is. {{"{{"}} stands for two braces.
 

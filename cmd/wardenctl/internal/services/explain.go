@@ -30,7 +30,7 @@ a reason is checked, the higher the node stands. If tasks get a node and then fa
 
 "service create --dry-run" does the same for a service that does not exist yet.`,
 		Example: `  wardenctl service explain web
-  wardenctl service explain --filter fits=false --filter zone=pci --format '{{.Hostname}}: {{.Reason}}' web`,
+  wardenctl service explain --filter fits=false --zone pci --format '{{.Hostname}}: {{.Reason}}' web`,
 		Args:              opt.Takes(1, 1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) error {
@@ -46,7 +46,7 @@ a reason is checked, the higher the node stands. If tasks get a node and then fa
 // explainPlacement prints which nodes would take a task. For a service that exists, it also warns
 // of tasks that fail and of a paused update.
 func explainPlacement(c *cli.Run, ctx context.Context, d *cli.Daemon, flags *cli.ListFlags, limit int, r *api.ExplainPlacementRequest) error {
-	wanted, err := flags.Wanted()
+	wanted, err := flags.Wanted(ctx, c, d)
 	if err == nil {
 		err = wanted.OneOf("fits", "true", "false")
 	}

@@ -22,12 +22,12 @@ func ImageCommand(c *cli.Run) *cobra.Command {
 }
 
 // nodeImages asks each node to list its images or, with prune, to remove the unused ones. If nodes
-// is empty, it asks the local node.
+// is nil, it asks the local node.
 func nodeImages(ctx context.Context, d *cli.Daemon, nodes []string, prune bool, each func(node string, reply *api.ImagesReply)) error {
 	if err := d.Needs(ctx, warden.ContainersVersion, "wardenctl image"); err != nil {
 		return err
 	}
-	if len(nodes) == 0 {
+	if nodes == nil {
 		nodes = []string{"self"}
 	}
 	d.Reads = !prune
@@ -55,6 +55,13 @@ func imageListCommand(c *cli.Run) *cobra.Command {
 		Long:    `List the images of a node: those that Warden got, or all of its Docker Engine if this runs the images.`,
 		Example: "  wardenctl image ls\n  wardenctl image ls --node w1 --node w2",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			if len(flags.Zones) > 0 {
+				ids, err := flags.Zones.Nodes(ctx, d)
+				if err := cmp.Or(err, flags.Zones.Check(ctx, d, false)); err != nil {
+					return err
+				}
+				nodes = append([]string{}, ids...) // not nil, even for a zone without nodes
+			}
 			var rows []ui.Row
 			err := nodeImages(ctx, d, nodes, false, func(node string, reply *api.ImagesReply) {
 				for _, i := range reply.GetImages() {
@@ -70,6 +77,8 @@ func imageListCommand(c *cli.Run) *cobra.Command {
 		}),
 	})
 	cmd.Flags().StringArrayVar(&nodes, "node", nil, "`NODE` to ask (repeatable; default: this one)")
+	cmd.Flags().Var(&flags.Zones, "zone", "ask all nodes of `ZONE` (repeatable)")
+	cmd.MarkFlagsMutuallyExclusive("node", "zone")
 	return cmd
 }
 

@@ -39,7 +39,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 	flags := cli.ListFlags{Kind: api.Kind_KIND_SERVICE}
 	return flags.Ls(&cobra.Command{
 		Short:   "List services",
-		Example: "  wardenctl service ls\n  wardenctl service ls --filter zone=pci --format 'table {{.Name}}\\t{{.Replicas}}'",
+		Example: "  wardenctl service ls\n  wardenctl service ls --zone pci --format 'table {{.Name}}\\t{{.Replicas}}'",
 		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
 			services, err := d.Browse(ctx, r)
 			if err != nil {
@@ -284,6 +284,6 @@ first.`,
 			return wait.Service(ctx, d, reply.GetId(), args[0], "rebalanced")
 		}),
 	}
-	wait.Add(c, cmd)
+	wait.AddForService(c, cmd)
 	return cmd
 }

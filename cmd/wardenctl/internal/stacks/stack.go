@@ -28,17 +28,24 @@ func Command(c *cli.Run) *cobra.Command {
 }
 
 func stackListCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Keys: []string{"name", "zone"}}
 	cmd := flags.Ls(&cobra.Command{
 		Short:   "List stacks",
 		Example: "  wardenctl stack ls\n  wardenctl stack ls --format '{{.Name}}: {{.Services}}'",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			f, err := flags.Wanted(ctx, c, d)
+			if err != nil {
+				return err
+			}
 			stacks, err := stack.List(ctx, d.Control, flags.Local)
 			if err != nil {
 				return err
 			}
 			var rows []ui.Row
 			for _, s := range stacks {
+				if !f.Fits("name", opt.Prefix(s.Name)) || !f.Fits("zone", opt.Among(s.Zones...)) {
+					continue
+				}
 				rows = append(rows, ui.Row{"Name": s.Name, "Services": fmt.Sprint(s.Services), "Zones": strings.Join(s.Zones, ",")})
 			}
 			fields := []string{"Name", "Services", "Zones"}

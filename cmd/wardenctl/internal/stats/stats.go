@@ -86,6 +86,7 @@ func command(c *cli.Run, summary grouping, cmd *cobra.Command,
 			return w.run(ctx, d)
 		})(cmd, args)
 	}
+	w.zones.Add(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&w.once, "no-stream", false, "print the table once")
 	flags.BoolVar(&w.noTrunc, "no-trunc", false, "do not shorten IDs")
@@ -98,6 +99,7 @@ type watch struct {
 	c             *cli.Run
 	once, noTrunc bool
 	format        string
+	zones         cli.Zones
 	rows          grouping
 	request       *api.UsageRequest
 
@@ -143,11 +145,15 @@ func (w *watch) ask(ctx context.Context, d *cli.Daemon) (sample, error) {
 		ctx, cancel = context.WithTimeout(ctx, w.c.Timeout)
 		defer cancel()
 	}
+	wanted, err := w.wantedNodes(ctx, d)
+	if err != nil {
+		return nil, err
+	}
 	all := sample{}
 	stream, err := d.Control.Usage(ctx, w.request)
 	for err == nil {
 		var n *api.NodeUsage
-		if n, err = stream.Recv(); err == nil {
+		if n, err = stream.Recv(); err == nil && (wanted == nil || wanted[n.GetNodeId()]) {
 			all[n.GetNodeId()] = n
 		}
 	}
@@ -158,6 +164,19 @@ func (w *watch) ask(ctx context.Context, d *cli.Daemon) (sample, error) {
 		return nil, cli.NotUpgraded("the usage of tasks")
 	}
 	return nil, err
+}
+
+// wantedNodes returns the IDs of the nodes that --zone selects, or nil without that flag.
+func (w *watch) wantedNodes(ctx context.Context, d *cli.Daemon) (map[string]bool, error) {
+	if err := w.zones.Check(ctx, d, false); err != nil || len(w.zones) == 0 {
+		return nil, err
+	}
+	ids, err := w.zones.Nodes(ctx, d)
+	wanted := map[string]bool{}
+	for _, id := range ids {
+		wanted[id] = true
+	}
+	return wanted, err
 }
 
 // show prints one table of a stream. At a terminal, the table replaces the previous one, and the

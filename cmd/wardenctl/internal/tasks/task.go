@@ -21,15 +21,29 @@ import (
 )
 
 func Command(c *cli.Run) *cobra.Command {
-	return opt.Group("task", "Show tasks, and run commands in them", "  wardenctl task inspect 5f0r2k\n  wardenctl task exec -it web.1 sh",
-		inspectCommand(c), taskExecCommand(c))
+	logs := LogsCommand(c)
+	logs.Example = "  wardenctl task logs --tail 100 5f0r2k"
+	logs.ValidArgsFunction = c.Names(api.Kind_KIND_TASK)
+	return opt.Group("task", "Show tasks, and run commands in them", "  wardenctl task ls\n  wardenctl task exec -it web.1 sh",
+		listCommand(c), inspectCommand(c), logs, taskExecCommand(c))
+}
+
+func listCommand(c *cli.Run) *cobra.Command {
+	flags := cli.ListFlags{Kind: api.Kind_KIND_TASK}
+	return flags.Ls(&cobra.Command{
+		Short:   "List the tasks of all services",
+		Example: "  wardenctl task ls\n  wardenctl task ls --zone prod --filter desired-state=running",
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
+			return Print(ctx, c, d, &flags, r)
+		}),
+	})
 }
 
 func inspectCommand(c *cli.Run) *cobra.Command {
 	return c.Inspect(api.Kind_KIND_TASK, &cobra.Command{
 		Use:     "inspect TASK...",
-		Short:   "Show tasks as JSON",
-		Example: "  wardenctl task inspect 5f0r2k\n  wardenctl task inspect --format '{{.Status.State}}: {{.Status.Err}}' 5f0r2k",
+		Short:   "Show tasks as JSON or text",
+		Example: "  wardenctl task inspect --pretty 5f0r2k\n  wardenctl task inspect --format '{{.Status.State}}: {{.Status.Err}}' 5f0r2k",
 	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
 		tasks, err := cli.Listed(ctx, d, api.Kind_KIND_TASK, false, (*api.Object).GetTask, ref)
 		if err != nil {
@@ -40,7 +54,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 				"see `wardenctl service ps SERVICE`")
 		}
 		return dockerview.Task(tasks[0]), nil
-	})
+	}, ui.TaskFacts...)
 }
 
 // Print lists the tasks that are asked for.

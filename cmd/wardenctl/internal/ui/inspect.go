@@ -13,14 +13,14 @@ import (
 )
 
 func FormatFlag(cmd *cobra.Command, format *string) {
-	cmd.Flags().StringVarP(format, "format", "f", "", "format the output with a Go `TEMPLATE`, such as \"{{.ID}}\", or as \"json\"")
+	cmd.Flags().StringVarP(format, "format", "f", "", "format the output with a Go `TEMPLATE`, or as \"json\", which shows the fields")
 }
 
 // WriteObjects prints the objects as an indented JSON array, or by the template in format. The
-// format "json" prints one object per line, and "pretty" prints the facts if there are any. Errors:
-// CodeUsage.
+// format "json" prints one object per line, and "pretty" prints the facts, or all fields without
+// facts. Errors: CodeUsage.
 func WriteObjects(w io.Writer, objects []dockerview.Object, format string, facts ...Fact) error {
-	if format == PrettyFormat && len(facts) > 0 {
+	if format == PrettyFormat {
 		return writeFacts(w, objects, facts)
 	}
 	if format == "" {
@@ -54,6 +54,25 @@ func WriteObjects(w io.Writer, objects []dockerview.Object, format string, facts
 		}
 	}
 	return nil
+}
+
+// WriteReport prints the fields of a report and the rows of its table as one object, as
+// WriteObjects does. The rows stand in the field key.
+func WriteReport(w io.Writer, format string, fields dockerview.Object, key string, table Listing) error {
+	all := []dockerview.Object{}
+	for rows, err := range table.Rows {
+		if err != nil {
+			return err
+		}
+		for _, row := range rows {
+			var o dockerview.Object
+			for _, name := range table.Fields {
+				o = append(o, dockerview.Member{name, row[name]})
+			}
+			all = append(all, o)
+		}
+	}
+	return WriteObjects(w, []dockerview.Object{append(fields, dockerview.Member{key, all})}, format)
 }
 
 // WriteObject prints one object, or a list of them, as indented JSON.

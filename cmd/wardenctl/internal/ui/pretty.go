@@ -27,7 +27,7 @@ type Fact struct {
 	label string           // if empty, the path is the label
 	path  string           // if empty, the value is the object itself
 	text  func(any) string // formats the value; the default is textOf
-	below []Fact           // nested facts of the value, or of each element if it is a list
+	below []Fact           // nested facts of the value, or of each element of a list; empty but not nil: all fields
 	// shorten, unless it is nil, returns the elements to show in place of those of the list.
 	shorten func([]dockerview.Object) []dockerview.Object
 }
@@ -58,11 +58,8 @@ var (
 			{path: "Affinities"}, {label: "Anti-Affinities", path: "AntiAffinities"}, {path: "Strategy"}}},
 		{label: "UpdateConfig", path: "Spec.UpdateConfig", below: policyFacts("Update order")},
 		{label: "RollbackConfig", path: "Spec.RollbackConfig", below: policyFacts("Rollback order")},
-		{label: "ContainerSpec", path: "Spec.TaskTemplate.ContainerSpec",
-			below: []Fact{{path: "Image"}, {path: "Command", text: words}, {path: "Args", text: words},
-				{path: "Env", text: words}, {path: "Dir"}, {path: "User"}}},
-		{label: "Mounts", path: "Spec.TaskTemplate.ContainerSpec.Mounts",
-			below: []Fact{{path: "Target"}, {path: "Source"}, {path: "ReadOnly"}, {path: "Type"}}},
+		{label: "ContainerSpec", path: "Spec.TaskTemplate.ContainerSpec", below: containerFacts},
+		{label: "Mounts", path: "Spec.TaskTemplate.ContainerSpec.Mounts", below: mountFacts},
 		{label: "Configs", path: "Spec.TaskTemplate.ContainerSpec.Configs", below: fileFacts("ConfigName")},
 		{label: "Secrets", path: "Spec.TaskTemplate.ContainerSpec.Secrets", below: append(fileFacts("SecretName"), Fact{path: "Env"})},
 		{label: "Identity", path: "Spec.TaskTemplate.Identity", below: []Fact{{path: "Dir"}, {path: "UID"}, {path: "GID"},
@@ -116,6 +113,28 @@ var (
 		{path: "Versions", below: []Fact{{path: "Version"}, {label: "Created at", path: "CreatedAt"}, {path: "Services"}, {path: "Tasks"},
 			{label: "On nodes that are down", path: "DownNodes"}}},
 	}
+	TaskFacts = []Fact{
+		{path: "ID"},
+		{path: "Name"},
+		{label: "Service", path: "ServiceName"},
+		{label: "Node ID", path: "NodeID"},
+		{label: "Zone", path: "Spec.Placement.Zone"},
+		{label: "Created at", path: "CreatedAt"},
+		{label: "Desired State", path: "DesiredState", text: titled},
+		{path: "Status", below: []Fact{{path: "State", text: titled}, {label: "Since", path: "Timestamp"}, {path: "Message"},
+			{label: "Error", path: "Err"}, {label: "Exit Code", path: "ExitCode", text: notZero}, {path: "Health"}}},
+		{label: "Node down since", path: "AbsentSince"},
+		{path: "Restarts", text: notZero},
+		{path: "Address"},
+		{label: "ContainerSpec", path: "Spec.ContainerSpec", below: containerFacts},
+		{label: "Mounts", path: "Spec.ContainerSpec.Mounts", below: mountFacts},
+		{label: "Configs", path: "Spec.ContainerSpec.Configs", below: fileFacts("ConfigName")},
+		{label: "Secrets", path: "Spec.ContainerSpec.Secrets", below: fileFacts("SecretName")},
+		{label: "Networks", path: "Spec.Networks.Name"},
+	}
+	containerFacts = []Fact{{path: "Image"}, {path: "Command", text: words}, {path: "Args", text: words},
+		{path: "Env", text: words}, {path: "Dir"}, {path: "User"}}
+	mountFacts    = []Fact{{path: "Target"}, {path: "Source"}, {path: "ReadOnly"}, {path: "Type"}}
 	resourceFacts = []Fact{{label: "CPU", path: "NanoCPUs", text: cpus}, {label: "Memory", path: "MemoryBytes", text: memory},
 		{path: "Pids", text: notZero}, genericFact}
 	genericFact = Fact{label: "Generic", path: "GenericResources", text: genericCounts}
@@ -167,6 +186,9 @@ func writeFacts(w io.Writer, objects []dockerview.Object, facts []Fact) error {
 
 // factLines returns the label and value of each line. This function and those below are pure.
 func factLines(o dockerview.Object, facts []Fact) (lines [][2]string) {
+	if len(facts) == 0 {
+		facts = allFacts(o)
+	}
 	for _, f := range facts {
 		v, label := valueAt(o, f.path), cmp.Or(f.label, f.path)+":"
 		if v == nil {
@@ -204,6 +226,21 @@ func factLines(o dockerview.Object, facts []Fact) (lines [][2]string) {
 		}
 	}
 	return lines
+}
+
+// allFacts returns a fact for each field of the object, except the record's version.
+func allFacts(o dockerview.Object) (facts []Fact) {
+	for _, m := range o {
+		switch m.Value.(type) {
+		case dockerview.Object, []dockerview.Object:
+			if m.Key != "Version" {
+				facts = append(facts, Fact{path: m.Key, below: []Fact{}})
+			}
+		default:
+			facts = append(facts, Fact{path: m.Key})
+		}
+	}
+	return facts
 }
 
 // valueAt returns the value at the path, or nil. If the path passes through a list, it returns the

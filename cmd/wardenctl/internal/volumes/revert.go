@@ -22,6 +22,7 @@ type reverting struct {
 	*transfer
 	to            time.Time // zero without --to
 	list, discard bool
+	format        string
 }
 
 func revertCommand(c *cli.Run) *cobra.Command {
@@ -44,6 +45,9 @@ A revert keeps the data that it replaces too, and repeating the command changes 
 			if r.list && (chosen || r.discard) {
 				return opt.Usage(cmd, "--list cannot be combined with --to or --discard")
 			}
+			if r.format != "" && !r.list {
+				return opt.Usage(cmd, "--format needs --list")
+			}
 			if r.to, err = typed.Date(to, time.Local); chosen && (err != nil || r.to.IsZero()) {
 				return opt.Usage(cmd, "--to takes a time as --list shows it, such as 2026-03-01T11:00:00Z")
 			}
@@ -56,6 +60,7 @@ A revert keeps the data that it replaces too, and repeating the command changes 
 	flags.Lookup("yes").Usage = "do not ask before deleting or signing"
 	flags.StringVar(&to, "to", "", "take the copy that was replaced at `TIME`")
 	flags.BoolVar(&r.list, "list", false, "list the copies, and change nothing")
+	flags.StringVar(&r.format, "format", "", "with --list, format the output with a Go `TEMPLATE`, or as \"json\"")
 	flags.BoolVar(&r.discard, "discard", false, "delete all copies for good, or only the one that --to names; the volume keeps its current data")
 	flags.StringVar(&r.request.Owner, "for", "", "`SERVICE[.SLOT]` that gets the volume, if several slots lack one")
 	return cmd
@@ -81,8 +86,7 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 	}
 	copies := listed.Replaced.Copies
 	if r.list {
-		writeCopies(r.c.Stdout, copies)
-		return nil
+		return writeCopies(r.c.Stdout, copies, r.format)
 	}
 	if len(copies) == 0 && r.discard {
 		r.say("Node %s keeps no replaced data of volume %s.", r.node, volume)
@@ -145,17 +149,23 @@ func (r *reverting) choose(copies []*api.ReplacedCopy) (*api.ReplacedRequest, er
 
 func stamp(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
 
-func writeCopies(w io.Writer, copies []*api.ReplacedCopy) {
-	row := func(cells ...any) { fmt.Fprintln(w, strings.TrimSpace(fmt.Sprintf("%-23s%-10s%-23s%s", cells...))) }
-	row("REPLACED", "BY", "KEPT UNTIL", "DEFAULT")
+func writeCopies(w io.Writer, copies []*api.ReplacedCopy, format string) error {
+	var rows []ui.Row
 	for _, c := range copies {
-		by, mark := "restore", ""
+		by := "restore"
 		if c.ByRevert {
 			by = "revert"
 		}
-		if c.Default {
-			mark = "*"
-		}
-		row(stamp(c.ReplacedNs), by, stamp(c.ReplacedNs+int64(api.ReplacedKept)), mark)
+		rows = append(rows, ui.Row{"Replaced": stamp(c.ReplacedNs), "By": by,
+			"KeptUntil": stamp(c.ReplacedNs + int64(api.ReplacedKept)), "Default": c.Default})
 	}
+	if format != "" {
+		return ui.Table(rows, "Replaced", "By", "KeptUntil", "Default").Write(w, format)
+	}
+	line := func(cells ...any) { fmt.Fprintln(w, strings.TrimSpace(fmt.Sprintf("%-23s%-10s%-23s%s", cells...))) }
+	line("REPLACED", "BY", "KEPT UNTIL", "DEFAULT")
+	for _, r := range rows {
+		line(r["Replaced"], r["By"], r["KeptUntil"], map[any]string{true: "*"}[r["Default"]])
+	}
+	return nil
 }

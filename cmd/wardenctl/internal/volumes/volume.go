@@ -53,13 +53,13 @@ Otherwise a volume is created wherever its first task runs. Without NAME, the vo
 		}),
 	}
 	flags := cmd.Flags()
-	flags.Var(labels, "label", "set a label (repeatable)")
+	flags.VarP(labels, "label", "l", "set a label (repeatable)")
 	flags.StringVar(&request.Node, "node", "", "`NODE` to create the volume on (default: this one)")
 	return cmd
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
-	flags := cli.ListFlags{Kind: api.Kind_KIND_VOLUME}
+	flags := cli.ListFlags{Kind: api.Kind_KIND_VOLUME, Keys: []string{"zone"}}
 	var claims bool
 	cmd := flags.Ls(&cobra.Command{
 		Short:   "List volumes, and the services that use them",
@@ -70,10 +70,17 @@ func listCommand(c *cli.Run) *cobra.Command {
 			}
 			// Scripts pass the names on to commands that know only recorded volumes.
 			r.Claims = claims || !flags.Quiet && flags.Format == ""
+			// Managers have no filter for the zone of a volume.
+			own := opt.Filters{}
+			if i := slices.IndexFunc(r.Filters, func(f *api.Filter) bool { return f.Key == "zone" }); i >= 0 {
+				own["zone"] = r.Filters[i].Values
+				r.Filters = slices.Delete(r.Filters, i, i+1)
+			}
 			found, err := d.Browse(ctx, r)
 			if err != nil {
 				return err
 			}
+			found = found.Only(func(l *api.Line) bool { return own.Fits("zone", opt.Among(l.GetObject().GetVolume().GetZone())) })
 			return flags.Print(c, volumeListing(found, time.Now()))
 		}),
 	})
@@ -85,14 +92,14 @@ func listCommand(c *cli.Run) *cobra.Command {
 
 func volumeListing(volumes *cli.Lines, now time.Time) ui.Listing {
 	return ui.Listing{
-		Fields: []string{"Driver", "Name", "Node", "Services", "Status", "Labels", "Scope", "CreatedAt", "LastBackup"},
+		Fields: []string{"Driver", "Name", "Node", "Services", "Status", "Labels", "Scope", "CreatedAt", "LastBackup", "Zone"},
 		Shown:  []string{"Driver", "Name", "Node", "Services", "Status", "LastBackup"},
 		Key:    "Name",
 		Rows: volumes.Rows(func(line *api.Line) ui.Row {
 			v := line.GetObject().GetVolume()
 			return ui.Row{
 				"Driver": api.VolumeDriver, "Name": v.GetName(), "Node": line.GetHostname(), "Services": strings.Join(line.GetServices(), ","),
-				"Status": dockerview.VolumeStatus(line), "LastBackup": ui.Ago(v.GetBackedUpNs(), now),
+				"Status": dockerview.VolumeStatus(line), "LastBackup": ui.Ago(v.GetBackedUpNs(), now), "Zone": v.GetZone(),
 				"Labels": ui.LabelText(v.GetLabels()), "Scope": api.VolumeDriver, "CreatedAt": ui.Ago(v.GetMeta().GetCreatedNs(), now),
 			}
 		}),
@@ -103,9 +110,9 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 	var format, node string
 	cmd := &cobra.Command{
 		Use:               "inspect [flags] VOLUME...",
-		Short:             "Show volumes as JSON",
-		Long:              "Show volumes as JSON. If several nodes have a volume with the same name, all are shown.",
-		Example:           "  wardenctl volume inspect data\n  wardenctl volume inspect --node db1 --format '{{.Services}}' data",
+		Short:             "Show volumes as JSON or text",
+		Long:              "Show volumes as JSON or text. If several nodes have a volume with the same name, all are shown.",
+		Example:           "  wardenctl volume inspect --pretty data\n  wardenctl volume inspect --node db1 --format '{{.Services}}' data",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_VOLUME),
 		RunE: c.Reading(c.InspectingAll(&format, func(ctx context.Context, d *cli.Daemon, ref string) (views []dockerview.Object, err error) {
@@ -132,6 +139,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 		})),
 	}
 	ui.FormatFlag(cmd, &format)
+	ui.PrettyFlag(cmd, &format, "show what matters most as text")
 	cmd.Flags().StringVar(&node, "node", "", "show only the volume of `NODE`")
 	return cmd
 }

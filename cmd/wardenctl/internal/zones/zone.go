@@ -139,7 +139,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 		Short:   "List zones",
 		Example: "  wardenctl zone ls\n  wardenctl zone ls --format '{{.Name}}'",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := flags.Wanted()
+			f, err := flags.Wanted(ctx, c, d)
 			if err != nil {
 				return err
 			}
@@ -187,8 +187,8 @@ func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time, quotas ...*api
 func inspectCommand(c *cli.Run) *cobra.Command {
 	return c.Inspect(api.Kind_KIND_ZONE, &cobra.Command{
 		Use:     "inspect ZONE...",
-		Short:   "Show zones as JSON",
-		Example: "  wardenctl zone inspect pci",
+		Short:   "Show zones as JSON or text",
+		Example: "  wardenctl zone inspect --pretty pci",
 	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
 		reply, err := d.List(ctx, api.Kind_KIND_ZONE, false, ref)
 		if err != nil {
