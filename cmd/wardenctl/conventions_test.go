@@ -209,6 +209,7 @@ func TestCommandsPrintWhatTheFormatAsks(t *testing.T) {
 		{"swarm guard --format json", `{"Zone":"pci",`},
 		{"swarm ca --status --format json", `"Hostname":"own"`},
 		{"swarm ca --status --format {{.Rotation.UnderWay}}", "false\n"},
+		{"task inspect --format {{.ID}} own.1", audittest.ID("own", "task")},
 		{"volume create -l a=b --node own data", "data"},
 		{"volume inspect --format json data", `"Labels":{"a":"b"}`},
 		{"network create -l a=b --zone default back", ""},

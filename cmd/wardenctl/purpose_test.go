@@ -56,9 +56,9 @@ var attemptsByCommand = map[string][]attempt{
 	"service logs":      {onHidden("hidden", "read logs", "service"), onHidden(hiddenTask, "read logs", "task")},
 	"service exec":      {onHidden("hidden id", "exec", "service"), onHidden("--node hidden own id", "exec", "node")},
 	"task exec":         {onHidden(hiddenTask+" id", "exec", "task"), onHidden("hidden.1 id", "exec", "service")},
-	"task logs":         {onHidden(hiddenTask, "read logs", "task")},
+	"task logs":         {onHidden("hidden.1", "read logs", "service"), onHidden(hiddenTask, "read logs", "task")},
 	"task ls":           {onHidden("--zone hidden", "inspect", "zone"), {"--zone default", ""}},
-	"task inspect":      {onHidden(hiddenTask, "inspect", "task")},
+	"task inspect":      {onHidden("hidden.1", "inspect", "service"), onHidden(hiddenTask, "inspect", "task")},
 	"stack deploy":      {{"-d -c hidden.yml new", "check plan [not-found] network/hidden"}},
 
 	"secret create":  {{"hidden value", "create secret [exists] secret/hidden"}},

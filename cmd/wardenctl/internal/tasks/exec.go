@@ -38,15 +38,11 @@ func taskExecCommand(c *cli.Run) *cobra.Command {
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_TASK, opt.NoFiles),
 	}
 	return execCommand(c, cmd, func(ctx context.Context, d *cli.Daemon, ref string) (string, error) {
-		dot := strings.LastIndexByte(ref, '.')
-		if dot < 0 {
+		ref, slot := splitName(ref)
+		if slot == nil {
 			return ref, nil
 		}
-		slot, err := strconv.ParseUint(ref[dot+1:], 10, 64)
-		if err != nil { // as in SERVICE.SLOT.TASK, which `service logs` prints
-			return ref[dot+1:], nil
-		}
-		return taskChoice{slot: &slot}.find(ctx, c, d, ref[:dot])
+		return taskChoice{slot: slot}.find(ctx, c, d, ref)
 	})
 }
 

@@ -16,7 +16,22 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 )
 
+// LogsCommand returns `service logs`.
 func LogsCommand(c *cli.Run) *cobra.Command {
+	return logsCommand(c, func(_ context.Context, _ *cli.Daemon, ref string) (string, error) { return ref, nil })
+}
+
+func taskLogsCommand(c *cli.Run) *cobra.Command {
+	cmd := logsCommand(c, newest)
+	cmd.Use, cmd.Short, cmd.Example = "logs TASK...", "Show the logs of tasks", "  wardenctl task logs --tail 100 web.2"
+	cmd.Long = `Show the logs of tasks. The flags work as in "service logs". ` + nameHelp
+	cmd.ValidArgsFunction = c.Names(api.Kind_KIND_TASK)
+	return cmd
+}
+
+// logsCommand returns a command that prints logs. find turns an argument into a reference that
+// managers know.
+func logsCommand(c *cli.Run, find func(context.Context, *cli.Daemon, string) (string, error)) *cobra.Command {
 	request := &api.ControlLogsRequest{Tail: -1}
 	var show logFlags
 	cmd := &cobra.Command{
@@ -48,7 +63,14 @@ With --until, --tail counts back from that time, and --follow ends at that time.
 				if err := d.NeedsIf(ctx, request.GetUntilNs() != 0, warden.LogsUntilVersion, "--until"); err != nil {
 					return err
 				}
-				request.References = args
+				request.References = nil
+				for _, arg := range args {
+					ref, err := find(ctx, d, arg)
+					if err != nil {
+						return err
+					}
+					request.References = append(request.References, ref)
+				}
 				return copyLogs(c, ctx, d, request, show)
 			})(cmd, args)
 		},

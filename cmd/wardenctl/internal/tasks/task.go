@@ -21,11 +21,8 @@ import (
 )
 
 func Command(c *cli.Run) *cobra.Command {
-	logs := LogsCommand(c)
-	logs.Example = "  wardenctl task logs --tail 100 5f0r2k"
-	logs.ValidArgsFunction = c.Names(api.Kind_KIND_TASK)
 	return opt.Group("task", "Show tasks, and run commands in them", "  wardenctl task ls\n  wardenctl task exec -it web.1 sh",
-		listCommand(c), inspectCommand(c), logs, taskExecCommand(c))
+		listCommand(c), inspectCommand(c), taskLogsCommand(c), taskExecCommand(c))
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
@@ -43,8 +40,13 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 	return c.Inspect(api.Kind_KIND_TASK, &cobra.Command{
 		Use:     "inspect TASK...",
 		Short:   "Show tasks as JSON or text",
-		Example: "  wardenctl task inspect --pretty 5f0r2k\n  wardenctl task inspect --format '{{.Status.State}}: {{.Status.Err}}' 5f0r2k",
+		Long:    "Show tasks as JSON or text. " + nameHelp,
+		Example: "  wardenctl task inspect --pretty web.2\n  wardenctl task inspect --format '{{.Status.State}}: {{.Status.Err}}' 5f0r2k",
 	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+		ref, err := newest(ctx, d, ref)
+		if err != nil {
+			return nil, err
+		}
 		tasks, err := cli.Listed(ctx, d, api.Kind_KIND_TASK, false, (*api.Object).GetTask, ref)
 		if err != nil {
 			return nil, err

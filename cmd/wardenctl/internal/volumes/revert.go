@@ -86,7 +86,7 @@ func (r *reverting) revert(ctx context.Context, volume string) error {
 	}
 	copies := listed.Replaced.Copies
 	if r.list {
-		return writeCopies(r.c.Stdout, copies, r.format)
+		return writeReplaced(r.c.Stdout, copies, r.format)
 	}
 	if len(copies) == 0 && r.discard {
 		r.say("Node %s keeps no replaced data of volume %s.", r.node, volume)
@@ -149,7 +149,7 @@ func (r *reverting) choose(copies []*api.ReplacedCopy) (*api.ReplacedRequest, er
 
 func stamp(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
 
-func writeCopies(w io.Writer, copies []*api.ReplacedCopy, format string) error {
+func writeReplaced(w io.Writer, copies []*api.ReplacedCopy, format string) error {
 	var rows []ui.Row
 	for _, c := range copies {
 		by := "restore"
