@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"warden/internal/helptext/helptest"
+	"warden/test/helptest"
 )
 
 func TestHelp(t *testing.T) {

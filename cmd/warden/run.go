@@ -79,7 +79,8 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringVar(&o.executor, "executor", "auto", "how to run tasks: process runs programs of this host (image \"host\") and images without a Docker Engine, docker runs images on a Docker Engine, auto uses the engine for images if the node has one, and process otherwise")
 	f.StringVar(&o.hostname, "hostname", "", "name that this node reports (default: the host name, also after it changes)")
 	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve: `KIND=N`, such as gpu=2")
-	f.StringArrayVar(&o.engineLabels, "engine-label", nil, "label `KEY=VALUE` that this node reports about itself; do not rely on it for security")
+	f.StringArrayVar(&o.engineLabels, "engine-label", nil,
+		"label `KEY=VALUE` that this node reports about itself; do not rely on it for security")
 	f.StringSliceVar(&o.mirrors, "registry-mirror", nil, "URL of a mirror to ask before Docker Hub, or REGISTRY=URL for another registry; may be repeated. A Docker Engine uses its own mirrors")
 	f.StringVar(&o.logTLSDir, "log-tls-dir", settingsDir+"/log-tls",
 		"folder that may have a subfolder HOST:PORT for each syslog server, with ca.pem, and with cert.pem and key.pem for this node")

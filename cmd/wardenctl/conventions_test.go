@@ -128,7 +128,8 @@ func twoZones(t *testing.T) (*audittest.Manager, api.ControlServer) {
 }
 
 // everyZonedList calls visit for all lists with --zone at once, because `stats` waits for a second
-// sample. line has the arguments that the command needs. It leaves out `audit ls`, which only warns.
+// sample. line has the arguments that the command needs. It leaves out `audit ls`, which only
+// warns.
 func everyZonedList(visit func(line string)) {
 	var all sync.WaitGroup
 	everyLeaf(func(cmd *cobra.Command, line string) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"warden/cmd/wardenctl/internal/cli"
-	"warden/internal/helptext/helptest"
+	"warden/test/helptest"
 )
 
 func TestHelp(t *testing.T) {

@@ -14,7 +14,8 @@ type Row struct{ Term, Text string }
 
 // Blocks parses a text in the markup of Long that has no titles. Pure.
 func Blocks(text string) (blocks []Block) {
-	open, depth := &Block{}, 0 // the block that the next line can continue, and the indent of its rows
+	// the block that the next line can continue, and the indent of its rows
+	open, depth := &Block{}, 0
 	begin := func(b Block) { blocks = append(blocks, b); open = &blocks[len(blocks)-1] }
 	for line := range strings.Lines(text) {
 		words, indent := strings.TrimSpace(line), len(line)-len(strings.TrimLeft(line, " "))

@@ -79,6 +79,7 @@ func name(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath
 func Page(cmd *cobra.Command, version string) string {
 	var p page
 	p.line(`.TH "%s" "1" "" "%s" "%s Manual"`, strings.ToUpper(text(name(cmd))), text(cmd.Root().Name()+" "+version), "Warden")
+	p.line(".nh\n.ad l") // A hyphen at the end of a line would look like a part of a flag.
 	p.section("NAME")
 	p.line(`%s \- %s`, text(name(cmd)), text(strings.ToLower(cmd.Short[:min(1, len(cmd.Short))])+cmd.Short[min(1, len(cmd.Short)):]))
 	p.section("SYNOPSIS")
@@ -165,9 +166,9 @@ func option(e helptext.Entry) string {
 	return head
 }
 
-// text escapes a line so that roff prints it literally. Pure.
+// text escapes a line so that roff prints it literally, and can break between optional parts. Pure.
 func text(line string) string {
-	line = strings.NewReplacer(`\`, `\e`, "-", `\-`, "\t", "    ").Replace(line)
+	line = strings.NewReplacer(`\`, `\e`, "-", `\-`, "][", `]\:[`, "…", `\[u2026]`, "\t", "    ").Replace(line)
 	if strings.HasPrefix(line, ".") || strings.HasPrefix(line, "'") {
 		line = `\&` + line
 	}

@@ -23,7 +23,8 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 func program() *cobra.Command {
 	none := func(*cobra.Command, []string) {}
 	root := &cobra.Command{Use: "prog", Short: "Do things", Run: none}
-	sub := &cobra.Command{Use: "run [flags] FILE", Short: "Run a file", Long: "Run a file.\n\n.hidden files too.\n\n'quoted' \\n stays.\n\n\tprog run x\n# Output\nLogs grow.", Example: "  prog run a\\b", Run: none}
+	sub := &cobra.Command{Use: "run [flags] FILE", Short: "Run a file", Long: "Run a file.\n\n.hidden files too.\n\n'quoted' \\n stays.\n\n\tprog run x\n# Output\nLogs grow.…",
+		Example: "  prog run a\\b", Run: none}
 	sub.Flags().StringP("log", "l", "-", "where `FILE` goes")
 	sub.Flags().Bool("secret-option", false, "x")
 	sub.Flags().MarkHidden("secret-option")
@@ -54,7 +55,8 @@ func TestPages(t *testing.T) {
 	}
 	for _, want := range []string{
 		`.TH "PROG\-RUN" "1" "" "prog 1.2" "Warden Manual"`, `prog\-run \- run a file`, `\fBprog run\fR [flags] FILE`, "\n\\&.hidden files too.\n", "\n\\&'quoted' \\en stays.\n",
-		".nf\nprog run x\n.fi", "\\fB\\-l\\fR, \\fB\\-\\-log\\fR \\fIFILE\\fR\nwhere FILE goes (default \"\\-\")\n.PP\nLogs grow.", ".SS Output\n.TP", ".SH GLOBAL OPTIONS\n.TP\n\\fB\\-\\-timeout\\fR", `prog run a\eb`, `\fBprog\fR(1)`,
+		".nf\nprog run x\n.fi", "\\fB\\-l\\fR, \\fB\\-\\-log\\fR \\fIFILE\\fR\nwhere FILE goes (default \"\\-\")\n.PP\nLogs grow.",
+		".SS Output\n.TP", ".SH GLOBAL OPTIONS\n.TP\n\\fB\\-\\-timeout\\fR", `prog run a\eb`, `\fBprog\fR(1)`,
 	} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("the page lacks %q:\n%s", want, page)
@@ -98,7 +100,8 @@ func TestPagesAreValidRoff(t *testing.T) {
 func TestMarkdown(t *testing.T) {
 	got := manpage.Markdown(program())
 	for text, want := range map[string]int{
-		"- [run](#prog-run): Run a file\n": 1, "\n### prog run\n": 1, "Logs grow.": 1, "Usage:\n  prog run [flags] FILE\n": 1, "  prog run a\\b\n": 1,
+		"- [run](#prog-run): Run a file\n": 1, "\n### prog run\n": 1,
+		"Logs grow.": 1, "Usage:\n  prog run [flags] FILE\n": 1, "  prog run a\\b\n": 1,
 		"-l, --log FILE": 1, "--timeout": 1, "secret-option": 0, "gone": 0, "--help": 0,
 	} {
 		if n := strings.Count(got, text); n != want {

@@ -57,7 +57,8 @@ therefore fetch the bundle several times a day.
 			return ui.WriteObject(c.Stdout, bundle)
 		}),
 	}
-	opt.Var(cmd.Flags(), &spiffe, "format", "pem|spiffe", "the format of the bundle; json means spiffe (default pem)", func(s string) (bool, error) {
+	const formatHelp = "the format of the bundle; json means spiffe (default pem)"
+	opt.Var(cmd.Flags(), &spiffe, "format", "pem|spiffe", formatHelp, func(s string) (bool, error) {
 		if s = strings.ToLower(s); s != "pem" && s != "spiffe" && s != "json" {
 			return false, errors.New("want pem or spiffe")
 		}

@@ -133,8 +133,9 @@ func (f *ListFlags) Print(c *Run, l ui.Listing) error {
 	return l.Write(c.Stdout, f.Format)
 }
 
-// Wanted parses --filter, and adds the values of --zone to the key zone. An unknown zone in a filter
-// gets only a warning, because scripts rely on the exit code. Errors: CodeUsage, CodeNotFound.
+// Wanted parses --filter, and adds the values of --zone to the key zone. An unknown zone in a
+// filter gets only a warning, because scripts rely on the exit code. Errors: CodeUsage,
+// CodeNotFound.
 func (f *ListFlags) Wanted(ctx context.Context, c *Run, d *Daemon) (opt.Filters, error) {
 	wanted, err := opt.ParseFilters(f.Filters, f.filterKeys()...)
 	if err != nil {

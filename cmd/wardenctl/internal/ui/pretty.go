@@ -27,7 +27,8 @@ type Fact struct {
 	label string           // if empty, the path is the label
 	path  string           // if empty, the value is the object itself
 	text  func(any) string // formats the value; the default is textOf
-	below []Fact           // nested facts of the value, or of each element of a list; empty but not nil: all fields
+	// nested facts of the value, or of each element of a list; empty but not nil: all fields
+	below []Fact
 	// shorten, unless it is nil, returns the elements to show in place of those of the list.
 	shorten func([]dockerview.Object) []dockerview.Object
 }

@@ -46,7 +46,8 @@ Owners sign the rules, and deployers sign what runs. Keep a spare owner's key of
 # Signers
 Owners sign the rules: the signers, the policy and the zone key. Deployers sign services, secrets, configs and networks. Your own
 key gets both roles, and --owner and --deployer add others. Keep a spare owner's key offline. Owners choose the deployers, so
-raise --owner-threshold together with --deployer-threshold. The policy comes only from the flags, which "wardenctl help --full zone create" explains. A guarded zone has no exec and no read-only API.
+raise --owner-threshold together with --deployer-threshold. The policy comes only from the flags, which
+"wardenctl help --full zone create" explains. A guarded zone has no exec and no read-only API.
 
 # Zone key
 --replace is for lost or stolen keys of owners. It starts a new charter with the zone key, the policy and the lines that the
