@@ -151,7 +151,7 @@ func (f *ListFlags) Wanted(ctx context.Context, c *Run, d *Daemon) (opt.Filters,
 // Browsing is like Run.Reading, but first builds the request from the flags, and passes it to list.
 func (f *ListFlags) Browsing(c *Run, list func(context.Context, *Daemon, *api.BrowseRequest, []string) error) runE {
 	return c.Reading(func(ctx context.Context, d *Daemon, args []string) error {
-		r, err := f.request(ctx, c, d)
+		r, err := f.Request(ctx, c, d)
 		if err != nil {
 			return err
 		}
@@ -159,8 +159,8 @@ func (f *ListFlags) Browsing(c *Run, list func(context.Context, *Daemon, *api.Br
 	})
 }
 
-// request builds the BrowseRequest from the flags. Errors: those of Wanted.
-func (f *ListFlags) request(ctx context.Context, c *Run, d *Daemon) (*api.BrowseRequest, error) {
+// Request builds the BrowseRequest from the flags. Errors: those of Wanted.
+func (f *ListFlags) Request(ctx context.Context, c *Run, d *Daemon) (*api.BrowseRequest, error) {
 	wanted, err := f.Wanted(ctx, c, d)
 	if err == nil && f.Kind == api.Kind_KIND_TASK {
 		err = wanted.OneOf("desired-state", "running", "shutdown", "complete")

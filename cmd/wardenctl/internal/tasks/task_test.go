@@ -26,7 +26,7 @@ func TestDesiredStateOfEndedTasks(t *testing.T) {
 	} {
 		task := &api.Task{ServiceName: "import", Slot: 1, DesiredState: c.desired, Status: &api.TaskStatus{State: c.state}}
 		flags := &cli.ListFlags{Kind: api.Kind_KIND_TASK, Filters: []string{"desired-state=" + c.want}}
-		request, err := flags.Request()
+		request, err := flags.Request(t.Context(), nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
