@@ -177,7 +177,8 @@ func (s *scene) networkRow(n *api.Network) any {
 	return networkRow{Name: n.GetName(), Zones: n.GetZones(), Internal: n.GetInternal(), Partial: slices.ContainsFunc(n.GetZones(), hidden)}
 }
 
-// actorOf names the author of a record. A node chooses its own host name, so its ID stays beside it.
+// actorOf names the author of a record. A node chooses its own host name, so its ID stays beside
+// it.
 func (s *scene) actorOf(r *api.AuditRecord) string {
 	kind, name := r.GetActorKind(), r.GetActorName()
 	if n := s.nodes[name]; kind == policy.KindNode && n != nil {

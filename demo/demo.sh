@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# What Warden is for, in five steps: join, secret, unlock, token rotation and eviction. The hosts are
-# real daemons in a private network. Each command runs exactly as it is printed. The demo fails if
-# it leaves work for `wardenctl status` to report. On a terminal, it pauses for the reader, and the
-# cluster stays up until Ctrl-C.
+# What Warden is for, in five steps: join, secret, unlock, token rotation and eviction. The hosts
+# are real daemons in a private network. Each command runs exactly as it is printed. The demo fails
+# if it leaves work for `wardenctl status` to report. On a terminal, it pauses for the reader, and
+# the cluster stays up until Ctrl-C.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . demo/stage.sh

@@ -166,9 +166,10 @@ func option(e helptext.Entry) string {
 	return head
 }
 
-// text escapes a line so that roff prints it literally, and can break between optional parts. Pure.
+// text escapes a line so that roff prints it literally, and can break between the parts of a value.
+// Pure.
 func text(line string) string {
-	line = strings.NewReplacer(`\`, `\e`, "-", `\-`, "][", `]\:[`, "…", `\[u2026]`, "\t", "    ").Replace(line)
+	line = strings.NewReplacer(`\`, `\e`, "-", `\-`, "][", `]\:[`, "|", `|\:`, "…", `\[u2026]`, "\t", "    ").Replace(line)
 	if strings.HasPrefix(line, ".") || strings.HasPrefix(line, "'") {
 		line = `\&` + line
 	}

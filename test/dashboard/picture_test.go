@@ -106,7 +106,8 @@ func TestPicture(t *testing.T) {
 	p.tour("dark", 1400)
 }
 
-// monitoringFile adds what the shop lacks: a stack with long names, a volume, and a task that fails.
+// monitoringFile adds what the shop lacks: a stack with long names, a volume, and a task that
+// fails.
 const monitoringFile = `services:
   prometheus:
     image: host
