@@ -1,7 +1,7 @@
 # nginx with a public certificate that renews itself by ACME. Point your domain at the nodes, copy
 # this folder, and run the following. A deploy accepts the CA's terms of service.
 #
-#   DOMAIN=www.example.org EMAIL=you@example.org wardenctl stack deploy -c stack.yml site
+#   DOMAIN=www.example.org EMAIL=you@example.org wardenctl stack deploy --zone prod -c stack.yml site
 #   wardenctl secret ls                      # shows when the certificate expires
 #   wardenctl secret rotate --job site_tls   # gets a new certificate at once
 #

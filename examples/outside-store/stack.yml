@@ -1,7 +1,7 @@
 # A secret that follows a value in an outside store. The job logs in with its identity, so the
 # cluster holds no password for the store. Copy this folder, and run:
 #
-#   STORE_URL=https://store.example.org/shop/api-key wardenctl stack deploy -c stack.yml shop
+#   STORE_URL=https://store.example.org/shop/api-key wardenctl stack deploy --zone prod -c stack.yml shop
 #   wardenctl secret rotate --job shop_value   # copies the value at once
 #
 # The store must trust the CAs of `wardenctl identity bundle`, and must check the whole SPIFFE ID

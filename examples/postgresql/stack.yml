@@ -1,6 +1,6 @@
 # PostgreSQL with a password that renews itself, without a failed login. Copy this folder, and run:
 #
-#   wardenctl stack deploy -c stack.yml shop
+#   wardenctl stack deploy --zone prod -c stack.yml shop
 #   wardenctl service logs --follow shop_app
 #   wardenctl secret rotate --job shop_url      # changes the password at once
 #

@@ -1,0 +1,56 @@
+# A web program with a database and a nightly dump. The manual's page "A first application" deploys
+# this file. It needs the folder postgresql beside its own.
+name: shop
+x-warden:
+  zone: prod
+
+services:
+  web:
+    image: ${IMAGE:?name the image of the web program}
+    secrets: [url]
+    networks: [front, back]
+    deploy:
+      replicas: 2
+      update_config: {order: start-first, failure_action: rollback}
+      rollback_config: {order: start-first}
+
+  db:
+    extends: {file: ../postgresql/stack.yml, service: db}
+    deploy:
+      placement: {constraints: [node.labels.db==yes]}
+
+  # This job has the admin's password, so it stays on the database's node.
+  rotate:
+    extends: {file: ../postgresql/stack.yml, service: rotate}
+    deploy:
+      placement: {constraints: [node.labels.db==yes]}
+
+  dump:
+    image: ${POSTGRES_IMAGE:-postgres:15}
+    entrypoint: [bash, /dump.sh]
+    configs: [dump.sh]
+    secrets: [url]
+    volumes: [dumps:/dumps]
+    networks: [back]
+    deploy:
+      placement: {constraints: [node.labels.dumps==yes]}
+    x-warden: {schedule: "0 3 * * *", job_timeout: 1h}
+
+networks:
+  front:
+  back:
+
+volumes:
+  data:
+  dumps:
+
+configs:
+  start.sh: {file: ../postgresql/start.sh}
+  rotate.sh: {file: ../postgresql/rotate.sh}
+  dump.sh: {file: ./dump.sh}
+
+secrets:
+  admin:
+    x-warden: {generate: true}
+  url: # postgresql://USER:PASSWORD@db/app
+  seed: # the next password
