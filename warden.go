@@ -3,24 +3,6 @@
 //
 // It imports only the standard library, and does no I/O except to read random bytes for
 // identifiers. It knows nothing about protobuf, TLS or raft.
-//
-// # Upgrading a program that imports release 0.1
-//
-// Most moved names have forwarders in the file deprecated.go of their package. The deprecated
-// methods of control.Server need a context from control.WithActor, and Manager.RelayLogs ends with
-// the node's session. These names differ:
-//   - warden.Clip(s, max) is Clip(s) or Cut(s, max).
-//   - api.RolloutOf takes an iterator over one service's tasks, and returns the message *Rollout.
-//   - dispatcher.RenewAt and scheduler.Unplaced.Reason give a warden.Reason, whose Class replaces
-//     dispatcher.ReasonClass and scheduler.Class.
-//   - orchestrator.Schedule takes no failures, and Store.LoggedNode returns no error.
-//   - manager.LockStatus is *api.ManagerLock, and manager.Config.Root is a function.
-//   - door.Config.Admit is Allow. Root and Distrusted of door.Config and door.Expect are in Trust.
-//   - The program's fields of executor.Spec are in the embedded Program.
-//   - agent.Config.Dial also takes the silent manager.
-//   - executor.Executor, executor.Task and control.Cluster have more methods, and NextIssuing takes
-//     a context.
-//   - The packages bench and e2e are below test/.
 package warden
 
 import (

@@ -13,7 +13,7 @@ import (
 )
 
 // This file lists what the host of a removed node had besides its secrets. A new kind of key or
-// credential on nodes needs a line here, and in docs/operate/nodes.md.
+// credential on nodes needs a line here.
 
 // credentials collects the lines of the report.
 type credentials []*api.HostCredential
