@@ -368,10 +368,12 @@ func helpOfPrograms(t *testing.T) func(call ...string) string {
 	}
 }
 
+var prompt = regexp.MustCompile(`^\w*[#$] `)
+
 var program = regexp.MustCompile(`(?:^|[|&;!] *|\bdo )(wardenctl|warden) ([^|&;]*)`)
 
 // commandLines returns the calls of our programs in a document's blocks of code, with or without
-// the prompt "# ", and in its quotes.
+// a prompt, and in its quotes.
 func commandLines(text string) (calls [][]string) {
 	add := func(line string) {
 		for _, m := range program.FindAllStringSubmatch(line, -1) {
@@ -384,7 +386,7 @@ func commandLines(text string) (calls [][]string) {
 		case strings.HasPrefix(line, "```"):
 			inBlock = !inBlock
 		case inBlock:
-			command, _, _ := strings.Cut(strings.TrimPrefix(line, "# "), " # ") // without a comment
+			command, _, _ := strings.Cut(prompt.ReplaceAllString(line, ""), " # ") // without a comment
 			add(command)
 		default:
 			for _, m := range quoted.FindAllStringSubmatch(line, -1) {
@@ -402,7 +404,7 @@ func checkCommandLine(t *testing.T, helpOf func(...string) string, path string, 
 	t.Helper()
 	var words, flags []string
 	for _, w := range call[1:] {
-		if w == "host" { // the image: what follows is a task's command
+		if w == "host" || w == "pg_restore" { // What follows is a task's command.
 			break
 		}
 		if strings.HasPrefix(w, "--") {
@@ -462,15 +464,19 @@ var (
 	prints     = regexp.MustCompile("`([^`]+)` prints `([^`]+)`")
 )
 
-// firstScreen returns the steps of the example in README.md. Before its first heading, the README
-// has three blocks of commands, which install, run and test Warden. A sentence of the form
-// "`COMMAND` prints `TEXT`" gives the output of the step that begins with COMMAND.
+// firstScreen returns the steps of the example in README.md. Its section has two blocks of
+// commands, which install and run Warden. A sentence of the form "`COMMAND` prints `TEXT`" gives
+// the output of the step that begins with COMMAND.
 func firstScreen(t *testing.T) (steps []step) {
 	t.Helper()
-	screen, _, _ := strings.Cut(document(t, "README.md"), "\n## ")
+	readme := document(t, "README.md")
+	if top, _, _ := strings.Cut(readme, "\n## "); !strings.Contains(top, "\nmake demo ") || !strings.Contains(top, "\nmake test ") {
+		t.Errorf("README.md begins with %q, want `make demo` and `make test` there", top)
+	}
+	screen := section(t, readme, "Try it")
 	blocks := shellBlock.FindAllStringSubmatch(screen, -1)
-	if len(blocks) != 3 || blocks[0][1] != "make build install\n" || blocks[2][1] != "make test\n" {
-		t.Fatalf("README.md begins with the blocks %q, want those that install, run and test", blocks)
+	if len(blocks) != 2 || blocks[0][1] != "make build install\n" {
+		t.Fatalf("the example in README.md has the blocks %q, want those that install and run", blocks)
 	}
 	for line := range strings.Lines(blocks[1][1]) {
 		if strings.HasPrefix(line, "#") {

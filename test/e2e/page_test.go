@@ -1,32 +1,46 @@
 package e2e
 
 import (
+	"cmp"
+	"crypto/rand"
 	"fmt"
+	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	"warden/internal/shellword"
 	"warden/test/bed"
 	"warden/test/testcluster"
 )
 
 // A manualPage has commands with prompts such as "m1#", which name the host. The address
-// 10.0.0.N stands for that of host mN. All hosts share one working directory.
+// 10.0.0.N stands for that of host mN. All hosts share one working directory. A command must
+// succeed, unless the page shows its error.
 type manualPage struct {
 	t         *testing.T
 	text, dir string
 	hosts     map[string]*bed.Host
 	// token and unlockKey are the last ones that a command printed. A person would paste them.
 	token, unlockKey string
+	// prelude has each host's earlier `cd` and `export` commands, because each command gets a new
+	// shell.
+	prelude map[string]string
+	// ids maps the IDs in the page's outputs to the real ones, for the commands that repeat them.
+	ids map[string]string
+	// terminal makes wardenctl run at a terminal, where some commands print another layout, or ask.
+	terminal bool
 }
 
 var (
-	pageCommand = regexp.MustCompile("(?m)^([mw]\\d)# (.+)\n((?:(?:[^mw`\n]|[mw]\\D|[mw]\\d[^#]).*\n)*)")
-	// pageVarying matches IDs, and the slots and nodes that the scheduler chooses.
-	pageVarying = regexp.MustCompile(`\b[0-9a-z]{25}\b|\b[0-9a-z]{12}\b|web\.\d( +w[12])?`)
+	pageCommand = regexp.MustCompile("(?m)^([mw]\\d)# (.+)\n((?:(?:[^mw`\n]|[mw]\\D|[mw]\\d[^#\n]).*\n|(?:[mw]\\d)?\n)*)")
 	// pageWaits matches the commands that a person repeats until the cluster has caught up.
-	pageWaits     = regexp.MustCompile(`status( --production)?$| (ls|ps) |reconnect|demote|--dry-run|^curl `)
+	pageWaits = regexp.MustCompile(` (status|ls|ps|logs|services|explain|check)( |$)|reconnect|demote|--dry-run|^curl [^-]|^curl -[^X]`)
+	// pageRollout matches the commands that can outlast their default timeout on a busy machine.
+	pageRollout   = regexp.MustCompile(`--detach=false|--rotate|--job`)
+	pageID        = regexp.MustCompile(`\b[0-9a-z]{12,}\b`)
 	pageAddress   = regexp.MustCompile(`10\.0\.0\.\d\b`)
 	pageToken     = regexp.MustCompile(`--(?:token|invitation) (\S+)`)
 	pageUnlockKey = regexp.MustCompile(`WDNKEY-\S+`)
@@ -34,18 +48,41 @@ var (
 
 func openPage(t *testing.T, path string, hosts []*bed.Host) *manualPage {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/" + path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &manualPage{t: t, text: string(text), dir: t.TempDir(), hosts: map[string]*bed.Host{}}
+	p := &manualPage{t: t, dir: t.TempDir(), hosts: map[string]*bed.Host{},
+		prelude: map[string]string{}, ids: map[string]string{}}
 	for _, h := range hosts {
 		p.hosts[h.Name] = h
 	}
+	p.turnTo(path)
 	return p
 }
 
-// run runs the commands of one section, and wants the lines that the page shows in their output.
+// turnTo continues with another page, on the same hosts and in the same folder.
+func (p *manualPage) turnTo(path string) {
+	p.t.Helper()
+	text, err := os.ReadFile("../../docs/" + path)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	examples, err := filepath.Abs("../../examples")
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	// Pages name the examples at the path where the package installs them.
+	p.text = strings.ReplaceAll(string(text), "/usr/share/warden/examples", examples)
+}
+
+// headings returns the headings of the sections that have commands.
+func (p *manualPage) headings() (all []string) {
+	for _, section := range strings.Split(p.text, "\n## ")[1:] {
+		if heading, _, _ := strings.Cut(section, "\n"); pageCommand.MatchString(section) {
+			all = append(all, heading)
+		}
+	}
+	return all
+}
+
+// run runs the commands of one section, and wants the output that the page shows.
 func (p *manualPage) run(heading string) {
 	p.t.Helper()
 	_, section, _ := strings.Cut(p.text, "\n## "+heading+"\n")
@@ -57,7 +94,10 @@ func (p *manualPage) run(heading string) {
 	for _, c := range commands {
 		h := p.hosts[c[1]]
 		command := pageAddress.ReplaceAllStringFunc(c[2], func(ip string) string { return p.hosts["m"+ip[len(ip)-1:]].IP })
+		command = pageID.ReplaceAllStringFunc(command, func(id string) string { return cmp.Or(p.ids[id], id) })
 		switch command = strings.ReplaceAll(command, "TOKEN", p.token); {
+		case strings.HasPrefix(command, "cd ") || strings.HasPrefix(command, "export "):
+			p.prelude[h.Name] += command + "\n"
 		case command == "systemctl stop warden":
 			h.Stop()
 		case command == "systemctl start warden":
@@ -79,28 +119,43 @@ func (p *manualPage) run(heading string) {
 	}
 }
 
+// inTerminal wraps a command in a terminal that is wide enough for every line.
+func inTerminal(command string) string {
+	return "NO_COLOR=1 SHELL=/bin/sh script -qec " + shellword.Quote("stty cols 2000; "+command) + " /dev/null"
+}
+
 func (p *manualPage) try(h *bed.Host, command, shown string) error {
+	if pageRollout.MatchString(command) {
+		command = strings.Replace(command, "wardenctl ", "wardenctl --timeout 5m ", 1)
+	}
 	switch {
 	case command == "wardenctl swarm unlock":
 		command = "echo " + p.unlockKey + " | " + command
-	case strings.HasPrefix(command, "wardenctl swarm apply"): // A person answers at a terminal.
-		command = "echo y | SHELL=/bin/sh script -qec '" + command + "' /dev/null"
+	case strings.HasPrefix(command, "wardenctl registry login"): // Each login has a new password.
+		command = "echo " + registryPassword + rand.Text() + " | " + command + " --password-stdin"
+	case strings.HasPrefix(command, "wardenctl swarm apply") && !strings.Contains(command, "--check"):
+		command = "echo y | " + inTerminal(command)
+	case p.terminal && strings.HasPrefix(command, "wardenctl "):
+		command = inTerminal(command)
 	}
-	out, err := h.Shell(p.dir, command)
+	verdict := ""
+	if strings.Contains(shown, "wardenctl: error: ") {
+		verdict = "\ntest $? != 0"
+	}
+	out, err := h.Shell(p.dir, p.prelude[h.Name]+command+verdict)
 	if m := pageToken.FindStringSubmatch(out); m != nil {
 		p.token = m[1]
 	}
 	if key := pageUnlockKey.FindString(out); key != "" {
 		p.unlockKey = key
 	}
-	steady := func(s string) string { return strings.Join(strings.Fields(pageVarying.ReplaceAllString(s, "*")), " ") }
-	for line := range strings.Lines(shown) {
-		if !strings.Contains(steady(out), steady(line)) {
-			return fmt.Errorf("%s# %s printed\n%s\nwant the line %q", h.Name, command, out, line)
-		}
+	ids, same := matchOutput(shown, out)
+	if strings.HasSuffix(command, "resume --dry-run") { // The order of its rows follows the placement.
+		same = hasLines(shown, out)
 	}
-	if strings.Contains(shown, "evicted") { // The exit code of status says so too.
-		return nil
+	if !same {
+		return fmt.Errorf("%s# %s printed\n%s\nbut the page shows\n%s", h.Name, command, out, shown)
 	}
+	maps.Copy(p.ids, ids)
 	return err
 }

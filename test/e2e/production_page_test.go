@@ -36,25 +36,21 @@ func startProduction(t *testing.T, size string, hosts []*bed.Host) *manualPage {
 	return page
 }
 
-// TestProductionPageWithServers sets up the small clusters, where CI then deploys as a deployer.
-func TestProductionPageWithServers(t *testing.T) {
+// TestProductionPageWithOneServer sets up the smallest cluster, where CI then deploys as a
+// deployer. TestFirstWeek sets up three servers.
+func TestProductionPageWithOneServer(t *testing.T) {
 	t.Parallel()
-	for size, names := range map[string][]string{"One server": {"m1"}, "Three servers": {"m1", "m2", "m3"}} {
-		t.Run(size, func(t *testing.T) {
-			t.Parallel()
-			b := bed.New(t)
-			servers, outside := b.Hosts(names, bed.WithSystem("")), b.Host("m4")
-			receiveLogs(t, outside, servers)
-			page := startProduction(t, size, append(servers, outside))
-			page.run("Finish")
-			page.run("5. Operators and CI")
-			shell(t, outside, page.dir, "set -e; unset WARDEN_HOST; export WARDEN_CONFIG=$PWD/ci; "+
-				"wardenctl login --invitation "+page.token+" "+servers[0].Address()+"; "+
-				"wardenctl service create --detach=false --zone prod --name web --mode global --network bridge host sleep 3600")
-			testcluster.AwaitRunning(t, servers[0], "web", len(servers))
-			page.run("Check the result")
-		})
-	}
+	b := bed.New(t)
+	servers, outside := b.Hosts([]string{"m1"}, bed.WithSystem("")), b.Host("m4")
+	receiveLogs(t, outside, servers)
+	page := startProduction(t, "One server", append(servers, outside))
+	page.run("Finish")
+	page.run("5. Operators and CI")
+	shell(t, outside, page.dir, "set -e; unset WARDEN_HOST; export WARDEN_CONFIG=$PWD/ci; "+
+		"wardenctl login --invitation "+page.token+" "+servers[0].Address()+"; "+
+		"wardenctl service create --detach=false --zone prod --name web --mode global --network bridge host sleep 3600")
+	testcluster.AwaitRunning(t, servers[0], "web", 1)
+	page.run("Check the result")
 }
 
 // TestProductionPage sets up six hosts, runs each step of the page, and ends with a cluster that
@@ -77,20 +73,12 @@ func TestProductionPage(t *testing.T) {
 	// Step 2 restarts m3 without its settings.
 	shell(t, hosts[2], "/", "rm /etc/warden/environment")
 
-	examples, err := filepath.Abs("../../examples")
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The page names the examples at the path where the Debian package installs them.
-	page.text = strings.ReplaceAll(page.text, "/usr/share/warden/examples", examples)
 	shell(t, m1, page.dir, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=www.example.org "+
 		"-keyout key.pem -out chain.pem")
 
-	for _, section := range strings.Split(page.text[strings.Index(page.text, "\n## 1. "):], "\n## ") {
-		heading, _, _ := strings.Cut(section, "\n")
-		if strings.Contains(section, "```") {
-			page.run(heading)
-		}
+	headings := page.headings()
+	for _, heading := range headings[slices.Index(headings, "1. Three managers and their ports"):] {
+		page.run(heading)
 		if strings.Contains(heading, "TLS") {
 			shell(t, m1, "/", "wardenctl service create --detach=false --zone prod --name web --network web host python3 -m http.server 8000")
 			testcluster.Await(t, limit, func() error {

@@ -33,13 +33,7 @@ func TestRecipesWithOutsideServers(t *testing.T) {
 	s := &outsideStory{outside: b.Client("outside"), m: b.Hosts([]string{"m1"})[0], dir: t.TempDir(),
 		image: "docker-archive:" + exampleArchive(t, "acme")}
 	s.m.Ctl("swarm", "init", "--availability", "active")
-	s.run(t, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=outside -keyout key.pem -out cert.pem "+
-		"-addext subjectAltName=IP:"+s.outside.IP)
-	ca, err := os.ReadFile(filepath.Join(s.dir, "cert.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.ca = string(ca)
+	s.makeCertificate(t, "IP:"+s.outside.IP)
 	var stories sync.WaitGroup
 	stories.Go(func() { t.Run("acme", s.acme) })
 	stories.Go(func() { t.Run("outside-store", s.store) })
@@ -52,6 +46,17 @@ type outsideStory struct {
 	image      string
 	dir        string // has cert.pem and key.pem for the outside servers
 	ca         string // the text of cert.pem
+}
+
+// makeCertificate makes the certificate of the outside servers, with these alternative names.
+func (s *outsideStory) makeCertificate(t *testing.T, names string) {
+	s.run(t, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=outside -keyout key.pem -out cert.pem "+
+		"-addext subjectAltName="+names)
+	ca, err := os.ReadFile(filepath.Join(s.dir, "cert.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.ca = string(ca)
 }
 
 // run runs a command line on the outside machine.
@@ -116,13 +121,18 @@ func (s *outsideStory) showLogsOnFailure(t *testing.T, services ...string) {
 	})
 }
 
-// get asks an address from the outside machine on a new connection, and trusts only the PEM text.
-// It returns the body and the server's certificate.
-func (s *outsideStory) get(address, url, root string) (string, *x509.Certificate, error) {
+// transport dials an address from the outside machine for each request, and trusts only the PEM
+// text.
+func (s *outsideStory) transport(address, root string) *http.Transport {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(root))
-	client := http.Client{Timeout: limit, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots},
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.outside.Dial(address, limit) }}}
+	return &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots},
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.outside.Dial(address, limit) }}
+}
+
+// get asks through that transport, and returns the body and the server's certificate.
+func (s *outsideStory) get(address, url, root string) (string, *x509.Certificate, error) {
+	client := http.Client{Timeout: limit, Transport: s.transport(address, root)}
 	r, err := client.Get(url)
 	if err != nil {
 		return "", nil, err
