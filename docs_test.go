@@ -358,7 +358,7 @@ func helpOfPrograms(t *testing.T) func(call ...string) string {
 	t.Helper()
 	bin := testcluster.Bin(t)
 	helps := map[string]string{} // of each command that was asked
-	return func(call ...string) string {
+	help := func(call ...string) string {
 		key := strings.Join(call, " ")
 		if _, asked := helps[key]; !asked {
 			out, _ := exec.Command(filepath.Join(bin, call[0]), append(call[1:], "--help")...).Output()
@@ -366,6 +366,10 @@ func helpOfPrograms(t *testing.T) func(call ...string) string {
 		}
 		return helps[key]
 	}
+	if !hasSubcommands(help("wardenctl", "node")) || hasSubcommands(help("wardenctl", "node", "ls")) {
+		t.Fatal("hasSubcommands does not understand the help")
+	}
+	return help
 }
 
 var prompt = regexp.MustCompile(`^\w*[#$] `)
@@ -399,6 +403,9 @@ func commandLines(text string) (calls [][]string) {
 
 var word = regexp.MustCompile(`^[a-z][a-z-]*$`)
 
+// hasSubcommands reports whether the usage in a help text asks for a further command.
+func hasSubcommands(help string) bool { return strings.Contains(help, " [command]\n") }
+
 // checkCommandLine asks the program for the help of the longest command that the words name.
 func checkCommandLine(t *testing.T, helpOf func(...string) string, path string, call []string) {
 	t.Helper()
@@ -420,7 +427,7 @@ func checkCommandLine(t *testing.T, helpOf func(...string) string, path string, 
 		if !regexp.MustCompile(`(?m)^  ` + regexp.QuoteMeta(full) + `( |$)`).MatchString(help) {
 			continue
 		}
-		if n < len(words) && strings.Contains(help, "Available Commands:") {
+		if n < len(words) && hasSubcommands(help) {
 			t.Errorf("%s: %q: %s has no such command", path, strings.Join(call, " "), full)
 		}
 		for _, f := range flags {

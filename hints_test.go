@@ -73,7 +73,7 @@ func TestCommandsInMessagesExist(t *testing.T) {
 	isComputed := func(w string) bool { return strings.ContainsAny(w, "_%") }
 	for text, dir := range productMessages(t) {
 		for _, call := range commandLines(text) {
-			if i := slices.IndexFunc(call, isComputed); i >= 0 && strings.Contains(help(call[:i:i]...), " [command]\n") {
+			if i := slices.IndexFunc(call, isComputed); i >= 0 && hasSubcommands(help(call[:i:i]...)) {
 				call = call[:i] // The subcommand is computed, so its flags are unknown.
 			}
 			seen++
