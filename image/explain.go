@@ -126,7 +126,8 @@ func describe(op, host, hintDNS string, err error) error {
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return warden.Hint(warden.Errorf(warden.CodeUnauthentic, op, "this node does not trust it: %w", cert.Err),
-			"add the registry's CA to the node's trust store (Debian: /usr/local/share/ca-certificates, then update-ca-certificates), and restart Warden")
+			"add the registry's CA to the node's trust store (Debian: /usr/local/share/ca-certificates, then update-ca-certificates). "+
+				"Only a daemon without root needs a restart after that")
 	}
 	if plain, ok := errors.AsType[*plainHTTP](err); ok {
 		// The library tries HTTPS before plain HTTP. If both attempts failed, the HTTPS error comes
