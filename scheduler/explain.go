@@ -74,7 +74,12 @@ func (p *placer) inactiveRemedy(zone string) string {
 				"` runs tasks on a manager, where a task that escapes gets every key"
 		}
 	}
-	return ": zone " + zone + " has no worker. Add one, or see in `wardenctl status` whether the workers are in another zone" + onManager
+	safe := "Add one, or see in `wardenctl status` whether the workers are in another zone"
+	if zone == warden.DefaultZone { // Any other zone was chosen on purpose.
+		safe = "If the workers are in another zone, `wardenctl status` says how to move the service, " +
+			"usually with `wardenctl service update --zone ZONE SERVICE`. Otherwise add a worker"
+	}
+	return ": zone " + zone + " has no worker. " + safe + onManager
 }
 
 var classes = [...]string{otherZone: ClassZone, secretZone: ClassSecretZone, elsewhere: ClassVolume, moving: ClassInactive, inactive: ClassInactive, down: ClassDown,

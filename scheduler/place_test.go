@@ -113,6 +113,15 @@ func TestPlace(t *testing.T) {
 			[]scheduler.Node{node("a"), node("b", func(n *scheduler.Node) { n.Zone, n.Active = "pci", false }), node("c", func(n *scheduler.Node) { n.Zone, n.Active = "pci", false })},
 			[]scheduler.Group{{ServiceID: "s", Zone: "pci", TaskIDs: ids("t", 1)}},
 			`t0: no suitable node (2 nodes paused or drained): let a worker take tasks with ` + "`wardenctl node update --availability active host-b`"},
+		{"the default zone has only a drained manager",
+			[]scheduler.Node{
+				node("a", func(n *scheduler.Node) { n.Role, n.Active = "manager", false }),
+				node("b", func(n *scheduler.Node) { n.Zone = "prod" })},
+			[]scheduler.Group{{ServiceID: "s", Zone: "default", TaskIDs: ids("t", 1)}},
+			"t0: no suitable node (1 node paused or drained): zone default has no worker. If the workers are in another zone, " +
+				"`wardenctl status` says how to move the service, usually with `wardenctl service update --zone ZONE SERVICE`. " +
+				"Otherwise add a worker. `wardenctl node update --availability active host-a` runs tasks on a manager, " +
+				"where a task that escapes gets every key"},
 		{"a node has chosen a name that a shell would run",
 			[]scheduler.Node{node("a", func(n *scheduler.Node) { n.Hostname, n.Active = "a;b", false })},
 			[]scheduler.Group{{ServiceID: "s", Zone: "default", TaskIDs: ids("t", 1)}},
