@@ -36,7 +36,7 @@ func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure, seesToken
 	case len(e.revoked) > 0:
 		c.add("join tokens", "revoked: "+report.Some(TokenIDs(e.revoked)))
 	default:
-		c.add("join tokens", "none of zone "+e.node.Zone+" was valid")
+		c.add("join tokens", "nothing to revoke, because none of zone "+e.node.Zone+" was still valid")
 	}
 	for _, registry := range registries(seen) {
 		c.add("login for "+registry, "valid until you change the password at the registry")

@@ -54,3 +54,12 @@ func TestExposuresOfRemovedSecretsFit(t *testing.T) {
 		t.Errorf("the reply has %d bytes and says %q, want it to fit and to name the rest", size, reply.Todo)
 	}
 }
+
+func TestExposuresAreInOrder(t *testing.T) {
+	kept, _ := fitting([]*api.Exposure{
+		{Id: "a", SecretName: "web", Version: 1}, {Id: "b", SecretName: "db", Version: 10}, {Id: "c", SecretName: "db", Version: 9},
+	}, exposuresBytesMax)
+	if got := kept[0].Id + kept[1].Id + kept[2].Id; got != "cba" {
+		t.Errorf("fitting() = %v, want the order of names, and then of versions", kept)
+	}
+}

@@ -452,8 +452,12 @@ func exposures(lists ...[]*api.Exposure) []*api.Exposure {
 const exposuresBytesMax = warden.MessageMax * 3 / 4
 
 // fitting returns all exposures if they fit into bytesMax. Otherwise it returns only the exposure
-// of each secret's newest version, and the number omitted. Pure.
+// of each secret's newest version, and the number omitted. The result is sorted by name and
+// version. Pure.
 func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint32) {
+	all = slices.SortedStableFunc(slices.Values(all), func(a, b *api.Exposure) int {
+		return cmp.Or(cmp.Compare(a.SecretName, b.SecretName), cmp.Compare(a.Version, b.Version))
+	})
 	bytes := 0
 	newest := map[string]*api.Exposure{}
 	for _, e := range all {
