@@ -41,6 +41,6 @@ func TestRefusalNamesTheObject(t *testing.T) {
 	ctx := withRequest(t.Context(), "again")
 	for _, name := range []string{"pci", id} {
 		_, err := call(ctx, w.Server, "RemoveZone", &api.ReferenceRequest{Reference: "pci"})
-		wantError(t, "RemoveZone", err, warden.CodeInUse, "removing zone "+name+": ", "web")
+		wantError(t, "RemoveZone", err, warden.CodeInUse, "removing zone "+name+": ", "in use by 1 object: service web", "move or remove")
 	}
 }

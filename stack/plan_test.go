@@ -397,7 +397,7 @@ remove service app_db
 remove service app_web
 remove config app_site
 remove network app_default
-removing secret app_key: it is in use by 1: service guest`)
+removing secret app_key: it is in use by 1 object: service guest`)
 	if _, err := w.client.RemoveService(t.Context(), &api.ReferenceRequest{Reference: guest.Id}); err != nil {
 		t.Fatal(err)
 	}

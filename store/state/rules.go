@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/lazy"
+	"warden/internal/namelist"
 	"warden/taskspec"
 )
 
@@ -126,7 +127,7 @@ func inUse(users []string) error {
 	if len(users) == 0 {
 		return nil
 	}
-	return warden.Errorf(warden.CodeInUse, "", "it is in use by %d: %s", len(users), someUsers(users))
+	return warden.Errorf(warden.CodeInUse, "", "it is in use by %s: %s", namelist.Plural(len(users), "object", "objects"), someUsers(users))
 }
 
 // someUsers lists the first few users for the text of an error.
@@ -305,7 +306,8 @@ func ruleDeleteZone(x *tx, old *api.Zone) error {
 	}
 	removeCharter(x, name)
 	revokeTokensOfZone(x, name)
-	return inUse(zoneUsers(x, name, true))
+	return warden.Hint(inUse(zoneUsers(x, name, true)), "first move or remove the zone's objects, and take away the grants for the zone. "+
+		"Back up the volumes before that, because their data does not follow a service or a node to another zone")
 }
 
 // zoneUsers names the records that refer to a zone, with or without the operators who have grants.

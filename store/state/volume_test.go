@@ -53,7 +53,7 @@ func TestVolumes(t *testing.T) {
 		}
 	}
 	goes := func(v *api.Volume) { v.Removing = true }
-	wrong(warden.CodeInUse, "in use by 2", put(data(), goes))
+	wrong(warden.CodeInUse, "in use by 2 objects: ", put(data(), goes))
 	end(first)
 	end(second)
 	third := run(other, 1)
