@@ -247,7 +247,7 @@ func (a addresses) portFree() error {
 func (a addresses) openPort() (net.Listener, error) {
 	l, err := net.Listen("tcp", a.listen())
 	if err != nil {
-		hint := "start the daemon with another --listen"
+		hint := "start the daemon with another --listen, or set WARDEN_LISTEN in /etc/warden/environment and restart the daemon"
 		if a.chosen.Load() != nil {
 			hint = "give another --listen-addr"
 		}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -76,4 +77,17 @@ func TestChosenListenAddress(t *testing.T) {
 	listensAt(chosen)
 	restart(testcluster.Address(2377))
 	listensAt(p.cfg.Listen)
+}
+
+// Systemd starts most daemons, so the hint must say where their flags are set.
+func TestTakenPortNamesTheSetting(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	err = addresses{listenFlag: taken.Addr().String(), chosen: new(atomic.Pointer[string])}.portFree()
+	if got, want := warden.HintOf(err), "WARDEN_LISTEN in /etc/warden/environment"; !strings.Contains(got, want) {
+		t.Errorf("portFree() = %v with the hint %q, want %q in it", err, got, want)
+	}
 }

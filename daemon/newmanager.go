@@ -47,7 +47,9 @@ func (d *Daemon) startManagerOrWait() error {
 		return err
 	}
 	d.ports.blocked.note(warden.Hint(warden.Wrap("this node cannot start as a manager", err),
-		"free the port, and the manager starts by itself; or choose another with --listen; or run `wardenctl node demote` on a manager"),
+		"free the port, and the manager starts by itself; "+
+			"or choose another with --listen, or with WARDEN_LISTEN in /etc/warden/environment; "+
+			"or run `wardenctl node demote` on a manager"),
 		d.logger, "failed to start the manager, and will try again")
 	time.AfterFunc(portPause, func() { d.retryManager(i) })
 	return nil

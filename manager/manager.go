@@ -176,7 +176,8 @@ func Start(cfg Config) (*Manager, error) {
 	listener, err := (&net.ListenConfig{KeepAlive: -1}).Listen(context.Background(), "tcp", cfg.Listen)
 	if err != nil {
 		return nil, warden.Hint(warden.Recode(warden.CodeUnavailable, "opening the port "+cfg.Listen, err),
-			"another program uses the port, or this host does not have the address: choose another with --listen")
+			"another program uses the port, or this host does not have the address: "+
+				"choose another with --listen, or with WARDEN_LISTEN in /etc/warden/environment")
 	}
 	if cfg.clock == nil {
 		cfg.clock = liveness.OwnClock()
