@@ -137,7 +137,7 @@ func (c deskCluster) NodeStates(ids []string) []*api.NodeState {
 	return slices.Repeat([]*api.NodeState{{Liveness: api.Liveness_LIVENESS_READY}}, len(ids))
 }
 
-func (deskCluster) Managers() *api.ManagerList { return nil }
+func (deskCluster) Managers() *api.ManagerList { return &api.ManagerList{} }
 
 func (deskCluster) AwaitManagers(context.Context, uint64) []string { return nil }
 

@@ -194,6 +194,11 @@ connections that use the key.
 			if err != nil {
 				return err
 			}
+			for i, ref := range request.RemoveKeys {
+				if request.RemoveKeys[i], err = opt.TokenID(ref); err != nil {
+					return err
+				}
+			}
 			if role.period != 0 && len(request.Add) == 0 {
 				return opt.Usage(cmd, "--for needs --grant-add, which keeps the other grants")
 			}
@@ -220,7 +225,7 @@ connections that use the key.
 	flags := cmd.Flags()
 	role.add(flags, "replace all grants with this role")
 	settings.Operator.UpdateFlags(flags, request)
-	flags.StringArrayVar(&request.RemoveKeys, "key-rm", nil, "remove the key or the invitation with this `ID` (repeatable)")
+	flags.StringArrayVar(&request.RemoveKeys, "key-rm", nil, "remove the key or the invitation with this `ID`; a whole invitation works too (repeatable)")
 	return cmd
 }
 

@@ -151,15 +151,23 @@ func boundTo(hostname, cidr string) string {
 
 func tokenCommand(c *cli.Run) *cobra.Command {
 	revoke := &cobra.Command{
-		Use:     "revoke TOKEN-ID...",
+		Use:     "revoke TOKEN...",
 		Aliases: []string{"rm", "remove"},
 		Short:   "Revoke join tokens",
-		Long: `Revoke join tokens by their IDs. Nodes that have joined with them stay in the cluster; "wardenctl node rm" removes
-them.`,
+		Long: `Revoke join tokens or unused invitations. TOKEN is an ID or the whole text. Nodes that have joined with a token stay in
+the cluster; "wardenctl node rm" removes them. A login stays too; "wardenctl operator update --key-rm" removes it.`,
 		Example:           "  wardenctl swarm token revoke 7kq0d2m4x1zz",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_TOKEN),
-		RunE:              c.With(c.Removal(api.ControlClient.RevokeToken)),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			return c.Each(args, func(ref string) (string, error) {
+				id, err := opt.TokenID(ref)
+				if err != nil {
+					return "", err
+				}
+				return id, c.Outcome(d.Control.RevokeToken(ctx, &api.ReferenceRequest{Reference: id}))
+			})
+		}),
 	}
 	return opt.Group("token", "Manage join tokens", "  wardenctl swarm token ls\n  wardenctl swarm token revoke 7kq0d2m4x1zz",
 		tokenListCommand(c), revoke)
