@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -64,7 +65,22 @@ func (d *Daemon) Explain(ctx context.Context, err error) error {
 }
 
 // Tests replace these facts about the machine.
-var goos, stateDir = runtime.GOOS, warden.DefaultStateDir
+var goos, stateDir, root = runtime.GOOS, warden.DefaultStateDir, os.DirFS("/")
+
+// unitHint says how to start the daemon of the socket with systemd. It returns "" unless the socket
+// is the default one, systemd runs, and the unit is installed. For a manager without root,
+// warden.service is an alias, but the journal knows only the real name.
+func unitHint(socket string) string {
+	if _, err := fs.Stat(root, "run/systemd/system"); err != nil || socket != warden.DefaultSocket {
+		return ""
+	}
+	for _, dir := range []string{"etc", "run", "usr/local/lib", "usr/lib", "lib"} {
+		if _, err := fs.Stat(root, dir+"/systemd/system/warden.service"); err == nil {
+			return "start the daemon with `systemctl start warden`; `journalctl -u warden -u warden-manager` shows its log"
+		}
+	}
+	return ""
+}
 
 // noCluster explains a failed dial of the default socket, if the user has named no host or context.
 // On a machine that has never run a daemon, the user most likely means a cluster elsewhere.
@@ -80,7 +96,7 @@ func noCluster(err error) error {
 	}
 	if goos == "linux" {
 		why += ", and this machine has no daemon at " + warden.DefaultSocket
-		hint += "; to make this machine a node instead, start a daemon with `warden run`"
+		hint += "; to make this machine a node instead, " + cmp.Or(unitHint(warden.DefaultSocket), "start a daemon with `warden run`")
 	}
 	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "%s", why), hint)
 }
@@ -94,12 +110,12 @@ func unreachable(socket string, err error) error {
 			"the daemon runs only on Linux: reach a host with --host ssh://HOST, or a cluster with `wardenctl login`")
 	case errors.Is(err, fs.ErrNotExist):
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the socket does not exist"),
-			"start a daemon with `warden run`, or name the socket of a running one with --host unix:///path")
+			cmp.Or(unitHint(socket), "start a daemon with `warden run`, or name the socket of a running one with --host unix:///path"))
 	case errors.Is(err, fs.ErrPermission):
 		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "permission denied"), groupHint(socket))
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "no daemon is listening"),
-			"the daemon has stopped: read its log, then start it with `warden run`")
+			cmp.Or(unitHint(socket), "the daemon has stopped: read its log, then start it with `warden run`"))
 	}
 	return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%w", err), "check the path given with --host or WARDEN_HOST")
 }

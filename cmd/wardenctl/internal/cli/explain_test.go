@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/fstest"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +18,9 @@ import (
 // dials nothing.
 func TestHintWithoutADaemon(t *testing.T) {
 	defer func(system, dir string) { goos, stateDir = system, dir }(goos, stateDir)
+	defer func(was fs.FS) { root = was }(root)
+	files := fstest.MapFS{"usr/lib/systemd/system/warden.service": {}}
+	root = files
 	node, laptop := t.TempDir(), filepath.Join(t.TempDir(), "none")
 	t.Setenv("WARDEN_HOST", "")
 	t.Setenv("WARDEN_CONFIG", t.TempDir())
@@ -44,6 +48,14 @@ func TestHintWithoutADaemon(t *testing.T) {
 	check("darwin", laptop, &Run{forHost: true}, fs.ErrNotExist, elsewhere)
 	check("darwin", laptop, &Run{Host: "unix:///a"}, fs.ErrNotExist, elsewhere)
 
+	files["run/systemd/system"] = &fstest.MapFile{Mode: fs.ModeDir}
+	const unit = "start the daemon with `systemctl start warden`; `journalctl -u warden -u warden-manager`"
+	check("linux", node, &Run{}, fs.ErrNotExist, unit)
+	check("linux", node, &Run{}, syscall.ECONNREFUSED, unit)
+	check("linux", node, &Run{Host: "unix:///a"}, fs.ErrNotExist, daemon)
+	delete(files, "usr/lib/systemd/system/warden.service")
+	check("linux", node, &Run{}, fs.ErrNotExist, daemon)
+
 	contexts := filepath.Join(os.Getenv("WARDEN_CONFIG"), "contexts")
 	if err := os.Mkdir(contexts, 0o700); err != nil {
 		t.Fatal(err)
@@ -57,6 +69,8 @@ func TestHintWithoutADaemon(t *testing.T) {
 // Some commands, such as `swarm join`, act on one host, so logging in to a cluster does not help.
 // On a machine without a daemon, their hint says to start one. The test opens no connection.
 func TestHintOfACommandForOneHost(t *testing.T) {
+	defer func(was fs.FS) { root = was }(root)
+	root = fstest.MapFS{}
 	defer func(system, dir string) { goos, stateDir = system, dir }(goos, stateDir)
 	goos, stateDir = "linux", filepath.Join(t.TempDir(), "none")
 	t.Setenv("WARDEN_HOST", "")
