@@ -31,7 +31,7 @@ func unlockKeyCommand(c *cli.Run) *cobra.Command {
 cluster has no copy.
 
 --rotate prints a new key once. Keep the old key until all managers are sealed under the new one. The old key still opens earlier
-copies of a manager's disk: if one was stolen, also run "wardenctl secret rotate" and "wardenctl swarm ca --rotate-issuing".
+copies of a manager's disk: if one was stolen, also run "wardenctl secret rotate" and "wardenctl swarm ca --rotate".
 
 # Rotation
 --rotate creates a new unlock key, prints it once, and waits until every reachable manager is sealed under it. ` + rotationReach + `
@@ -189,4 +189,5 @@ func updateAutolock(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api
 // rotationReach is the help text about what a new unlock key or DEK does and does not protect.
 const rotationReach = `Every running manager creates a new data key (DEK) and a new node key, and reseals all of its state. After that, the old key cannot open new copies
 of a manager's disk. It still opens copies of a disk that were made earlier. Whoever has read such a copy knows the values of secrets, the
-cluster keyset and the CA keys: replace them with "wardenctl secret rotate" and "wardenctl swarm ca --rotate-issuing".`
+cluster keyset and the CA keys: replace them with "wardenctl secret rotate" and "wardenctl swarm ca --rotate". By default the root
+key is on that disk too, so --rotate-issuing is not enough.`
