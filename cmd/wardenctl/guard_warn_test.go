@@ -372,3 +372,23 @@ func TestSignedByADeployerInAZoneWithAnEgressList(t *testing.T) {
 	k.signs("zone update --egress-add 10.1.2.3 pci"+admin, "")
 	k.signs("network create --zone pci back", "")
 }
+
+func TestGuardingAHardenedZone(t *testing.T) {
+	k := newDesk(t)
+	k.output("zone create --hardened --cap-drop KILL --host-port 53/udp a")
+	out := k.output("zone guard --address-pool 10.192.0.0/12 --key-out a.key a")
+	for _, want := range []string{"zone a loses: ", "host-network forbid", "secret-env forbid", "KILL", "53/udp", "add --hardened"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("zone guard prints %q, want %q", out, want)
+		}
+	}
+	k.output("zone create --hardened --exec forbid existing")
+	for _, name := range []string{"existing", "fresh"} {
+		out := k.output("zone guard --hardened --address-pool 10.192.0.0/12 --key-out " + name + ".key " + name)
+		z := k.store.View().Zone(name)
+		if strings.Contains(out, "loses") || !z.HostNetworkForbidden || !z.WaitForLostVolumes || !z.TaskPolicy.GetSecretEnvForbidden() {
+			t.Errorf("zone guard --hardened = %v and %q, want a hardened zone and no loss", z, out)
+		}
+	}
+	k.refuses("zone guard --replace --hardened pci", "--replace keeps")
+}

@@ -111,10 +111,11 @@ const zoneHelp = `
 	Guarded zones: owner owner-threshold deployer deployer-threshold address-pool key propose yes`
 
 const guardHelp = `
+	Production: hardened
 	Zone key: key-out replace key
 	Signers: owner owner-threshold deployer deployer-threshold yes
 	What may run: image confinement cap-add cap-drop setuid
 	Network: host-network host-port egress address-pool
-	Storage: bind-mount host-sys mount-propagation share-server
+	Storage: bind-mount host-sys mount-propagation share-server lost-volume
 	Secrets and identity: secret-env offline-limit identity-dns
 	Logs: log-forward log-destination`

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -24,10 +25,11 @@ import (
 type founding struct {
 	c                 *cli.Run
 	keyOut, keyFile   string
-	replace           bool
+	replace, harden   bool
 	owners, deployers signersChange
 	pools             []string
 	zone              api.CreateZoneRequest
+	unsigned          api.UpdateZoneRequest // the settings that no charter has
 }
 
 func guardCommand(c *cli.Run) *cobra.Command {
@@ -53,7 +55,7 @@ raise --owner-threshold together with --deployer-threshold. The policy comes onl
 --replace is for lost or stolen keys of owners. It starts a new charter with the zone key, the policy and the lines that the
 folder has, but with only the signers that you name. Each node then needs "wardenctl swarm guard PIN". The folder may have pulled
 a thief's entries, so read "wardenctl zone charter --log" first, and pass your own copy of the zone key with --key.`,
-		Example: `  wardenctl zone guard --guard-dir ./charters --sign-key ~/.ssh/warden --key-out pci.key pci
+		Example: `  wardenctl zone guard --guard-dir ./charters --sign-key ~/.ssh/warden --key-out pci.key --hardened pci
   wardenctl zone guard --key-out pci.key --owner bob.pub --owner carol.pub --owner-threshold 2 --deployer bob.pub --deployer-threshold 2 pci
   wardenctl zone guard --replace --key pci.key --sign-key ~/.ssh/warden-new --deployer ci.pub pci`,
 		Args:              opt.Takes(1, 1),
@@ -76,6 +78,12 @@ a thief's entries, so read "wardenctl zone charter --log" first, and pass your o
 				return opt.Usage(cmd,
 					"--replace keeps the zone key, the policy and the address pools; change them afterwards with `wardenctl zone update`")
 			}
+			if f.zone.OfflineLimitNs != 0 {
+				f.unsigned.OfflineLimitNs = &f.zone.OfflineLimitNs
+			}
+			if cmd.Flags().Changed("lost-volume") {
+				f.unsigned.WaitForLostVolumes = &f.zone.WaitForLostVolumes
+			}
 			warnOfFraming(c, cmd.Flags())
 			return cmp.Or(checkGuardable(noExec, &policy.ReadApi), api.CheckOfflineLimit(f.zone.OfflineLimitNs))
 		},
@@ -93,8 +101,9 @@ a thief's entries, so read "wardenctl zone charter --log" first, and pass your o
 		"`PREFIX` in which nodes accept the addresses of tasks (repeatable; default: the cluster's pools, if they are private)")
 	// A guarded zone has no audiences.
 	settings.Zone.Only(func(r *settings.Row) bool {
-		return r.Signed() && r.Key != "audience" || r.Key == "offline-limit"
+		return r.Signed() && r.Key != "audience" || r.Key == "offline-limit" || r.Key == "lost-volume"
 	}).Flags(flags, &f.zone)
+	hardenedFlag(cmd, &f.harden)
 	flags.MarkHidden("exec")
 	flags.MarkHidden("docker-api")
 	c.YesFlag(cmd, "sign without asking")
@@ -114,7 +123,7 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	if err := d.Needs(ctx, warden.GuardVersion, "zone guard"); err != nil {
 		return err
 	}
-	if err := needsRules(ctx, d, &f.zone); err != nil {
+	if err := cmp.Or(d.NeedsIf(ctx, f.harden, hardenedVersion, "--hardened"), needsRules(ctx, d, &f.zone)); err != nil {
 		return err
 	}
 	const hint = "ask for that role. An admin can also run the command and name your key with --owner, but then becomes an owner " +
@@ -137,8 +146,9 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	}
 	c.Println(z.Charter().Pin())
 	fmt.Fprintf(c.Stderr, steps, z.Name(), ui.Clean(dir), z.Charter().Pin(), ui.Clean(f.keyOut))
-	if f.zone.OfflineLimitNs != 0 {
-		_, err = d.Control.UpdateZone(ctx, &api.UpdateZoneRequest{Reference: z.Name(), OfflineLimitNs: &f.zone.OfflineLimitNs})
+	if proto.Size(&f.unsigned) > 0 {
+		f.unsigned.Reference = z.Name()
+		_, err = d.Control.UpdateZone(ctx, &f.unsigned)
 	}
 	return err
 }
@@ -269,8 +279,33 @@ func (f *founding) checkUnused(ctx context.Context, d *cli.Daemon, name string) 
 		return cmp.Or(err, warden.Hint(warden.Errorf(warden.CodeInUse, "guarding zone "+name, "node %s is in the zone", n.GetHostname()),
 			"guard a new or empty zone: managers have already had access to everything in this zone"))
 	}
-	if z.TaskPolicy != nil || z.HostNetworkForbidden || len(z.HostPorts) > 0 {
-		f.c.Warn("the flags of this command replace the policy that the managers have for zone %s", name)
+	return f.warnOfLoss(z)
+}
+
+// warnOfLoss names the settings of an existing zone that the flags do not repeat. The command does
+// not copy them, because a manager would then choose what is signed.
+func (f *founding) warnOfLoss(z *api.Zone) (err error) {
+	next := api.Clone(z)
+	next.HostNetworkForbidden, next.HostPorts = f.zone.HostNetworkForbidden, api.ChangeHostPorts(nil, nil, f.zone.HostPorts)
+	if next.TaskPolicy, err = f.zone.TaskPolicy.Normalized(); err != nil {
+		return err
+	}
+	var lost []string
+	var advice string
+	for _, change := range settings.DiffZone(z, next, nil, nil) {
+		// A guarded zone never allows exec, and a default is no loss.
+		if change.Service != "" || change.Key == "exec" || len(change.Export(z)) == 0 {
+			continue
+		}
+		for _, text := range change.Removed {
+			lost = append(lost, change.Key+" "+text)
+		}
+		if settings.Hardened[change.Key] != "" && !f.harden {
+			advice = "; to keep the zone hardened, add --hardened, or run `wardenctl zone update --hardened " + z.Name + "` afterwards"
+		}
+	}
+	if len(lost) > 0 {
+		f.c.Warn("the policy comes only from this command's flags, so zone %s loses: %s%s", z.Name, strings.Join(lost, ", "), advice)
 	}
 	return nil
 }
