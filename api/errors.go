@@ -10,6 +10,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strconv"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -65,7 +67,18 @@ func FromError(err error) error {
 	case codes.Unimplemented:
 		code = warden.CodeUnsupported
 	}
-	return &warden.Error{Code: code, Err: errors.New(st.Message())}
+	return &warden.Error{Code: code, Err: errors.New(connectionCause(st.Message()))}
+}
+
+// connectionCause removes the wrapping that gRPC puts around the cause of a failed connection. gRPC
+// offers that cause only as text. Other messages stay as they are.
+func connectionCause(message string) string {
+	_, quoted, _ := strings.Cut(message, "connection error: desc = ")
+	cause, err := strconv.Unquote(quoted)
+	if err != nil {
+		return message
+	}
+	return strings.TrimPrefix(strings.TrimPrefix(cause, "transport: "), "Error while dialing: ")
 }
 
 // Err converts the detail to an error. An empty code becomes CodeInternal.
