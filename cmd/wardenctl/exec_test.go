@@ -15,6 +15,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/clitest"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/store"
 )
 
 // Exec prints the request to standard error and copies the input. The program "missing" is not
@@ -55,6 +56,7 @@ func TestExec(t *testing.T) {
 	f := newFakeManager(clitest.Now)
 	const serviceID, m1, w1 = "s1ddddddddddddddddddddddd", "m1aaaaaaaaaaaaaaaaaaaaaaa", "w1bbbbbbbbbbbbbbbbbbbbbbb"
 	f.add(&api.Object{Of: &api.Object_Service{Service: &api.Service{Id: serviceID, Spec: &api.ServiceSpec{Name: "db.eu"}}}})
+	f.add(store.Wrap(&api.Service{Id: warden.NewID(), Spec: &api.ServiceSpec{Name: "db.eu.3"}}))
 	for _, task := range []struct {
 		id, node       string
 		slot           uint64
@@ -95,6 +97,8 @@ func TestExec(t *testing.T) {
 		{"task exec db.eu.2 ls", 7, "starting[ls]"},
 		{"task exec db.eu.2.abcd ls", 7, "abcd[ls]"},
 		{"service exec db.eu ls", 7, "third[ls]"},
+		{"service exec db.eu.4 ls", 7, "fourth[ls]"},
+		{"service exec db.eu.3 ls", ui.ExitFailed, "service db.eu.3 has no running task"},
 		{"service exec --slot 4 db.eu ls", 7, "fourth[ls]"},
 		{"service exec --node m1 db.eu ls", 7, "fourth[ls]"},
 		{"service exec --slot 1 db.eu ls", ui.ExitFailed, "service db.eu has no running task in slot 1"},

@@ -139,7 +139,7 @@ func TestLogsOutliveManager(t *testing.T) {
 		m := c.m[name[1]-'1']
 		end(m)
 		goesOn()
-		if got := strings.Count(logs.Output(), "has stopped sending the logs"); got <= i {
+		if got := strings.Count(logs.Output(), "were interrupted"); got <= i {
 			t.Fatalf("%d warnings after the end of %s:\n%s", got, name, logs.Output())
 		}
 		m.Start()

@@ -92,7 +92,7 @@ func createBackup(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.B
 		c.Warn("this manager's copy of the audit log has a gap, so the backup has only the records after the gap; `wardenctl status` says more")
 	}
 	if !quiet {
-		_, err = fmt.Fprintf(result, "Wrote %s to %s, encrypted to backup key %s.\nSHA-256: %x\n", ui.Mebibytes(summary.Bytes), path,
+		_, err = fmt.Fprintf(result, "Wrote %s to %s, encrypted to backup key %s.\nSHA-256: %x\n", ui.Amount(summary.Bytes), path,
 			ui.Clean(strings.Join(summary.RecipientIds, ", ")), summary.Sha256)
 	}
 	return ui.WriteFailed(err)

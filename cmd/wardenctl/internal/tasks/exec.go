@@ -52,7 +52,7 @@ func ServiceExecCommand(c *cli.Run) *cobra.Command {
 		Use:   "exec [flags] SERVICE COMMAND [ARG...]",
 		Short: "Run a command in one task of a service",
 		Long: "Run a command in one task of a service: the running task with the lowest slot, " +
-			"unless --slot or --node chooses another task.\n\n" + execHelp,
+			"unless --slot or --node chooses another task. A name such as web.2 also chooses a slot.\n\n" + execHelp,
 		Example:           "  wardenctl service exec -it web sh\n  wardenctl service exec --slot 2 db pg_dump shop >shop.sql",
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_SERVICE, opt.NoFiles),
 	}
@@ -62,6 +62,12 @@ func ServiceExecCommand(c *cli.Run) *cobra.Command {
 	})
 	cmd.Flags().StringVar(&choice.node, "node", "", "use a task on `NODE`")
 	return execCommand(c, cmd, func(ctx context.Context, d *cli.Daemon, ref string) (string, error) {
+		// A service may itself have a name such as web.2, and then it wins.
+		if name, slot := splitName(ref); slot != nil && choice.slot == nil {
+			if _, err := d.Service(ctx, ref, false); cli.Code(err) == warden.CodeNotFound {
+				ref, choice.slot = name, slot
+			}
+		}
 		return choice.find(ctx, c, d, ref)
 	})
 }

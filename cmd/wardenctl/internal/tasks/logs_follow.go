@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/status"
+
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
@@ -59,7 +61,7 @@ func (r *logReader) read(ctx context.Context) error {
 		}
 		if lost.IsZero() || r.lines > before || time.Since(called) > settledAfter {
 			lost = time.Now()
-			if err := r.warn("the manager at " + address + " has stopped sending the logs: they continue when a manager answers"); err != nil {
+			if err := r.warn(interruption(address, err)); err != nil {
 				return err
 			}
 		}
@@ -70,6 +72,16 @@ func (r *logReader) read(ctx context.Context) error {
 			_, err = r.d.Remote.Connect(ctx)
 		}
 	}
+}
+
+// interruption returns the warning for a call that has ended with err. It gives the manager's own
+// reason, such as changed grants, if the manager has sent one.
+func interruption(address string, err error) string {
+	why := "the connection has ended"
+	if len(status.Convert(err).Details()) > 0 {
+		why = api.FromError(err).Error()
+	}
+	return "the logs from " + address + " were interrupted: " + why + "; connecting again"
 }
 
 // call makes one call, and drops the lines that an earlier call has delivered.

@@ -1,8 +1,10 @@
 package tasks
 
 import (
+	"strings"
 	"testing"
 
+	"warden"
 	"warden/api"
 )
 
@@ -20,5 +22,12 @@ func TestLogWriter(t *testing.T) {
 		if got := flags.writer(chunk, task, "w1"); got != want {
 			t.Errorf("%+v: writer() = %q, want %q", flags, got, want)
 		}
+	}
+}
+
+func TestInterruptionGivesTheManagersReason(t *testing.T) {
+	const why = "the grants of operator bea have changed"
+	if got := interruption("m1", api.Error(warden.Errorf(warden.CodeUnavailable, "", why))); !strings.Contains(got, ": "+why+";") {
+		t.Errorf("interruption() = %q, want %q", got, why)
 	}
 }

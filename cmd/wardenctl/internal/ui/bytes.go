@@ -41,10 +41,10 @@ func (p *ByteProgress) Add(n int) {
 	switch since := time.Since(p.drawn); {
 	case n == 0:
 	case since >= 100*time.Millisecond && TerminalOf(p.to) != nil:
-		fmt.Fprintf(p.to, "\r%s %s", p.verb, Mebibytes(p.bytes))
+		fmt.Fprintf(p.to, "\r%s %-9s", p.verb, Amount(p.bytes))
 		p.drawn, p.open = time.Now(), true
 	case since >= 5*time.Second:
-		fmt.Fprintf(p.to, "%s %s\n", p.verb, Mebibytes(p.bytes))
+		fmt.Fprintf(p.to, "%s %s\n", p.verb, Amount(p.bytes))
 		p.drawn = time.Now()
 	}
 }
@@ -54,10 +54,18 @@ func (p *ByteProgress) End() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.open {
-		fmt.Fprintf(p.to, "\r%s %s\n", p.verb, Mebibytes(p.bytes))
+		fmt.Fprintf(p.to, "\r%s %-9s\n", p.verb, Amount(p.bytes))
 	}
 	p.open = false
 }
 
-// Mebibytes formats a number of bytes.
-func Mebibytes(n uint64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+// Amount formats a number of bytes in a unit in which a small number does not read as zero.
+func Amount(n uint64) string {
+	switch {
+	case n < 1<<10:
+		return fmt.Sprintf("%d B", n)
+	case n <= 1<<20/20: // would be rounded to 0.0 MiB
+		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
+	}
+	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+}

@@ -109,7 +109,7 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 	if sent.Devices > 0 {
 		t.c.Warn("the backup lacks the volume's %d device nodes", sent.Devices)
 	}
-	t.say("Wrote %s to %s.", ui.Mebibytes(sent.Bytes), target)
+	t.say("Wrote %s to %s.", ui.Amount(sent.Bytes), target)
 	if err := t.recordBackup(ctx); err != nil && cli.Code(err) != warden.CodeUnsupported {
 		t.c.Warn("the backup is complete, but `wardenctl volume ls` may not show it: %v", api.FromError(err))
 	}
