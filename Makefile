@@ -362,7 +362,7 @@ guest: setup bin/test/warden ## the process executor on cgroup v2, with and with
 	@WARDEN_GUEST_RUN='$(RUN)' WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/guest -run TestAll -count=1 -v -timeout 4h
 .PHONY: guest
 
-# `make vm`: the README's first screen and a long story of three nodes, on Debian's kernels 6.1 and
+# `make vm`: the README's example and a long story of three nodes, on Debian's kernels 6.1 and
 # 6.12, with each rp_filter. `make vm RUN=6.12.*=2` chooses one guest.
 vm: needs-kernels setup-vm bin/test/warden ## a long story on Debian's kernels 6.1 and 6.12
 	@WARDEN_VM_LONG=1 WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/vm -run 'TestLong/$(RUN)' -count=1 -v -timeout 4h

@@ -1,5 +1,4 @@
-# HTTPS for the stack "shop", with a certificate that renews itself. This file needs the folder acme
-# beside its own.
+# HTTPS for the stack "shop", with a certificate that renews itself. This file needs ../acme.
 name: site
 x-warden:
   zone: prod

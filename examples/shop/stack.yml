@@ -1,5 +1,5 @@
 # A web program with a database and a nightly dump. The manual's page "A first application" deploys
-# this file. It needs the folder postgresql beside its own.
+# this file. It needs the folder ../postgresql.
 name: shop
 x-warden:
   zone: prod

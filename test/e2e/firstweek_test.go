@@ -18,9 +18,9 @@ func TestFirstWeek(t *testing.T) {
 	page := startProduction(t, "Three servers", world.hosts)
 	h, m1 := page.hosts, page.hosts["m1"]
 	page.prelude["m4"] = world.prelude + "export HOME=$PWD\n"
-	page.unlockKey = strings.TrimSpace(shell(t, m1, page.dir, "cat warden-keep/unlock.key"))
 	page.terminal = true
 	page.run("Finish")
+	moveKeys(page)
 
 	const application, trouble, incident = "start/first-application.md", "start/troubleshooting.md", "start/incident.md"
 	ran := map[string][]string{}
@@ -74,7 +74,7 @@ func TestFirstWeek(t *testing.T) {
 		h[name].Start()
 	}
 	run(trouble, "No manager answers")
-	shell(t, h["m2"], page.dir, "wardenctl swarm unlock <warden-keep/unlock.key")
+	shell(t, h["m2"], page.dir, "wardenctl swarm unlock <safe/warden-keep/unlock.key")
 	run(incident, "A locked manager", "A stolen manager")
 
 	h["m2"].PowerOff()

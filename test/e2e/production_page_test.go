@@ -36,6 +36,14 @@ func startProduction(t *testing.T, size string, hosts []*bed.Host) *manualPage {
 	return page
 }
 
+// moveKeys moves the keys into the folder safe, and remembers the unlock key.
+func moveKeys(page *manualPage) {
+	// The hosts share a folder.
+	page.text = strings.Replace(page.text, "scp -rp root@m1:", "cp -rp ", 1)
+	page.run("Move the keys off the cluster")
+	page.unlockKey = strings.TrimSpace(shell(page.t, page.hosts["m4"], page.dir, "cat safe/warden-keep/unlock.key"))
+}
+
 // TestProductionPageWithOneServer sets up the smallest cluster, where CI then deploys as a
 // deployer. TestFirstWeek sets up three servers.
 func TestProductionPageWithOneServer(t *testing.T) {
@@ -66,10 +74,7 @@ func TestProductionPage(t *testing.T) {
 	testcluster.AwaitSuccess(t, m1, "status", "--production", "--accept", "admin,logs")
 	wantDifferences(t, m1, "admin", "logs")
 	page.run("Finish")
-	// The hosts share a folder.
-	page.text = strings.Replace(page.text, "scp -rp root@m1:", "cp -rp ", 1)
-	page.run("Move the keys off the cluster")
-	page.unlockKey = strings.TrimSpace(shell(t, m1, page.dir, "cat safe/warden-keep/unlock.key"))
+	moveKeys(page)
 	// Step 2 restarts m3 without its settings.
 	shell(t, hosts[2], "/", "rm /etc/warden/environment")
 

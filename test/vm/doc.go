@@ -4,7 +4,7 @@
 // kernel.sh gets a kernel, and vm.sh runs any command under it. The tests build their programs on
 // this machine and then run them in the guest, because the guest is too slow for a compiler.
 //
-// `make test-kernels` runs the README's first screen, a short story of three nodes, a story of
+// `make test-kernels` runs the README's example, a short story of three nodes, a story of
 // network shares and an image under AppArmor on Linux 6.1, and a task with secrets under SELinux on
 // Linux 6.12.
 //

@@ -34,12 +34,12 @@ const (
 // guestLimit is how long one guest may run on a machine that is busy with other tests.
 const guestLimit = 40 * time.Minute
 
-// TestStockKernel runs the README's first screen and the short story on Linux 6.1.
+// TestStockKernel runs the README's example and the short story on Linux 6.1.
 func TestStockKernel(t *testing.T) {
 	boot(t, linux61, rpFilterVar+"=2")
 }
 
-// TestLong runs the README's first screen and the long story on each kernel, with each rp_filter.
+// TestLong runs the README's example and the long story on each kernel, with each rp_filter.
 func TestLong(t *testing.T) {
 	if os.Getenv(longVar) == "" {
 		t.Skip("`make vm` runs it")
@@ -54,7 +54,7 @@ func TestLong(t *testing.T) {
 	}
 }
 
-// boot runs the README's first screen and the stories in a guest with these variables.
+// boot runs the README's example and the stories in a guest with these variables.
 func boot(t *testing.T, kernel string, env ...string) {
 	t.Helper()
 	g := newGuest(t, kernel)
