@@ -390,7 +390,8 @@ func commandLines(text string) (calls [][]string) {
 		case strings.HasPrefix(line, "```"):
 			inBlock = !inBlock
 		case inBlock:
-			command, _, _ := strings.Cut(prompt.ReplaceAllString(line, ""), " # ") // without a comment
+			// without a comment
+			command, _, _ := strings.Cut(prompt.ReplaceAllString(line, ""), " # ")
 			add(command)
 		default:
 			for _, m := range quoted.FindAllStringSubmatch(line, -1) {

@@ -88,7 +88,7 @@ func newRoot(c *cli.Run, args ...string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "wardenctl",
 		Short: "Operate a Warden cluster",
-		Long: `Operate a Warden cluster. Commands go through the Unix socket of one of its daemons. After "wardenctl login",
+		Long: `Operate a Warden cluster. By default, commands go to this host's daemon. After "wardenctl login",
 they also work from your own machine.
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,

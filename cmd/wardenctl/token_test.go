@@ -9,7 +9,7 @@ import (
 func TestRevokeByTheWholeText(t *testing.T) {
 	k := newDesk(t)
 	for mint, revoke := range map[string]string{
-		"swarm join-token -q worker":        "swarm token revoke ",
+		"swarm join-token -q worker":       "swarm token revoke ",
 		"operator invite --role admin ann": "swarm token revoke ",
 		"operator invite --role admin bob": "operator update bob --key-rm ",
 	} {

@@ -39,7 +39,8 @@ func TestFirstWeek(t *testing.T) {
 	// No scheduled dump may meet the troubles below.
 	onM4(fmt.Sprintf(`sed -i 's/"0 3 /"0 %d /' stack.yml`, (time.Now().UTC().Hour()+12)%24))
 	run(application, "Deploy it with a database", "The password renews itself", "HTTPS", "The nightly dump")
-	onM4("curl -sS -X POST https://www.example.org | grep 'orders: 2'") // The restore must undo this order.
+	// The restore must undo this order.
+	onM4("curl -sS -X POST https://www.example.org | grep 'orders: 2'")
 	run(application, "Restore a dump", "Deploy from CI", "Roll back")
 	run("start/production.md", "Check the result")
 	run(trouble, "Read the status", "A task stays pending", "An image cannot be pulled", "A task fails again and again",

@@ -94,7 +94,8 @@ func serveRegistry(t *testing.T, s *outsideStory, recipes ...string) {
 	})}
 	l, err := s.outside.Listen(":443")
 	must(err)
-	go server.ServeTLS(l, filepath.Join(s.dir, "cert.pem"), filepath.Join(s.dir, "key.pem")) // ends with Close
+	// ends with Close
+	go server.ServeTLS(l, filepath.Join(s.dir, "cert.pem"), filepath.Join(s.dir, "key.pem"))
 	t.Cleanup(func() { server.Close() })
 
 	// The public images have Perl, which exampleArchive leaves out.

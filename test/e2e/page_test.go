@@ -150,7 +150,8 @@ func (p *manualPage) try(h *bed.Host, command, shown string) error {
 		p.unlockKey = key
 	}
 	ids, same := matchOutput(shown, out)
-	if strings.HasSuffix(command, "resume --dry-run") { // The order of its rows follows the placement.
+	// The order of its rows follows the placement.
+	if strings.HasSuffix(command, "resume --dry-run") {
 		same = hasLines(shown, out)
 	}
 	if !same {

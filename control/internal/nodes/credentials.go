@@ -158,7 +158,8 @@ func exportAgain(v *store.View) []string {
 		return nil
 	}
 	return []string{"have these operators run `wardenctl context export --docker CONTEXT FOLDER` again, " +
-		"because their Docker folders lack the new API CA: " + owners}
+		"because their Docker folders lack the new API CA. A context file, as for CI, also needs a new export, " +
+		"because it still trusts the removed manager: " + owners}
 }
 
 // foldersAtStake returns a warning for the demotion of a manager, which usually precedes its

@@ -192,7 +192,7 @@ func evenManagers(managers int) []string {
 		return nil
 	}
 	return []string{clusterhealth.AboutManagerCount +
-		fmt.Sprintf("%d managers, which tolerate no more failures than %d: use an odd number", managers, managers-1)}
+		fmt.Sprintf("%d managers, which are no safer than %d: use an odd number", managers, managers-1)}
 }
 
 // managersLock is held from the check that a manager may be removed until the commit, because two

@@ -53,7 +53,7 @@ var (
 		Means:    "A manager fails to write its scheduled backups.",
 		Remedies: []Remedy{do(policy.Backup, "Make a backup by hand until the cause is gone", "wardenctl backup create cluster.age")}})
 	EvenManagers = declare(Note, "managers-even", Kind{AllZones: true, Alert: "WardenFewVoters",
-		Text:     "$N managers tolerate no more failures than $Fewer: use an odd number",
+		Text:     "$N managers are no safer than $Fewer: use an odd number",
 		Remedies: []Remedy{addManager}})
 	Upgrading = declare(Note, "upgrading", Kind{Alert: "WardenVersionsDiffer",
 		Text: "an upgrade is under way: new features become available when all managers are upgraded; not upgraded yet: $Hosts"})

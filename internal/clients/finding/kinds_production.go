@@ -9,7 +9,7 @@ var (
 			"A cluster of only one node passes if that node runs tasks in a zone that allows deployers on managers",
 		Remedies: []Remedy{addManager}})
 	SetupEvenManagers = declare(Difference, "setup-even-managers", Kind{AllZones: true, Step: 1, Check: "managers",
-		Text:     "the cluster has $N managers, which tolerate no more failures than $Fewer",
+		Text:     "the cluster has $N managers, which are no safer than $Fewer",
 		Remedies: []Remedy{addManager}})
 	SetupManagerTasks = declare(Difference, "setup-manager-tasks", Kind{AllZones: true, Step: 1, Check: "manager-tasks",
 		Text: "manager $Host can run tasks, and a task that escapes there gets every key. A drain stops its tasks, " +

@@ -51,7 +51,7 @@ func (s *valueSource) addJob(cmd *cobra.Command) {
 	f.BoolVar(&s.job, "job", false, "start a round of the job that makes the secret, and wait for it")
 	f.BoolVar(&s.round.NewSeed, "new-seed", false, "give up an open or failed round, and generate another seed (with --job)")
 	f.BoolVar(&s.round.Eviction, "compromised", false,
-		"the value has leaked: run the rounds that follow an eviction, and do not wait for silent nodes (with --job)")
+		"the value has leaked: run the job as after the theft of a node, and do not wait for unreachable nodes (with --job)")
 }
 
 // check refuses arguments and flags that contradict each other.

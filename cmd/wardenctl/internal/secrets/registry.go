@@ -34,7 +34,7 @@ this is Docker Hub.
 The password is stored as a secret. A node receives it only while it gets an image from this registry for one of its tasks. Tasks
 never see it, and it is never written to the disk of a worker. With --zone, only nodes in these zones receive it.
 
-Each zone has one login for a registry, and the login without zones serves the zones that have none. Without --zone, the command
+Each zone has one login for a registry. A zone without its own login uses the one from --all-zones. Without --zone, the command
 renews your earlier login and keeps its zones. An admin never renews a deployer's login this way.
 
 The manager asks the registry whether the password is right.`,

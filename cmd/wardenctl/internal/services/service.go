@@ -207,7 +207,7 @@ func rollbackCommand(c *cli.Run) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollback SERVICE",
 		Short: "Undo the last update of a service",
-		Long: `Undo the last update of a service: its spec is again what worked before. The number of tasks stays. A secret or
+		Long: `Undo the last update of a service. It returns to its last working settings. The number of tasks stays. A secret or
 config that an operator has rotated since is pinned to the version that the tasks had then; "service update --secret-add NAME"
 lets the service follow it again. The command warns if a node that was removed as compromised had that version.
 

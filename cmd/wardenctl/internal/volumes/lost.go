@@ -20,9 +20,9 @@ func AcceptEmptyCommand(c *cli.Run) *cobra.Command {
 	return &cobra.Command{
 		Use:   "accept-empty SERVICE...",
 		Short: "Accept that the tasks of services have empty volumes in place of their data",
-		Long: `Accept that the tasks of services have empty volumes in place of their data. "wardenctl status" reports a lost
-volume, and data of the same name that a task does not get, until you run this command. Tasks that wait for such data, or for
-volumes that nodes may have, then start with empty ones. The command deletes no data.`,
+		Long: `Accept that the tasks of services have empty volumes in place of their data. A task can wait because its volume is
+lost, is on a node that it may not use, or is only claimed by a node. This command starts the task with an empty volume, and ends the
+reports about that data in "wardenctl status". It deletes no data.`,
 		Example:           "  wardenctl service accept-empty db",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
