@@ -17,8 +17,8 @@ var ownParsers = map[string]int{
 	"cmd/wardenctl/internal/secrets/reference.go": 2, "cmd/wardenctl/internal/services/mount.go": 2, "dockerspec/container_mounts.go": 2,
 	"dockerspec/service_files.go": 1, "dockerspec/service_mounts.go": 1, "stack/compose/check.go": 1,
 	// Versions and slots, which are parts of names.
-	"cmd/wardenctl/internal/opt/flags.go": 1, "cmd/wardenctl/internal/tasks/exec.go": 2, "stack/compose/extension.go": 1,
-	"stack/compose/meaning.go": 1,
+	"cmd/wardenctl/internal/opt/flags.go": 1, "cmd/wardenctl/internal/tasks/exec.go": 1, "cmd/wardenctl/internal/tasks/name.go": 1,
+	"stack/compose/extension.go": 1, "stack/compose/meaning.go": 1,
 	// Text that Warden has written.
 	"dockerspec/container.go": 1, "dockerspec/service_policies.go": 1, "stack/compose/node.go": 1,
 	// What release 0.4 has made of an ambiguous input.
