@@ -94,6 +94,13 @@ if grep -q accountDoesNotExist answer; then # The key is from another CA.
     rm -r new
     order
 fi
+# A node needs up to 15 seconds to leave a lost manager, and cannot pass a challenge on to this task
+# until then. A stolen key must not stay in use for the job's whole retry delay.
+if [ "$WARDEN_ROUND" = eviction ] && [ ! -s new/certificates/site.key ]; then
+    echo "the order has failed; trying once more in 20 seconds"
+    sleep 20
+    order
+fi
 [ -s new/certificates/site.key ] || exit 1
 
 # A failed revocation must not fail the round, or a thief who closes the account could keep the

@@ -161,6 +161,13 @@ func (s *outsideStory) startPebble(t *testing.T) (root string) {
 	return root
 }
 
+// failNextChallenge points the domain at the CA's own closed port, until a challenge has failed.
+func (s *outsideStory) failNextChallenge(t *testing.T) {
+	s.run(t, `point() { curl -fsS -d "{\"ip\": \"$1\"}" http://127.0.0.1:8055/set-default-ipv4; }
+		point 127.0.0.1 || exit
+		(until grep -q INVALID pebble.log; do sleep 0.2; done; point `+s.m.IP+`) >/dev/null 2>&1 &`)
+}
+
 func (s *outsideStory) acme(t *testing.T) {
 	s.showLogsOnFailure(t, "site_acme", "site_http", "site_https")
 	root := s.startPebble(t)
@@ -252,7 +259,11 @@ func (s *outsideStory) acme(t *testing.T) {
 	if log := out + stderr; !strings.Contains(log, "Trying to solve") || strings.Contains(log, "already valid") {
 		t.Errorf("want a challenge for each certificate, so that the account's key alone gets none:\n%s", log)
 	}
-	renewed(func() { s.ctl(t, "secret", "rotate", "--job", "--compromised", "site_tls") })
+	renewed(func() {
+		s.failNextChallenge(t)
+		shell(t, s.m, "/", "wardenctl secret rotate --timeout 3m --job --compromised site_tls")
+	})
+	testcluster.AwaitOutput(t, s.m, "the order has failed", "service", "logs", "site_acme")
 	versions("3 2")
 	statuses("Revoked", "Revoked", "Valid")
 	testcluster.AwaitOutput(t, s.m, "the earlier certificates are revoked", "service", "logs", "site_acme")
