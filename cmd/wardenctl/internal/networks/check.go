@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,7 +16,9 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/lazy"
 	"warden/internal/namelist"
+	"warden/internal/shellword"
 )
 
 func checkCommand(c *cli.Run) *cobra.Command {
@@ -48,9 +49,10 @@ their nodes. The exit code is 1 if something is wrong.`,
 			}
 			request := &api.DiagnoseNetworkRequest{Services: args}
 			if len(args) == 2 && isAddress(args[1]) {
-				if name, _, _ := strings.Cut(args[1], ":"); namedPort.MatchString(args[1]) {
+				if name, _, _ := strings.Cut(args[1], ":"); namedPort().MatchString(args[1]) {
 					return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%q is neither a service nor an IP address", warden.Clip(args[1])),
-						"name a service without the port: `wardenctl network check "+args[0]+" "+name+"`; for an outside host, give its IP address")
+						"name a service without the port: `wardenctl network check "+shellword.Quote(args[0])+" "+name+"`; "+
+							"for an outside host, give its IP address")
 				}
 				request.Services, request.Destination = args[:1], args[1]
 			}
@@ -69,7 +71,7 @@ their nodes. The exit code is 1 if something is wrong.`,
 }
 
 // namedPort matches a name with a port, such as db:5432 or dns:53/udp.
-var namedPort = regexp.MustCompile(`^[\w.-]*[A-Za-z][\w.-]*:[^:]*$`)
+var namedPort = lazy.Regexp(`^[\w.-]*[A-Za-z][\w.-]*:[^:]*$`)
 
 // isAddress reports whether an argument is meant as an address, and not as a service.
 func isAddress(arg string) bool {
