@@ -122,3 +122,13 @@ func TestErrorsAreLogged(t *testing.T) {
 		t.Errorf("want one error in the log, and a running process:\n%s", &log)
 	}
 }
+
+func TestCloseReleasesTheProcess(t *testing.T) {
+	a := connected(t, 2)[0]
+	process := a.userspace().process
+	a.Close()
+	if err := process.WithHandle(func(uintptr) {}); err == nil {
+		t.Error("the pidfd of the tunnel's process is still open after Close()")
+	}
+	a.begin()
+}

@@ -55,12 +55,14 @@ func (fac factory) findUserspace(name string, child *sandbox.Child) (*userspace,
 	if u.held, err = u.dial(); err != nil {
 		return nil, err
 	}
+	var pid int // a copy, because close resets that of u.process
 	if u.process, err = processAt(u.held); err == nil {
-		hasten(u.process.Pid)
+		pid = u.process.Pid
+		hasten(pid)
 	}
 	if child == nil {
 		if u.unconfined = err; err == nil {
-			u.unconfined = sandbox.Tunnel.Check(u.process.Pid)
+			u.unconfined = sandbox.Tunnel.Check(pid)
 		}
 	}
 	go func() { // ends with the process, or with close
@@ -71,7 +73,7 @@ func (fac factory) findUserspace(name string, child *sandbox.Child) (*userspace,
 	go func() { // short-lived; traffic need not wait for the cgroup
 		defer close(u.bounded)
 		if u.free = err; err == nil {
-			u.free = bound(fac.dir, name, u.process.Pid)
+			u.free = bound(fac.dir, name, pid)
 		}
 		if u.free != nil && !u.isDead() {
 			fac.logger.Warn("a tunnel's process has no memory cgroup, so only its own limit applies", "device", name, "error", u.free)
@@ -250,6 +252,9 @@ func (u *userspace) replace(why error) {
 // endTime, so that a systemd that hangs does not keep a dead tunnel from restarting.
 func (u *userspace) close() {
 	u.held.Close()
+	if u.process != nil {
+		_ = u.process.Release() // closes its pidfd
+	}
 	select {
 	case <-u.bounded:
 	case <-time.After(endTime):
