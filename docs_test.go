@@ -17,6 +17,7 @@ import (
 	"time"
 	"unicode"
 
+	"warden/test/shown"
 	"warden/test/testcluster"
 )
 
@@ -459,7 +460,7 @@ func transcript(t *testing.T, path string) (steps []step) {
 		line = strings.TrimSpace(line)
 		if command, ok := strings.CutPrefix(line, "# "); ok {
 			steps = append(steps, step{command: command})
-		} else if line != "" && line != "…" && len(steps) > 0 {
+		} else if line != "" && len(steps) > 0 {
 			last := &steps[len(steps)-1]
 			last.shown = append(last.shown, line)
 		}
@@ -474,7 +475,7 @@ var (
 
 // firstScreen returns the steps of the example in README.md. Its section has two blocks of
 // commands, which install and run Warden. A sentence of the form "`COMMAND` prints `TEXT`" gives
-// the output of the step that begins with COMMAND.
+// the first line of the output of the step that begins with COMMAND.
 func firstScreen(t *testing.T) (steps []step) {
 	t.Helper()
 	readme := document(t, "README.md")
@@ -501,17 +502,9 @@ func firstScreen(t *testing.T) (steps []step) {
 		if i < 0 {
 			t.Fatalf("README.md gives the output of %q, which its example does not run", m[1])
 		}
-		steps[i].shown = append(steps[i].shown, m[2])
+		steps[i].shown = append(steps[i].shown, m[2], "…")
 	}
 	return steps
-}
-
-// varying is what differs from run to run: IDs and their prefixes, keys, times.
-var varying = regexp.MustCompile(`WDN[A-Z]+-1-[0-9a-z-]+|\b[0-9a-z]{25}\b|\b[0-9a-z]{12}\b|whose ID is [0-9a-z]{10}|` +
-	`\d{4}-\d\d-\d\dT[0-9:]+Z|(\d+ |less than a |about a )(second|minute)s? ago`)
-
-func steady(s string) string {
-	return strings.Join(strings.Fields(varying.ReplaceAllString(s, "*")), " ")
 }
 
 // pause is the moment that a transcript gives daemons to start; the tests ask them.
@@ -587,24 +580,21 @@ func TestTour(t *testing.T) {
 	}
 }
 
-// step runs a command of a transcript, wants to see what is shown there, in this order, and returns
+// step runs a command of a transcript, wants the output that is shown there, and returns
 // all that it printed. Lists of tasks and logs may take a while to show it.
 func (sh *shell) step(t *testing.T, s step) (out string) {
 	t.Helper()
 	testcluster.Await(t, 40*time.Second, func() error {
 		out = sh.run(t, s.command)
-		rest := steady(out)
-		for _, want := range s.shown {
-			_, after, ok := strings.Cut(rest, steady(want))
-			if !ok && (strings.Contains(s.command, " logs ") || strings.Contains(s.command, " ps ")) {
-				return fmt.Errorf("%s =\n%s\nwant %q in it", s.command, out, want)
-			}
-			if !ok {
-				t.Fatalf("%s =\n%s\nwant %q in it", s.command, out, want)
-			}
-			rest = after
+		want := strings.Join(s.shown, "\n")
+		if _, same := shown.Match(want, out); same {
+			return nil
 		}
-		return nil
+		err := fmt.Errorf("%s =\n%s\nwant\n%s", s.command, out, want)
+		if !strings.Contains(s.command, " logs ") && !strings.Contains(s.command, " ps ") {
+			t.Fatal(err)
+		}
+		return err
 	})
 	return out
 }

@@ -13,6 +13,7 @@ import (
 
 	"warden/internal/shellword"
 	"warden/test/bed"
+	"warden/test/shown"
 	"warden/test/testcluster"
 )
 
@@ -124,7 +125,7 @@ func inTerminal(command string) string {
 	return "NO_COLOR=1 SHELL=/bin/sh script -qec " + shellword.Quote("stty cols 2000; "+command) + " /dev/null"
 }
 
-func (p *manualPage) try(h *bed.Host, command, shown string) error {
+func (p *manualPage) try(h *bed.Host, command, want string) error {
 	if pageRollout.MatchString(command) {
 		command = strings.Replace(command, "wardenctl ", "wardenctl --timeout 5m ", 1)
 	}
@@ -139,7 +140,7 @@ func (p *manualPage) try(h *bed.Host, command, shown string) error {
 		command = inTerminal(command)
 	}
 	verdict := ""
-	if strings.Contains(shown, "wardenctl: error: ") {
+	if strings.Contains(want, "wardenctl: error: ") {
 		verdict = "\ntest $? != 0"
 	}
 	out, err := h.Shell(p.dir, p.prelude[h.Name]+command+verdict)
@@ -149,13 +150,13 @@ func (p *manualPage) try(h *bed.Host, command, shown string) error {
 	if key := pageUnlockKey.FindString(out); key != "" {
 		p.unlockKey = key
 	}
-	ids, same := matchOutput(shown, out)
+	ids, same := shown.Match(want, out)
 	// The order of its rows follows the placement.
 	if strings.HasSuffix(command, "resume --dry-run") {
-		same = hasLines(shown, out)
+		same = shown.HasLines(want, out)
 	}
 	if !same {
-		return fmt.Errorf("%s# %s printed\n%s\nbut the page shows\n%s", h.Name, command, out, shown)
+		return fmt.Errorf("%s# %s printed\n%s\nbut the page shows\n%s", h.Name, command, out, want)
 	}
 	maps.Copy(p.ids, ids)
 	return err
