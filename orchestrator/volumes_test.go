@@ -88,6 +88,7 @@ func TestTasksComeBackToTheirVolumes(t *testing.T) {
 			"activate that node with `wardenctl node update --availability active a`. " +
 			"To start empty instead, delete the data with `wardenctl volume rm --force --node a data`"},
 		{scheduler.ClassDown, "no suitable node (volume \"data\" is on node b; 1 node down): start that node. " +
+			"If its host is dead or stolen, follow docs/start/incident.md. " +
 			"To start empty instead, delete the data with `wardenctl volume rm --force --node b data`"},
 	} {
 		if st := b.wanted(db)[i].Status; st.Message != want.text || st.ReasonClass != want.class {

@@ -79,6 +79,8 @@ func (p *placer) keepData(g *Group, last filter, from int, ties []tie) string {
 		do = "activate that node with `wardenctl node update --availability active " + shellword.Quote(p.ref(from)) + "`"
 	}
 	switch {
+	case to == "" && !p.ready.has(from):
+		return do + ". If its host is dead or stolen, follow docs/start/incident.md"
 	case to == "":
 		return do
 	case obstacle != "" && !p.ready.has(from):
