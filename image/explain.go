@@ -88,7 +88,7 @@ func explainDownload(ctx context.Context, host string, err error) error {
 	case t.StatusCode >= 500:
 		return failure(warden.CodeUnavailable, "", "%s has an internal error (HTTP status %d)", server, t.StatusCode)
 	case t.StatusCode == http.StatusUnauthorized && server == host:
-		return failure(warden.CodeDenied, "log in, on a manager: `wardenctl registry login --username USER "+host+"`",
+		return failure(warden.CodeDenied, "log in with `wardenctl registry login --username USER "+host+"`",
 			"%s wants other credentials (HTTP status 401)", server)
 	}
 	return failure(warden.CodeDenied, allow, "%s, or a firewall before it, refuses the request (HTTP status %d)", server, t.StatusCode)
@@ -171,7 +171,7 @@ func senseless(op, host string) error {
 }
 
 func refused(op, host string, status int) error {
-	logIn := "check the name of the image; or log in, on a manager: `wardenctl registry login --username USER " + host + "`"
+	logIn := "check the name of the image; or log in with `wardenctl registry login --username USER " + host + "`"
 	switch {
 	case status == http.StatusUnauthorized: // Docker Hub also answers so for an unknown repository.
 		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "%w, or wants other credentials", imageref.ErrMissing), logIn)

@@ -316,7 +316,7 @@ var refusals = []refusalOf{
 		" canceled", "no route to host", "is unreachable", "closed network connection"},
 		warden.CodeUnavailable, "its registry cannot be reached", "Warden tries again; check that the registry runs and that the node can reach it"},
 	{[]string{"may require", "unauthorized: ", " unauthorized", "authentication required", "no basic auth", "access denied", "denied: ", " forbidden", "to an https server"}, warden.CodeInvalid,
-		"its registry does not have the image or requires a login", "check the name; or log in, on a manager: `wardenctl registry login --username USER REGISTRY`"},
+		"its registry does not have the image or requires a login", "check the name; or log in with `wardenctl registry login --username USER REGISTRY`"},
 	// The containerd image store ends this message with "not found". It also says "no matching
 	// manifest" of a missing image whose name contains "platform", so a later row has that phrase.
 	{[]string{"no match for platform"}, warden.CodeInvalid, otherArchitectures, buildHint},
