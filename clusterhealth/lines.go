@@ -6,8 +6,8 @@ import (
 	"warden/api"
 )
 
-// This file holds fixed parts of the lines of a StatusReply. A client needs them to recognise the
-// lines of an older manager, which sends no findings.
+// This file holds fixed parts of the lines in a manager's replies. A client needs them to
+// recognise the lines that have no code, such as the status of an older manager.
 
 const (
 	// AboutUpdates begins the line that names the services whose update is paused.
@@ -19,6 +19,10 @@ const (
 	// AboutIncomplete begins each step in a RemoveNodeReply that names a gap in the list of
 	// secrets.
 	AboutIncomplete = "the list of secrets may be incomplete: "
+	// AboutLogin begins each step in a RemoveNodeReply that concerns the password of a registry.
+	AboutLogin = "change the password for registry "
+	// AboutUnchecked begins the warning of a login that the registry has not confirmed.
+	AboutUnchecked = "the password was stored, but not checked: "
 )
 
 // AboutNode begins each line about one node. A node chooses its host name freely, so such a line
@@ -44,7 +48,7 @@ func AboutManagers(r *api.StatusReply) string {
 // the others cannot tell it from a manager that is switched off or stolen.
 func BringBack(autolock bool) string {
 	if autolock {
-		return "A manager is locked after a restart: if its host is still in your hands, run `wardenctl swarm unlock` there"
+		return "A silent manager may be down, or locked after a restart: if its host is still in your hands, run `wardenctl swarm unlock` there"
 	}
 	return "Run `wardenctl status` on each silent manager, and start its daemon if it is down"
 }

@@ -172,7 +172,7 @@ func TestRemoveNodeOfAManager(t *testing.T) {
 		t.Errorf("calls = %v, want new keys first, then the managers' answers", w.cluster.calls)
 	}
 	if r.Id != m2.Id || r.Role != api.Role_ROLE_MANAGER || !r.AllSecrets || fmt.Sprint(r.SilentManagers) != "[m3]" ||
-		fmt.Sprint(r.Done) != "[revoked 2 outstanding join tokens rotated]" || len(r.Todo) != 5 || fmt.Sprint(r.Todo[:2]) != "[root "+r.SecretsTodo+"]" ||
+		fmt.Sprint(r.Done) != "[revoked 2 outstanding join tokens rotated]" || len(r.Todo) != 6 || fmt.Sprint(r.Todo[:2]) != "[root "+r.SecretsTodo+"]" ||
 		r.SecretsTodo == "" {
 		t.Errorf("reply = %v", r)
 	}

@@ -165,7 +165,7 @@ func TestWhoseDockerFoldersStop(t *testing.T) {
 		&api.UpdateNodeRequest{Reference: m2.Id, Role: api.Role_ROLE_WORKER}).Warnings, owners, "!bob", "!gone")
 	wantText(t, "the notes before", notes(), "!Docker folders")
 	wantText(t, "to do", do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: m2.Id, Force: true}).Todo,
-		owners, "A context file, as for CI")
+		owners, "for a file such as CI's")
 	wantText(t, "the notes after", notes(), "was replaced: alice (key alice-key).")
 }
 

@@ -105,7 +105,7 @@ func TestLogInAfterACompromise(t *testing.T) {
 	storetest.Propose(t, w.store, store.Put(task, 0))
 	storetest.Propose(t, w.store, store.Put(storetest.Placed(task, node.Id), 1))
 	r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: node.Id, Compromised: true})
-	if len(r.Exposures) != 1 || r.Exposures[0].Registry != "registry.example" || len(r.Todo) != 1 || !strings.Contains(r.Todo[0], "change the password for registry registry.example there") {
+	if len(r.Exposures) != 1 || r.Exposures[0].Registry != "registry.example" || len(r.Todo) != 1 || !strings.Contains(r.Todo[0], "change the password for registry registry.example, ") {
 		t.Errorf("RemoveNode of a node that had a password = %v", r)
 	}
 	for _, what := range []string{"with the same password", "after a logout"} {

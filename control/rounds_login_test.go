@@ -39,6 +39,26 @@ func TestARoundTriesAChangedLogin(t *testing.T) {
 	w.wantStatus("the last round has failed")
 }
 
+func TestTheStepsForAStolenLoginLeaveOutWhatIsDone(t *testing.T) {
+	w := withLogin(t)
+	w.respecify("job", func(s *api.ServiceSpec) { s.Task.Constraints = []string{"node.hostname==b"} })
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.nodes["a"].Id, Force: true, Compromised: true})
+	w.request(&api.RoundOptions{Eviction: true})
+	w.wantStatus("`wardenctl service ps job` shows why")
+	w.wantEviction()
+
+	// These rounds do not count, because the thief could still log in afterwards.
+	const roundsNext = "refuses the stolen value, run `wardenctl secret rotate --job --compromised pw`"
+	w.changeLogin("second")
+	w.succeed("two")
+	w.wantStatus(roundsNext)
+	w.request(&api.RoundOptions{Eviction: true})
+	w.succeed("three")
+	w.wantStatus(roundsNext)
+	w.succeed("four")
+	w.wantStatus("refuses the stolen value, and then run `wardenctl secret revoked admin`")
+}
+
 func TestAMadeLoginStartsNoRound(t *testing.T) {
 	w := withLogin(t)
 	w.create(makerSpec(func(s *api.ServiceSpec) { s.Name, s.Task.Makes = "other", &api.Making{Secrets: []string{"admin"}} }))

@@ -60,7 +60,7 @@ func TestStatusReportsStolenValuesUntilTheyAreOutOfUse(t *testing.T) {
 		w.remove("box", stolen == "box")
 		if stolen == "m2" {
 			w.wantStatus("after a plain removal", nothing, nothing)
-			wantText(t, "the steps", w.remove("m2", true).Todo, "`wardenctl backup recipient ls`", "outside hosts", "root CA in")
+			wantText(t, "the steps", w.remove("m2", true).Todo, "`wardenctl backup recipient ls`", "outside hosts", "root CA in", "a new cluster")
 		}
 		w.wantStatus("before the rotation", nothing, "a thief can still use secret db, stolen from "+stolen)
 

@@ -100,3 +100,13 @@ func TestServiceCreateAtATerminal(t *testing.T) {
 		}
 	})
 }
+
+// A task without a node has no logs, so the hint must name another command.
+func TestARoundWithoutANodeNamesExplain(t *testing.T) {
+	t.Parallel()
+	exit, screen := screenOf(t, t.Context(), func(string) {}, "--host", serveManager(t), "--timeout", "2m",
+		"service", "create", "--name", "job", "--makes", "pw", "host", "true")
+	if want := "`wardenctl service explain job`"; exit == ui.ExitDone || !strings.Contains(screen, want) {
+		t.Errorf("service create = exit %d,\n%s\nwant a failure that names %s", exit, screen, want)
+	}
+}

@@ -36,6 +36,9 @@ func (f *fake) LogIn(_ context.Context, r *api.LogInRequest) (*api.ChangeReply, 
 	if strings.HasPrefix(r.GetRegistry(), "away") {
 		reply.Warnings = append(reply.Warnings, "the password was stored, but not checked: its host name does not resolve")
 	}
+	if r.GetAllZones() {
+		reply.Warnings = append(reply.Warnings, "the login names no zone")
+	}
 	return reply, nil
 }
 

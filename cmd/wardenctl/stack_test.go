@@ -51,18 +51,20 @@ func serveManager(t *testing.T) string {
 	}
 	st := storetest.Open(t, cluster.Id, self, store.Wrap(cluster), store.Wrap(storetest.Zone(warden.DefaultZone)), store.Wrap(storetest.Zone("pci")), store.Wrap(storetest.Manager(self)))
 	logger, server, socket := slog.New(slog.DiscardHandler), grpc.NewServer(), filepath.Join(t.TempDir(), "s")
-	api.RegisterControlServer(server, control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: st, Cluster: noSessions{}, Logger: logger}).As(&api.Actor{Kind: "uid", Name: "0", Via: self}))
+	calls := control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: st, Cluster: noSessions{}, Logger: logger})
+	api.RegisterControlServer(server, calls.As(&api.Actor{Kind: "uid", Name: "0", Via: self}))
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 2)
+	ended := make(chan error, 3)
 	go func() { ended <- server.Serve(l) }()
+	go func() { calls.Renew(t.Context(), nil); ended <- nil }() // No job runs, so no values are collected.
 	go func() {
 		ended <- orchestrator.New(orchestrator.Config{Store: st, NodeID: self, Logger: logger,
 			Liveness: func(string) api.Liveness { return api.Liveness_LIVENESS_DOWN }, LivenessChanged: func() <-chan struct{} { return nil }}).Run(t.Context())
 	}()
-	t.Cleanup(func() { server.Stop(); <-ended; <-ended })
+	t.Cleanup(func() { server.Stop(); <-ended; <-ended; <-ended })
 	return "unix://" + socket
 }
 
@@ -103,7 +105,7 @@ func TestStackAtATerminal(t *testing.T) {
 	shows(exit, ui.ExitFailed, screen, "created service app_a", "waiting for stack app: interrupted", "the stack was deployed")
 	exit, screen = screenOf(t, t.Context(), func(string) {}, deploy...)
 	shows(exit, ui.ExitFailed, screen, "app: nothing changed", "overall progress: 1 out of 3 services", "app_b:    0/1 pending: no suitable node",
-		"waiting for service app_a: 0 of 1 tasks run", "waiting for service app_b", "2 of 3 services did not come up")
+		"waiting for service app_a: 0 of 1 tasks run", "waiting for service app_b", "the deploy has failed for 2 of 3 services")
 	exit, screen = screenOf(t, t.Context(), func(string) {}, "--host", host, "stack", "ps", "--filter", "name=app_b", "--format", "<{{.Name}}>", "app")
 	shows(exit, ui.ExitDone, screen, "<app_b.1>")
 	exit, screen = screenOf(t, t.Context(), func(string) {}, "--host", host, "stack", "rm", "app")

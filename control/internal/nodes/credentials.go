@@ -157,9 +157,9 @@ func exportAgain(v *store.View) []string {
 	if owners == "" {
 		return nil
 	}
-	return []string{"have these operators run `wardenctl context export --docker CONTEXT FOLDER` again, " +
-		"because their Docker folders lack the new API CA. A context file, as for CI, also needs a new export, " +
-		"because it still trusts the removed manager: " + owners}
+	return []string{"renew each exported login, because it still trusts the removed manager: " +
+		"`wardenctl context export CONTEXT FILE` for a file such as CI's, and " +
+		"`wardenctl context export --docker CONTEXT FOLDER` for a Docker folder. Tell these operators: " + owners}
 }
 
 // foldersAtStake returns a warning for the demotion of a manager, which usually precedes its

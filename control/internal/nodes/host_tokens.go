@@ -108,7 +108,7 @@ func checkJoiners(v *store.View, n *api.Node) []string {
 	for _, o := range joiners {
 		names = append(names, fmt.Sprintf("%s (%s, from %s)", o.Hostname, o.Id, cmp.Or(o.Ip, "an unknown address")))
 	}
-	return report.Line("check the nodes that joined with a token that the host can have, even if that token has ended since. "+
-		"Remove each node that is not yours with `--compromised --rotate`. "+
+	return report.Line("check that these nodes are yours, because the thief may have added a node with one of the host's join tokens. "+
+		"If one is not yours, remove it with `--compromised --rotate`. "+
 		"The newest come first: ", names, "")
 }

@@ -18,7 +18,7 @@ func TestReportOfAnEndedToken(t *testing.T) {
 	v := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(joiner)).View()
 	stolen := &api.Node{Zone: "pci", TokenId: joiner.TokenId}
 	got := fmt.Sprint(hostCredentials(v, &eviction{node: stolen, tombstone: &api.Tombstone{}}, nil, true), checkJoiners(v, stolen))
-	for _, want := range []string{"none of zone pci was still valid", "even if that token has ended since"} {
+	for _, want := range []string{"none of zone pci was still valid", "the thief may have added a node"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the report = %s, want %q in it", got, want)
 		}

@@ -135,7 +135,7 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 	}
 }
 
-// checkAdminsWork returns the steps that find an attacker's changes which no rotation undoes, such
+// checkAdminsWork returns the steps against an attacker's changes which no rotation undoes, such
 // as a new recipient of backups.
 func checkAdminsWork() []string {
 	return []string{
@@ -145,5 +145,7 @@ func checkAdminsWork() []string {
 			"the removed manager may have added an issuer, keys for one, or a binding",
 		"check the root CA in `wardenctl swarm ca`, and the outside hosts in `wardenctl identity status`: " +
 			"the removed manager may have replaced the root or issued identities",
+		"if the attacker may have had the manager while it was unlocked, also build a new cluster, " +
+			"because the attacker could have entered other nodes. See docs/secure/threats.md#a-compromised-manager",
 	}
 }

@@ -312,8 +312,9 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 // changeLogins returns an instruction for each registry whose password the node had.
 func changeLogins(seen []*api.Exposure) (todo []string) {
 	for _, e := range seen {
-		if line := fmt.Sprintf("change the password for registry %s there, then run `wardenctl registry login`: the node had it, or an earlier one",
-			e.Registry); e.Registry != "" && !slices.Contains(todo, line) {
+		line := clusterhealth.AboutLogin + e.Registry + ", and store the new one with `wardenctl registry login`: " +
+			"the node had this password, or an earlier one"
+		if e.Registry != "" && !slices.Contains(todo, line) {
 			todo = append(todo, line)
 		}
 	}

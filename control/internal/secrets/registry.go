@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
@@ -113,11 +114,11 @@ func tryLogin(ctx context.Context, s *core.Call, registry string, r *api.LogInRe
 	case err == nil:
 		return "", nil
 	case ctx.Err() != nil:
-		return "the password was stored, but not checked: the registry did not answer within " + logInFor.String(), nil
+		return clusterhealth.AboutUnchecked + "the registry did not answer within " + logInFor.String(), nil
 	case warden.CodeOf(err) == warden.CodeDenied:
 		return "", err
 	}
-	return "the password was stored, but not checked: " + report.WithHint(err), nil
+	return clusterhealth.AboutUnchecked + report.WithHint(err), nil
 }
 
 // planLogin returns the change that stores the login, and warnings about its zones. id is for a new

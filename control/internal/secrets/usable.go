@@ -112,7 +112,7 @@ func (u *usable) step(v *store.View) string {
 	}
 	switch {
 	case seeded && !job.Rounds.Settled() && job.Rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION:
-		return "wait for the rounds of job " + job.Spec.Name
+		return "job " + job.Spec.Name + " has not finished replacing it. If this lasts, `wardenctl service ps " + job.Spec.Name + "` shows why"
 	case seeded && (!u.current || NeedsEviction(v)(job)):
 		return rounds
 	case job != nil && u.current && job.Rounds.Settled() && !NeedsEviction(v)(job):
@@ -120,8 +120,12 @@ func (u *usable) step(v *store.View) string {
 			". If it is not confidential, store it again with `wardenctl secret rotate " + u.name + " FILE`" + confirm
 	case user != nil && u.current:
 		return "job " + user.Spec.Name + " logs in with it; " + makerlogin.Hint(u.name, user.Spec.Task.Makes.Secrets[0])
+	case user != nil && user.Rounds.Settled() &&
+		user.Rounds.GetEvictedNs() > v.SecretVersion(u.secret.Id, u.secret.CurrentVersion).GetMeta().GetCreatedNs():
+		return "make sure that the database or other system refuses the stolen value" + confirm +
+			". If the value still works, see " + makerlogin.Manual
 	case user != nil:
-		return "make sure that the server refuses the stolen value, run `wardenctl secret rotate --job --compromised " +
+		return "make sure that the database or other system refuses the stolen value, run `wardenctl secret rotate --job --compromised " +
 			user.Spec.Task.Makes.Secrets[0] + "`" + confirm + ". See " + makerlogin.Manual
 	// In the round of an eviction, a job can revoke its older values, as the ACME recipe does.
 	case job != nil && (u.current || slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool {

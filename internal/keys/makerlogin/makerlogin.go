@@ -7,10 +7,10 @@ import "fmt"
 // Hint returns the steps that change a stolen login. made names one of the secrets that the job
 // makes. The steps also replace the made values, which the thief could have set.
 func Hint(login, made string) string {
-	return fmt.Sprintf("if the server sets this password at each start, as the recipes with a start.sh do, "+
-		"run `wardenctl secret rotate --generate %[1]s`; otherwise change it in the server first, "+
-		"and run `wardenctl secret rotate %[1]s FILE`. Then run `wardenctl secret rotate --job --compromised %[2]s`, "+
-		"and if that succeeds, `wardenctl secret revoked %[1]s`. See %[3]s", login, made, Manual)
+	return fmt.Sprintf("if the database or broker sets this password at each start, as the examples with a start.sh do, "+
+		"run `wardenctl secret rotate --generate %[1]s`. Otherwise change the password there first, "+
+		"and run `wardenctl secret rotate %[1]s FILE`. Then run `wardenctl secret rotate --job --compromised %[2]s`. "+
+		"If that succeeds, run `wardenctl secret revoked %[1]s`. See %[3]s", login, made, Manual)
 }
 
 // Manual names the section of the manual that has the details.

@@ -207,6 +207,10 @@ func auditRow(r *api.AuditRecord, o *api.AuditObject, hostnames map[string]strin
 	if r.GetCode() != "" && len(o.GetZones()) > 0 && o.Field("zone") == nil {
 		details = strings.TrimSpace("zone=" + strings.Join(o.GetZones(), ",") + " " + details)
 	}
+	// No other list has the ID of a removed node, and a new node may have taken its name.
+	if o.GetKind() == api.Kind_KIND_TOMBSTONE && o.GetId() != "" {
+		details = strings.TrimSpace(details + " id=" + o.GetId())
+	}
 	// A refusal is usually recorded within a second or two.
 	if ns := r.GetOccurredNs(); ns != 0 && (whole || time.Duration(r.GetTimeNs()-ns).Abs() > 5*time.Second) {
 		details = strings.TrimSpace("occurred=" + ui.Moment(ns) + " " + details)

@@ -42,3 +42,10 @@ func TestRefusalShowsItsZone(t *testing.T) {
 		}
 	}
 }
+
+func TestARemovedNodeShowsItsID(t *testing.T) {
+	o := &api.AuditObject{Kind: api.Kind_KIND_TOMBSTONE, Name: "w4", Id: "8pz1nhyax7v1ckgzcnde0mp0j"}
+	if got, want := auditRow(&api.AuditRecord{}, o, nil, false)["Details"], "id="+o.Id; got != want {
+		t.Errorf("auditRow() has the details %q, want %q", got, want)
+	}
+}

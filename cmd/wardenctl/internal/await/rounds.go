@@ -31,9 +31,10 @@ func ForRounds(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cli.Daemo
 // also when no node takes the task. Errors: CodeUnavailable, CodeTimeout.
 func (w *Wait) Rounds(d *cli.Daemon, id, name string) error {
 	op, began := "waiting for job "+name, time.Now()
-	goesOn := fmt.Sprintf("Warden keeps trying: see `wardenctl service logs %s` and `wardenctl status`", name)
 	shown, now, gained := ui.Display{Out: w.Screen}, "the round has not begun", began
+	unplaced := false
 	for {
+		goesOn := fmt.Sprintf("Warden keeps trying: see `wardenctl service logs %s` and `wardenctl status`", name)
 		lines, err := d.AllLines(w.Ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Services: []string{id}})
 		if err != nil && w.Ctx.Err() == nil && !api.Transient(err) {
 			return err
@@ -52,14 +53,17 @@ func (w *Wait) Rounds(d *cli.Daemon, id, name string) error {
 				}
 				return cli.Ongoing(warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the round has failed: %s", s.GetRounds().GetMessage()), goesOn))
 			}
-			was, unplaced := now, false
+			was := now
 			if now, unplaced = roundText(w.Ctx, d, s, lines[0].GetRenewal()); now != was || lines[0].GetRollout().GetRunning() > 0 {
 				gained = time.Now()
 			}
-			if unplaced && w.Attended && time.Since(gained) > convergence.SettleTime {
+			shown.Show([]string{ui.Clean(name + ": " + now)})
+		}
+		if unplaced {
+			goesOn = fmt.Sprintf("Warden keeps trying: `wardenctl service explain %s` says why each node refuses the task", name)
+			if err == nil && w.Attended && time.Since(gained) > convergence.SettleTime {
 				return cli.Ongoing(warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%s", now), goesOn))
 			}
-			shown.Show([]string{ui.Clean(name + ": " + now)})
 		}
 		if err := w.Pause(min(max(time.Since(began)/4, roundPollMin), PollPeriod), gained, op, now, goesOn); err != nil {
 			return err

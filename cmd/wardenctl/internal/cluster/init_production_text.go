@@ -120,7 +120,7 @@ func (p *productionInit) printNext(d *cli.Daemon, cluster *api.Cluster, node *ap
 	for _, join := range joins {
 		p.c.Printf("    %s swarm join-token --uses 1 %s\n", ctl, join)
 	}
-	p.c.Printf("\nUnless you have written cluster.yml, save the output of `%s swarm export` under that name.\n"+
+	p.c.Printf("\nIf you have no cluster.yml yet, save the output of `%s swarm export` under that name.\n"+
 		"Add yourself to that file, as in \"operators: {NAME: {grant: [admin]}}\".\n", ctl)
 	if takesTasks(node) {
 		p.c.Println(`To let deployers such as CI run tasks on managers, give the zone prod "deploy-on-managers: allow".`)

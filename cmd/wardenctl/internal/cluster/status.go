@@ -37,14 +37,19 @@ func StatusCommand(c *cli.Run) *cobra.Command {
 		Short: "Show the health of the cluster and of this daemon",
 		Long: `Show the health of the cluster and of this daemon, as this daemon sees it: leader, lock, nodes, certificates that
 expire soon, and tasks that do not run, with the reason. The exit code is 1 if something is unwell; a locked manager counts as
-unwell. At a terminal, the verdict and the problems come first. The manual's page "Findings" explains each code.
+unwell. After a mere warning, such as a stolen secret, it is 0. The manual's page "Findings" explains each code.
 
 --json prints the status as JSON. "Findings" has each problem and note with its code and remedies.
 "Facts" has the daemon's counters, which ` + "`warden run --metrics`" + ` also exports to Prometheus.
 
 --production instead compares the cluster with the manual's page "Going to production", and prints each difference with the command
 that removes it. Logs that do not arrive and backups that fail are differences too.
-The exit code is 1 if there is a difference that you have not named with --accept. It needs the role auditor or admin.`,
+The exit code is 1 if there is a difference that you have not named with --accept. It needs the role auditor or admin.
+
+# Layout
+
+At a terminal, the verdict, the problems and the warnings come first. In a pipe, the verdict is missing, the problems come last,
+and the warnings are among the notes.`,
 		Example: "  wardenctl status\n  wardenctl status --format '{{.State}} {{.Leader}}'\n  wardenctl status --json\n" +
 			"  wardenctl status --production --accept host-network/monitoring",
 		Args: opt.Takes(0, 0),
@@ -335,8 +340,11 @@ func (h *health) writeNodes(w io.Writer) error {
 func problemLines(problems []*api.TaskProblem) []string {
 	lines := make([]string, 0, len(problems))
 	for _, p := range problems {
-		lines = append(lines, fmt.Sprintf("%s.%d (%s): %s: %s", p.GetServiceName(), p.GetSlot(), ui.ShortID(p.GetTaskId()), p.GetState(),
-			cmp.Or(p.GetReason(), "no reason given")))
+		line := fmt.Sprintf("%s.%d (%s): %s", p.GetServiceName(), p.GetSlot(), ui.ShortID(p.GetTaskId()), p.GetState())
+		if p.GetReason() != p.GetState() {
+			line += ": " + cmp.Or(p.GetReason(), "no reason given")
+		}
+		lines = append(lines, line)
 	}
 	slices.Sort(lines)
 	return lines

@@ -97,3 +97,10 @@ func TestStatusLeadsWithTheCause(t *testing.T) {
 		}
 	}
 }
+
+func TestAReasonDoesNotRepeatTheState(t *testing.T) {
+	got := problemLines([]*api.TaskProblem{{ServiceName: "web", Slot: 1, TaskId: "t1", State: "starting", Reason: "starting"}})
+	if want := "web.1 (t1): starting"; got[0] != want {
+		t.Errorf("problemLines() = %q, want %q", got, want)
+	}
+}

@@ -36,3 +36,13 @@ func TestAnIncompleteListOfSecretsPromisesNothing(t *testing.T) {
 		t.Errorf("writeRemoval() = %q, %v, want no claim that the node never had a secret", &out, err)
 	}
 }
+
+func TestARotationReportsLoginsItself(t *testing.T) {
+	reply := &api.RemoveNodeReply{Id: warden.NewID(), Todo: []string{clusterhealth.AboutLogin + "registry.example"}}
+	for _, rotates := range []bool{false, true} {
+		var out bytes.Buffer
+		if err := WriteRemoval(&out, reply, true, rotates); err != nil || strings.Contains(out.String(), "registry.example") == rotates {
+			t.Errorf("WriteRemoval(rotates: %t) = %q, %v, want the login's step only without a rotation", rotates, &out, err)
+		}
+	}
+}

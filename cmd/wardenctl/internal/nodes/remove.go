@@ -136,16 +136,22 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 			return "", WriteRemoval(c.Stdout, reply, f.compromised, f.rotate)
 		})
 	})(cmd, args)
-	if f.compromised && len(evicted) > 0 {
-		defer printUsable(c, cmd)
+	if !f.compromised || len(evicted) == 0 {
+		return err
 	}
-	if !f.rotate || len(evicted) == 0 {
+	if !f.rotate {
+		printUsable(c, cmd)
 		return err
 	}
 	if err != nil {
 		c.Warn("a node that was not removed may get the new values, so its removal needs --rotate too")
 	}
-	return ui.Join(err, rotateSeen(c, cmd, evicted, f.generate))
+	left := rotateSeen(c, cmd, evicted, f.generate)
+	printUsable(c, cmd)
+	if err == nil && left != nil {
+		c.Note("the removal has succeeded, and the errors below name work that is left. docs/start/incident.md has the steps in order")
+	}
+	return ui.Join(err, left)
 }
 
 // printUsable prints what a thief can still use.
@@ -161,7 +167,7 @@ func printUsable(c *cli.Run, cmd *cobra.Command) {
 
 // WriteRemoval prints the secrets and other credentials that a removed node held, the steps that
 // were taken, and the steps that remain. It omits empty sections. If rotates is set, the command
-// rotates the secrets itself, so that step is not listed.
+// handles the secrets and logins afterwards, so their steps are not listed.
 func WriteRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates bool) error {
 	name := fmt.Sprintf("%s (%s, %s)", ui.Clean(cmp.Or(reply.GetHostname(), reply.GetId())), ui.ShortID(reply.GetId()), reply.GetRole().Word())
 	if compromised || len(reply.GetExposures()) > 0 || reply.GetAllSecrets() {
@@ -203,7 +209,9 @@ func WriteRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 	ui.WriteLines(w, "\nDone:", reply.GetDone())
 	todo := reply.GetTodo()
 	if rotates {
-		todo = slices.DeleteFunc(slices.Clone(todo), func(line string) bool { return line == reply.GetSecretsTodo() })
+		todo = slices.DeleteFunc(slices.Clone(todo), func(line string) bool {
+			return line == reply.GetSecretsTodo() || strings.HasPrefix(line, clusterhealth.AboutLogin)
+		})
 	}
 	ui.WriteLines(w, "\nTo do:", todo)
 	return nil

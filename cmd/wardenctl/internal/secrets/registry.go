@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
@@ -75,7 +76,7 @@ The manager asks the registry whether the password is right.`,
 				}
 				c.Changed(reply)
 				done := "logged in as"
-				if len(reply.GetWarnings()) > 0 { // the registry may not have been asked
+				if slices.ContainsFunc(reply.GetWarnings(), func(w string) bool { return strings.HasPrefix(w, clusterhealth.AboutUnchecked) }) {
 					done = "stored the login of"
 				}
 				c.Printf("%s: %s %s\n", registry, done, ui.Clean(request.User))

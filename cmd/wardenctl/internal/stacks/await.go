@@ -52,7 +52,7 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 	if len(failed) == 0 {
 		return nil
 	}
-	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "%d of %s did not come up", len(failed),
+	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "the deploy has failed for %d of %s", len(failed),
 		namelist.Plural(len(watch.Services), "service", "services"))
 	return ui.Join(append(failed, warden.Hint(sum, "the stack remains in the cluster: see `wardenctl stack ps "+name+"`"))...)
 }

@@ -258,7 +258,7 @@ func stopped(d *cli.Daemon, cmd *cobra.Command, failed []error, op, progress str
 			seen[err.Error()], all = true, append(all, err)
 		}
 	}
-	return ui.Join(append(all, warden.Hint(warden.Errorf(warden.CodeOf(all[0]), op, "%s", progress), again))...)
+	return ui.Join(append(all, warden.Hint(warden.Errorf(warden.CodeOf(all[0]), op, "%s", progress), "once the cause is gone, "+again))...)
 }
 
 func printChange(c *cli.Run, ch *stack.Change) {

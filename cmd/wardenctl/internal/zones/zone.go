@@ -123,6 +123,10 @@ a share that the egress list forbids is stopped.` +
 			return err
 		}
 		c.Println(args[0])
+		// Many hints name this command, and the cluster does not know whether a file describes it.
+		if ui.TerminalOf(c.Stdout.W) != nil {
+			c.Note("if you keep a cluster file, make this change there too, or the next `wardenctl swarm apply` undoes it")
+		}
 		return nil
 	})
 	settings.Zone.UpdateFlags(cmd.Flags(), &request)
