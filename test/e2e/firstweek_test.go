@@ -27,7 +27,8 @@ func TestFirstWeek(t *testing.T) {
 	run := func(path string, headings ...string) {
 		t.Helper()
 		page.turnTo(path)
-		page.text = strings.ReplaceAll(page.text, "$(date +%F)", "today") // Midnight may pass.
+		page.text = strings.ReplaceAll(page.text, "$(date +%F)", "today")   // Midnight may pass.
+		page.text = strings.ReplaceAll(page.text, "db=yes m3", "db=yes m5") // By then, m5 has replaced m3.
 		for _, heading := range headings {
 			page.run(heading)
 		}
