@@ -59,6 +59,18 @@ func TestTheStepsForAStolenLoginLeaveOutWhatIsDone(t *testing.T) {
 	w.wantStatus("refuses the stolen value, and then run `wardenctl secret revoked admin`")
 }
 
+func TestEarlierRoundsDoNotCountForAStolenLogin(t *testing.T) {
+	w := withLogin(t)
+	w.respecify("job", func(s *api.ServiceSpec) { s.Task.Constraints = []string{"node.hostname==b"} })
+	w.changeLogin("second")
+	w.succeed("two")
+	w.request(&api.RoundOptions{Eviction: true})
+	w.succeed("three")
+	w.succeed("four")
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.nodes["a"].Id, Force: true, Compromised: true})
+	w.wantStatus("refuses the stolen value, run `wardenctl secret rotate --job --compromised pw`")
+}
+
 func TestAMadeLoginStartsNoRound(t *testing.T) {
 	w := withLogin(t)
 	w.create(makerSpec(func(s *api.ServiceSpec) { s.Name, s.Task.Makes = "other", &api.Making{Secrets: []string{"admin"}} }))

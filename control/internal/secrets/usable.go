@@ -120,7 +120,7 @@ func (u *usable) step(v *store.View) string {
 			". If it is not confidential, store it again with `wardenctl secret rotate " + u.name + " FILE`" + confirm
 	case user != nil && u.current:
 		return "job " + user.Spec.Name + " logs in with it; " + makerlogin.Hint(u.name, user.Spec.Task.Makes.Secrets[0])
-	case user != nil && user.Rounds.Settled() &&
+	case user != nil && user.Rounds.Settled() && !u.stolenAfterRoundsOf(user) &&
 		user.Rounds.GetEvictedNs() > v.SecretVersion(u.secret.Id, u.secret.CurrentVersion).GetMeta().GetCreatedNs():
 		return "make sure that the database or other system refuses the stolen value" + confirm +
 			". If the value still works, see " + makerlogin.Manual
@@ -128,9 +128,7 @@ func (u *usable) step(v *store.View) string {
 		return "make sure that the database or other system refuses the stolen value, run `wardenctl secret rotate --job --compromised " +
 			user.Spec.Task.Makes.Secrets[0] + "`" + confirm + ". See " + makerlogin.Manual
 	// In the round of an eviction, a job can revoke its older values, as the ACME recipe does.
-	case job != nil && (u.current || slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool {
-		return e.Theft.RemovedNs > job.Rounds.GetEvictedNs()
-	})):
+	case job != nil && (u.current || u.stolenAfterRoundsOf(job)):
 		return rounds + ", " + revoke
 	case job != nil && !supplied:
 		return "unless `wardenctl service logs " + job.Spec.Name + "` shows that the job has revoked it, " + revoke
@@ -146,6 +144,12 @@ func (u *usable) step(v *store.View) string {
 		return "run `wardenctl secret rotate --generate " + u.name + "`, " + revoke
 	}
 	return "store a new value with `wardenctl secret rotate " + u.name + " FILE`, " + revoke
+}
+
+// stolenAfterRoundsOf reports whether a node with the value was removed after the last request for
+// the job's rounds of an eviction.
+func (u *usable) stolenAfterRoundsOf(job *api.Service) bool {
+	return slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool { return e.Theft.RemovedNs > job.Rounds.GetEvictedNs() })
 }
 
 // loginUser returns a maker that uses the secret as its own login, or nil. s may be nil.
