@@ -157,9 +157,9 @@ func exportAgain(v *store.View) []string {
 	if owners == "" {
 		return nil
 	}
-	return []string{"renew each exported login, because it still trusts the removed manager: " +
-		"`wardenctl context export CONTEXT FILE` for a file such as CI's, and " +
-		"`wardenctl context export --docker CONTEXT FOLDER` for a Docker folder. Tell these operators: " + owners}
+	return []string{"export each login again, because it still trusts the removed manager. " +
+		"Run `wardenctl whoami --context CONTEXT` first. Then run `wardenctl context export CONTEXT FILE` for a file such as CI's, or " +
+		"`wardenctl context export --docker CONTEXT FOLDER` for a Docker folder, which has stopped working. Tell these operators: " + owners}
 }
 
 // foldersAtStake returns a warning for the demotion of a manager, which usually precedes its

@@ -145,7 +145,7 @@ func checkAdminsWork() []string {
 			"the removed manager may have added an issuer, keys for one, or a binding",
 		"check the root CA in `wardenctl swarm ca`, and the outside hosts in `wardenctl identity status`: " +
 			"the removed manager may have replaced the root or issued identities",
-		"if the attacker may have had the manager while it was unlocked, also build a new cluster, " +
-			"because the attacker could have entered other nodes. See docs/secure/threats.md#a-compromised-manager",
+		"also build a new cluster, unless you know that the manager was locked the whole time: " +
+			"the attacker could have entered other nodes. See docs/secure/threats.md#a-compromised-manager",
 	}
 }

@@ -37,7 +37,7 @@ func StatusCommand(c *cli.Run) *cobra.Command {
 		Short: "Show the health of the cluster and of this daemon",
 		Long: `Show the health of the cluster and of this daemon, as this daemon sees it: leader, lock, nodes, certificates that
 expire soon, and tasks that do not run, with the reason. The exit code is 1 if something is unwell; a locked manager counts as
-unwell. After a mere warning, such as a stolen secret, it is 0. The manual's page "Findings" explains each code.
+unwell. Warnings, even about stolen secrets, do not change the exit code. The manual's page "Findings" explains each code.
 
 --json prints the status as JSON. "Findings" has each problem and note with its code and remedies.
 "Facts" has the daemon's counters, which ` + "`warden run --metrics`" + ` also exports to Prometheus.

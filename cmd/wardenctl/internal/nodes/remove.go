@@ -149,7 +149,8 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 	left := rotateSeen(c, cmd, evicted, f.generate)
 	printUsable(c, cmd)
 	if err == nil && left != nil {
-		c.Note("the removal has succeeded, and the errors below name work that is left. docs/start/incident.md has the steps in order")
+		c.Note("the removal has succeeded, but the lists above and the errors below name work that is left. " +
+			"docs/start/incident.md has the steps in order")
 	}
 	return ui.Join(err, left)
 }

@@ -60,7 +60,8 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 	if err != nil {
 		return leftToDo(err,
 			"the nodes were removed, but no secret has a new value yet: "+
-				"run `wardenctl secret rotate NAME FILE` for each secret listed above, with --generate in place of FILE for a generated secret")
+				"run `wardenctl secret rotate NAME FILE` for each secret listed above, with --generate in place of FILE for a generated secret. "+
+				"Change a registry's password there, and store it with `wardenctl registry login`")
 	}
 	seen := clusterhealth.SeenBy(evicted, secrets)
 	seen, forSigners := withoutGuarded(seen)
