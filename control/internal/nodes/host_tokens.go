@@ -109,6 +109,6 @@ func checkJoiners(v *store.View, n *api.Node) []string {
 		names = append(names, fmt.Sprintf("%s (%s, from %s)", o.Hostname, o.Id, cmp.Or(o.Ip, "an unknown address")))
 	}
 	return report.Line("check that these nodes are yours, because the thief may have added a node with one of the host's join tokens. "+
-		"If one is not yours, run `wardenctl node rm --compromised --rotate ID`. "+
+		"If one is not yours, remove it for good with `wardenctl node rm --compromised --rotate ID`. "+
 		"The newest come first: ", names, "")
 }
