@@ -59,7 +59,8 @@ func serveManager(t *testing.T) string {
 	}
 	ended := make(chan error, 3)
 	go func() { ended <- server.Serve(l) }()
-	go func() { calls.Renew(t.Context(), nil); ended <- nil }() // No job runs, so no values are collected.
+	// No job runs, so no values are collected.
+	go func() { calls.Renew(t.Context(), nil); ended <- nil }()
 	go func() {
 		ended <- orchestrator.New(orchestrator.Config{Store: st, NodeID: self, Logger: logger,
 			Liveness: func(string) api.Liveness { return api.Liveness_LIVENESS_DOWN }, LivenessChanged: func() <-chan struct{} { return nil }}).Run(t.Context())

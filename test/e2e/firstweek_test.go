@@ -27,8 +27,9 @@ func TestFirstWeek(t *testing.T) {
 	run := func(path string, headings ...string) {
 		t.Helper()
 		page.turnTo(path)
-		page.text = strings.ReplaceAll(page.text, "$(date +%F)", "today")   // Midnight may pass.
-		page.text = strings.ReplaceAll(page.text, "db=yes m3", "db=yes m5") // By then, m5 has replaced m3.
+		page.text = strings.ReplaceAll(page.text, "$(date +%F)", "today") // Midnight may pass.
+		// When the database is lost, m5 has replaced m3.
+		page.text = strings.ReplaceAll(page.text, "db=yes m3", "db=yes m5")
 		for _, heading := range headings {
 			page.run(heading)
 		}
