@@ -36,11 +36,8 @@ func BenchmarkRotateDEK(b *testing.B) {
 	}
 }
 
-// BenchmarkUnlock is from the unlock key until a sole manager with 500 tasks has committed a
-// change.
-//
-// The tasks wait for nodes. A killed manager that runs them itself takes longer, because it applies
-// its log again while it adopts them.
+// BenchmarkUnlock measures the time from the unlock key until a sole manager has committed a
+// change. Its 500 tasks wait for nodes. In test/e2e, BenchmarkUnlockAfterKill has tasks that run.
 func BenchmarkUnlock(b *testing.B) {
 	const tasks = 500
 	p, key, _ := newAutolocked(b)
