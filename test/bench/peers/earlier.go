@@ -1,8 +1,12 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -51,13 +55,36 @@ func buildEarlier(ctx context.Context, commit, dir string) error {
 	}); err != nil {
 		return err
 	}
+	version, err := simulatedVersion(dir)
+	if err != nil {
+		return fmt.Errorf("looking for the apply version of %s: %w", commit, err)
+	}
 	p.operator = func(cc *grpc.ClientConn) operator {
 		op := wardenOperator(cc).(wardenOp)
-		op.version = 0 // The simulated nodes of a release report no apply version.
+		op.version = version
 		return op
 	}
 	products[earlier], titles[earlier] = p, commit
 	return nil
+}
+
+// simulatedVersion returns the apply version that the simulated nodes of the source tree in dir
+// report. Services must get the defaults of that version, or the contestants would do different
+// work. The version is 0 if the nodes report none, as in release be0a581.
+func simulatedVersion(dir string) (version uint32, err error) {
+	node, err := os.ReadFile(filepath.Join(dir, "test/bench/peers/warden_node.go"))
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Contains(node, []byte("warden.ApplyVersion")) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	source, err := os.ReadFile(filepath.Join(dir, "version.go"))
+	if err != nil {
+		return 0, err
+	}
+	_, value, _ := strings.Cut(string(source), "\nconst ApplyVersion = ")
+	_, err = fmt.Sscan(value, &version)
+	return version, err
 }
 
 // against returns the works with other as the only contestant beside Warden. If other is "", Warden

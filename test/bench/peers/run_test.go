@@ -165,6 +165,26 @@ func TestQuick(t *testing.T) {
 	}
 }
 
+// TestAgainstReleases compares with a release whose simulated nodes report no apply version, and
+// with one that needs today's defaults for published ports.
+func TestAgainstReleases(t *testing.T) {
+	for commit, args := range map[string][]string{
+		"be0a581":  {"-only", "create1k"},
+		"caa155bd": {"-only", "ports-alone", "-scale", "20", "-skip", "stop,restart,kill,evict,rotate,silence"},
+	} {
+		t.Run(commit, func(t *testing.T) {
+			p := newProgram(t, append(args, "-against", commit, "-timeout", "2m")...)
+			if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
+				t.Skip("needs the project's history")
+			}
+			err := p.Run()
+			if table := p.stdout.String(); err != nil || !strings.Contains(table, commit) || strings.Contains(table, "failed") {
+				t.Errorf("peers %s = %v, want figures of both contestants:\n%s%s", p.Args[1:], err, table, p.stderr.String())
+			}
+		})
+	}
+}
+
 // TestInterruptLeavesNothing: an interrupt, at many moments, ends all that was started and removes
 // all that was written.
 func TestInterruptLeavesNothing(t *testing.T) {
