@@ -37,7 +37,8 @@ func BenchmarkRotateDEK(b *testing.B) {
 }
 
 // BenchmarkUnlock measures the time from the unlock key until a sole manager has committed a
-// change. Its 500 tasks wait for nodes. In test/e2e, BenchmarkUnlockAfterKill has tasks that run.
+// change. Its 500 tasks wait for nodes. e2e.BenchmarkUnlockAfterKill measures a killed manager that
+// runs its tasks itself.
 func BenchmarkUnlock(b *testing.B) {
 	const tasks = 500
 	p, key, _ := newAutolocked(b)

@@ -83,8 +83,10 @@ func simulatedVersion(dir string) (version uint32, err error) {
 		return 0, err
 	}
 	_, value, _ := strings.Cut(string(source), "\nconst ApplyVersion = ")
-	_, err = fmt.Sscan(value, &version)
-	return version, err
+	if _, err := fmt.Sscan(value, &version); err != nil {
+		return 0, errors.New("version.go has no line `const ApplyVersion = N`")
+	}
+	return version, nil
 }
 
 // against returns the works with other as the only contestant beside Warden. If other is "", Warden

@@ -166,7 +166,7 @@ func TestQuick(t *testing.T) {
 }
 
 // TestAgainstReleases compares with a release whose simulated nodes report no apply version, and
-// with one that needs today's defaults for published ports.
+// with one that refuses published ports under the defaults of version 0.
 func TestAgainstReleases(t *testing.T) {
 	for commit, args := range map[string][]string{
 		"be0a581":  {"-only", "create1k"},
