@@ -55,6 +55,8 @@ func buildEarlier(ctx context.Context, commit, dir string) error {
 	}); err != nil {
 		return err
 	}
+	// A service gets defaults that depend on the apply version. With the wrong version, the two
+	// contestants would do different work.
 	version, err := simulatedVersion(dir)
 	if err != nil {
 		return fmt.Errorf("looking for the apply version of %s: %w", commit, err)
@@ -68,14 +70,10 @@ func buildEarlier(ctx context.Context, commit, dir string) error {
 	return nil
 }
 
-// simulatedVersion returns the apply version that the simulated nodes of the source tree in dir
-// report. Services must get the defaults of that version, or the contestants would do different
-// work. The version is 0 if the nodes report none, as in release be0a581.
+// simulatedVersion reads the source tree in dir, and returns the apply version that its simulated
+// nodes report. It returns 0 for an old tree whose nodes report none, such as release be0a581.
 func simulatedVersion(dir string) (version uint32, err error) {
-	node, err := os.ReadFile(filepath.Join(dir, "test/bench/peers/warden_node.go"))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Contains(node, []byte("warden.ApplyVersion")) {
-		return 0, nil
-	} else if err != nil {
+	if reports, err := reportsVersion(dir); err != nil || !reports {
 		return 0, err
 	}
 	source, err := os.ReadFile(filepath.Join(dir, "version.go"))
@@ -87,6 +85,26 @@ func simulatedVersion(dir string) (version uint32, err error) {
 		return 0, errors.New("version.go has no line `const ApplyVersion = N`")
 	}
 	return version, nil
+}
+
+// reportsVersion tells whether the simulated nodes of the source tree in dir report an apply
+// version. It reads several files, because commits keep the nodes in different ones.
+func reportsVersion(dir string) (bool, error) {
+	peers := os.DirFS(filepath.Join(dir, "test/bench/peers"))
+	names, err := fs.Glob(peers, "warden*.go")
+	if err != nil {
+		return false, err
+	}
+	for _, name := range names {
+		source, err := fs.ReadFile(peers, name)
+		if err != nil {
+			return false, err
+		}
+		if bytes.Contains(source, []byte("ApplyVersion: warden.ApplyVersion")) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // against returns the works with other as the only contestant beside Warden. If other is "", Warden
