@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 14
+const ApplyVersion = 15
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -251,4 +251,8 @@ const (
 	// ClusterFileVersion lets a change of a zone, an issuer or an operator name the version that it
 	// is based on, and lets an admin try such changes first.
 	ClusterFileVersion = 14
+
+	// FingerprintsVersion recognises a stolen value by its content, and records which values came
+	// from a stack's file.
+	FingerprintsVersion = 15
 )
