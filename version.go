@@ -255,4 +255,6 @@ const (
 	// FingerprintsVersion recognises a stolen value by its content, and records which values came
 	// from a stack's file.
 	FingerprintsVersion = 15
+	// ChangersVersion records who last changed a service.
+	ChangersVersion = 15
 )

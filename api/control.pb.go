@@ -2773,7 +2773,11 @@ type RemoveNodeReply struct {
 	// The node's credentials other than secrets. Set if the node was compromised or was a manager.
 	Credentials []*HostCredential `protobuf:"bytes,12,rep,name=credentials,proto3" json:"credentials,omitempty"`
 	// What the operator should know after a removal that prints no report.
-	Warnings      []string `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The main steps of todo in a few words, for a report that fits on a screen. first_steps come
+	// before new values for the secrets, and later_steps after them. An older manager sends neither.
+	FirstSteps    []string `protobuf:"bytes,20,rep,name=first_steps,json=firstSteps,proto3" json:"first_steps,omitempty"`
+	LaterSteps    []string `protobuf:"bytes,21,rep,name=later_steps,json=laterSteps,proto3" json:"later_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2895,6 +2899,20 @@ func (x *RemoveNodeReply) GetCredentials() []*HostCredential {
 func (x *RemoveNodeReply) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *RemoveNodeReply) GetFirstSteps() []string {
+	if x != nil {
+		return x.FirstSteps
+	}
+	return nil
+}
+
+func (x *RemoveNodeReply) GetLaterSteps() []string {
+	if x != nil {
+		return x.LaterSteps
 	}
 	return nil
 }
@@ -8359,7 +8377,7 @@ const file_control_proto_rawDesc = "" +
 	"\x11RemoveNodeRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12 \n" +
-	"\vcompromised\x18\x03 \x01(\bR\vcompromised\"\xc2\x03\n" +
+	"\vcompromised\x18\x03 \x01(\bR\vcompromised\"\x84\x04\n" +
 	"\x0fRemoveNodeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12#\n" +
@@ -8375,7 +8393,11 @@ const file_control_proto_rawDesc = "" +
 	"\x0folder_exposures\x18\n" +
 	" \x01(\rR\x0eolderExposures\x12;\n" +
 	"\vcredentials\x18\f \x03(\v2\x19.warden.v1.HostCredentialR\vcredentials\x12\x1a\n" +
-	"\bwarnings\x18\r \x03(\tR\bwarnings\":\n" +
+	"\bwarnings\x18\r \x03(\tR\bwarnings\x12\x1f\n" +
+	"\vfirst_steps\x18\x14 \x03(\tR\n" +
+	"firstSteps\x12\x1f\n" +
+	"\vlater_steps\x18\x15 \x03(\tR\n" +
+	"laterSteps\":\n" +
 	"\x0eHostCredential\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\"\xaf\x03\n" +

@@ -7215,6 +7215,12 @@ type Service struct {
 	// and empty for an older service.
 	// Requires apply version 13.
 	Author string `protobuf:"bytes,73,opt,name=author,proto3" json:"author,omitempty"`
+	// Who last changed the spec, and who last changed spec.task, in the form of author. The second
+	// field outlasts changes such as scaling. Set by the store, and empty until such a change.
+	// Requires apply version 15.
+	ChangedBy string `protobuf:"bytes,74,opt,name=changed_by,json=changedBy,proto3" json:"changed_by,omitempty"`
+	// Requires apply version 15.
+	TaskChangedBy string `protobuf:"bytes,75,opt,name=task_changed_by,json=taskChangedBy,proto3" json:"task_changed_by,omitempty"`
 	// Absent once an update has replaced all tasks. Set by the store.
 	// Requires apply version 13.
 	QuotaPeak *QuotaPeak `protobuf:"bytes,220,opt,name=quota_peak,json=quotaPeak,proto3" json:"quota_peak,omitempty"`
@@ -7349,6 +7355,20 @@ func (x *Service) GetNodes() uint64 {
 func (x *Service) GetAuthor() string {
 	if x != nil {
 		return x.Author
+	}
+	return ""
+}
+
+func (x *Service) GetChangedBy() string {
+	if x != nil {
+		return x.ChangedBy
+	}
+	return ""
+}
+
+func (x *Service) GetTaskChangedBy() string {
+	if x != nil {
+		return x.TaskChangedBy
 	}
 	return ""
 }
@@ -10296,7 +10316,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xa2\x06\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xe9\x06\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -10308,7 +10328,10 @@ const file_objects_proto_rawDesc = "" +
 	"virtualIps\x12+\n" +
 	"\x05ports\x18\b \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12\x14\n" +
 	"\x05nodes\x18\t \x01(\x04R\x05nodes\x12\x16\n" +
-	"\x06author\x18I \x01(\tR\x06author\x124\n" +
+	"\x06author\x18I \x01(\tR\x06author\x12\x1d\n" +
+	"\n" +
+	"changed_by\x18J \x01(\tR\tchangedBy\x12&\n" +
+	"\x0ftask_changed_by\x18K \x01(\tR\rtaskChangedBy\x124\n" +
 	"\n" +
 	"quota_peak\x18\xdc\x01 \x01(\v2\x14.warden.v1.QuotaPeakR\tquotaPeak\x12&\n" +
 	"\x0edeployer_wrote\x18\xe6\x01 \x01(\bR\rdeployerWrote\x128\n" +

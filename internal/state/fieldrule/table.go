@@ -1008,6 +1008,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public | Uninspected}
 	case "warden.v1.Service.author":
 		return Rule{words: Private | Uninspected, Since: 13}
+	case "warden.v1.Service.changed_by":
+		return Rule{words: Private | Uninspected, Since: 15}
+	case "warden.v1.Service.task_changed_by":
+		return Rule{words: Private | Uninspected, Since: 15}
 	case "warden.v1.Service.quota_peak":
 		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.Service.deployer_wrote":
