@@ -257,4 +257,7 @@ const (
 	FingerprintsVersion = 15
 	// ChangersVersion records who last changed a service.
 	ChangersVersion = 15
+	// RetriesVersion lets a paused rotation try its new values again and end by itself, and records
+	// the pins of automatic rollbacks.
+	RetriesVersion = 15
 )

@@ -1345,10 +1345,15 @@ type AdvanceUpdate struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
 	// Identifies the update; see UpdateStatus.index.
-	Index         uint64      `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	State         UpdateState `protobuf:"varint,3,opt,name=state,proto3,enum=warden.v1.UpdateState" json:"state,omitempty"`
-	Steady        bool        `protobuf:"varint,4,opt,name=steady,proto3" json:"steady,omitempty"`
-	Message       string      `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	Index   uint64      `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	State   UpdateState `protobuf:"varint,3,opt,name=state,proto3,enum=warden.v1.UpdateState" json:"state,omitempty"`
+	Steady  bool        `protobuf:"varint,4,opt,name=steady,proto3" json:"steady,omitempty"`
+	Message string      `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	// Becomes UpdateStatus.retries if the update is paused afterwards.
+	Retries *Retries `protobuf:"bytes,6,opt,name=retries,proto3" json:"retries,omitempty"`
+	// Ends the pause, because a task works with the new versions of its secrets. A paused rollback
+	// loses its pins of secrets. The state and the message are ignored.
+	Resumes       bool `protobuf:"varint,7,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1416,6 +1421,20 @@ func (x *AdvanceUpdate) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *AdvanceUpdate) GetRetries() *Retries {
+	if x != nil {
+		return x.Retries
+	}
+	return nil
+}
+
+func (x *AdvanceUpdate) GetResumes() bool {
+	if x != nil {
+		return x.Resumes
+	}
+	return false
 }
 
 // RollBack restores the spec that worked before a service's last update, including the versions of
@@ -2216,14 +2235,16 @@ const file_command_proto_rawDesc = "" +
 	"\fDescribeNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12<\n" +
 	"\vdescription\x18\x02 \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\x12\x0e\n" +
-	"\x02ip\x18\x03 \x01(\tR\x02ip\"\xa4\x01\n" +
+	"\x02ip\x18\x03 \x01(\tR\x02ip\"\xec\x01\n" +
 	"\rAdvanceUpdate\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12,\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x16.warden.v1.UpdateStateR\x05state\x12\x16\n" +
 	"\x06steady\x18\x04 \x01(\bR\x06steady\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage\"[\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\x12,\n" +
+	"\aretries\x18\x06 \x01(\v2\x12.warden.v1.RetriesR\aretries\x12\x18\n" +
+	"\aresumes\x18\a \x01(\bR\aresumes\"[\n" +
 	"\bRollBack\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
@@ -2331,8 +2352,9 @@ var file_command_proto_goTypes = []any{
 	(*TaskStatus)(nil),       // 34: warden.v1.TaskStatus
 	(*NodeDescription)(nil),  // 35: warden.v1.NodeDescription
 	(UpdateState)(0),         // 36: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 37: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 38: warden.v1.AuditAge
+	(*Retries)(nil),          // 37: warden.v1.Retries
+	(*AuditTree)(nil),        // 38: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 39: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2369,15 +2391,16 @@ var file_command_proto_depIdxs = []int32{
 	34, // 31: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
 	35, // 32: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
 	36, // 33: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	33, // 34: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
-	37, // 35: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	38, // 36: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	23, // 37: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	38, // [38:38] is the sub-list for method output_type
-	38, // [38:38] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	37, // 34: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
+	33, // 35: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
+	38, // 36: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	39, // 37: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	23, // 38: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }

@@ -5210,7 +5210,9 @@ type RotateSecretReply struct {
 	// True if the secret was rotated on a schedule, and the supplied value has ended that schedule.
 	Unscheduled bool `protobuf:"varint,8,opt,name=unscheduled,proto3" json:"unscheduled,omitempty"`
 	// What the rotation has left to do.
-	Warnings      []string `protobuf:"bytes,20,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,20,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The services that do not get the new version, because an automatic rollback has pinned them.
+	PassedOver    []*PassedOver `protobuf:"bytes,30,rep,name=passed_over,json=passedOver,proto3" json:"passed_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5315,6 +5317,67 @@ func (x *RotateSecretReply) GetWarnings() []string {
 	return nil
 }
 
+func (x *RotateSecretReply) GetPassedOver() []*PassedOver {
+	if x != nil {
+		return x.PassedOver
+	}
+	return nil
+}
+
+// PassedOver is a service that a rotation does not reach.
+type PassedOver struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Service string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	// Names the pin, and the command that ends it.
+	Warning       string `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PassedOver) Reset() {
+	*x = PassedOver{}
+	mi := &file_control_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PassedOver) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PassedOver) ProtoMessage() {}
+
+func (x *PassedOver) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PassedOver.ProtoReflect.Descriptor instead.
+func (*PassedOver) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *PassedOver) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *PassedOver) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
 // UpdateSecretRequest states what a secret or config should be. The reply tells whether the value
 // was right, so the caller needs the right to rotate it, and the audit log records each comparison
 // of a secret's value.
@@ -5339,7 +5402,7 @@ type UpdateSecretRequest struct {
 
 func (x *UpdateSecretRequest) Reset() {
 	*x = UpdateSecretRequest{}
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5351,7 +5414,7 @@ func (x *UpdateSecretRequest) String() string {
 func (*UpdateSecretRequest) ProtoMessage() {}
 
 func (x *UpdateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5364,7 +5427,7 @@ func (x *UpdateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSecretRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{56}
+	return file_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UpdateSecretRequest) GetReference() string {
@@ -5430,7 +5493,7 @@ type UpdateSecretReply struct {
 
 func (x *UpdateSecretReply) Reset() {
 	*x = UpdateSecretReply{}
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5442,7 +5505,7 @@ func (x *UpdateSecretReply) String() string {
 func (*UpdateSecretReply) ProtoMessage() {}
 
 func (x *UpdateSecretReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5455,7 +5518,7 @@ func (x *UpdateSecretReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSecretReply.ProtoReflect.Descriptor instead.
 func (*UpdateSecretReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{57}
+	return file_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *UpdateSecretReply) GetId() string {
@@ -5511,7 +5574,7 @@ type CreateVolumeRequest struct {
 
 func (x *CreateVolumeRequest) Reset() {
 	*x = CreateVolumeRequest{}
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5523,7 +5586,7 @@ func (x *CreateVolumeRequest) String() string {
 func (*CreateVolumeRequest) ProtoMessage() {}
 
 func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5536,7 +5599,7 @@ func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVolumeRequest.ProtoReflect.Descriptor instead.
 func (*CreateVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{58}
+	return file_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CreateVolumeRequest) GetName() string {
@@ -5596,7 +5659,7 @@ type RemoveVolumeRequest struct {
 
 func (x *RemoveVolumeRequest) Reset() {
 	*x = RemoveVolumeRequest{}
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5608,7 +5671,7 @@ func (x *RemoveVolumeRequest) String() string {
 func (*RemoveVolumeRequest) ProtoMessage() {}
 
 func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5621,7 +5684,7 @@ func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{59}
+	return file_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RemoveVolumeRequest) GetReference() string {
@@ -5653,7 +5716,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5665,7 +5728,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5678,7 +5741,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{60}
+	return file_control_proto_rawDescGZIP(), []int{61}
 }
 
 type TaskProblem struct {
@@ -5694,7 +5757,7 @@ type TaskProblem struct {
 
 func (x *TaskProblem) Reset() {
 	*x = TaskProblem{}
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5706,7 +5769,7 @@ func (x *TaskProblem) String() string {
 func (*TaskProblem) ProtoMessage() {}
 
 func (x *TaskProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5719,7 +5782,7 @@ func (x *TaskProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskProblem.ProtoReflect.Descriptor instead.
 func (*TaskProblem) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{61}
+	return file_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TaskProblem) GetTaskId() string {
@@ -5812,7 +5875,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +5887,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +5900,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{62}
+	return file_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StatusReply) GetClusterId() string {
@@ -6078,7 +6141,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6090,7 +6153,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6103,7 +6166,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{63}
+	return file_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Facts) GetTimeNs() int64 {
@@ -6163,7 +6226,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6175,7 +6238,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6188,7 +6251,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{64}
+	return file_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Histogram) GetBounds() []float64 {
@@ -6229,7 +6292,7 @@ type TaskCount struct {
 
 func (x *TaskCount) Reset() {
 	*x = TaskCount{}
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6241,7 +6304,7 @@ func (x *TaskCount) String() string {
 func (*TaskCount) ProtoMessage() {}
 
 func (x *TaskCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6254,7 +6317,7 @@ func (x *TaskCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCount.ProtoReflect.Descriptor instead.
 func (*TaskCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{65}
+	return file_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TaskCount) GetState() string {
@@ -6285,7 +6348,7 @@ type RefusalCount struct {
 
 func (x *RefusalCount) Reset() {
 	*x = RefusalCount{}
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6360,7 @@ func (x *RefusalCount) String() string {
 func (*RefusalCount) ProtoMessage() {}
 
 func (x *RefusalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6373,7 @@ func (x *RefusalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalCount.ProtoReflect.Descriptor instead.
 func (*RefusalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{66}
+	return file_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RefusalCount) GetDoor() string {
@@ -6347,7 +6410,7 @@ type RenewalCount struct {
 
 func (x *RenewalCount) Reset() {
 	*x = RenewalCount{}
-	mi := &file_control_proto_msgTypes[67]
+	mi := &file_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6359,7 +6422,7 @@ func (x *RenewalCount) String() string {
 func (*RenewalCount) ProtoMessage() {}
 
 func (x *RenewalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[67]
+	mi := &file_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6372,7 +6435,7 @@ func (x *RenewalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewalCount.ProtoReflect.Descriptor instead.
 func (*RenewalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{67}
+	return file_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RenewalCount) GetReason() string {
@@ -6408,7 +6471,7 @@ type ReasonCount struct {
 
 func (x *ReasonCount) Reset() {
 	*x = ReasonCount{}
-	mi := &file_control_proto_msgTypes[68]
+	mi := &file_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6420,7 +6483,7 @@ func (x *ReasonCount) String() string {
 func (*ReasonCount) ProtoMessage() {}
 
 func (x *ReasonCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[68]
+	mi := &file_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6433,7 +6496,7 @@ func (x *ReasonCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReasonCount.ProtoReflect.Descriptor instead.
 func (*ReasonCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{68}
+	return file_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReasonCount) GetReason() string {
@@ -6496,7 +6559,7 @@ type NodeFacts struct {
 
 func (x *NodeFacts) Reset() {
 	*x = NodeFacts{}
-	mi := &file_control_proto_msgTypes[69]
+	mi := &file_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6508,7 +6571,7 @@ func (x *NodeFacts) String() string {
 func (*NodeFacts) ProtoMessage() {}
 
 func (x *NodeFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[69]
+	mi := &file_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6521,7 +6584,7 @@ func (x *NodeFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFacts.ProtoReflect.Descriptor instead.
 func (*NodeFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{69}
+	return file_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *NodeFacts) GetState() string {
@@ -6701,7 +6764,7 @@ type ManagerFacts struct {
 
 func (x *ManagerFacts) Reset() {
 	*x = ManagerFacts{}
-	mi := &file_control_proto_msgTypes[70]
+	mi := &file_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6713,7 +6776,7 @@ func (x *ManagerFacts) String() string {
 func (*ManagerFacts) ProtoMessage() {}
 
 func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[70]
+	mi := &file_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6726,7 +6789,7 @@ func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerFacts.ProtoReflect.Descriptor instead.
 func (*ManagerFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{70}
+	return file_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ManagerFacts) GetReady() bool {
@@ -6900,7 +6963,7 @@ type RaftFacts struct {
 
 func (x *RaftFacts) Reset() {
 	*x = RaftFacts{}
-	mi := &file_control_proto_msgTypes[71]
+	mi := &file_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6912,7 +6975,7 @@ func (x *RaftFacts) String() string {
 func (*RaftFacts) ProtoMessage() {}
 
 func (x *RaftFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[71]
+	mi := &file_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6925,7 +6988,7 @@ func (x *RaftFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftFacts.ProtoReflect.Descriptor instead.
 func (*RaftFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{71}
+	return file_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RaftFacts) GetTerm() uint64 {
@@ -7122,7 +7185,7 @@ type ClusterFacts struct {
 
 func (x *ClusterFacts) Reset() {
 	*x = ClusterFacts{}
-	mi := &file_control_proto_msgTypes[72]
+	mi := &file_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7134,7 +7197,7 @@ func (x *ClusterFacts) String() string {
 func (*ClusterFacts) ProtoMessage() {}
 
 func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[72]
+	mi := &file_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7147,7 +7210,7 @@ func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFacts.ProtoReflect.Descriptor instead.
 func (*ClusterFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{72}
+	return file_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClusterFacts) GetRootNotAfterNs() int64 {
@@ -7384,7 +7447,7 @@ type LeaderFacts struct {
 
 func (x *LeaderFacts) Reset() {
 	*x = LeaderFacts{}
-	mi := &file_control_proto_msgTypes[73]
+	mi := &file_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7459,7 @@ func (x *LeaderFacts) String() string {
 func (*LeaderFacts) ProtoMessage() {}
 
 func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[73]
+	mi := &file_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7472,7 @@ func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderFacts.ProtoReflect.Descriptor instead.
 func (*LeaderFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{73}
+	return file_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LeaderFacts) GetManagers() []*ManagerLock {
@@ -7495,7 +7558,7 @@ type ManagerLock struct {
 
 func (x *ManagerLock) Reset() {
 	*x = ManagerLock{}
-	mi := &file_control_proto_msgTypes[74]
+	mi := &file_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7507,7 +7570,7 @@ func (x *ManagerLock) String() string {
 func (*ManagerLock) ProtoMessage() {}
 
 func (x *ManagerLock) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[74]
+	mi := &file_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7520,7 +7583,7 @@ func (x *ManagerLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerLock.ProtoReflect.Descriptor instead.
 func (*ManagerLock) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{74}
+	return file_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ManagerLock) GetNodeId() string {
@@ -7572,7 +7635,7 @@ type ControlLogsRequest struct {
 
 func (x *ControlLogsRequest) Reset() {
 	*x = ControlLogsRequest{}
-	mi := &file_control_proto_msgTypes[75]
+	mi := &file_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7584,7 +7647,7 @@ func (x *ControlLogsRequest) String() string {
 func (*ControlLogsRequest) ProtoMessage() {}
 
 func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[75]
+	mi := &file_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7597,7 +7660,7 @@ func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlLogsRequest.ProtoReflect.Descriptor instead.
 func (*ControlLogsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{75}
+	return file_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ControlLogsRequest) GetReferences() []string {
@@ -7658,7 +7721,7 @@ type LogsResume struct {
 
 func (x *LogsResume) Reset() {
 	*x = LogsResume{}
-	mi := &file_control_proto_msgTypes[76]
+	mi := &file_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7670,7 +7733,7 @@ func (x *LogsResume) String() string {
 func (*LogsResume) ProtoMessage() {}
 
 func (x *LogsResume) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[76]
+	mi := &file_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7683,7 +7746,7 @@ func (x *LogsResume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsResume.ProtoReflect.Descriptor instead.
 func (*LogsResume) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{76}
+	return file_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LogsResume) GetAgeNs() int64 {
@@ -7735,7 +7798,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_control_proto_msgTypes[77]
+	mi := &file_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7747,7 +7810,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[77]
+	mi := &file_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7760,7 +7823,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{77}
+	return file_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *EventsRequest) GetKinds() []Kind {
@@ -7834,7 +7897,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_control_proto_msgTypes[78]
+	mi := &file_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7846,7 +7909,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[78]
+	mi := &file_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7859,7 +7922,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{78}
+	return file_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -7941,7 +8004,7 @@ type EventRecords struct {
 
 func (x *EventRecords) Reset() {
 	*x = EventRecords{}
-	mi := &file_control_proto_msgTypes[79]
+	mi := &file_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7953,7 +8016,7 @@ func (x *EventRecords) String() string {
 func (*EventRecords) ProtoMessage() {}
 
 func (x *EventRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[79]
+	mi := &file_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7966,7 +8029,7 @@ func (x *EventRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventRecords.ProtoReflect.Descriptor instead.
 func (*EventRecords) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{79}
+	return file_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *EventRecords) GetService() *Service {
@@ -8003,7 +8066,7 @@ type EventChange struct {
 
 func (x *EventChange) Reset() {
 	*x = EventChange{}
-	mi := &file_control_proto_msgTypes[80]
+	mi := &file_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8015,7 +8078,7 @@ func (x *EventChange) String() string {
 func (*EventChange) ProtoMessage() {}
 
 func (x *EventChange) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[80]
+	mi := &file_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8028,7 +8091,7 @@ func (x *EventChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventChange.ProtoReflect.Descriptor instead.
 func (*EventChange) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{80}
+	return file_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *EventChange) GetName() string {
@@ -8063,7 +8126,7 @@ type RevocationListRequest struct {
 
 func (x *RevocationListRequest) Reset() {
 	*x = RevocationListRequest{}
-	mi := &file_control_proto_msgTypes[81]
+	mi := &file_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8075,7 +8138,7 @@ func (x *RevocationListRequest) String() string {
 func (*RevocationListRequest) ProtoMessage() {}
 
 func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[81]
+	mi := &file_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8088,7 +8151,7 @@ func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
 func (*RevocationListRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{81}
+	return file_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RevocationListRequest) GetRoot() bool {
@@ -8108,7 +8171,7 @@ type RevocationListPart struct {
 
 func (x *RevocationListPart) Reset() {
 	*x = RevocationListPart{}
-	mi := &file_control_proto_msgTypes[82]
+	mi := &file_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8120,7 +8183,7 @@ func (x *RevocationListPart) String() string {
 func (*RevocationListPart) ProtoMessage() {}
 
 func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[82]
+	mi := &file_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8133,7 +8196,7 @@ func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
 func (*RevocationListPart) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{82}
+	return file_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RevocationListPart) GetData() []byte {
@@ -8605,7 +8668,7 @@ const file_control_proto_rawDesc = "" +
 	"\x03job\x18\x06 \x01(\v2\x17.warden.v1.RoundOptionsR\x03job\x12!\n" +
 	"\fknows_makers\x18\a \x01(\bR\vknowsMakers\x12)\n" +
 	"\arevoked\x18\x14 \x01(\x0e2\x0f.warden.v1.KindR\arevokedB\x12\n" +
-	"\x10_rotate_every_ns\"\xac\x02\n" +
+	"\x10_rotate_every_ns\"\xe4\x02\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -8616,7 +8679,13 @@ const file_control_proto_rawDesc = "" +
 	"\x0epruned_further\x18\xdc\x01 \x01(\rR\rprunedFurther\x12\x10\n" +
 	"\x03job\x18\a \x01(\tR\x03job\x12 \n" +
 	"\vunscheduled\x18\b \x01(\bR\vunscheduled\x12\x1a\n" +
-	"\bwarnings\x18\x14 \x03(\tR\bwarnings\"\xde\x02\n" +
+	"\bwarnings\x18\x14 \x03(\tR\bwarnings\x126\n" +
+	"\vpassed_over\x18\x1e \x03(\v2\x15.warden.v1.PassedOverR\n" +
+	"passedOver\"@\n" +
+	"\n" +
+	"PassedOver\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x18\n" +
+	"\awarning\x18\x02 \x01(\tR\awarning\"\xde\x02\n" +
 	"\x13UpdateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12B\n" +
@@ -9030,7 +9099,7 @@ func file_control_proto_rawDescGZIP() []byte {
 }
 
 var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                     // 0: warden.v1.Liveness
 	(Absence)(0),                      // 1: warden.v1.Absence
@@ -9092,177 +9161,178 @@ var file_control_proto_goTypes = []any{
 	(*LogInRequest)(nil),              // 57: warden.v1.LogInRequest
 	(*RotateSecretRequest)(nil),       // 58: warden.v1.RotateSecretRequest
 	(*RotateSecretReply)(nil),         // 59: warden.v1.RotateSecretReply
-	(*UpdateSecretRequest)(nil),       // 60: warden.v1.UpdateSecretRequest
-	(*UpdateSecretReply)(nil),         // 61: warden.v1.UpdateSecretReply
-	(*CreateVolumeRequest)(nil),       // 62: warden.v1.CreateVolumeRequest
-	(*RemoveVolumeRequest)(nil),       // 63: warden.v1.RemoveVolumeRequest
-	(*StatusRequest)(nil),             // 64: warden.v1.StatusRequest
-	(*TaskProblem)(nil),               // 65: warden.v1.TaskProblem
-	(*StatusReply)(nil),               // 66: warden.v1.StatusReply
-	(*Facts)(nil),                     // 67: warden.v1.Facts
-	(*Histogram)(nil),                 // 68: warden.v1.Histogram
-	(*TaskCount)(nil),                 // 69: warden.v1.TaskCount
-	(*RefusalCount)(nil),              // 70: warden.v1.RefusalCount
-	(*RenewalCount)(nil),              // 71: warden.v1.RenewalCount
-	(*ReasonCount)(nil),               // 72: warden.v1.ReasonCount
-	(*NodeFacts)(nil),                 // 73: warden.v1.NodeFacts
-	(*ManagerFacts)(nil),              // 74: warden.v1.ManagerFacts
-	(*RaftFacts)(nil),                 // 75: warden.v1.RaftFacts
-	(*ClusterFacts)(nil),              // 76: warden.v1.ClusterFacts
-	(*LeaderFacts)(nil),               // 77: warden.v1.LeaderFacts
-	(*ManagerLock)(nil),               // 78: warden.v1.ManagerLock
-	(*ControlLogsRequest)(nil),        // 79: warden.v1.ControlLogsRequest
-	(*LogsResume)(nil),                // 80: warden.v1.LogsResume
-	(*EventsRequest)(nil),             // 81: warden.v1.EventsRequest
-	(*Event)(nil),                     // 82: warden.v1.Event
-	(*EventRecords)(nil),              // 83: warden.v1.EventRecords
-	(*EventChange)(nil),               // 84: warden.v1.EventChange
-	(*RevocationListRequest)(nil),     // 85: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),        // 86: warden.v1.RevocationListPart
-	nil,                               // 87: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                               // 88: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                               // 89: warden.v1.CreateNetworkRequest.OptionsEntry
-	nil,                               // 90: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                               // 91: warden.v1.UpdateSecretRequest.LabelsEntry
-	nil,                               // 92: warden.v1.CreateVolumeRequest.LabelsEntry
-	nil,                               // 93: warden.v1.LogsResume.SinceNsEntry
-	(Kind)(0),                         // 94: warden.v1.Kind
-	(*Object)(nil),                    // 95: warden.v1.Object
-	(*QuotaUse)(nil),                  // 96: warden.v1.QuotaUse
-	(*Renewal)(nil),                   // 97: warden.v1.Renewal
-	(*Readiness)(nil),                 // 98: warden.v1.Readiness
-	(*KeyProtection)(nil),             // 99: warden.v1.KeyProtection
-	(*IdentityState)(nil),             // 100: warden.v1.IdentityState
-	(*Finding)(nil),                   // 101: warden.v1.Finding
-	(*ManagerDuties)(nil),             // 102: warden.v1.ManagerDuties
-	(*KeyShares)(nil),                 // 103: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 104: warden.v1.PlacementStrategy
-	(*QuotaChange)(nil),               // 105: warden.v1.QuotaChange
-	(RootPlace)(0),                    // 106: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 107: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 108: warden.v1.RootChain
-	(Role)(0),                         // 109: warden.v1.Role
-	(Availability)(0),                 // 110: warden.v1.Availability
-	(*Exposure)(nil),                  // 111: warden.v1.Exposure
-	(*HostPort)(nil),                  // 112: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 113: warden.v1.TaskPolicy
-	(*Owned)(nil),                     // 114: warden.v1.Owned
-	(Confinement)(0),                  // 115: warden.v1.Confinement
-	(*ProtectedService)(nil),          // 116: warden.v1.ProtectedService
-	(*Zone)(nil),                      // 117: warden.v1.Zone
-	(*NetworkFinding)(nil),            // 118: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 119: warden.v1.ServiceSpec
-	(*AddIssuerRequest)(nil),          // 120: warden.v1.AddIssuerRequest
-	(*CreateOperatorRequest)(nil),     // 121: warden.v1.CreateOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 122: warden.v1.UpdateOperatorRequest
-	(*SecretRecipe)(nil),              // 123: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 124: warden.v1.RoundOptions
-	(*Service)(nil),                   // 125: warden.v1.Service
-	(*Task)(nil),                      // 126: warden.v1.Task
-	(*ResumeRequest)(nil),             // 127: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 128: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 129: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 130: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 131: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 132: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 133: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 134: warden.v1.InviteOperatorRequest
-	(*WhoAmIRequest)(nil),             // 135: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 136: warden.v1.RenewKeyRequest
-	(*ExportKeyRequest)(nil),          // 137: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 138: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 139: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 140: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 141: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 142: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 143: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 144: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 145: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 146: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 147: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 148: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 149: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 150: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 151: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 152: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 153: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 154: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 155: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 156: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 157: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 158: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 159: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 160: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 161: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 162: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 163: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 164: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 165: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 166: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 167: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 168: warden.v1.VerifyZoneReply
+	(*PassedOver)(nil),                // 60: warden.v1.PassedOver
+	(*UpdateSecretRequest)(nil),       // 61: warden.v1.UpdateSecretRequest
+	(*UpdateSecretReply)(nil),         // 62: warden.v1.UpdateSecretReply
+	(*CreateVolumeRequest)(nil),       // 63: warden.v1.CreateVolumeRequest
+	(*RemoveVolumeRequest)(nil),       // 64: warden.v1.RemoveVolumeRequest
+	(*StatusRequest)(nil),             // 65: warden.v1.StatusRequest
+	(*TaskProblem)(nil),               // 66: warden.v1.TaskProblem
+	(*StatusReply)(nil),               // 67: warden.v1.StatusReply
+	(*Facts)(nil),                     // 68: warden.v1.Facts
+	(*Histogram)(nil),                 // 69: warden.v1.Histogram
+	(*TaskCount)(nil),                 // 70: warden.v1.TaskCount
+	(*RefusalCount)(nil),              // 71: warden.v1.RefusalCount
+	(*RenewalCount)(nil),              // 72: warden.v1.RenewalCount
+	(*ReasonCount)(nil),               // 73: warden.v1.ReasonCount
+	(*NodeFacts)(nil),                 // 74: warden.v1.NodeFacts
+	(*ManagerFacts)(nil),              // 75: warden.v1.ManagerFacts
+	(*RaftFacts)(nil),                 // 76: warden.v1.RaftFacts
+	(*ClusterFacts)(nil),              // 77: warden.v1.ClusterFacts
+	(*LeaderFacts)(nil),               // 78: warden.v1.LeaderFacts
+	(*ManagerLock)(nil),               // 79: warden.v1.ManagerLock
+	(*ControlLogsRequest)(nil),        // 80: warden.v1.ControlLogsRequest
+	(*LogsResume)(nil),                // 81: warden.v1.LogsResume
+	(*EventsRequest)(nil),             // 82: warden.v1.EventsRequest
+	(*Event)(nil),                     // 83: warden.v1.Event
+	(*EventRecords)(nil),              // 84: warden.v1.EventRecords
+	(*EventChange)(nil),               // 85: warden.v1.EventChange
+	(*RevocationListRequest)(nil),     // 86: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),        // 87: warden.v1.RevocationListPart
+	nil,                               // 88: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                               // 89: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                               // 90: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                               // 91: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                               // 92: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                               // 93: warden.v1.CreateVolumeRequest.LabelsEntry
+	nil,                               // 94: warden.v1.LogsResume.SinceNsEntry
+	(Kind)(0),                         // 95: warden.v1.Kind
+	(*Object)(nil),                    // 96: warden.v1.Object
+	(*QuotaUse)(nil),                  // 97: warden.v1.QuotaUse
+	(*Renewal)(nil),                   // 98: warden.v1.Renewal
+	(*Readiness)(nil),                 // 99: warden.v1.Readiness
+	(*KeyProtection)(nil),             // 100: warden.v1.KeyProtection
+	(*IdentityState)(nil),             // 101: warden.v1.IdentityState
+	(*Finding)(nil),                   // 102: warden.v1.Finding
+	(*ManagerDuties)(nil),             // 103: warden.v1.ManagerDuties
+	(*KeyShares)(nil),                 // 104: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 105: warden.v1.PlacementStrategy
+	(*QuotaChange)(nil),               // 106: warden.v1.QuotaChange
+	(RootPlace)(0),                    // 107: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 108: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 109: warden.v1.RootChain
+	(Role)(0),                         // 110: warden.v1.Role
+	(Availability)(0),                 // 111: warden.v1.Availability
+	(*Exposure)(nil),                  // 112: warden.v1.Exposure
+	(*HostPort)(nil),                  // 113: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 114: warden.v1.TaskPolicy
+	(*Owned)(nil),                     // 115: warden.v1.Owned
+	(Confinement)(0),                  // 116: warden.v1.Confinement
+	(*ProtectedService)(nil),          // 117: warden.v1.ProtectedService
+	(*Zone)(nil),                      // 118: warden.v1.Zone
+	(*NetworkFinding)(nil),            // 119: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 120: warden.v1.ServiceSpec
+	(*AddIssuerRequest)(nil),          // 121: warden.v1.AddIssuerRequest
+	(*CreateOperatorRequest)(nil),     // 122: warden.v1.CreateOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 123: warden.v1.UpdateOperatorRequest
+	(*SecretRecipe)(nil),              // 124: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 125: warden.v1.RoundOptions
+	(*Service)(nil),                   // 126: warden.v1.Service
+	(*Task)(nil),                      // 127: warden.v1.Task
+	(*ResumeRequest)(nil),             // 128: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 129: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 130: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 131: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 132: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 133: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 134: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 135: warden.v1.InviteOperatorRequest
+	(*WhoAmIRequest)(nil),             // 136: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 137: warden.v1.RenewKeyRequest
+	(*ExportKeyRequest)(nil),          // 138: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 139: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 140: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 141: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 142: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 143: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 144: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 145: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 146: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 147: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 148: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 149: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 150: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 151: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 152: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 153: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 154: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 155: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 156: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 157: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 158: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 159: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 160: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 161: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 162: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 163: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 164: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 165: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 166: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 167: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 168: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 169: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
-	94,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	95,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
 	5,   // 1: warden.v1.ListRequest.purpose:type_name -> warden.v1.Purpose
-	95,  // 2: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	96,  // 2: warden.v1.ListReply.objects:type_name -> warden.v1.Object
 	18,  // 3: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
 	11,  // 4: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
 	9,   // 5: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
-	96,  // 6: warden.v1.ListReply.quotas:type_name -> warden.v1.QuotaUse
+	97,  // 6: warden.v1.ListReply.quotas:type_name -> warden.v1.QuotaUse
 	10,  // 7: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	94,  // 8: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	95,  // 8: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
 	13,  // 9: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
 	5,   // 10: warden.v1.BrowseRequest.purpose:type_name -> warden.v1.Purpose
 	15,  // 11: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	95,  // 12: warden.v1.Line.object:type_name -> warden.v1.Object
+	96,  // 12: warden.v1.Line.object:type_name -> warden.v1.Object
 	18,  // 13: warden.v1.Line.node:type_name -> warden.v1.NodeState
 	16,  // 14: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	17,  // 15: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
-	97,  // 16: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
-	98,  // 17: warden.v1.Line.readiness:type_name -> warden.v1.Readiness
+	98,  // 16: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
+	99,  // 17: warden.v1.Line.readiness:type_name -> warden.v1.Readiness
 	0,   // 18: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	99,  // 19: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	100, // 19: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
 	2,   // 20: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	100, // 21: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	101, // 21: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
 	1,   // 22: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
-	101, // 23: warden.v1.NodeState.causes:type_name -> warden.v1.Finding
-	102, // 24: warden.v1.NodeState.duties:type_name -> warden.v1.ManagerDuties
-	103, // 25: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	104, // 26: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	105, // 27: warden.v1.UpdateClusterRequest.default_quotas:type_name -> warden.v1.QuotaChange
-	103, // 28: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	106, // 29: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	107, // 30: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	108, // 31: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	109, // 32: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	110, // 33: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	87,  // 34: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	109, // 35: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	109, // 36: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	111, // 37: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	102, // 23: warden.v1.NodeState.causes:type_name -> warden.v1.Finding
+	103, // 24: warden.v1.NodeState.duties:type_name -> warden.v1.ManagerDuties
+	104, // 25: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	105, // 26: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	106, // 27: warden.v1.UpdateClusterRequest.default_quotas:type_name -> warden.v1.QuotaChange
+	104, // 28: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	107, // 29: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	108, // 30: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	109, // 31: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	110, // 32: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	111, // 33: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	88,  // 34: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	110, // 35: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	110, // 36: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	112, // 37: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
 	35,  // 38: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
-	105, // 39: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	112, // 40: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	113, // 41: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	114, // 42: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
-	105, // 43: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
-	112, // 44: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	112, // 45: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	115, // 46: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	116, // 47: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
-	116, // 48: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
-	114, // 49: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
-	114, // 50: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
-	117, // 51: warden.v1.UpdateZoneRequest.replacement:type_name -> warden.v1.Zone
-	88,  // 52: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	89,  // 53: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	106, // 39: warden.v1.CreateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	113, // 40: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	114, // 41: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	115, // 42: warden.v1.CreateZoneRequest.owned:type_name -> warden.v1.Owned
+	106, // 43: warden.v1.UpdateZoneRequest.quotas:type_name -> warden.v1.QuotaChange
+	113, // 44: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	113, // 45: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	116, // 46: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	117, // 47: warden.v1.UpdateZoneRequest.protect:type_name -> warden.v1.ProtectedService
+	117, // 48: warden.v1.UpdateZoneRequest.withdraw:type_name -> warden.v1.ProtectedService
+	115, // 49: warden.v1.UpdateZoneRequest.owned_remove:type_name -> warden.v1.Owned
+	115, // 50: warden.v1.UpdateZoneRequest.owned_add:type_name -> warden.v1.Owned
+	118, // 51: warden.v1.UpdateZoneRequest.replacement:type_name -> warden.v1.Zone
+	89,  // 52: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	90,  // 53: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
 	41,  // 54: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
 	41,  // 55: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	118, // 56: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	119, // 57: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	119, // 58: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	119, // 59: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	119, // 56: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	120, // 57: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	120, // 58: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	120, // 59: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
 	50,  // 60: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
 	52,  // 61: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
 	38,  // 62: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
@@ -9277,219 +9347,220 @@ var file_control_proto_depIdxs = []int32{
 	36,  // 71: warden.v1.PlanStep.create_zone:type_name -> warden.v1.CreateZoneRequest
 	37,  // 72: warden.v1.PlanStep.update_zone:type_name -> warden.v1.UpdateZoneRequest
 	20,  // 73: warden.v1.PlanStep.remove_zone:type_name -> warden.v1.ReferenceRequest
-	120, // 74: warden.v1.PlanStep.add_issuer:type_name -> warden.v1.AddIssuerRequest
+	121, // 74: warden.v1.PlanStep.add_issuer:type_name -> warden.v1.AddIssuerRequest
 	20,  // 75: warden.v1.PlanStep.remove_issuer:type_name -> warden.v1.ReferenceRequest
-	121, // 76: warden.v1.PlanStep.create_operator:type_name -> warden.v1.CreateOperatorRequest
-	122, // 77: warden.v1.PlanStep.update_operator:type_name -> warden.v1.UpdateOperatorRequest
+	122, // 76: warden.v1.PlanStep.create_operator:type_name -> warden.v1.CreateOperatorRequest
+	123, // 77: warden.v1.PlanStep.update_operator:type_name -> warden.v1.UpdateOperatorRequest
 	20,  // 78: warden.v1.PlanStep.remove_operator:type_name -> warden.v1.ReferenceRequest
 	54,  // 79: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
 	3,   // 80: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
 	55,  // 81: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	90,  // 82: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	123, // 83: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	123, // 84: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	124, // 85: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	94,  // 86: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
-	91,  // 87: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 88: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	92,  // 89: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 90: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 91: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 92: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	101, // 93: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
-	73,  // 94: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 95: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 96: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 97: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 98: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 99: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 100: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 101: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 102: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 103: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 104: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 105: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 106: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 107: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 108: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 109: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 110: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	80,  // 111: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	93,  // 112: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	94,  // 113: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	94,  // 114: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	84,  // 115: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	83,  // 116: warden.v1.Event.records:type_name -> warden.v1.EventRecords
-	125, // 117: warden.v1.EventRecords.service:type_name -> warden.v1.Service
-	126, // 118: warden.v1.EventRecords.task:type_name -> warden.v1.Task
-	95,  // 119: warden.v1.EventRecords.before:type_name -> warden.v1.Object
-	4,   // 120: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 121: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 122: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 123: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 124: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 125: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 126: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 127: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 128: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 129: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	127, // 130: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 131: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 132: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 133: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 134: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	128, // 135: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 136: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 137: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 138: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 139: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 140: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 141: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 142: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 143: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 144: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 145: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 146: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 147: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 148: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 149: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 150: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 151: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 152: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 153: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 154: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 155: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 156: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 157: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 158: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 159: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 160: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 161: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 162: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 163: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 164: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	129, // 165: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	130, // 166: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	129, // 167: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	64,  // 168: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	85,  // 169: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 170: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	131, // 171: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	132, // 172: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	132, // 173: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	132, // 174: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
-	132, // 175: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
-	133, // 176: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 177: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 178: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	134, // 179: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	122, // 180: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 181: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	135, // 182: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	136, // 183: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	121, // 184: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	137, // 185: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	120, // 186: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 187: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	138, // 188: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	139, // 189: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	140, // 190: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 191: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	141, // 192: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 193: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	142, // 194: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	143, // 195: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	144, // 196: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	145, // 197: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	146, // 198: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	147, // 199: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	148, // 200: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 201: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 202: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 203: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 204: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 205: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 207: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 208: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 209: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 210: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	149, // 211: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 212: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 213: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 214: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 215: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 216: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 217: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 218: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 219: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 220: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 221: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 222: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 223: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 224: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 225: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 226: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 227: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 228: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 229: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 230: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 231: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 232: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	150, // 233: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 234: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 235: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 236: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 237: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 238: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 239: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 240: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 241: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 242: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 243: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 244: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 245: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	151, // 246: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	151, // 247: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	151, // 248: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 249: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	86,  // 250: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	152, // 251: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	153, // 252: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	154, // 253: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	154, // 254: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	154, // 255: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
-	154, // 256: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
-	155, // 257: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 258: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 259: warden.v1.Control.Events:output_type -> warden.v1.Event
-	156, // 260: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 261: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 262: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	157, // 263: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	158, // 264: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 265: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	159, // 266: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 267: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 268: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	160, // 269: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	161, // 270: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	162, // 271: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 272: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 273: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 274: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	163, // 275: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	164, // 276: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 277: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	165, // 278: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	166, // 279: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	167, // 280: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	168, // 281: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	201, // [201:282] is the sub-list for method output_type
-	120, // [120:201] is the sub-list for method input_type
-	120, // [120:120] is the sub-list for extension type_name
-	120, // [120:120] is the sub-list for extension extendee
-	0,   // [0:120] is the sub-list for field type_name
+	91,  // 82: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	124, // 83: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	124, // 84: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	125, // 85: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	95,  // 86: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
+	60,  // 87: warden.v1.RotateSecretReply.passed_over:type_name -> warden.v1.PassedOver
+	92,  // 88: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 89: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	93,  // 90: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	66,  // 91: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 92: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	68,  // 93: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	102, // 94: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
+	74,  // 95: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	75,  // 96: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	77,  // 97: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	78,  // 98: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	70,  // 99: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 100: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	71,  // 101: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	72,  // 102: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	69,  // 103: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	69,  // 104: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	76,  // 105: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	69,  // 106: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	69,  // 107: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	69,  // 108: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	70,  // 109: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	73,  // 110: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	79,  // 111: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	81,  // 112: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	94,  // 113: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	95,  // 114: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	95,  // 115: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	85,  // 116: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	84,  // 117: warden.v1.Event.records:type_name -> warden.v1.EventRecords
+	126, // 118: warden.v1.EventRecords.service:type_name -> warden.v1.Service
+	127, // 119: warden.v1.EventRecords.task:type_name -> warden.v1.Task
+	96,  // 120: warden.v1.EventRecords.before:type_name -> warden.v1.Object
+	4,   // 121: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 122: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 123: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 124: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 125: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 126: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 127: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 128: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 129: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 130: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	128, // 131: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 132: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 133: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 134: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 135: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	129, // 136: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 137: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 138: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 139: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 140: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 141: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 142: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 143: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 144: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 145: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 146: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 147: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 148: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 149: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 150: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 151: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 152: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 153: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 154: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 155: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 156: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 157: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 158: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 159: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 160: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	61,  // 161: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	61,  // 162: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	63,  // 163: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 164: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	64,  // 165: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	130, // 166: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	131, // 167: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	130, // 168: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	65,  // 169: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	86,  // 170: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	80,  // 171: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	132, // 172: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	133, // 173: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	133, // 174: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	133, // 175: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
+	133, // 176: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
+	134, // 177: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 178: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	82,  // 179: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	135, // 180: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	123, // 181: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 182: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	136, // 183: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	137, // 184: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	122, // 185: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	138, // 186: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	121, // 187: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 188: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	139, // 189: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	140, // 190: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	141, // 191: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 192: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	142, // 193: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 194: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	143, // 195: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	144, // 196: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	145, // 197: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	146, // 198: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	147, // 199: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	148, // 200: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	149, // 201: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 202: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 203: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 204: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 205: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 207: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 208: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 210: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 211: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	150, // 212: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 213: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 214: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 215: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 216: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 217: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 218: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 219: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 220: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 221: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 222: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 223: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 224: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 225: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 226: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 227: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 228: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 229: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 230: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 231: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 232: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 233: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	151, // 234: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 235: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 236: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 237: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 238: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 239: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 240: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 241: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	62,  // 242: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	62,  // 243: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 244: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 245: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 246: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	152, // 247: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	152, // 248: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	152, // 249: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	67,  // 250: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	87,  // 251: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	153, // 252: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	154, // 253: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	155, // 254: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	155, // 255: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	155, // 256: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
+	155, // 257: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
+	156, // 258: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 259: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	83,  // 260: warden.v1.Control.Events:output_type -> warden.v1.Event
+	157, // 261: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 262: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 263: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	158, // 264: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	159, // 265: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 266: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	160, // 267: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 268: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 269: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	161, // 270: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	162, // 271: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	163, // 272: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 273: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 274: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 275: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	164, // 276: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	165, // 277: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 278: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	166, // 279: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	167, // 280: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	168, // 281: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	169, // 282: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	202, // [202:283] is the sub-list for method output_type
+	121, // [121:202] is the sub-list for method input_type
+	121, // [121:121] is the sub-list for extension type_name
+	121, // [121:121] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -9538,14 +9609,14 @@ func file_control_proto_init() {
 		(*PlanStep_RemoveOperator)(nil),
 	}
 	file_control_proto_msgTypes[54].OneofWrappers = []any{}
-	file_control_proto_msgTypes[56].OneofWrappers = []any{}
+	file_control_proto_msgTypes[57].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   90,
+			NumMessages:   91,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

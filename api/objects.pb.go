@@ -7255,8 +7255,12 @@ type Service struct {
 	// That API then shows the spec as the previous one too, as Swarm does.
 	// Requires apply version 13.
 	RepostedVersion uint64 `protobuf:"varint,140,opt,name=reposted_version,json=repostedVersion,proto3" json:"reposted_version,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The pins in the spec or in the previous spec that an automatic rollback has made. Set by the
+	// store.
+	// Requires apply version 15.
+	RollbackPins  []*RollbackPin `protobuf:"bytes,260,rep,name=rollback_pins,json=rollbackPins,proto3" json:"rollback_pins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Service) Reset() {
@@ -7436,6 +7440,13 @@ func (x *Service) GetRepostedVersion() uint64 {
 	return 0
 }
 
+func (x *Service) GetRollbackPins() []*RollbackPin {
+	if x != nil {
+		return x.RollbackPins
+	}
+	return nil
+}
+
 type VirtualIP struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NetworkId     string                 `protobuf:"bytes,1,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
@@ -7517,8 +7528,11 @@ type UpdateStatus struct {
 	// the previous spec.
 	// Requires apply version 14.
 	VersionsBefore []uint64 `protobuf:"varint,9,rep,packed,name=versions_before,json=versionsBefore,proto3" json:"versions_before,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set during a pause that concerns versions of secrets, or that has lost its way back.
+	// Requires apply version 15.
+	Retries       *Retries `protobuf:"bytes,10,opt,name=retries,proto3" json:"retries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateStatus) Reset() {
@@ -7614,6 +7628,142 @@ func (x *UpdateStatus) GetVersionsBefore() []uint64 {
 	return nil
 }
 
+func (x *UpdateStatus) GetRetries() *Retries {
+	if x != nil {
+		return x.Retries
+	}
+	return nil
+}
+
+// Retries says what the tasks get that start while an update is paused. Versions are written as
+// NAME@VERSION, and only those that the update changes are listed.
+type Retries struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The versions of secrets from before the update.
+	OldVersions []string `protobuf:"bytes,1,rep,name=old_versions,json=oldVersions,proto3" json:"old_versions,omitempty"`
+	// The versions that a task gets if the old ones fail too, or if there is no way back. If the list
+	// is not empty, the pause ends by itself once such a task works.
+	NewVersions []string `protobuf:"bytes,2,rep,name=new_versions,json=newVersions,proto3" json:"new_versions,omitempty"`
+	// True if the spec from before the update needs something that was removed.
+	NoWayBack     bool `protobuf:"varint,3,opt,name=no_way_back,json=noWayBack,proto3" json:"no_way_back,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retries) Reset() {
+	*x = Retries{}
+	mi := &file_objects_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retries) ProtoMessage() {}
+
+func (x *Retries) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retries.ProtoReflect.Descriptor instead.
+func (*Retries) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *Retries) GetOldVersions() []string {
+	if x != nil {
+		return x.OldVersions
+	}
+	return nil
+}
+
+func (x *Retries) GetNewVersions() []string {
+	if x != nil {
+		return x.NewVersions
+	}
+	return nil
+}
+
+func (x *Retries) GetNoWayBack() bool {
+	if x != nil {
+		return x.NoWayBack
+	}
+	return false
+}
+
+// RollbackPin is a version of a secret or config to which an automatic rollback has pinned a
+// service.
+type RollbackPin struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	SecretId string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	Version  uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Identifies the reference, because a person may have pinned the same version for another file.
+	Target        string `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollbackPin) Reset() {
+	*x = RollbackPin{}
+	mi := &file_objects_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollbackPin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollbackPin) ProtoMessage() {}
+
+func (x *RollbackPin) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollbackPin.ProtoReflect.Descriptor instead.
+func (*RollbackPin) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *RollbackPin) GetSecretId() string {
+	if x != nil {
+		return x.SecretId
+	}
+	return ""
+}
+
+func (x *RollbackPin) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *RollbackPin) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
 // PreviousSpec is an earlier spec of a service. secret_versions holds the version that each
 // referenced secret and config had at that time: first the secrets, then the configs, in the order
 // of the spec.
@@ -7628,7 +7778,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7640,7 +7790,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7653,7 +7803,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -7723,7 +7873,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7735,7 +7885,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7748,7 +7898,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -7927,7 +8077,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7939,7 +8089,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7952,7 +8102,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Task) GetId() string {
@@ -8157,7 +8307,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8169,7 +8319,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8182,7 +8332,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -8218,7 +8368,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8230,7 +8380,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8243,7 +8393,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -8308,7 +8458,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8320,7 +8470,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8333,7 +8483,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{56}
+	return file_objects_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Secret) GetId() string {
@@ -8455,7 +8605,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8467,7 +8617,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8480,7 +8630,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -8510,7 +8660,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8522,7 +8672,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8535,7 +8685,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -8587,7 +8737,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8599,7 +8749,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8612,7 +8762,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -8734,7 +8884,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8746,7 +8896,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8759,7 +8909,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{60}
+	return file_objects_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Exposure) GetId() string {
@@ -8862,7 +9012,7 @@ type Theft struct {
 
 func (x *Theft) Reset() {
 	*x = Theft{}
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8874,7 +9024,7 @@ func (x *Theft) String() string {
 func (*Theft) ProtoMessage() {}
 
 func (x *Theft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8887,7 +9037,7 @@ func (x *Theft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Theft.ProtoReflect.Descriptor instead.
 func (*Theft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{61}
+	return file_objects_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Theft) GetHostname() string {
@@ -8933,7 +9083,7 @@ type HostTheft struct {
 
 func (x *HostTheft) Reset() {
 	*x = HostTheft{}
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8945,7 +9095,7 @@ func (x *HostTheft) String() string {
 func (*HostTheft) ProtoMessage() {}
 
 func (x *HostTheft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8958,7 +9108,7 @@ func (x *HostTheft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostTheft.ProtoReflect.Descriptor instead.
 func (*HostTheft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{62}
+	return file_objects_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *HostTheft) GetRootCert() []byte {
@@ -9005,7 +9155,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9017,7 +9167,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9030,7 +9180,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{63}
+	return file_objects_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -9108,7 +9258,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9120,7 +9270,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9133,7 +9283,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{64}
+	return file_objects_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -9215,7 +9365,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9227,7 +9377,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9240,7 +9390,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{65}
+	return file_objects_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Volume) GetId() string {
@@ -9405,7 +9555,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9417,7 +9567,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9430,7 +9580,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{66}
+	return file_objects_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -10316,7 +10466,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xe9\x06\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xa7\a\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -10341,11 +10491,12 @@ const file_objects_proto_rawDesc = "" +
 	"\x0eaccepted_empty\x18\xf1\x01 \x03(\tR\racceptedEmpty\x12)\n" +
 	"\x06rounds\x18\x16 \x01(\v2\x11.warden.v1.RoundsR\x06rounds\x120\n" +
 	"\x06counts\x187 \x01(\v2\x18.warden.v1.ServiceCountsR\x06counts\x12*\n" +
-	"\x10reposted_version\x18\x8c\x01 \x01(\x04R\x0frepostedVersion\"D\n" +
+	"\x10reposted_version\x18\x8c\x01 \x01(\x04R\x0frepostedVersion\x12<\n" +
+	"\rrollback_pins\x18\x84\x02 \x03(\v2\x16.warden.v1.RollbackPinR\frollbackPins\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x9f\x02\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xcd\x02\n" +
 	"\fUpdateStatus\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.warden.v1.UpdateStateR\x05state\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -10358,7 +10509,17 @@ const file_objects_proto_rawDesc = "" +
 	"rebalances\x18\a \x01(\bR\n" +
 	"rebalances\x12\x16\n" +
 	"\x06renews\x18\b \x01(\bR\x06renews\x12'\n" +
-	"\x0fversions_before\x18\t \x03(\x04R\x0eversionsBefore\"\x86\x01\n" +
+	"\x0fversions_before\x18\t \x03(\x04R\x0eversionsBefore\x12,\n" +
+	"\aretries\x18\n" +
+	" \x01(\v2\x12.warden.v1.RetriesR\aretries\"o\n" +
+	"\aRetries\x12!\n" +
+	"\fold_versions\x18\x01 \x03(\tR\voldVersions\x12!\n" +
+	"\fnew_versions\x18\x02 \x03(\tR\vnewVersions\x12\x1e\n" +
+	"\vno_way_back\x18\x03 \x01(\bR\tnoWayBack\"\\\n" +
+	"\vRollbackPin\x12\x1b\n" +
+	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06target\x18\x03 \x01(\tR\x06target\"\x86\x01\n" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
@@ -10712,7 +10873,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -10789,58 +10950,60 @@ var file_objects_proto_goTypes = []any{
 	(*Service)(nil),           // 72: warden.v1.Service
 	(*VirtualIP)(nil),         // 73: warden.v1.VirtualIP
 	(*UpdateStatus)(nil),      // 74: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 75: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 76: warden.v1.TaskStatus
-	(*Task)(nil),              // 77: warden.v1.Task
-	(*TaskNode)(nil),          // 78: warden.v1.TaskNode
-	(*StateTime)(nil),         // 79: warden.v1.StateTime
-	(*Secret)(nil),            // 80: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 81: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 82: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 83: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 84: warden.v1.Exposure
-	(*Theft)(nil),             // 85: warden.v1.Theft
-	(*HostTheft)(nil),         // 86: warden.v1.HostTheft
-	(*LostVolume)(nil),        // 87: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 88: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 89: warden.v1.Volume
-	(*Object)(nil),            // 90: warden.v1.Object
-	nil,                       // 91: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 92: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 93: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 94: warden.v1.Node.LabelsEntry
-	nil,                       // 95: warden.v1.Zone.QuotasEntry
-	nil,                       // 96: warden.v1.Network.LabelsEntry
-	nil,                       // 97: warden.v1.Network.OptionsEntry
-	nil,                       // 98: warden.v1.Resources.GenericEntry
-	nil,                       // 99: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 100: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 101: warden.v1.Mount.LabelsEntry
-	nil,                       // 102: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 103: warden.v1.Container.SysctlsEntry
-	nil,                       // 104: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 105: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 106: warden.v1.Secret.LabelsEntry
-	nil,                       // 107: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 108: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 109: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 110: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 111: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 112: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 113: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 114: warden.v1.LogTrouble
-	(*Owned)(nil),             // 115: warden.v1.Owned
-	(*ProtectedService)(nil),  // 116: warden.v1.ProtectedService
-	(*LogForward)(nil),        // 117: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 118: warden.v1.TaskIdentity
-	(*Making)(nil),            // 119: warden.v1.Making
-	(*Schedule)(nil),          // 120: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 121: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 122: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 123: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 124: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 125: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 126: warden.v1.VolumeStop
+	(*Retries)(nil),           // 75: warden.v1.Retries
+	(*RollbackPin)(nil),       // 76: warden.v1.RollbackPin
+	(*PreviousSpec)(nil),      // 77: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 78: warden.v1.TaskStatus
+	(*Task)(nil),              // 79: warden.v1.Task
+	(*TaskNode)(nil),          // 80: warden.v1.TaskNode
+	(*StateTime)(nil),         // 81: warden.v1.StateTime
+	(*Secret)(nil),            // 82: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 83: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 84: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 85: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 86: warden.v1.Exposure
+	(*Theft)(nil),             // 87: warden.v1.Theft
+	(*HostTheft)(nil),         // 88: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 89: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 90: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 91: warden.v1.Volume
+	(*Object)(nil),            // 92: warden.v1.Object
+	nil,                       // 93: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 94: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 95: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 96: warden.v1.Node.LabelsEntry
+	nil,                       // 97: warden.v1.Zone.QuotasEntry
+	nil,                       // 98: warden.v1.Network.LabelsEntry
+	nil,                       // 99: warden.v1.Network.OptionsEntry
+	nil,                       // 100: warden.v1.Resources.GenericEntry
+	nil,                       // 101: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 102: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 103: warden.v1.Mount.LabelsEntry
+	nil,                       // 104: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 105: warden.v1.Container.SysctlsEntry
+	nil,                       // 106: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 107: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 108: warden.v1.Secret.LabelsEntry
+	nil,                       // 109: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 110: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 111: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 112: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 113: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 114: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 115: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 116: warden.v1.LogTrouble
+	(*Owned)(nil),             // 117: warden.v1.Owned
+	(*ProtectedService)(nil),  // 118: warden.v1.ProtectedService
+	(*LogForward)(nil),        // 119: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 120: warden.v1.TaskIdentity
+	(*Making)(nil),            // 121: warden.v1.Making
+	(*Schedule)(nil),          // 122: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 123: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 124: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 125: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 126: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 127: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 128: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -10852,26 +11015,26 @@ var file_objects_proto_depIdxs = []int32{
 	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	108, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	109, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	110, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	111, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	112, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	91,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	110, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	111, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	112, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	113, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	114, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	93,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
 	24,  // 15: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	29,  // 16: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	30,  // 17: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	110, // 18: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	113, // 19: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	112, // 18: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	115, // 19: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
 	4,   // 20: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	92,  // 21: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	94,  // 21: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
 	42,  // 22: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
 	37,  // 23: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	93,  // 24: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	95,  // 24: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
 	49,  // 25: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
 	36,  // 26: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	114, // 27: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	88,  // 28: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	116, // 27: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	90,  // 28: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
 	35,  // 29: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
 	40,  // 30: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
 	39,  // 31: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
@@ -10883,7 +11046,7 @@ var file_objects_proto_depIdxs = []int32{
 	1,   // 37: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 38: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 39: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	94,  // 40: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	96,  // 40: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
 	34,  // 41: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 42: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
 	41,  // 43: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
@@ -10891,26 +11054,26 @@ var file_objects_proto_depIdxs = []int32{
 	24,  // 45: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
 	1,   // 46: warden.v1.Tombstone.role:type_name -> warden.v1.Role
 	44,  // 47: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	86,  // 48: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	88,  // 48: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
 	24,  // 49: warden.v1.Zone.meta:type_name -> warden.v1.Meta
 	51,  // 50: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
 	50,  // 51: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
 	47,  // 52: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	95,  // 53: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	115, // 54: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	97,  // 53: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	117, // 54: warden.v1.Zone.owned:type_name -> warden.v1.Owned
 	24,  // 55: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
 	10,  // 56: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	116, // 57: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	118, // 57: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
 	6,   // 58: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
 	24,  // 59: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	96,  // 60: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	97,  // 61: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	98,  // 60: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	99,  // 61: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
 	24,  // 62: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
 	24,  // 63: warden.v1.Token.meta:type_name -> warden.v1.Meta
 	1,   // 64: warden.v1.Token.role:type_name -> warden.v1.Role
 	7,   // 65: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	98,  // 66: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	99,  // 67: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	100, // 66: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	101, // 67: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
 	55,  // 68: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
 	56,  // 69: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
 	8,   // 70: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
@@ -10921,15 +11084,15 @@ var file_objects_proto_depIdxs = []int32{
 	60,  // 75: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
 	59,  // 76: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
 	58,  // 77: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	117, // 78: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	100, // 79: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	118, // 80: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	119, // 81: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	119, // 78: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	102, // 79: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	120, // 80: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	121, // 81: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
 	9,   // 82: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	101, // 83: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	102, // 84: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	103, // 83: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	104, // 84: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
 	10,  // 85: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	103, // 86: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	105, // 86: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
 	63,  // 87: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
 	64,  // 88: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
 	12,  // 89: warden.v1.Container.init:type_name -> warden.v1.Init
@@ -10940,7 +11103,7 @@ var file_objects_proto_depIdxs = []int32{
 	14,  // 94: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
 	16,  // 95: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
 	17,  // 96: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	104, // 97: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	106, // 97: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
 	57,  // 98: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
 	68,  // 99: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
 	67,  // 100: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
@@ -10948,71 +11111,73 @@ var file_objects_proto_depIdxs = []int32{
 	68,  // 102: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
 	19,  // 103: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
 	71,  // 104: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	105, // 105: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	107, // 105: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
 	70,  // 106: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	120, // 107: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	122, // 107: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
 	18,  // 108: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
 	24,  // 109: warden.v1.Service.meta:type_name -> warden.v1.Meta
 	69,  // 110: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
 	74,  // 111: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	75,  // 112: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	77,  // 112: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
 	73,  // 113: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
 	67,  // 114: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	121, // 115: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	87,  // 116: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	122, // 117: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	123, // 118: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	20,  // 119: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	69,  // 120: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 121: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 122: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	51,  // 123: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	51,  // 124: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 125: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 126: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	76,  // 127: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	57,  // 128: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	55,  // 129: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	79,  // 130: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	78,  // 131: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 132: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 133: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	106, // 134: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	82,  // 135: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	81,  // 136: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 137: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	44,  // 138: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
-	24,  // 139: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	85,  // 140: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	44,  // 141: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	23,  // 142: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 143: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	107, // 144: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	124, // 145: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	125, // 146: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	126, // 147: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	25,  // 148: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	43,  // 149: warden.v1.Object.node:type_name -> warden.v1.Node
-	45,  // 150: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	46,  // 151: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	54,  // 152: warden.v1.Object.token:type_name -> warden.v1.Token
-	72,  // 153: warden.v1.Object.service:type_name -> warden.v1.Service
-	77,  // 154: warden.v1.Object.task:type_name -> warden.v1.Task
-	80,  // 155: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	83,  // 156: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	84,  // 157: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	52,  // 158: warden.v1.Object.network:type_name -> warden.v1.Network
-	53,  // 159: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	80,  // 160: warden.v1.Object.config:type_name -> warden.v1.Secret
-	83,  // 161: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	89,  // 162: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 163: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	48,  // 164: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	165, // [165:165] is the sub-list for method output_type
-	165, // [165:165] is the sub-list for method input_type
-	165, // [165:165] is the sub-list for extension type_name
-	165, // [165:165] is the sub-list for extension extendee
-	0,   // [0:165] is the sub-list for field type_name
+	123, // 115: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	89,  // 116: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	124, // 117: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	125, // 118: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	76,  // 119: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
+	20,  // 120: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	75,  // 121: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
+	69,  // 122: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 123: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 124: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	51,  // 125: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	51,  // 126: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 127: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 128: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	78,  // 129: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	57,  // 130: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	55,  // 131: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	81,  // 132: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	80,  // 133: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 134: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 135: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	108, // 136: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	84,  // 137: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	83,  // 138: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 139: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	44,  // 140: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	24,  // 141: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	87,  // 142: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	44,  // 143: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	23,  // 144: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 145: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	109, // 146: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	126, // 147: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	127, // 148: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	128, // 149: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	25,  // 150: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	43,  // 151: warden.v1.Object.node:type_name -> warden.v1.Node
+	45,  // 152: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	46,  // 153: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	54,  // 154: warden.v1.Object.token:type_name -> warden.v1.Token
+	72,  // 155: warden.v1.Object.service:type_name -> warden.v1.Service
+	79,  // 156: warden.v1.Object.task:type_name -> warden.v1.Task
+	82,  // 157: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	85,  // 158: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	86,  // 159: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	52,  // 160: warden.v1.Object.network:type_name -> warden.v1.Network
+	53,  // 161: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	82,  // 162: warden.v1.Object.config:type_name -> warden.v1.Secret
+	85,  // 163: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	91,  // 164: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 165: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	48,  // 166: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	167, // [167:167] is the sub-list for method output_type
+	167, // [167:167] is the sub-list for method input_type
+	167, // [167:167] is the sub-list for extension type_name
+	167, // [167:167] is the sub-list for extension extendee
+	0,   // [0:167] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -11030,7 +11195,7 @@ func file_objects_proto_init() {
 	file_log_forward_proto_init()
 	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
-	file_objects_proto_msgTypes[66].OneofWrappers = []any{
+	file_objects_proto_msgTypes[68].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -11055,7 +11220,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   84,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1030,6 +1030,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.Service.reposted_version":
 		return Rule{words: Private | Uninspected, Since: 13}
+	case "warden.v1.Service.rollback_pins":
+		return Rule{words: Private | Uninspected, Since: 15}
 	case "warden.v1.VirtualIP.network_id":
 		return Rule{words: Public}
 	case "warden.v1.VirtualIP.address":
@@ -1052,6 +1054,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected, Since: 14}
 	case "warden.v1.UpdateStatus.versions_before":
 		return Rule{words: Private | Uninspected, Since: 14}
+	case "warden.v1.UpdateStatus.retries":
+		return Rule{words: Private | Uninspected, Since: 15}
 	case "warden.v1.TaskStatus.state":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.TaskStatus.message":
