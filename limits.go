@@ -205,6 +205,13 @@ const (
 	ExternalsMax   = 1_000 // outside hosts with an unexpired certificate
 )
 
+// A maker's task can report a problem, which the status then shows.
+const (
+	ProblemFile     = ".problem"       // the file in NextDir that takes the report
+	ProblemVariable = "WARDEN_PROBLEM" // has the file's path, if the node reads the file
+	ProblemMax      = 500              // bytes of a report; a longer one is cut
+)
+
 // Limits of the jobs that make secrets.
 const (
 	NextDir        = "/run/next" // where a maker's task writes the next values

@@ -255,6 +255,10 @@ const (
 	// FingerprintsVersion recognises a stolen value by its content, and records which values came
 	// from a stack's file.
 	FingerprintsVersion = 15
+	// HostHistoryVersion remembers the root keys and the removed secrets that managers have had.
+	HostHistoryVersion = 15
+	// RoundProblemsVersion keeps the problem that a job reports in the round of an eviction.
+	RoundProblemsVersion = 15
 	// ChangersVersion records who last changed a service.
 	ChangersVersion = 15
 	// RetriesVersion lets a paused rotation try its new values again and end by itself, and records

@@ -1662,8 +1662,12 @@ type Cluster struct {
 	// Docker's API shows ForceRotate as the sum of this number and the number of replaced root keys.
 	// Requires apply version 13.
 	ForceRotateBase uint64 `protobuf:"varint,144,opt,name=force_rotate_base,json=forceRotateBase,proto3" json:"force_rotate_base,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The root keys that managers have had and no longer have. A manager that missed the change still
+	// has them. Set by the store.
+	// Requires apply version 15.
+	PastKeys      *ManagerKeys `protobuf:"bytes,230,opt,name=past_keys,json=pastKeys,proto3" json:"past_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -2135,6 +2139,13 @@ func (x *Cluster) GetForceRotateBase() uint64 {
 		return x.ForceRotateBase
 	}
 	return 0
+}
+
+func (x *Cluster) GetPastKeys() *ManagerKeys {
+	if x != nil {
+		return x.PastKeys
+	}
+	return nil
 }
 
 // KeyShares is the public record of a key that was split into shares. The record proves a single
@@ -4095,7 +4106,10 @@ type Tombstone struct {
 	HadIdentity bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
 	// Set by the store if the node is compromised.
 	// Requires apply version 14.
-	Theft         *HostTheft `protobuf:"bytes,11,opt,name=theft,proto3" json:"theft,omitempty"`
+	Theft *HostTheft `protobuf:"bytes,11,opt,name=theft,proto3" json:"theft,omitempty"`
+	// The keys that the host may have had, if it was a manager. Set by the store at the removal.
+	// Requires apply version 15.
+	ManagerKeys   *ManagerKeys `protobuf:"bytes,12,opt,name=manager_keys,json=managerKeys,proto3" json:"manager_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4228,6 +4242,77 @@ func (x *Tombstone) GetTheft() *HostTheft {
 	return nil
 }
 
+func (x *Tombstone) GetManagerKeys() *ManagerKeys {
+	if x != nil {
+		return x.ManagerKeys
+	}
+	return nil
+}
+
+// ManagerKeys names the keys of managers that only an operator can replace. It holds no key.
+type ManagerKeys struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The root certificates whose keys were in the state, in DER, oldest first.
+	Roots [][]byte `protobuf:"bytes,1,rep,name=roots,proto3" json:"roots,omitempty"`
+	// The root certificates whose keys managers could use in an HSM, in DER, oldest first.
+	HsmRoots [][]byte `protobuf:"bytes,2,rep,name=hsm_roots,json=hsmRoots,proto3" json:"hsm_roots,omitempty"`
+	// The ID of the unlock key at the removal, or empty. Only a tombstone has it.
+	UnlockKeyId   string `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ManagerKeys) Reset() {
+	*x = ManagerKeys{}
+	mi := &file_objects_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ManagerKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ManagerKeys) ProtoMessage() {}
+
+func (x *ManagerKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ManagerKeys.ProtoReflect.Descriptor instead.
+func (*ManagerKeys) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ManagerKeys) GetRoots() [][]byte {
+	if x != nil {
+		return x.Roots
+	}
+	return nil
+}
+
+func (x *ManagerKeys) GetHsmRoots() [][]byte {
+	if x != nil {
+		return x.HsmRoots
+	}
+	return nil
+}
+
+func (x *ManagerKeys) GetUnlockKeyId() string {
+	if x != nil {
+		return x.UnlockKeyId
+	}
+	return ""
+}
+
 type Zone struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -4268,7 +4353,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4280,7 +4365,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4293,7 +4378,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Zone) GetId() string {
@@ -4396,7 +4481,7 @@ type ZoneGuard struct {
 
 func (x *ZoneGuard) Reset() {
 	*x = ZoneGuard{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4408,7 +4493,7 @@ func (x *ZoneGuard) String() string {
 func (*ZoneGuard) ProtoMessage() {}
 
 func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4421,7 +4506,7 @@ func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneGuard.ProtoReflect.Descriptor instead.
 func (*ZoneGuard) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ZoneGuard) GetLength() uint64 {
@@ -4462,7 +4547,7 @@ type CharterItem struct {
 
 func (x *CharterItem) Reset() {
 	*x = CharterItem{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4474,7 +4559,7 @@ func (x *CharterItem) String() string {
 func (*CharterItem) ProtoMessage() {}
 
 func (x *CharterItem) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4487,7 +4572,7 @@ func (x *CharterItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CharterItem.ProtoReflect.Descriptor instead.
 func (*CharterItem) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CharterItem) GetId() string {
@@ -4543,7 +4628,7 @@ type GuardReport struct {
 
 func (x *GuardReport) Reset() {
 	*x = GuardReport{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4555,7 +4640,7 @@ func (x *GuardReport) String() string {
 func (*GuardReport) ProtoMessage() {}
 
 func (x *GuardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4568,7 +4653,7 @@ func (x *GuardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuardReport.ProtoReflect.Descriptor instead.
 func (*GuardReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GuardReport) GetLength() uint64 {
@@ -4677,7 +4762,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4689,7 +4774,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4702,7 +4787,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -4849,7 +4934,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4861,7 +4946,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4874,7 +4959,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -4929,7 +5014,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4941,7 +5026,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4954,7 +5039,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Network) GetId() string {
@@ -5060,7 +5145,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5072,7 +5157,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5085,7 +5170,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -5172,7 +5257,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5184,7 +5269,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5197,7 +5282,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Token) GetId() string {
@@ -5342,7 +5427,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5354,7 +5439,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5367,7 +5452,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -5464,7 +5549,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5476,7 +5561,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5489,7 +5574,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -5609,7 +5694,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +5706,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5634,7 +5719,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -5846,7 +5931,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5858,7 +5943,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5871,7 +5956,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -5904,7 +5989,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5916,7 +6001,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5929,7 +6014,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -5970,7 +6055,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5982,7 +6067,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5995,7 +6080,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -6085,7 +6170,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6097,7 +6182,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6110,7 +6195,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Mount) GetType() MountType {
@@ -6266,7 +6351,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6278,7 +6363,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6291,7 +6376,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -6454,7 +6539,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6466,7 +6551,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6479,7 +6564,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Ulimit) GetName() string {
@@ -6513,7 +6598,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6525,7 +6610,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6538,7 +6623,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HostEntry) GetName() string {
@@ -6568,7 +6653,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6580,7 +6665,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6593,7 +6678,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -6622,7 +6707,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6634,7 +6719,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6647,7 +6732,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -6695,7 +6780,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6707,7 +6792,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6720,7 +6805,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -6797,7 +6882,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6809,7 +6894,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6822,7 +6907,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -6906,7 +6991,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6918,7 +7003,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6931,7 +7016,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -7057,7 +7142,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7069,7 +7154,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7082,7 +7167,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Run) GetStopped() bool {
@@ -7128,7 +7213,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7140,7 +7225,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7153,7 +7238,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -7265,7 +7350,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7277,7 +7362,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7290,7 +7375,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Service) GetId() string {
@@ -7457,7 +7542,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7469,7 +7554,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7482,7 +7567,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -7537,7 +7622,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7549,7 +7634,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7562,7 +7647,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -7652,7 +7737,7 @@ type Retries struct {
 
 func (x *Retries) Reset() {
 	*x = Retries{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7664,7 +7749,7 @@ func (x *Retries) String() string {
 func (*Retries) ProtoMessage() {}
 
 func (x *Retries) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7677,7 +7762,7 @@ func (x *Retries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retries.ProtoReflect.Descriptor instead.
 func (*Retries) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Retries) GetOldVersions() []string {
@@ -7715,7 +7800,7 @@ type RollbackPin struct {
 
 func (x *RollbackPin) Reset() {
 	*x = RollbackPin{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7727,7 +7812,7 @@ func (x *RollbackPin) String() string {
 func (*RollbackPin) ProtoMessage() {}
 
 func (x *RollbackPin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7740,7 +7825,7 @@ func (x *RollbackPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackPin.ProtoReflect.Descriptor instead.
 func (*RollbackPin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RollbackPin) GetSecretId() string {
@@ -7778,7 +7863,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7790,7 +7875,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7803,7 +7888,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -7873,7 +7958,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7885,7 +7970,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7898,7 +7983,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -8077,7 +8162,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8089,7 +8174,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8102,7 +8187,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Task) GetId() string {
@@ -8307,7 +8392,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8319,7 +8404,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8332,7 +8417,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{56}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -8368,7 +8453,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8380,7 +8465,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8393,7 +8478,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -8458,7 +8543,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8470,7 +8555,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8483,7 +8568,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Secret) GetId() string {
@@ -8605,7 +8690,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8617,7 +8702,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8630,7 +8715,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -8660,7 +8745,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8672,7 +8757,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8685,7 +8770,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{60}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -8737,7 +8822,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8749,7 +8834,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8762,7 +8847,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{61}
+	return file_objects_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -8884,7 +8969,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8896,7 +8981,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8909,7 +8994,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{62}
+	return file_objects_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Exposure) GetId() string {
@@ -9012,7 +9097,7 @@ type Theft struct {
 
 func (x *Theft) Reset() {
 	*x = Theft{}
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9024,7 +9109,7 @@ func (x *Theft) String() string {
 func (*Theft) ProtoMessage() {}
 
 func (x *Theft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9037,7 +9122,7 @@ func (x *Theft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Theft.ProtoReflect.Descriptor instead.
 func (*Theft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{63}
+	return file_objects_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Theft) GetHostname() string {
@@ -9071,7 +9156,8 @@ func (x *Theft) GetLeaf() *IssuedCertificate {
 // HostTheft describes what a compromised host had besides secrets.
 type HostTheft struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The root certificate in DER, if the host was a manager and the state held the root key.
+	// The root certificate in DER, if the host was a manager and the state held the root key. From
+	// apply version 15 on, Tombstone.manager_keys takes the place of this field and the next.
 	RootCert []byte `protobuf:"bytes,1,opt,name=root_cert,json=rootCert,proto3" json:"root_cert,omitempty"`
 	// The ID of the unlock key, if the host was a manager.
 	UnlockKeyId string `protobuf:"bytes,2,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
@@ -9083,7 +9169,7 @@ type HostTheft struct {
 
 func (x *HostTheft) Reset() {
 	*x = HostTheft{}
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9095,7 +9181,7 @@ func (x *HostTheft) String() string {
 func (*HostTheft) ProtoMessage() {}
 
 func (x *HostTheft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9108,7 +9194,7 @@ func (x *HostTheft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostTheft.ProtoReflect.Descriptor instead.
 func (*HostTheft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{64}
+	return file_objects_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *HostTheft) GetRootCert() []byte {
@@ -9155,7 +9241,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9167,7 +9253,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9180,7 +9266,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{65}
+	return file_objects_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -9258,7 +9344,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9270,7 +9356,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9283,7 +9369,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{66}
+	return file_objects_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -9365,7 +9451,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9377,7 +9463,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9390,7 +9476,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{67}
+	return file_objects_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Volume) GetId() string {
@@ -9555,7 +9641,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9567,7 +9653,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9580,7 +9666,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{68}
+	return file_objects_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -9861,7 +9947,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xdd\x15\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x93\x16\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -9935,7 +10021,8 @@ const file_objects_proto_rawDesc = "" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12+\n" +
 	"\x11brake_released_ns\x18\x97\x01 \x01(\x03R\x0fbrakeReleasedNs\x12M\n" +
 	"\x0edefault_quotas\x18\xdc\x01 \x03(\v2%.warden.v1.Cluster.DefaultQuotasEntryR\rdefaultQuotas\x12+\n" +
-	"\x11force_rotate_base\x18\x90\x01 \x01(\x04R\x0fforceRotateBase\x1a@\n" +
+	"\x11force_rotate_base\x18\x90\x01 \x01(\x04R\x0fforceRotateBase\x124\n" +
+	"\tpast_keys\x18\xe6\x01 \x01(\v2\x16.warden.v1.ManagerKeysR\bpastKeys\x1a@\n" +
 	"\x12DefaultQuotasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"Z\n" +
@@ -10125,7 +10212,7 @@ const file_objects_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
 	"\n" +
-	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xdd\x03\n" +
+	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\x98\x04\n" +
 	"\tTombstone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -10147,7 +10234,12 @@ const file_objects_proto_rawDesc = "" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
 	"leftBehind\x12\"\n" +
 	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\x12*\n" +
-	"\x05theft\x18\v \x01(\v2\x14.warden.v1.HostTheftR\x05theft\"\xc3\x04\n" +
+	"\x05theft\x18\v \x01(\v2\x14.warden.v1.HostTheftR\x05theft\x129\n" +
+	"\fmanager_keys\x18\f \x01(\v2\x16.warden.v1.ManagerKeysR\vmanagerKeys\"d\n" +
+	"\vManagerKeys\x12\x14\n" +
+	"\x05roots\x18\x01 \x03(\fR\x05roots\x12\x1b\n" +
+	"\thsm_roots\x18\x02 \x03(\fR\bhsmRoots\x12\"\n" +
+	"\runlock_key_id\x18\x03 \x01(\tR\vunlockKeyId\"\xc3\x04\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -10873,7 +10965,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -10921,89 +11013,90 @@ var file_objects_proto_goTypes = []any{
 	(*Node)(nil),              // 43: warden.v1.Node
 	(*IssuedCertificate)(nil), // 44: warden.v1.IssuedCertificate
 	(*Tombstone)(nil),         // 45: warden.v1.Tombstone
-	(*Zone)(nil),              // 46: warden.v1.Zone
-	(*ZoneGuard)(nil),         // 47: warden.v1.ZoneGuard
-	(*CharterItem)(nil),       // 48: warden.v1.CharterItem
-	(*GuardReport)(nil),       // 49: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 50: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 51: warden.v1.HostPort
-	(*Network)(nil),           // 52: warden.v1.Network
-	(*AddressBlock)(nil),      // 53: warden.v1.AddressBlock
-	(*Token)(nil),             // 54: warden.v1.Token
-	(*SecretReference)(nil),   // 55: warden.v1.SecretReference
-	(*Resources)(nil),         // 56: warden.v1.Resources
-	(*TaskSpec)(nil),          // 57: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 58: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 59: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 60: warden.v1.HealthCheck
-	(*Mount)(nil),             // 61: warden.v1.Mount
-	(*Container)(nil),         // 62: warden.v1.Container
-	(*Ulimit)(nil),            // 63: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 64: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 65: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 66: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 67: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 68: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 69: warden.v1.ServiceSpec
-	(*Run)(nil),               // 70: warden.v1.Run
-	(*Placement)(nil),         // 71: warden.v1.Placement
-	(*Service)(nil),           // 72: warden.v1.Service
-	(*VirtualIP)(nil),         // 73: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 74: warden.v1.UpdateStatus
-	(*Retries)(nil),           // 75: warden.v1.Retries
-	(*RollbackPin)(nil),       // 76: warden.v1.RollbackPin
-	(*PreviousSpec)(nil),      // 77: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 78: warden.v1.TaskStatus
-	(*Task)(nil),              // 79: warden.v1.Task
-	(*TaskNode)(nil),          // 80: warden.v1.TaskNode
-	(*StateTime)(nil),         // 81: warden.v1.StateTime
-	(*Secret)(nil),            // 82: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 83: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 84: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 85: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 86: warden.v1.Exposure
-	(*Theft)(nil),             // 87: warden.v1.Theft
-	(*HostTheft)(nil),         // 88: warden.v1.HostTheft
-	(*LostVolume)(nil),        // 89: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 90: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 91: warden.v1.Volume
-	(*Object)(nil),            // 92: warden.v1.Object
-	nil,                       // 93: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 94: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 95: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 96: warden.v1.Node.LabelsEntry
-	nil,                       // 97: warden.v1.Zone.QuotasEntry
-	nil,                       // 98: warden.v1.Network.LabelsEntry
-	nil,                       // 99: warden.v1.Network.OptionsEntry
-	nil,                       // 100: warden.v1.Resources.GenericEntry
-	nil,                       // 101: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 102: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 103: warden.v1.Mount.LabelsEntry
-	nil,                       // 104: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 105: warden.v1.Container.SysctlsEntry
-	nil,                       // 106: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 107: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 108: warden.v1.Secret.LabelsEntry
-	nil,                       // 109: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 110: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 111: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 112: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 113: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 114: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 115: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 116: warden.v1.LogTrouble
-	(*Owned)(nil),             // 117: warden.v1.Owned
-	(*ProtectedService)(nil),  // 118: warden.v1.ProtectedService
-	(*LogForward)(nil),        // 119: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 120: warden.v1.TaskIdentity
-	(*Making)(nil),            // 121: warden.v1.Making
-	(*Schedule)(nil),          // 122: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 123: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 124: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 125: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 126: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 127: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 128: warden.v1.VolumeStop
+	(*ManagerKeys)(nil),       // 46: warden.v1.ManagerKeys
+	(*Zone)(nil),              // 47: warden.v1.Zone
+	(*ZoneGuard)(nil),         // 48: warden.v1.ZoneGuard
+	(*CharterItem)(nil),       // 49: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 50: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 51: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 52: warden.v1.HostPort
+	(*Network)(nil),           // 53: warden.v1.Network
+	(*AddressBlock)(nil),      // 54: warden.v1.AddressBlock
+	(*Token)(nil),             // 55: warden.v1.Token
+	(*SecretReference)(nil),   // 56: warden.v1.SecretReference
+	(*Resources)(nil),         // 57: warden.v1.Resources
+	(*TaskSpec)(nil),          // 58: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 59: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 60: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 61: warden.v1.HealthCheck
+	(*Mount)(nil),             // 62: warden.v1.Mount
+	(*Container)(nil),         // 63: warden.v1.Container
+	(*Ulimit)(nil),            // 64: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 65: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 66: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 67: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 68: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 69: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 70: warden.v1.ServiceSpec
+	(*Run)(nil),               // 71: warden.v1.Run
+	(*Placement)(nil),         // 72: warden.v1.Placement
+	(*Service)(nil),           // 73: warden.v1.Service
+	(*VirtualIP)(nil),         // 74: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 75: warden.v1.UpdateStatus
+	(*Retries)(nil),           // 76: warden.v1.Retries
+	(*RollbackPin)(nil),       // 77: warden.v1.RollbackPin
+	(*PreviousSpec)(nil),      // 78: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 79: warden.v1.TaskStatus
+	(*Task)(nil),              // 80: warden.v1.Task
+	(*TaskNode)(nil),          // 81: warden.v1.TaskNode
+	(*StateTime)(nil),         // 82: warden.v1.StateTime
+	(*Secret)(nil),            // 83: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 84: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 85: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 86: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 87: warden.v1.Exposure
+	(*Theft)(nil),             // 88: warden.v1.Theft
+	(*HostTheft)(nil),         // 89: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 90: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 91: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 92: warden.v1.Volume
+	(*Object)(nil),            // 93: warden.v1.Object
+	nil,                       // 94: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 95: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 96: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 97: warden.v1.Node.LabelsEntry
+	nil,                       // 98: warden.v1.Zone.QuotasEntry
+	nil,                       // 99: warden.v1.Network.LabelsEntry
+	nil,                       // 100: warden.v1.Network.OptionsEntry
+	nil,                       // 101: warden.v1.Resources.GenericEntry
+	nil,                       // 102: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 103: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 104: warden.v1.Mount.LabelsEntry
+	nil,                       // 105: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 106: warden.v1.Container.SysctlsEntry
+	nil,                       // 107: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 108: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 109: warden.v1.Secret.LabelsEntry
+	nil,                       // 110: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 111: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 112: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 113: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 114: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 115: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 116: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 117: warden.v1.LogTrouble
+	(*Owned)(nil),             // 118: warden.v1.Owned
+	(*ProtectedService)(nil),  // 119: warden.v1.ProtectedService
+	(*LogForward)(nil),        // 120: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 121: warden.v1.TaskIdentity
+	(*Making)(nil),            // 122: warden.v1.Making
+	(*Schedule)(nil),          // 123: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 124: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 125: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 126: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 127: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 128: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 129: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -11015,169 +11108,171 @@ var file_objects_proto_depIdxs = []int32{
 	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	110, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	111, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	112, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	113, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	114, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	93,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
-	24,  // 15: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	29,  // 16: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	30,  // 17: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	112, // 18: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	115, // 19: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
-	4,   // 20: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	94,  // 21: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	42,  // 22: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	37,  // 23: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	95,  // 24: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	49,  // 25: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	36,  // 26: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	116, // 27: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	90,  // 28: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	35,  // 29: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
-	40,  // 30: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	39,  // 31: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	38,  // 32: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
-	51,  // 33: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
-	5,   // 34: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	40,  // 35: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	24,  // 36: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 37: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 38: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 39: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	96,  // 40: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	34,  // 41: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 42: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	41,  // 43: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	44,  // 44: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	24,  // 45: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 46: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	44,  // 47: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	88,  // 48: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
-	24,  // 49: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	51,  // 50: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	50,  // 51: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	47,  // 52: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	97,  // 53: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	117, // 54: warden.v1.Zone.owned:type_name -> warden.v1.Owned
-	24,  // 55: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	10,  // 56: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	118, // 57: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
-	6,   // 58: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	24,  // 59: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	98,  // 60: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	99,  // 61: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	24,  // 62: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	24,  // 63: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 64: warden.v1.Token.role:type_name -> warden.v1.Role
-	7,   // 65: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	100, // 66: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	101, // 67: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	55,  // 68: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	56,  // 69: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	8,   // 70: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	65,  // 71: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	62,  // 72: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	55,  // 73: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	61,  // 74: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	60,  // 75: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	59,  // 76: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	58,  // 77: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	119, // 78: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	102, // 79: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	120, // 80: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	121, // 81: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	9,   // 82: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	103, // 83: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	104, // 84: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	10,  // 85: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	105, // 86: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	63,  // 87: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	64,  // 88: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 89: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 90: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 91: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	66,  // 92: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 93: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 94: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 95: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 96: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	106, // 97: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	57,  // 98: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	68,  // 99: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	67,  // 100: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 101: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	68,  // 102: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 103: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	71,  // 104: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	107, // 105: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	70,  // 106: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	122, // 107: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	18,  // 108: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 109: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	69,  // 110: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	74,  // 111: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	77,  // 112: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	73,  // 113: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	67,  // 114: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	123, // 115: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	89,  // 116: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	124, // 117: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	125, // 118: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	76,  // 119: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
-	20,  // 120: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	75,  // 121: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
-	69,  // 122: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 123: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 124: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	51,  // 125: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	51,  // 126: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 127: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 128: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	78,  // 129: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	57,  // 130: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	55,  // 131: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	81,  // 132: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	80,  // 133: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 134: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 135: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	108, // 136: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	84,  // 137: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	83,  // 138: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 139: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	44,  // 140: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
-	24,  // 141: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	87,  // 142: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	44,  // 143: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	23,  // 144: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 145: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	109, // 146: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	126, // 147: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	127, // 148: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	128, // 149: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	25,  // 150: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	43,  // 151: warden.v1.Object.node:type_name -> warden.v1.Node
-	45,  // 152: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	46,  // 153: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	54,  // 154: warden.v1.Object.token:type_name -> warden.v1.Token
-	72,  // 155: warden.v1.Object.service:type_name -> warden.v1.Service
-	79,  // 156: warden.v1.Object.task:type_name -> warden.v1.Task
-	82,  // 157: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	85,  // 158: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	86,  // 159: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	52,  // 160: warden.v1.Object.network:type_name -> warden.v1.Network
-	53,  // 161: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	82,  // 162: warden.v1.Object.config:type_name -> warden.v1.Secret
-	85,  // 163: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	91,  // 164: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 165: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	48,  // 166: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	167, // [167:167] is the sub-list for method output_type
-	167, // [167:167] is the sub-list for method input_type
-	167, // [167:167] is the sub-list for extension type_name
-	167, // [167:167] is the sub-list for extension extendee
-	0,   // [0:167] is the sub-list for field type_name
+	111, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	112, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	113, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	114, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	115, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	94,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	46,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
+	24,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	29,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	30,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	113, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	116, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	4,   // 21: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	95,  // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	42,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	37,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	96,  // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	50,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	36,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	117, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	91,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	35,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
+	40,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	39,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	38,  // 33: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
+	52,  // 34: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	5,   // 35: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
+	40,  // 36: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	24,  // 37: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 38: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 39: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 40: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	97,  // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	34,  // 42: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 43: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	41,  // 44: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	44,  // 45: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 46: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 47: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	44,  // 48: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	89,  // 49: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	46,  // 50: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
+	24,  // 51: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	52,  // 52: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	51,  // 53: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	48,  // 54: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	98,  // 55: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	118, // 56: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	24,  // 57: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	10,  // 58: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	119, // 59: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	6,   // 60: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	24,  // 61: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	99,  // 62: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	100, // 63: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	24,  // 64: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	24,  // 65: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 66: warden.v1.Token.role:type_name -> warden.v1.Role
+	7,   // 67: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	101, // 68: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	102, // 69: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	56,  // 70: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	57,  // 71: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	8,   // 72: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	66,  // 73: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	63,  // 74: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	56,  // 75: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	62,  // 76: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	61,  // 77: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	60,  // 78: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	59,  // 79: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	120, // 80: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	103, // 81: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	121, // 82: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	122, // 83: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	9,   // 84: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	104, // 85: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	105, // 86: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	10,  // 87: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	106, // 88: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	64,  // 89: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	65,  // 90: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 91: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 92: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 93: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	67,  // 94: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 95: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 96: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 97: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 98: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	107, // 99: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	58,  // 100: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	69,  // 101: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	68,  // 102: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 103: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	69,  // 104: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 105: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	72,  // 106: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	108, // 107: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	71,  // 108: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	123, // 109: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 110: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 111: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	70,  // 112: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	75,  // 113: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	78,  // 114: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	74,  // 115: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	68,  // 116: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	124, // 117: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	90,  // 118: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	125, // 119: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	126, // 120: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	77,  // 121: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
+	20,  // 122: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	76,  // 123: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
+	70,  // 124: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 125: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 126: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	52,  // 127: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	52,  // 128: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 129: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 130: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	79,  // 131: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	58,  // 132: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	56,  // 133: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	82,  // 134: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	81,  // 135: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 136: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 137: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	109, // 138: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	85,  // 139: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	84,  // 140: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 141: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	44,  // 142: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	24,  // 143: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	88,  // 144: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	44,  // 145: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	23,  // 146: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 147: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	110, // 148: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	127, // 149: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	128, // 150: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	129, // 151: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	25,  // 152: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	43,  // 153: warden.v1.Object.node:type_name -> warden.v1.Node
+	45,  // 154: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	47,  // 155: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	55,  // 156: warden.v1.Object.token:type_name -> warden.v1.Token
+	73,  // 157: warden.v1.Object.service:type_name -> warden.v1.Service
+	80,  // 158: warden.v1.Object.task:type_name -> warden.v1.Task
+	83,  // 159: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	86,  // 160: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	87,  // 161: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	53,  // 162: warden.v1.Object.network:type_name -> warden.v1.Network
+	54,  // 163: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	83,  // 164: warden.v1.Object.config:type_name -> warden.v1.Secret
+	86,  // 165: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	92,  // 166: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 167: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	49,  // 168: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	169, // [169:169] is the sub-list for method output_type
+	169, // [169:169] is the sub-list for method input_type
+	169, // [169:169] is the sub-list for extension type_name
+	169, // [169:169] is the sub-list for extension extendee
+	0,   // [0:169] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -11195,7 +11290,7 @@ func file_objects_proto_init() {
 	file_log_forward_proto_init()
 	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
-	file_objects_proto_msgTypes[68].OneofWrappers = []any{
+	file_objects_proto_msgTypes[69].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -11220,7 +11315,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   86,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

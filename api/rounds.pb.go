@@ -268,8 +268,12 @@ type Rounds struct {
 	// a round. That request then counts as one after a restore.
 	// Requires apply version 14.
 	VolumeRestored bool `protobuf:"varint,25,opt,name=volume_restored,json=volumeRestored,proto3" json:"volume_restored,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The problem that the job has reported in a successful round of the last eviction, such as a
+	// failed revocation. Only the next request for the rounds of an eviction clears it.
+	// Requires apply version 15.
+	EvictionProblem string `protobuf:"bytes,26,opt,name=eviction_problem,json=evictionProblem,proto3" json:"eviction_problem,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Rounds) Reset() {
@@ -421,6 +425,13 @@ func (x *Rounds) GetVolumeRestored() bool {
 	return false
 }
 
+func (x *Rounds) GetEvictionProblem() string {
+	if x != nil {
+		return x.EvictionProblem
+	}
+	return ""
+}
+
 // RequestRound makes the job owe a round. The store refuses the operation for a service that has no
 // rounds.
 type RequestRound struct {
@@ -556,7 +567,9 @@ type EndRound struct {
 	// See Rounds.message.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// For a maker's round that has succeeded, the task that has made the values.
-	TaskId        string `protobuf:"bytes,5,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	TaskId string `protobuf:"bytes,5,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// True if message is a problem that this task has reported.
+	HasProblem    bool `protobuf:"varint,6,opt,name=has_problem,json=hasProblem,proto3" json:"has_problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -624,6 +637,13 @@ func (x *EndRound) GetTaskId() string {
 		return x.TaskId
 	}
 	return ""
+}
+
+func (x *EndRound) GetHasProblem() bool {
+	if x != nil {
+		return x.HasProblem
+	}
+	return false
 }
 
 // RoundOptions asks the job that makes a secret for a round.
@@ -837,8 +857,10 @@ func (x *CollectRequest) GetTaskId() string {
 
 // CollectReply has the files that a maker's task has written. The node keeps them in memory only.
 type CollectReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Values        []*MadeValue           `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Values []*MadeValue           `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	// The text that the task has written to warden.ProblemFile, or empty.
+	Problem       string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -878,6 +900,13 @@ func (x *CollectReply) GetValues() []*MadeValue {
 		return x.Values
 	}
 	return nil
+}
+
+func (x *CollectReply) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 type MadeValue struct {
@@ -951,7 +980,7 @@ const file_rounds_proto_rawDesc = "" +
 	"\bSchedule\x12\x19\n" +
 	"\bevery_ns\x18\x01 \x01(\x03R\aeveryNs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
-	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\"\x93\x04\n" +
+	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\"\xbe\x04\n" +
 	"\x06Rounds\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\x04R\x04open\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12!\n" +
@@ -973,7 +1002,8 @@ const file_rounds_proto_rawDesc = "" +
 	"\n" +
 	"evicted_ns\x18\x0f \x01(\x03R\tevictedNs\x12\x1a\n" +
 	"\brestored\x18\x10 \x01(\bR\brestored\x12'\n" +
-	"\x0fvolume_restored\x18\x19 \x01(\bR\x0evolumeRestored\"u\n" +
+	"\x0fvolume_restored\x18\x19 \x01(\bR\x0evolumeRestored\x12)\n" +
+	"\x10eviction_problem\x18\x1a \x01(\tR\x0fevictionProblem\"u\n" +
 	"\fRequestRound\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12+\n" +
@@ -984,14 +1014,16 @@ const file_rounds_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\x04R\x02id\"\x84\x01\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\"\xa5\x01\n" +
 	"\bEndRound\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\bR\x06failed\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x17\n" +
-	"\atask_id\x18\x05 \x01(\tR\x06taskId\"E\n" +
+	"\atask_id\x18\x05 \x01(\tR\x06taskId\x12\x1f\n" +
+	"\vhas_problem\x18\x06 \x01(\bR\n" +
+	"hasProblem\"E\n" +
 	"\fRoundOptions\x12\x1a\n" +
 	"\beviction\x18\x01 \x01(\bR\beviction\x12\x19\n" +
 	"\bnew_seed\x18\x02 \x01(\bR\anewSeed\"\xd6\x01\n" +
@@ -1007,9 +1039,10 @@ const file_rounds_proto_rawDesc = "" +
 	"\bfailures\x18\a \x01(\rR\bfailures\x12\x17\n" +
 	"\aheld_by\x18\b \x03(\tR\x06heldBy\")\n" +
 	"\x0eCollectRequest\x12\x17\n" +
-	"\atask_id\x18\x01 \x01(\tR\x06taskId\"<\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\"V\n" +
 	"\fCollectReply\x12,\n" +
-	"\x06values\x18\x01 \x03(\v2\x14.warden.v1.MadeValueR\x06values\"3\n" +
+	"\x06values\x18\x01 \x03(\v2\x14.warden.v1.MadeValueR\x06values\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\"3\n" +
 	"\tMadeValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data*r\n" +

@@ -49,6 +49,11 @@ func (s *sight) redactedService(r *api.Service) *api.Service {
 		r.Rounds = api.Shallow(r.Rounds)
 		r.Rounds.Message = redact.Details
 	}
+	if r.GetRounds().GetEvictionProblem() != "" && !s.read.has(zone) {
+		r = api.Shallow(r)
+		r.Rounds = api.Shallow(r.Rounds)
+		r.Rounds.EvictionProblem = redact.Details
+	}
 	if !s.view.has(was) {
 		r = api.Shallow(r)
 		if status := r.GetUpdateStatus(); len(status.GetVersionsBefore()) > 0 && !status.GetRenews() {

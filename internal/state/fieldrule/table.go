@@ -472,6 +472,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Cluster.force_rotate_base":
 		return Rule{words: Global | Audited | Uninspected, Since: 13}
+	case "warden.v1.Cluster.past_keys":
+		return Rule{words: Global | Unaudited | Uninspected, Since: 15}
 	case "warden.v1.Operator.subjects":
 		return Rule{Since: 8}
 	case "warden.v1.Operator.oidc_bindings":
@@ -622,6 +624,8 @@ func ruleOf(field string) Rule {
 		return Rule{Since: 13}
 	case "warden.v1.Tombstone.theft":
 		return Rule{Since: 14}
+	case "warden.v1.Tombstone.manager_keys":
+		return Rule{Since: 15}
 	case "warden.v1.Zone.task_policy":
 		return Rule{Since: 4}
 	case "warden.v1.Zone.offline_limit_ns":
@@ -1288,6 +1292,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected}
 	case "warden.v1.Rounds.volume_restored":
 		return Rule{words: Private | Uninspected, Since: 14}
+	case "warden.v1.Rounds.eviction_problem":
+		return Rule{words: Sensitive, Since: 15}
 	case "warden.v1.CollectRequest.task_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.ReplacedRequest.copies":
