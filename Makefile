@@ -252,7 +252,7 @@ format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 #     line with its reason in tools/compat/accepted.txt.
 #  5. Add the release to test/upgrade, with a story and its stored files, and set lastRelease in
 #     test/life.
-RELEASES := d63bde1 be0a581 28744471 caa155bd
+RELEASES := d63bde1 be0a581 28744471 caa155bd fbd58ea8
 compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt) ## compares names, flags, columns and fields with the releases
 	bin/tools/compat $(RELEASES)
 .PHONY: compat

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	lastRelease = "caa155bd"
+	lastRelease = "fbd58ea8"
 
 	shop  = "shop"  // the ordinary zone
 	vault = "vault" // the guarded zone

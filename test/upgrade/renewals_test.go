@@ -9,9 +9,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// renewing is a secured cluster of the fourth release. It also has a maker with a login and a seed,
-// a service that follows the made secret, a CI job that signs on, a zone with limits, and an
-// evicted node.
+// renewing is a secured cluster of the fourth or a later release. It also has a maker with a login
+// and a seed, a service that follows the made secret, a CI job that signs on, a zone with limits,
+// and an evicted node.
 type renewing struct {
 	*secured
 	provider *oidctest.Provider
@@ -21,7 +21,7 @@ type renewing struct {
 // one manager is old, a new leader makes the changes whose rules differ between the versions.
 func TestUpgradeWithRenewals(t *testing.T) {
 	t.Parallel()
-	c := newRenewing(t)
+	c := newRenewing(t, fourthRelease)
 	m := c.m
 	if *write {
 		c.store("testdata/fourth-release")
@@ -39,7 +39,7 @@ func TestUpgradeWithRenewals(t *testing.T) {
 		}
 	}
 	upgrade(m[0], m[1])
-	c.electNewManager()
+	c.electNewManager(5)
 	m[0].Tool = ""
 	c.work("mixed")
 	m[2].Tool = ""
@@ -78,8 +78,8 @@ func TestUpgradeWithRenewals(t *testing.T) {
 	awaitStatus(t, &c.dana)
 }
 
-func newRenewing(t *testing.T) *renewing {
-	c := &renewing{newSecured(t, fourthRelease), oidctest.New("https://forge.example")}
+func newRenewing(t *testing.T, release string) *renewing {
+	c := &renewing{newSecured(t, release), oidctest.New("https://forge.example")}
 	m := c.m[0]
 	m.Ctl("zone", "create", "--quota", "tasks=5", "--egress", "listed", "--egress-add", "192.0.2.1:443", "team")
 	m.Ctl("zone", "update", "--protect", "agent", "team")

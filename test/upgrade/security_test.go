@@ -136,14 +136,14 @@ func (c *secured) awaitHostName(service string) {
 	})
 }
 
-func newSecured(t *testing.T, release string) *secured {
+// newManagers returns a cluster of three managers of a release, which are locked with shares.
+func newManagers(t *testing.T, release string) *cluster {
 	testcluster.Root(t)
-	c := &secured{cluster: &cluster{Cluster: testcluster.New(t), t: t, old: released(t, release)}, dir: t.TempDir()}
+	c := &cluster{Cluster: testcluster.New(t), t: t, old: released(t, release)}
 	for _, name := range []string{"m1", "m2", "m3"} {
 		c.m = append(c.m, c.HostOf(c.old, name))
 	}
 	m := c.m[0]
-	c.w, c.g = c.HostOf(c.old, "w1"), c.HostOf(c.old, "g1")
 	shares := shareText.FindAllString(m.Ctl("swarm", "init", "--autolock", "--shares", "3", "--threshold", "2"), -1)
 	if len(shares) != 3 {
 		t.Fatalf("swarm init printed %d shares, want 3", len(shares))
@@ -152,6 +152,13 @@ func newSecured(t *testing.T, release string) *secured {
 	for _, h := range c.m[1:] {
 		h.Join(m.Token("manager"), m)
 	}
+	return c
+}
+
+func newSecured(t *testing.T, release string) *secured {
+	c := &secured{cluster: newManagers(t, release), dir: t.TempDir()}
+	m := c.m[0]
+	c.w, c.g = c.HostOf(c.old, "w1"), c.HostOf(c.old, "g1")
 	c.w.Join(m.Token("worker"), m)
 
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "dana", "-f", c.path("signer")).CombinedOutput(); err != nil {
@@ -236,7 +243,7 @@ func (c *secured) rotate(value string) {
 func (c *secured) replicate() {
 	c.t.Helper()
 	m, old := c.m[0], c.m[2]
-	c.electNewManager()
+	c.electNewManager(5)
 	c.rotate("beside an old manager")
 	m.Ctl("service", "create", "--detach=false", "--name", "job", "--mode", "replicated-job", "--identity", "--secret", "session", "host", "true")
 	awaitSameRecords(c.t, m.Sock, old.Sock, api.Kind_KIND_OPERATOR)
@@ -244,14 +251,15 @@ func (c *secured) replicate() {
 	m.Ctl("service", "rm", "job")
 }
 
-// electNewManager restarts the old manager m3 until another manager leads.
-func (c *secured) electNewManager() {
+// electNewManager restarts the old manager m3 until another manager leads. The cluster has the
+// given number of nodes.
+func (c *cluster) electNewManager(nodes int) {
 	c.t.Helper()
 	m, old := c.m[0], c.m[2]
 	for strings.TrimSpace(awaitStatus(c.t, m, "--format", "{{.Leader}}")) == old.Name {
 		old.Stop()
 		testcluster.AwaitOutput(c.t, m, `^m[12]\n`, "status", "--format", "{{.Leader}}")
 		c.start(old)
-		c.well(m, 5)
+		c.well(m, nodes)
 	}
 }
