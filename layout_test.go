@@ -26,7 +26,7 @@ const (
 	workerCode packageSet = " agent/... executor/... tmpfsmount image readapi zoneview identity/keeper/... identity/workloadapi" +
 		" guard/ledger network/... -network/feed internal/running/... internal/network/... "
 	// keyCode opens or uses the keys of the CAs, and the keyset that seals secrets.
-	keyCode packageSet = " ca ca/hsm clusterkeys identity secrets internal/keys/sealedkeys "
+	keyCode packageSet = " ca ca/hsm clusterkeys identity secrets internal/keys/sealedkeys internal/keys/fingerprint "
 	// raftCode replicates the state.
 	raftCode packageSet = " store github.com/hashicorp/raft*/... "
 )

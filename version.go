@@ -252,8 +252,8 @@ const (
 	// is based on, and lets an admin try such changes first.
 	ClusterFileVersion = 14
 
-	// FingerprintsVersion recognises a stolen value by its content, and records which values came
-	// from a stack's file.
+	// FingerprintsVersion recognises a stolen value by its content, and records that a stack's
+	// secret or config was rotated by hand.
 	FingerprintsVersion = 15
 	// HostHistoryVersion remembers the root keys and the removed secrets that managers have had.
 	HostHistoryVersion = 15

@@ -243,6 +243,8 @@ type Operation struct {
 	//	*Operation_HoldVolume
 	//	*Operation_NoteRepost
 	//	*Operation_EndTheft
+	//	*Operation_SetFingerprint
+	//	*Operation_RepeatTheft
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -510,6 +512,24 @@ func (x *Operation) GetEndTheft() *EndTheft {
 	return nil
 }
 
+func (x *Operation) GetSetFingerprint() *SetFingerprint {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_SetFingerprint); ok {
+			return x.SetFingerprint
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetRepeatTheft() *RepeatTheft {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_RepeatTheft); ok {
+			return x.RepeatTheft
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -622,6 +642,15 @@ type Operation_EndTheft struct {
 	EndTheft *EndTheft `protobuf:"bytes,150,opt,name=end_theft,json=endTheft,proto3,oneof"`
 }
 
+type Operation_SetFingerprint struct {
+	// These operations require apply version 15.
+	SetFingerprint *SetFingerprint `protobuf:"bytes,151,opt,name=set_fingerprint,json=setFingerprint,proto3,oneof"`
+}
+
+type Operation_RepeatTheft struct {
+	RepeatTheft *RepeatTheft `protobuf:"bytes,152,opt,name=repeat_theft,json=repeatTheft,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -671,6 +700,10 @@ func (*Operation_HoldVolume) isOperation_Of() {}
 func (*Operation_NoteRepost) isOperation_Of() {}
 
 func (*Operation_EndTheft) isOperation_Of() {}
+
+func (*Operation_SetFingerprint) isOperation_Of() {}
+
+func (*Operation_RepeatTheft) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -1623,10 +1656,12 @@ func (x *Rebalance) GetExpect() uint64 {
 type EndTheft struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// KIND_EXPOSURE for a secret version, or KIND_TOMBSTONE for the other credentials of a host.
-	Kind          Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Kind Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=warden.v1.Kind" json:"kind,omitempty"`
+	Id   string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// If true, the operation sets Exposure.not_confidential. Requires apply version 15.
+	NotConfidential bool `protobuf:"varint,3,opt,name=not_confidential,json=notConfidential,proto3" json:"not_confidential,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *EndTheft) Reset() {
@@ -1673,6 +1708,129 @@ func (x *EndTheft) GetId() string {
 	return ""
 }
 
+func (x *EndTheft) GetNotConfidential() bool {
+	if x != nil {
+		return x.NotConfidential
+	}
+	return false
+}
+
+// SetFingerprint stores the fingerprint of an exposure, or replaces it after a rotation of the
+// keyset. The store skips the operation if the exposure is gone.
+type SetFingerprint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ExposureId    string                 `protobuf:"bytes,1,opt,name=exposure_id,json=exposureId,proto3" json:"exposure_id,omitempty"`
+	Fingerprint   *Fingerprint           `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetFingerprint) Reset() {
+	*x = SetFingerprint{}
+	mi := &file_command_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetFingerprint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetFingerprint) ProtoMessage() {}
+
+func (x *SetFingerprint) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetFingerprint.ProtoReflect.Descriptor instead.
+func (*SetFingerprint) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *SetFingerprint) GetExposureId() string {
+	if x != nil {
+		return x.ExposureId
+	}
+	return ""
+}
+
+func (x *SetFingerprint) GetFingerprint() *Fingerprint {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return nil
+}
+
+// RepeatTheft records that a secret version has a value which a compromised node had. The store
+// skips the operation if the version is gone.
+type RepeatTheft struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	SecretId      string                 `protobuf:"bytes,2,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RepeatTheft) Reset() {
+	*x = RepeatTheft{}
+	mi := &file_command_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RepeatTheft) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RepeatTheft) ProtoMessage() {}
+
+func (x *RepeatTheft) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RepeatTheft.ProtoReflect.Descriptor instead.
+func (*RepeatTheft) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *RepeatTheft) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *RepeatTheft) GetSecretId() string {
+	if x != nil {
+		return x.SecretId
+	}
+	return ""
+}
+
+func (x *RepeatTheft) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // NoteRepost sets Service.reposted_version, unless the service's version has changed. It
 // changes neither the service's version nor its tasks.
 type NoteRepost struct {
@@ -1685,7 +1843,7 @@ type NoteRepost struct {
 
 func (x *NoteRepost) Reset() {
 	*x = NoteRepost{}
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1855,7 @@ func (x *NoteRepost) String() string {
 func (*NoteRepost) ProtoMessage() {}
 
 func (x *NoteRepost) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1868,7 @@ func (x *NoteRepost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteRepost.ProtoReflect.Descriptor instead.
 func (*NoteRepost) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{19}
+	return file_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NoteRepost) GetServiceId() string {
@@ -1739,7 +1897,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1909,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1922,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{20}
+	return file_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -1793,7 +1951,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1963,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1976,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{21}
+	return file_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -1839,7 +1997,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +2009,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +2022,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{22}
+	return file_command_proto_rawDescGZIP(), []int{24}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -1885,7 +2043,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +2055,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2068,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{23}
+	return file_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -1975,7 +2133,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[24]
+	mi := &file_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2145,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[24]
+	mi := &file_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2158,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{24}
+	return file_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -2090,7 +2248,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[25]
+	mi := &file_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2260,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[25]
+	mi := &file_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2273,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{25}
+	return file_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -2155,7 +2313,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xa8\v\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xad\f\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -2189,7 +2347,9 @@ const file_command_proto_rawDesc = "" +
 	"holdVolume\x129\n" +
 	"\vnote_repost\x18\x8c\x01 \x01(\v2\x15.warden.v1.NoteRepostH\x00R\n" +
 	"noteRepost\x123\n" +
-	"\tend_theft\x18\x96\x01 \x01(\v2\x13.warden.v1.EndTheftH\x00R\bendTheftB\x04\n" +
+	"\tend_theft\x18\x96\x01 \x01(\v2\x13.warden.v1.EndTheftH\x00R\bendTheft\x12E\n" +
+	"\x0fset_fingerprint\x18\x97\x01 \x01(\v2\x19.warden.v1.SetFingerprintH\x00R\x0esetFingerprint\x12<\n" +
+	"\frepeat_theft\x18\x98\x01 \x01(\v2\x16.warden.v1.RepeatTheftH\x00R\vrepeatTheftB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2258,10 +2418,19 @@ const file_command_proto_rawDesc = "" +
 	"\tRebalance\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
-	"\x06expect\x18\x02 \x01(\x04R\x06expect\"?\n" +
+	"\x06expect\x18\x02 \x01(\x04R\x06expect\"j\n" +
 	"\bEndTheft\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"E\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12)\n" +
+	"\x10not_confidential\x18\x03 \x01(\bR\x0fnotConfidential\"k\n" +
+	"\x0eSetFingerprint\x12\x1f\n" +
+	"\vexposure_id\x18\x01 \x01(\tR\n" +
+	"exposureId\x128\n" +
+	"\vfingerprint\x18\x02 \x01(\v2\x16.warden.v1.FingerprintR\vfingerprint\"]\n" +
+	"\vRepeatTheft\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1b\n" +
+	"\tsecret_id\x18\x02 \x01(\tR\bsecretId\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"E\n" +
 	"\n" +
 	"NoteRepost\x12\x1d\n" +
 	"\n" +
@@ -2313,7 +2482,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
@@ -2334,27 +2503,30 @@ var file_command_proto_goTypes = []any{
 	(*DecideVolumes)(nil),    // 16: warden.v1.DecideVolumes
 	(*Rebalance)(nil),        // 17: warden.v1.Rebalance
 	(*EndTheft)(nil),         // 18: warden.v1.EndTheft
-	(*NoteRepost)(nil),       // 19: warden.v1.NoteRepost
-	(*CountNodes)(nil),       // 20: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),     // 21: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),        // 22: warden.v1.ResetTime
-	(*Result)(nil),           // 23: warden.v1.Result
-	(*SnapshotHeader)(nil),   // 24: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),     // 25: warden.v1.StoredResult
-	(*AcceptIDToken)(nil),    // 26: warden.v1.AcceptIDToken
-	(*RequestRound)(nil),     // 27: warden.v1.RequestRound
-	(*BeginRound)(nil),       // 28: warden.v1.BeginRound
-	(*EndRound)(nil),         // 29: warden.v1.EndRound
-	(*HoldVolume)(nil),       // 30: warden.v1.HoldVolume
-	(*AuditObject)(nil),      // 31: warden.v1.AuditObject
-	(*Object)(nil),           // 32: warden.v1.Object
-	(Kind)(0),                // 33: warden.v1.Kind
-	(*TaskStatus)(nil),       // 34: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 35: warden.v1.NodeDescription
-	(UpdateState)(0),         // 36: warden.v1.UpdateState
-	(*Retries)(nil),          // 37: warden.v1.Retries
-	(*AuditTree)(nil),        // 38: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 39: warden.v1.AuditAge
+	(*SetFingerprint)(nil),   // 19: warden.v1.SetFingerprint
+	(*RepeatTheft)(nil),      // 20: warden.v1.RepeatTheft
+	(*NoteRepost)(nil),       // 21: warden.v1.NoteRepost
+	(*CountNodes)(nil),       // 22: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 23: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 24: warden.v1.ResetTime
+	(*Result)(nil),           // 25: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 26: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 27: warden.v1.StoredResult
+	(*AcceptIDToken)(nil),    // 28: warden.v1.AcceptIDToken
+	(*RequestRound)(nil),     // 29: warden.v1.RequestRound
+	(*BeginRound)(nil),       // 30: warden.v1.BeginRound
+	(*EndRound)(nil),         // 31: warden.v1.EndRound
+	(*HoldVolume)(nil),       // 32: warden.v1.HoldVolume
+	(*AuditObject)(nil),      // 33: warden.v1.AuditObject
+	(*Object)(nil),           // 34: warden.v1.Object
+	(Kind)(0),                // 35: warden.v1.Kind
+	(*TaskStatus)(nil),       // 36: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 37: warden.v1.NodeDescription
+	(UpdateState)(0),         // 38: warden.v1.UpdateState
+	(*Retries)(nil),          // 39: warden.v1.Retries
+	(*Fingerprint)(nil),      // 40: warden.v1.Fingerprint
+	(*AuditTree)(nil),        // 41: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 42: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2366,41 +2538,44 @@ var file_command_proto_depIdxs = []int32{
 	13, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
 	14, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
 	15, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	20, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	22, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
 	17, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	21, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	22, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	23, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	24, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
 	6,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
 	7,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
 	3,  // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
-	26, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
+	28, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
 	16, // 20: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
-	27, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
-	28, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
-	29, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
-	30, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
-	19, // 25: warden.v1.Operation.note_repost:type_name -> warden.v1.NoteRepost
+	29, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
+	30, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
+	31, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
+	32, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
+	21, // 25: warden.v1.Operation.note_repost:type_name -> warden.v1.NoteRepost
 	18, // 26: warden.v1.Operation.end_theft:type_name -> warden.v1.EndTheft
-	31, // 27: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 28: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	32, // 29: warden.v1.Put.object:type_name -> warden.v1.Object
-	33, // 30: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	34, // 31: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	35, // 32: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	36, // 33: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	37, // 34: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
-	33, // 35: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
-	38, // 36: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	39, // 37: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	23, // 38: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	19, // 27: warden.v1.Operation.set_fingerprint:type_name -> warden.v1.SetFingerprint
+	20, // 28: warden.v1.Operation.repeat_theft:type_name -> warden.v1.RepeatTheft
+	33, // 29: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 30: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	34, // 31: warden.v1.Put.object:type_name -> warden.v1.Object
+	35, // 32: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	36, // 33: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	37, // 34: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	38, // 35: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	39, // 36: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
+	35, // 37: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
+	40, // 38: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
+	41, // 39: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	42, // 40: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	25, // 41: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	42, // [42:42] is the sub-list for method output_type
+	42, // [42:42] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2439,6 +2614,8 @@ func file_command_proto_init() {
 		(*Operation_HoldVolume)(nil),
 		(*Operation_NoteRepost)(nil),
 		(*Operation_EndTheft)(nil),
+		(*Operation_SetFingerprint)(nil),
+		(*Operation_RepeatTheft)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2446,7 +2623,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -5101,7 +5101,12 @@ type RotateSecretRequest struct {
 	// If set, the request has only the reference, and the call stores no value. The caller states
 	// that the stolen values have stopped working. The reference names a secret for KIND_SECRET, and
 	// a compromised node for KIND_TOMBSTONE. Requires apply version 14.
-	Revoked       Kind `protobuf:"varint,20,opt,name=revoked,proto3,enum=warden.v1.Kind" json:"revoked,omitempty"`
+	Revoked Kind `protobuf:"varint,20,opt,name=revoked,proto3,enum=warden.v1.Kind" json:"revoked,omitempty"`
+	// With revoked: the caller states that the secret's current value is not confidential, so that
+	// it may stay. Requires apply version 15.
+	NotConfidential bool `protobuf:"varint,21,opt,name=not_confidential,json=notConfidential,proto3" json:"not_confidential,omitempty"`
+	// True if a deploy makes the call. See Secret.rotated_by_hand.
+	ByDeploy      bool `protobuf:"varint,22,opt,name=by_deploy,json=byDeploy,proto3" json:"by_deploy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5190,6 +5195,20 @@ func (x *RotateSecretRequest) GetRevoked() Kind {
 		return x.Revoked
 	}
 	return Kind_KIND_UNSPECIFIED
+}
+
+func (x *RotateSecretRequest) GetNotConfidential() bool {
+	if x != nil {
+		return x.NotConfidential
+	}
+	return false
+}
+
+func (x *RotateSecretRequest) GetByDeploy() bool {
+	if x != nil {
+		return x.ByDeploy
+	}
+	return false
 }
 
 type RotateSecretReply struct {
@@ -5487,8 +5506,14 @@ type UpdateSecretReply struct {
 	// Set if the value differs. It names the new version and the services that follow it.
 	Rotation      *RotateSecretReply `protobuf:"bytes,4,opt,name=rotation,proto3" json:"rotation,omitempty"`
 	PeriodChanged bool               `protobuf:"varint,5,opt,name=period_changed,json=periodChanged,proto3" json:"period_changed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// True if a compromised node had the request's value, so that the secret keeps its current
+	// version.
+	Withheld bool `protobuf:"varint,6,opt,name=withheld,proto3" json:"withheld,omitempty"`
+	// True if the new version replaces one that somebody has stored by hand.
+	UndoesRotation bool     `protobuf:"varint,7,opt,name=undoes_rotation,json=undoesRotation,proto3" json:"undoes_rotation,omitempty"`
+	Warnings       []string `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UpdateSecretReply) Reset() {
@@ -5554,6 +5579,27 @@ func (x *UpdateSecretReply) GetPeriodChanged() bool {
 		return x.PeriodChanged
 	}
 	return false
+}
+
+func (x *UpdateSecretReply) GetWithheld() bool {
+	if x != nil {
+		return x.Withheld
+	}
+	return false
+}
+
+func (x *UpdateSecretReply) GetUndoesRotation() bool {
+	if x != nil {
+		return x.UndoesRotation
+	}
+	return false
+}
+
+func (x *UpdateSecretReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type CreateVolumeRequest struct {
@@ -8658,7 +8704,7 @@ const file_control_proto_rawDesc = "" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x1b\n" +
 	"\tall_zones\x18\x05 \x01(\bR\ballZones\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"\xdf\x02\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\xa7\x03\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x123\n" +
@@ -8667,7 +8713,9 @@ const file_control_proto_rawDesc = "" +
 	"\x0frotate_every_ns\x18\x05 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01\x12)\n" +
 	"\x03job\x18\x06 \x01(\v2\x17.warden.v1.RoundOptionsR\x03job\x12!\n" +
 	"\fknows_makers\x18\a \x01(\bR\vknowsMakers\x12)\n" +
-	"\arevoked\x18\x14 \x01(\x0e2\x0f.warden.v1.KindR\arevokedB\x12\n" +
+	"\arevoked\x18\x14 \x01(\x0e2\x0f.warden.v1.KindR\arevoked\x12)\n" +
+	"\x10not_confidential\x18\x15 \x01(\bR\x0fnotConfidential\x12\x1b\n" +
+	"\tby_deploy\x18\x16 \x01(\bR\bbyDeployB\x12\n" +
 	"\x10_rotate_every_ns\"\xe4\x02\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -8697,13 +8745,16 @@ const file_control_proto_rawDesc = "" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
-	"\x10_rotate_every_ns\"\xc1\x01\n" +
+	"\x10_rotate_every_ns\"\xa2\x02\n" +
 	"\x11UpdateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12%\n" +
 	"\x0elabels_changed\x18\x03 \x01(\bR\rlabelsChanged\x128\n" +
 	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\x12%\n" +
-	"\x0eperiod_changed\x18\x05 \x01(\bR\rperiodChanged\"\x90\x02\n" +
+	"\x0eperiod_changed\x18\x05 \x01(\bR\rperiodChanged\x12\x1a\n" +
+	"\bwithheld\x18\x06 \x01(\bR\bwithheld\x12'\n" +
+	"\x0fundoes_rotation\x18\a \x01(\bR\x0eundoesRotation\x12\x1a\n" +
+	"\bwarnings\x18\b \x03(\tR\bwarnings\"\x90\x02\n" +
 	"\x13CreateVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12B\n" +

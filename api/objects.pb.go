@@ -8536,7 +8536,11 @@ type Secret struct {
 	// True if the record was posted through Docker's API without the label for zones. That API then
 	// does not add the label.
 	// Requires apply version 13.
-	ZonesImplied  bool `protobuf:"varint,140,opt,name=zones_implied,json=zonesImplied,proto3" json:"zones_implied,omitempty"`
+	ZonesImplied bool `protobuf:"varint,140,opt,name=zones_implied,json=zonesImplied,proto3" json:"zones_implied,omitempty"`
+	// True if the record belongs to a stack, and has been rotated by hand since a deploy last
+	// brought its value.
+	// Requires apply version 15.
+	RotatedByHand bool `protobuf:"varint,25,opt,name=rotated_by_hand,json=rotatedByHand,proto3" json:"rotated_by_hand,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8672,6 +8676,13 @@ func (x *Secret) GetDeployerWrote() bool {
 func (x *Secret) GetZonesImplied() bool {
 	if x != nil {
 		return x.ZonesImplied
+	}
+	return false
+}
+
+func (x *Secret) GetRotatedByHand() bool {
+	if x != nil {
+		return x.RotatedByHand
 	}
 	return false
 }
@@ -8962,9 +8973,19 @@ type Exposure struct {
 	Registry string `protobuf:"bytes,11,opt,name=registry,proto3" json:"registry,omitempty"`
 	// Set while a thief may still use the value. The exposure then outlives its secret version.
 	// Requires apply version 14.
-	Theft         *Theft `protobuf:"bytes,12,opt,name=theft,proto3" json:"theft,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Theft *Theft `protobuf:"bytes,12,opt,name=theft,proto3" json:"theft,omitempty"`
+	// Recognises the value if the node is compromised. The exposure then stays for good. No caller
+	// gets this field.
+	// Requires apply version 15.
+	Fingerprint *Fingerprint `protobuf:"bytes,13,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// True if the node never got this version, but had the same value in another one.
+	// Requires apply version 15.
+	SameValue bool `protobuf:"varint,14,opt,name=same_value,json=sameValue,proto3" json:"same_value,omitempty"`
+	// True once an operator has said that the stolen value is not confidential.
+	// Requires apply version 15.
+	NotConfidential bool `protobuf:"varint,15,opt,name=not_confidential,json=notConfidential,proto3" json:"not_confidential,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Exposure) Reset() {
@@ -9081,6 +9102,99 @@ func (x *Exposure) GetTheft() *Theft {
 	return nil
 }
 
+func (x *Exposure) GetFingerprint() *Fingerprint {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return nil
+}
+
+func (x *Exposure) GetSameValue() bool {
+	if x != nil {
+		return x.SameValue
+	}
+	return false
+}
+
+func (x *Exposure) GetNotConfidential() bool {
+	if x != nil {
+		return x.NotConfidential
+	}
+	return false
+}
+
+// Fingerprint recognises stolen values by their content. See package internal/keys/fingerprint.
+type Fingerprint struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The digests of the values, sealed under the cluster's keyset.
+	Sealed           []byte `protobuf:"bytes,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	KeysetGeneration uint64 `protobuf:"varint,2,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
+	// The zones that the secret had when the fingerprint was made.
+	Zones []string `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"`
+	// True if a protected service used the secret then, so that only admins could compare its value.
+	Protected     bool `protobuf:"varint,4,opt,name=protected,proto3" json:"protected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fingerprint) Reset() {
+	*x = Fingerprint{}
+	mi := &file_objects_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fingerprint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fingerprint) ProtoMessage() {}
+
+func (x *Fingerprint) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fingerprint.ProtoReflect.Descriptor instead.
+func (*Fingerprint) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *Fingerprint) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *Fingerprint) GetKeysetGeneration() uint64 {
+	if x != nil {
+		return x.KeysetGeneration
+	}
+	return 0
+}
+
+func (x *Fingerprint) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+func (x *Fingerprint) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
 // Theft describes a secret version that a compromised node had.
 type Theft struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9097,7 +9211,7 @@ type Theft struct {
 
 func (x *Theft) Reset() {
 	*x = Theft{}
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9109,7 +9223,7 @@ func (x *Theft) String() string {
 func (*Theft) ProtoMessage() {}
 
 func (x *Theft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9122,7 +9236,7 @@ func (x *Theft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Theft.ProtoReflect.Descriptor instead.
 func (*Theft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{64}
+	return file_objects_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Theft) GetHostname() string {
@@ -9169,7 +9283,7 @@ type HostTheft struct {
 
 func (x *HostTheft) Reset() {
 	*x = HostTheft{}
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9181,7 +9295,7 @@ func (x *HostTheft) String() string {
 func (*HostTheft) ProtoMessage() {}
 
 func (x *HostTheft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9194,7 +9308,7 @@ func (x *HostTheft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostTheft.ProtoReflect.Descriptor instead.
 func (*HostTheft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{65}
+	return file_objects_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *HostTheft) GetRootCert() []byte {
@@ -9241,7 +9355,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9253,7 +9367,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9266,7 +9380,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{66}
+	return file_objects_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -9344,7 +9458,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9356,7 +9470,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9369,7 +9483,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{67}
+	return file_objects_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -9451,7 +9565,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9463,7 +9577,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9476,7 +9590,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{68}
+	return file_objects_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Volume) GetId() string {
@@ -9641,7 +9755,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9653,7 +9767,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9666,7 +9780,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{69}
+	return file_objects_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -10671,7 +10785,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04arch\x18\x03 \x01(\tR\x04arch\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
-	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xcc\x04\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xf4\x04\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -10687,7 +10801,8 @@ const file_objects_proto_rawDesc = "" +
 	"\aguarded\x18\x17 \x01(\bR\aguarded\x12&\n" +
 	"\x0frotate_every_ns\x18\x18 \x01(\x03R\rrotateEveryNs\x12&\n" +
 	"\x0edeployer_wrote\x18\xe6\x01 \x01(\bR\rdeployerWrote\x12$\n" +
-	"\rzones_implied\x18\x8c\x01 \x01(\bR\fzonesImplied\x1a9\n" +
+	"\rzones_implied\x18\x8c\x01 \x01(\bR\fzonesImplied\x12&\n" +
+	"\x0frotated_by_hand\x18\x19 \x01(\bR\rrotatedByHand\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
@@ -10716,7 +10831,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fnot_after_ns\x18\v \x01(\x03R\n" +
 	"notAfterNs\x12\x1a\n" +
 	"\bsupplied\x18\f \x01(\bR\bsupplied\x120\n" +
-	"\x04leaf\x18\r \x01(\v2\x1c.warden.v1.IssuedCertificateR\x04leaf\"\xe2\x02\n" +
+	"\x04leaf\x18\r \x01(\v2\x1c.warden.v1.IssuedCertificateR\x04leaf\"\xe6\x03\n" +
 	"\bExposure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x17\n" +
@@ -10731,7 +10846,16 @@ const file_objects_proto_rawDesc = "" +
 	"\x05older\x18\n" +
 	" \x01(\x04R\x05older\x12\x1a\n" +
 	"\bregistry\x18\v \x01(\tR\bregistry\x12&\n" +
-	"\x05theft\x18\f \x01(\v2\x10.warden.v1.TheftR\x05theft\"\x90\x01\n" +
+	"\x05theft\x18\f \x01(\v2\x10.warden.v1.TheftR\x05theft\x128\n" +
+	"\vfingerprint\x18\r \x01(\v2\x16.warden.v1.FingerprintR\vfingerprint\x12\x1d\n" +
+	"\n" +
+	"same_value\x18\x0e \x01(\bR\tsameValue\x12)\n" +
+	"\x10not_confidential\x18\x0f \x01(\bR\x0fnotConfidential\"\x86\x01\n" +
+	"\vFingerprint\x12\x16\n" +
+	"\x06sealed\x18\x01 \x01(\fR\x06sealed\x12+\n" +
+	"\x11keyset_generation\x18\x02 \x01(\x04R\x10keysetGeneration\x12\x14\n" +
+	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x1c\n" +
+	"\tprotected\x18\x04 \x01(\bR\tprotected\"\x90\x01\n" +
 	"\x05Theft\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x1d\n" +
 	"\n" +
@@ -10965,7 +11089,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -11055,48 +11179,49 @@ var file_objects_proto_goTypes = []any{
 	(*RegistryLogin)(nil),     // 85: warden.v1.RegistryLogin
 	(*SecretVersion)(nil),     // 86: warden.v1.SecretVersion
 	(*Exposure)(nil),          // 87: warden.v1.Exposure
-	(*Theft)(nil),             // 88: warden.v1.Theft
-	(*HostTheft)(nil),         // 89: warden.v1.HostTheft
-	(*LostVolume)(nil),        // 90: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 91: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 92: warden.v1.Volume
-	(*Object)(nil),            // 93: warden.v1.Object
-	nil,                       // 94: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 95: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 96: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 97: warden.v1.Node.LabelsEntry
-	nil,                       // 98: warden.v1.Zone.QuotasEntry
-	nil,                       // 99: warden.v1.Network.LabelsEntry
-	nil,                       // 100: warden.v1.Network.OptionsEntry
-	nil,                       // 101: warden.v1.Resources.GenericEntry
-	nil,                       // 102: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 103: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 104: warden.v1.Mount.LabelsEntry
-	nil,                       // 105: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 106: warden.v1.Container.SysctlsEntry
-	nil,                       // 107: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 108: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 109: warden.v1.Secret.LabelsEntry
-	nil,                       // 110: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 111: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 112: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 113: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 114: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 115: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 116: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 117: warden.v1.LogTrouble
-	(*Owned)(nil),             // 118: warden.v1.Owned
-	(*ProtectedService)(nil),  // 119: warden.v1.ProtectedService
-	(*LogForward)(nil),        // 120: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 121: warden.v1.TaskIdentity
-	(*Making)(nil),            // 122: warden.v1.Making
-	(*Schedule)(nil),          // 123: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 124: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 125: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 126: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 127: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 128: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 129: warden.v1.VolumeStop
+	(*Fingerprint)(nil),       // 88: warden.v1.Fingerprint
+	(*Theft)(nil),             // 89: warden.v1.Theft
+	(*HostTheft)(nil),         // 90: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 91: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 92: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 93: warden.v1.Volume
+	(*Object)(nil),            // 94: warden.v1.Object
+	nil,                       // 95: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 96: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 97: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 98: warden.v1.Node.LabelsEntry
+	nil,                       // 99: warden.v1.Zone.QuotasEntry
+	nil,                       // 100: warden.v1.Network.LabelsEntry
+	nil,                       // 101: warden.v1.Network.OptionsEntry
+	nil,                       // 102: warden.v1.Resources.GenericEntry
+	nil,                       // 103: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 104: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 105: warden.v1.Mount.LabelsEntry
+	nil,                       // 106: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 107: warden.v1.Container.SysctlsEntry
+	nil,                       // 108: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 109: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 110: warden.v1.Secret.LabelsEntry
+	nil,                       // 111: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 112: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 113: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 114: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 115: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 116: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 117: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 118: warden.v1.LogTrouble
+	(*Owned)(nil),             // 119: warden.v1.Owned
+	(*ProtectedService)(nil),  // 120: warden.v1.ProtectedService
+	(*LogForward)(nil),        // 121: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 122: warden.v1.TaskIdentity
+	(*Making)(nil),            // 123: warden.v1.Making
+	(*Schedule)(nil),          // 124: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 125: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 126: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 127: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 128: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 129: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 130: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -11108,27 +11233,27 @@ var file_objects_proto_depIdxs = []int32{
 	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	111, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	112, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	113, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	114, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	115, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	94,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	112, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	113, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	114, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	115, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	116, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	95,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
 	46,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
 	24,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	29,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	30,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	113, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	116, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	114, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	117, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
 	4,   // 21: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	95,  // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	96,  // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
 	42,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
 	37,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	96,  // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	97,  // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
 	50,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
 	36,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	117, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	91,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	118, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	92,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
 	35,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
 	40,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
 	39,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
@@ -11140,7 +11265,7 @@ var file_objects_proto_depIdxs = []int32{
 	1,   // 38: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 39: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 40: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	97,  // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	98,  // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
 	34,  // 42: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 43: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
 	41,  // 44: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
@@ -11148,27 +11273,27 @@ var file_objects_proto_depIdxs = []int32{
 	24,  // 46: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
 	1,   // 47: warden.v1.Tombstone.role:type_name -> warden.v1.Role
 	44,  // 48: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	89,  // 49: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	90,  // 49: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
 	46,  // 50: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
 	24,  // 51: warden.v1.Zone.meta:type_name -> warden.v1.Meta
 	52,  // 52: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
 	51,  // 53: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
 	48,  // 54: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	98,  // 55: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	118, // 56: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	99,  // 55: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	119, // 56: warden.v1.Zone.owned:type_name -> warden.v1.Owned
 	24,  // 57: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
 	10,  // 58: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	119, // 59: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	120, // 59: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
 	6,   // 60: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
 	24,  // 61: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	99,  // 62: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	100, // 63: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	100, // 62: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	101, // 63: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
 	24,  // 64: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
 	24,  // 65: warden.v1.Token.meta:type_name -> warden.v1.Meta
 	1,   // 66: warden.v1.Token.role:type_name -> warden.v1.Role
 	7,   // 67: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	101, // 68: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	102, // 69: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	102, // 68: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	103, // 69: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
 	56,  // 70: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
 	57,  // 71: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
 	8,   // 72: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
@@ -11179,15 +11304,15 @@ var file_objects_proto_depIdxs = []int32{
 	61,  // 77: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
 	60,  // 78: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
 	59,  // 79: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	120, // 80: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	103, // 81: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	121, // 82: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	122, // 83: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	121, // 80: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	104, // 81: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	122, // 82: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	123, // 83: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
 	9,   // 84: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	104, // 85: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	105, // 86: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	105, // 85: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	106, // 86: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
 	10,  // 87: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	106, // 88: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	107, // 88: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
 	64,  // 89: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
 	65,  // 90: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
 	12,  // 91: warden.v1.Container.init:type_name -> warden.v1.Init
@@ -11198,7 +11323,7 @@ var file_objects_proto_depIdxs = []int32{
 	14,  // 96: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
 	16,  // 97: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
 	17,  // 98: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	107, // 99: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	108, // 99: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
 	58,  // 100: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
 	69,  // 101: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
 	68,  // 102: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
@@ -11206,9 +11331,9 @@ var file_objects_proto_depIdxs = []int32{
 	69,  // 104: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
 	19,  // 105: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
 	72,  // 106: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	108, // 107: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	109, // 107: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
 	71,  // 108: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	123, // 109: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	124, // 109: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
 	18,  // 110: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
 	24,  // 111: warden.v1.Service.meta:type_name -> warden.v1.Meta
 	70,  // 112: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
@@ -11216,10 +11341,10 @@ var file_objects_proto_depIdxs = []int32{
 	78,  // 114: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
 	74,  // 115: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
 	68,  // 116: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	124, // 117: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	90,  // 118: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	125, // 119: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	126, // 120: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	125, // 117: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	91,  // 118: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	126, // 119: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	127, // 120: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
 	77,  // 121: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
 	20,  // 122: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
 	76,  // 123: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
@@ -11237,42 +11362,43 @@ var file_objects_proto_depIdxs = []int32{
 	81,  // 135: warden.v1.Task.node:type_name -> warden.v1.TaskNode
 	21,  // 136: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
 	24,  // 137: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	109, // 138: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	110, // 138: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
 	85,  // 139: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
 	84,  // 140: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
 	24,  // 141: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
 	44,  // 142: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
 	24,  // 143: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	88,  // 144: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	44,  // 145: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	23,  // 146: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 147: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	110, // 148: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	127, // 149: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	128, // 150: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	129, // 151: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	25,  // 152: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	43,  // 153: warden.v1.Object.node:type_name -> warden.v1.Node
-	45,  // 154: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	47,  // 155: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	55,  // 156: warden.v1.Object.token:type_name -> warden.v1.Token
-	73,  // 157: warden.v1.Object.service:type_name -> warden.v1.Service
-	80,  // 158: warden.v1.Object.task:type_name -> warden.v1.Task
-	83,  // 159: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	86,  // 160: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	87,  // 161: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	53,  // 162: warden.v1.Object.network:type_name -> warden.v1.Network
-	54,  // 163: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	83,  // 164: warden.v1.Object.config:type_name -> warden.v1.Secret
-	86,  // 165: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	92,  // 166: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 167: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	49,  // 168: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	169, // [169:169] is the sub-list for method output_type
-	169, // [169:169] is the sub-list for method input_type
-	169, // [169:169] is the sub-list for extension type_name
-	169, // [169:169] is the sub-list for extension extendee
-	0,   // [0:169] is the sub-list for field type_name
+	89,  // 144: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	88,  // 145: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
+	44,  // 146: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	23,  // 147: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 148: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	111, // 149: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	128, // 150: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	129, // 151: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	130, // 152: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	25,  // 153: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	43,  // 154: warden.v1.Object.node:type_name -> warden.v1.Node
+	45,  // 155: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	47,  // 156: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	55,  // 157: warden.v1.Object.token:type_name -> warden.v1.Token
+	73,  // 158: warden.v1.Object.service:type_name -> warden.v1.Service
+	80,  // 159: warden.v1.Object.task:type_name -> warden.v1.Task
+	83,  // 160: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	86,  // 161: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	87,  // 162: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	53,  // 163: warden.v1.Object.network:type_name -> warden.v1.Network
+	54,  // 164: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	83,  // 165: warden.v1.Object.config:type_name -> warden.v1.Secret
+	86,  // 166: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	93,  // 167: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 168: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	49,  // 169: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	170, // [170:170] is the sub-list for method output_type
+	170, // [170:170] is the sub-list for method input_type
+	170, // [170:170] is the sub-list for extension type_name
+	170, // [170:170] is the sub-list for extension extendee
+	0,   // [0:170] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -11290,7 +11416,7 @@ func file_objects_proto_init() {
 	file_log_forward_proto_init()
 	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
-	file_objects_proto_msgTypes[69].OneofWrappers = []any{
+	file_objects_proto_msgTypes[70].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -11315,7 +11441,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   87,
+			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

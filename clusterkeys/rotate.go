@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keys/fingerprint/upkeep"
 	"warden/internal/keys/sealedkeys"
 	"warden/secrets"
 	"warden/store"
@@ -211,6 +212,9 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 			}
 			again = true
 		}
+	}
+	if err := upkeep.Run(ctx, k.cfg.Store, actor); err != nil {
+		return versions, err
 	}
 	err = k.changeCluster(ctx, actor, "finish keyset rotation", func(c *api.Cluster) error {
 		ks, err := secrets.ParseKeyset(c.Keyset)

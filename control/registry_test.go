@@ -89,7 +89,7 @@ func TestLogIn(t *testing.T) {
 }
 
 // The removal of a compromised node names the registry password that the node had. Each later login
-// for that registry warns too, even after a logout, when the passwords cannot be compared.
+// for that registry warns too, even after a logout.
 func TestLogInAfterACompromise(t *testing.T) {
 	t.Parallel()
 	node := worker("w9")

@@ -194,8 +194,9 @@ func TestARestoreReopensATheft(t *testing.T) {
 	w.must("dana", "RotateSecret", revoke)
 	w.must("dana", "RemoveService", &api.ReferenceRequest{Reference: "db"})
 	storetest.Propose(t, w.store, store.Delete(admin))
-	if slices.ContainsFunc(w.store.View().Exposures(), ofAdmin) {
-		t.Error("the ended theft has outlived its secret")
+	if left := slices.DeleteFunc(w.store.View().Exposures(), func(e *api.Exposure) bool { return !ofAdmin(e) }); len(left) != 1 ||
+		left[0].Theft != nil || left[0].Fingerprint == nil {
+		t.Errorf("after the removal of the secret, its exposures are %v, want only a fingerprint", left)
 	}
 }
 

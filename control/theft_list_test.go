@@ -89,7 +89,7 @@ func TestAStolenCertificateOutlivesItsSecret(t *testing.T) {
 	w.wantStolen("after the removal", "the removed secret tls, stolen from m2 (valid certificates: serial C0FFEE until 2100-01-02")
 	w.succeeds("RotateSecret", revokedSecret("tls"))
 	w.wantStolen("after the confirmation", "!secret tls")
-	wantText(t, "the exposures", fmt.Sprint(w.store.View().Exposures()), `!"tls"`)
+	wantText(t, "the marked exposures", fmt.Sprint(w.store.View().Stolen()), `!"tls"`)
 }
 
 // A database can have stored a generated value, unless the secret has a period.

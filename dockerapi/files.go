@@ -158,10 +158,12 @@ func (f files) post(r *request) error {
 	} else if err != nil {
 		return withZoneHint(err, opt, labels)
 	}
+	r.keepWarnings(reply.Warnings)
 	return r.reply(http.StatusCreated, swarm.SecretCreateResponse{ID: reply.Id})
 }
 
-// change sets the labels. Unlike Swarm, it stores a different value as the next version.
+// change sets the labels. Unlike Swarm, it stores a different value as the next version,
+// unless that value was stolen.
 func (f files) change(r *request) error {
 	version, err := r.objectVersion(nounOf(f.kind))
 	if err != nil {
@@ -186,14 +188,16 @@ func (f files) change(r *request) error {
 	if labels[dockerspec.ZonesLabel] == "" {
 		err = f.checkDestination(r, stored, update)
 	}
+	var reply *api.UpdateSecretReply
 	if err == nil {
-		_, err = f.update(r.Control, r.ctx, update)
+		reply, err = f.update(r.Control, r.ctx, update)
 	}
 	if warden.CodeOf(api.FromError(err)) == warden.CodeConflict {
 		return errOutOfSequence
 	} else if err != nil {
 		return namedError(err, stored.Id, stored.Name)
 	}
+	r.keepWarnings(updateWarnings(stored, f.kind, reply))
 	return r.reply(http.StatusOK, nil)
 }
 

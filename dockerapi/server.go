@@ -37,8 +37,10 @@ type Server struct {
 	nodes    nodeEncoder
 	loads    sync.Map // from a caller's ID to the recent result of request.loads
 
-	kept  keptSecrets // new join tokens and unlock keys
-	shown shownSpecs  // for updates of nodes and the cluster
+	kept keptSecrets // new join tokens and unlock keys
+	// warnings holds the warnings that wait for a caller; see warnings.go.
+	warnings keptSecrets
+	shown    shownSpecs // for updates of nodes and the cluster
 
 	pulls     pulls
 	pullZones sync.Map // from a pullKey to a *string; see expectPull

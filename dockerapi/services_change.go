@@ -31,7 +31,10 @@ func createService(r *request) error {
 	reply, err := r.Control.CreateService(r.ctx, &api.CreateServiceRequest{Spec: spec})
 	switch err = api.FromError(err); {
 	case err == nil:
-		return r.reply(http.StatusCreated, swarm.ServiceCreateResponse{ID: reply.Id, Warnings: plainTexts(warnings, reply.Warnings)})
+		// `docker stack deploy` does not print this reply's warnings, so the kept ones go on
+		// waiting.
+		warnings = plainTexts(r.keptWarnings(), warnings, reply.Warnings)
+		return r.reply(http.StatusCreated, swarm.ServiceCreateResponse{ID: reply.Id, Warnings: warnings})
 	case r.taken(api.Kind_KIND_SERVICE, spec.Name, err):
 		return dockerError(http.StatusConflict, "name conflicts with an existing object: service %s already exists", spec.Name)
 	}
@@ -77,6 +80,7 @@ func updateService(r *request) error {
 	if err != nil {
 		return specError(api.FromError(err))
 	}
+	warnings = append(plainTexts(r.takeWarnings()), warnings...)
 	return r.reply(http.StatusOK, swarm.ServiceUpdateResponse{Warnings: warnings})
 }
 

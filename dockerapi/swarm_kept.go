@@ -57,6 +57,13 @@ func (k *keptSecrets) show(caller, name string) (id, text string) {
 	return id, text
 }
 
+// drop forgets a caller's secret, if there is one.
+func (k *keptSecrets) drop(caller, name string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.erase(k.find(caller, name))
+}
+
 // find returns a secret, or nil. k.mu is held.
 func (k *keptSecrets) find(caller, name string) *keptSecret {
 	for _, s := range k.secrets {

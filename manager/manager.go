@@ -506,6 +506,7 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 	})
 	loops.Go(func() { m.members.Run(ctx) })
 	loops.Go(func() { m.housekeeping(ctx) })
+	loops.Go(func() { m.keepFingerprints(ctx) })
 	loops.Go(func() { endGrants(ctx, m.store, store.System("grants", m.cfg.NodeID), m.logger) })
 	loops.Go(func() { m.leader.Run(ctx) })
 	loops.Go(func() { m.rotateDue(ctx) })

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/internal/keys/fingerprint"
 	"warden/store"
 )
 
@@ -35,6 +36,16 @@ func (r *restorer) repeatThefts() error {
 			t.Zone = f.zones[0]
 		}
 		ops = append(ops, store.Put(t, 0))
+	}
+	return r.applyAll(ops)
+}
+
+// takeFingerprints makes the fingerprints of the values that were stolen after the backup. It must
+// precede repeatRemovals, which may delete those values.
+func (r *restorer) takeFingerprints() error {
+	ops, err := fingerprint.Due(r.seed.View())
+	if err != nil {
+		return err
 	}
 	return r.applyAll(ops)
 }

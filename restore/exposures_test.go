@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keys/fingerprint"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -151,5 +152,30 @@ func TestAConfirmationAfterTheBackupIsNoNewTheft(t *testing.T) {
 	c.do(&api.Operation{Of: &api.Operation_EndTheft{EndTheft: &api.EndTheft{Kind: api.Kind_KIND_TOMBSTONE, Id: manager.Id}}})
 	if _, report := prepare(t, input(file, c.export(1))); strings.Contains(strings.Join(report.Warnings, ""), "as compromised") {
 		t.Errorf("the warnings are %q, want none about the theft", report.Warnings)
+	}
+}
+
+func TestAStolenValueIsRecognisedAfterARestore(t *testing.T) {
+	for _, theftFirst := range []bool{true, false} {
+		c := newCluster(t)
+		thief, secret := c.join("thief", api.Role_ROLE_WORKER), c.secret("db")
+		service := storetest.Service("web", warden.DefaultZone, storetest.Reference(secret))
+		task := storetest.Placed(storetest.Task(service, 1), thief.Id)
+		c.do(store.Put(service, 0), store.Put(task, 0))
+		c.do(storetest.Report(task, api.TaskState_TASK_SHUTDOWN))
+		file := c.backUp()
+
+		c.evict(thief)
+		c.do(must(fingerprint.Due(c.View()))...)
+		c.do(store.Delete(stored(c, service)), store.Delete(stored(c, secret)))
+		if theftFirst {
+			file = c.backUp()
+		}
+
+		v, _ := prepare(t, input(file, c.export(1)))
+		thieves, err := fingerprint.Thieves(v.Cluster(), v.Fingerprinted(secret), []byte("value"))
+		if len(thieves) != 1 || v.Secret(secret.Id) != nil {
+			t.Errorf("with the theft before the backup: %t, Thieves() = %v, %v, want one node although the secret is gone", theftFirst, thieves, err)
+		}
 	}
 }

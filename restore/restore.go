@@ -88,8 +88,8 @@ func Prepare(ctx context.Context, in Input) (*store.Seed, Report, error) {
 	if r.seed, err = store.NewSeed(in.State, in.AuditStart, store.System("restore", in.Manager.Id), in.Now); err != nil {
 		return nil, Report{}, err
 	}
-	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatThefts, r.repeatRemovals, r.repeatExposures,
-		r.repeatIssuerRemovals, r.lockOperatorsOut, r.requestRounds, func() error { return r.takeOver(ctx) }} {
+	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatThefts, r.takeFingerprints,
+		r.repeatRemovals, r.repeatExposures, r.repeatIssuerRemovals, r.lockOperatorsOut, r.requestRounds, func() error { return r.takeOver(ctx) }} {
 		if err := step(); err != nil {
 			return nil, Report{}, err
 		}

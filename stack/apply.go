@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/dockerspec"
 )
 
 // job is one call of a deploy or a removal.
@@ -58,6 +59,11 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			}})
 		case Update:
 			phases[1] = append(phases[1], job{&f.Change, func() error { return p.updateFile(ctx, f) }})
+		case Keep:
+			// The managers must learn of it, or they would warn of the next new value.
+			if f.catchesUp {
+				phases[1] = append(phases[1], job{do: func() error { return p.updateFile(ctx, f) }})
+			}
 		}
 	}
 	wave, awaited := 0, map[*serviceChange]bool{}
@@ -128,11 +134,16 @@ func (c *Change) made(reply *api.ChangeReply, err error) error {
 
 func (p *Plan) updateFile(ctx context.Context, f *fileChange) (err error) {
 	if f.update != nil {
-		_, err = ofKind(f.Kind, p.client.UpdateSecret, p.client.UpdateConfig)(ctx, f.update)
+		var reply *api.UpdateSecretReply
+		reply, err = ofKind(f.Kind, p.client.UpdateSecret, p.client.UpdateConfig)(ctx, f.update)
+		if reply.GetWithheld() { // A node was evicted after the plan was made.
+			text, hint := dockerspec.Withheld(f.stored, f.origin.ValueSource())
+			f.Warnings = append(f.Warnings, text+": "+hint)
+		}
 	}
 	if err == nil && f.rotates && len(f.update.GetData()) == 0 {
 		_, err = ofKind(f.Kind, p.client.RotateSecret, p.client.RotateConfig)(ctx, &api.RotateSecretRequest{Reference: f.ID, Data: f.request.Data,
-			Generate: f.request.Generate, GuardedVersion: f.request.GuardedVersion, KnowsMakers: true})
+			Generate: f.request.Generate, GuardedVersion: f.request.GuardedVersion, KnowsMakers: true, ByDeploy: true})
 	}
 	return err
 }

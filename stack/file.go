@@ -29,6 +29,8 @@ type fileChange struct {
 	request    *api.CreateSecretRequest
 	stored     *api.Secret // nil if the file is new
 	rotates    bool        // The value differs from the current version.
+	undoes     bool        // The value replaces one that was rotated by hand.
+	catchesUp  bool        // The files have got the value of a rotation by hand.
 	prunes     uint64      // the unused version that the rotation removes, or 0
 	prunesMore uint32      // how many further versions it removes
 	// update is nil if the managers are too old for the call. Only the value can change then.
@@ -180,7 +182,9 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 		if len(others) > 0 {
 			p.report(f.origin, "Data", "", "services outside the stack get the new value, too: "+some(others), "")
 		}
-		if !f.rotates {
+		p.warnOfValue(f, reply)
+		f.catchesUp = f.stored.RotatedByHand && len(update.Data) > 0 && !f.rotates && !reply.Withheld
+		if !f.rotates && !f.catchesUp {
 			update.Data = nil // The value need not travel and be compared again.
 		}
 	case codeOf(err) == warden.CodeUnsupported && f.Kind == api.Kind_KIND_CONFIG:
@@ -215,6 +219,27 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	return nil
 }
 
+// warnOfValue reports what the managers have found out about the value in the files.
+func (p *planner) warnOfValue(f *fileChange, reply *api.UpdateSecretReply) {
+	if reply.Withheld {
+		text, hint := dockerspec.Withheld(f.stored, f.origin.ValueSource())
+		p.report(f.origin, "Data", "", text, hint)
+	}
+	if reply.UndoesRotation {
+		p.warnOfUndoing(f)
+	}
+	for _, warning := range reply.Warnings {
+		p.report(f.origin, "Data", "", warning, "")
+	}
+}
+
+// warnOfUndoing says that the files' value replaces one that somebody has stored by hand.
+func (p *planner) warnOfUndoing(f *fileChange) {
+	text, hint := dockerspec.UndoneRotation(f.stored, f.origin.ValueSource())
+	p.report(f.origin, "Data", "", text, hint)
+	f.undoes = true
+}
+
 // compareRecipe warns if the files and the cluster disagree on how a secret gets its value. A
 // deploy never generates a second value, because a database may know only the first one.
 func (p *planner) compareRecipe(f *fileChange) {
@@ -223,6 +248,7 @@ func (p *planner) compareRecipe(f *fileChange) {
 		"makes a new value; a database that has the old password will refuse the new one"
 	switch {
 	case f.byJob, f.stored.CurrentVersion == 0:
+	case f.rotates && f.stored.RotatedByHand: // The warning about the rotation says enough.
 	case asked == nil && has != nil && f.rotates:
 		p.report(f.origin, "Data", "", "this value replaces the generated value of secret "+f.Name, "to keep a generated value, write `x-warden: {generate: true}` instead")
 	case asked == nil:

@@ -154,6 +154,9 @@ func (p *planner) meetManagers(ctx context.Context, names map[api.Kind][]string)
 		if f.rotates = f.stored != nil && f.stored.CurrentVersion != f.request.GuardedVersion; f.rotates {
 			f.Action, f.Fields = Update, []Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.nextVersion())}}
 		}
+		if f.rotates && f.stored.RotatedByHand && f.request.Generate == nil {
+			p.warnOfUndoing(f)
+		}
 		if f.stored != nil && !maps.Equal(f.stored.Labels, f.request.Labels) {
 			f.Action, f.Fields = Update, append(f.Fields, mapFields("labels", f.stored.Labels, f.request.Labels, false)...)
 			f.update = &api.UpdateSecretRequest{Reference: f.ID, Labels: f.request.Labels}

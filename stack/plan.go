@@ -56,6 +56,12 @@ type Plan struct {
 	services []*serviceChange // sorted by wave
 }
 
+// UndoesRotation reports whether the plan replaces the value of a secret that somebody has rotated
+// by hand. A database may accept only that value.
+func (p *Plan) UndoesRotation() bool {
+	return slices.ContainsFunc(p.files, func(f *fileChange) bool { return f.undoes && f.Kind == api.Kind_KIND_SECRET })
+}
+
 // Changes returns an entry for each object of the stack, in the order in which Apply reports them.
 func (p *Plan) Changes() []*Change {
 	all := slices.Clone(p.removals)

@@ -82,6 +82,18 @@ func (o Origin) Locate(field string) (Position, string) {
 	return Position{}, o.Key
 }
 
+// ValueSource names where a secret or config has its value from, such as "the file ./pw.txt".
+func (o Origin) ValueSource() string {
+	switch n := o.fields["Data"]; {
+	case n == nil:
+	case n.name == "file":
+		return "the file " + n.shown()
+	case n.name == "environment":
+		return "the variable " + n.shown()
+	}
+	return "the stack file"
+}
+
 // nearest returns the node of a field, or else of the nearest field that encloses it.
 func (o Origin) nearest(field string) *node {
 	for o.fields[field] == nil && field != "" {

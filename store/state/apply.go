@@ -143,6 +143,10 @@ func (x *tx) run() error {
 			err = noteRepost(x, of.NoteRepost)
 		case *api.Operation_EndTheft:
 			err = endTheft(x, of.EndTheft)
+		case *api.Operation_SetFingerprint:
+			err = setFingerprint(x, of.SetFingerprint)
+		case *api.Operation_RepeatTheft:
+			err = repeatTheft(x, of.RepeatTheft)
 		case *api.Operation_DecideVolumes:
 			if x.version() < warden.LostVolumesVersion {
 				return errUnknownOperation

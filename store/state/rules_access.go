@@ -181,6 +181,8 @@ func (g *guard) operation(op *api.Operation) error {
 			}
 		case *api.Operation_EndTheft:
 			return g.endTheft(of.EndTheft)
+		case *api.Operation_RepeatTheft:
+			return g.repeatTheft(of.RepeatTheft)
 		case *api.Operation_DecideVolumes:
 			if g.version() >= warden.LostVolumesVersion {
 				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.DecideVolumes.GetServiceId())), nil)

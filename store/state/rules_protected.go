@@ -28,6 +28,32 @@ func protectedIn(txn source, version uint32, zone string) (all []*api.Service) {
 	return all
 }
 
+// Protected reports whether a protected service uses the secret, config or login, so that only
+// admins may change it.
+func (v *View) Protected(s *api.Secret) bool {
+	return protectedUser(v.db, v.ApplyVersion(), useOf(s), s.GetZones()) != nil
+}
+
+// useOf returns how a service uses the secret, config or login.
+func useOf(s *api.Secret) api.Use {
+	if s.GetLogin() != nil {
+		return api.UseOfLogin(s.GetLogin().GetRegistry())
+	}
+	return api.UseOfFile(s.GetConfig(), s.GetName())
+}
+
+// protectedUser returns a protected service of the zones that has the use, or nil.
+func protectedUser(txn source, version uint32, use api.Use, zones []string) *api.Service {
+	for _, zone := range zones {
+		for _, s := range protectedIn(txn, version, zone) {
+			if use.In(s.Uses()) {
+				return s
+			}
+		}
+	}
+	return nil
+}
+
 // unprotected refuses a service that the zone protects, whether or not the service exists.
 func (g *guard) unprotected(zone, service string) error {
 	if protection(g.txn, g.version(), zone).Protects(service) {
@@ -38,12 +64,8 @@ func (g *guard) unprotected(zone, service string) error {
 
 // unused refuses an object that a protected service in one of the zones relies on.
 func (g *guard) unused(use api.Use, zones ...string) error {
-	for _, zone := range zones {
-		for _, s := range protectedIn(g.txn, g.version(), zone) {
-			if use.In(s.Uses()) {
-				return g.adminOnly("act on " + string(use) + ", which the protected service " + s.GetSpec().GetName() + " uses")
-			}
-		}
+	if s := protectedUser(g.txn, g.version(), use, zones); s != nil {
+		return g.adminOnly("act on " + string(use) + ", which the protected service " + s.GetSpec().GetName() + " uses")
 	}
 	return nil
 }

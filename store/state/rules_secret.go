@@ -356,13 +356,17 @@ func exposedExists(x *tx, e *api.Exposure) bool {
 }
 
 // forgetExposures removes each of the exposures whose node and secret version were both removed. It
-// keeps those that a thief may still use, or could use after the restore of a volume. It also keeps
-// the exposure of a registry login to a compromised node, because a later login may reuse the same
-// password and nobody could tell.
+// keeps those with a fingerprint, and those that a thief may still use, or could use after the
+// restore of a volume. It also keeps the exposure of a registry login to a compromised node,
+// because a later login may reuse a password that was deleted before it got a fingerprint.
 func forgetExposures(x *tx, exposures []*api.Exposure) {
 	for _, e := range exposures {
-		if x.find(api.Kind_KIND_NODE, e.GetNodeId()) != nil || exposedExists(x, e) || e.GetTheft() != nil || mayReturn(x, e) ||
-			e.GetRegistry() != "" && as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())).GetCompromised() {
+		if x.find(api.Kind_KIND_NODE, e.GetNodeId()) != nil || exposedExists(x, e) {
+			continue
+		}
+		compromised := as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())).GetCompromised()
+		stolenLogin := compromised && e.GetRegistry() != ""
+		if e.GetFingerprint() != nil || e.GetTheft() != nil || mayReturn(x, e) || stolenLogin {
 			continue
 		}
 		x.remove(api.Kind_KIND_EXPOSURE, e)

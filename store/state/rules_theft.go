@@ -148,6 +148,8 @@ func endTheft(x *tx, end *api.EndTheft) error {
 	switch r := stolenRecord(x.find, end); {
 	case x.version() < warden.StolenValuesVersion:
 		return errUnknownOperation
+	case end.GetNotConfidential() && x.version() >= warden.FingerprintsVersion:
+		return declassify(x, end)
 	case as[*api.Exposure](r).GetTheft() != nil:
 		unmark(x, as[*api.Exposure](r))
 	case as[*api.Tombstone](r).GetTheft() != nil:
@@ -155,10 +157,12 @@ func endTheft(x *tx, end *api.EndTheft) error {
 		t.Theft.Revoked = true
 		x.mark(api.Kind_KIND_TOMBSTONE, t)
 	default:
-		return warden.Errorf(warden.CodeConflict, "", "the list of stolen values has changed meanwhile")
+		return errListChanged
 	}
 	return nil
 }
+
+var errListChanged = warden.Errorf(warden.CodeConflict, "", "the list of stolen values has changed meanwhile")
 
 // endTheft requires the right to change the stolen secret. A host, and a secret that was removed,
 // need an admin.

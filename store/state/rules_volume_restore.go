@@ -58,7 +58,8 @@ func distrustRestored(x *tx, volume *api.Volume, archivedNs int64) {
 	}
 	for _, id := range passwordsIn(x, volume) {
 		for _, e := range list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, bySecret, id) {
-			if e.GetTheft() == nil && mayReturn(x, e) && e.GetMeta().GetUpdatedNs() > archivedNs {
+			endedSince := e.GetTheft() == nil && e.GetMeta().GetUpdatedNs() > archivedNs
+			if endedSince && !e.GetNotConfidential() && mayReturn(x, e) {
 				reopenTheft(x, e)
 			}
 		}

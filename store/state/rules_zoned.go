@@ -177,15 +177,14 @@ func (g *guard) task(t *api.Task) error {
 
 // file requires all zones of a secret, config or login.
 func (g *guard) file(s *api.Secret) error {
-	what, use := Noun(secretKind(s.GetConfig()))+" "+warden.Clip(s.GetName()), api.UseOfFile(s.GetConfig(), s.GetName())
+	what := Noun(secretKind(s.GetConfig())) + " " + warden.Clip(s.GetName())
 	if s.GetLogin() != nil {
-		use = api.UseOfLogin(s.GetLogin().GetRegistry())
 		what = "the login for registry " + warden.Clip(s.GetLogin().GetRegistry())
 	}
 	if len(s.GetZones()) == 0 {
 		return g.adminOnly("change " + what + ", which names no zone")
 	}
-	return cmp.Or(g.shared(what, s.GetZones()), g.unused(use, s.GetZones()...))
+	return cmp.Or(g.shared(what, s.GetZones()), g.unused(useOf(s), s.GetZones()...))
 }
 
 func (g *guard) network(n *api.Network) error {

@@ -185,6 +185,12 @@ func newSchema() [][]*index {
 			}
 			return ""
 		}),
+		one(byName, func(o any) string {
+			if e := o.(*api.Exposure); e.GetFingerprint() != nil {
+				return fingerprintKey(e.GetSecretName(), e.GetRegistry())
+			}
+			return ""
+		}),
 		one(byNode, func(o any) string { return o.(*api.Exposure).GetNodeId() }),
 		one(bySecret, func(o any) string { return o.(*api.Exposure).GetSecretId() }))
 	add(api.Kind_KIND_NETWORK, id(),

@@ -85,7 +85,7 @@ func CheckLaws(t interface {
 		unique(api.Kind_KIND_NETWORK, n.Name)
 	}
 	for _, e := range v.Exposures() {
-		if e.Theft == nil && v.Node(e.NodeId) == nil && v.SecretVersion(e.SecretId, e.Version) == nil &&
+		if e.Theft == nil && e.Fingerprint == nil && v.Node(e.NodeId) == nil && v.SecretVersion(e.SecretId, e.Version) == nil &&
 			(e.Registry == "" && v.Secret(e.SecretId) == nil || !v.Tombstone(e.NodeId).GetCompromised()) {
 			t.Fatalf("exposure %s has outlived both its node and its secret version", e.Id)
 		}

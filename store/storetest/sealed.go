@@ -57,3 +57,21 @@ func WithWorkloadCA(t testing.TB, c *api.Cluster) *api.Cluster {
 	}
 	return c
 }
+
+// Steal gives the current version of the secret to a new worker, and removes that worker as
+// compromised. It makes no fingerprint.
+func Steal(t testing.TB, s *store.Store, secret *api.Secret) {
+	t.Helper()
+	token := Token(api.Role_ROLE_WORKER)
+	thief := Node("thief", token)
+	Propose(t, s, store.Put(token, 0))
+	Propose(t, s, Join(thief)...)
+	ref := Reference(secret)
+	ref.Version = secret.CurrentVersion
+	service := Service("robbed", warden.DefaultZone, ref)
+	task := Placed(Task(service, 1), thief.Id)
+	Propose(t, s, store.Put(service, 0), store.Put(task, 0))
+	Propose(t, s, Report(task, api.TaskState_TASK_SHUTDOWN))
+	tombstone := &api.Tombstone{Id: thief.Id, Hostname: thief.Hostname, Role: thief.Role, Zone: thief.Zone, Compromised: true}
+	Propose(t, s, store.Put(tombstone, 0), store.Delete(s.View().Node(thief.Id)), store.Delete(s.View().Service(service.Id)))
+}

@@ -46,6 +46,8 @@ func Redact(o *api.Object) *api.Object {
 	case *api.Object_Token:
 		o = proto.Clone(o).(*api.Object)
 		o.GetToken().Key = nil
+	case *api.Object_Exposure:
+		o = store.Wrap(RedactExposure(o.GetExposure()))
 	case *api.Object_SecretVersion:
 		sv := o.GetSecretVersion()
 		o = store.Wrap(&api.SecretVersion{
@@ -54,6 +56,15 @@ func Redact(o *api.Object) *api.Object {
 		})
 	}
 	return o
+}
+
+// RedactExposure returns the exposure without its fingerprint.
+func RedactExposure(e *api.Exposure) *api.Exposure {
+	if e.GetFingerprint() != nil {
+		e = api.Shallow(e)
+		e.Fingerprint = nil
+	}
+	return e
 }
 
 // DescribeStored returns the kind, the ID, the name and the zones of a stored object.

@@ -2,15 +2,26 @@ package nodes
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
-	"warden/control/internal/secrets"
+	"warden/control/internal/core"
+	"warden/internal/keys/fingerprint/upkeep"
 	"warden/store"
 )
+
+// takeFingerprints lets the cluster recognise the stolen values, before the caller replaces or
+// removes them. It also finds the versions that repeat such a value, so it precedes the lists.
+func takeFingerprints(ctx context.Context, s *core.Call, reply *api.RemoveNodeReply) {
+	if err := upkeep.Run(ctx, s.Store, store.System("fingerprints", s.NodeID)); err != nil {
+		reply.Todo = append(reply.Todo, "wait a minute before you deploy a stack or remove a stolen version, "+
+			"because the cluster cannot recognise the stolen values yet: "+err.Error())
+	}
+}
 
 // listExposures puts the exposures of a removed worker into the reply.
 //
@@ -35,7 +46,7 @@ func listExposures(reply *api.RemoveNodeReply, v *store.View, all []*api.Exposur
 func listManagersSecrets(reply *api.RemoveNodeReply, v *store.View, t *api.Tombstone) {
 	all := allSecrets(v, t.Id)
 	known := slices.DeleteFunc(slices.Clone(all), func(e *api.Exposure) bool {
-		return markedLate(t) && !secrets.StoredBefore(v.SecretVersion(e.SecretId, e.Version), t)
+		return markedLate(t) && !v.Had(t, v.SecretVersion(e.SecretId, e.Version))
 	})
 	reply.Exposures, reply.OlderExposures = fitting(known, exposuresBytesMax)
 	if reply.AllSecrets = len(known) == len(all); reply.AllSecrets {
@@ -44,6 +55,6 @@ func listManagersSecrets(reply *api.RemoveNodeReply, v *store.View, t *api.Tombs
 	reply.Todo = slices.DeleteFunc(reply.Todo, func(step string) bool { return step == reply.SecretsTodo })
 	reply.SecretsTodo = "rotate each listed secret with `wardenctl secret rotate`, unless its current version is newer than the listed ones"
 	reply.Todo = append(reply.Todo, reply.SecretsTodo, clusterhealth.AboutIncomplete+"the manager knew every value outside guarded zones until "+
-		removalTime(t)+". Also rotate each later value that equals an older one. "+
+		removalTime(t)+". Also rotate each later value that equals a deleted one. "+
 		"If the attacker has kept access to the cluster, rotate all values")
 }

@@ -257,6 +257,9 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 		}
 	}
 	afterIdentities(ctx, s, reply)
+	if t.Compromised {
+		takeFingerprints(ctx, s, reply)
+	}
 	reply.SilentManagers = s.Cluster.AwaitManagers(ctx, e.index)
 	switch {
 	case e.knew:
@@ -454,11 +457,14 @@ const exposuresBytesMax = warden.MessageMax * 3 / 4
 
 // fitting returns all exposures if they fit into bytesMax. Otherwise it returns only the exposure
 // of each secret's newest version, and the number omitted. The result is sorted by name and
-// version. Pure.
+// version, and has no fingerprints. Pure.
 func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint32) {
 	all = slices.SortedStableFunc(slices.Values(all), func(a, b *api.Exposure) int {
 		return cmp.Or(cmp.Compare(a.SecretName, b.SecretName), cmp.Compare(a.Version, b.Version))
 	})
+	for i, e := range all {
+		all[i] = lookup.RedactExposure(e)
+	}
 	bytes := 0
 	newest := map[string]*api.Exposure{}
 	for _, e := range all {

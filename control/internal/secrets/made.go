@@ -218,6 +218,10 @@ func Renew(s *core.Server, v *store.View, of *api.Secret, data []byte) ([]*api.O
 		return nil, warden.Wrap(op, err)
 	}
 	var c core.Change
-	err := addVersion(s.Guards(), &c, v, op, next, data, asked)
-	return c.Ops, err
+	if err := addVersion(s.Guards(), &c, v, op, next, data, asked); err != nil {
+		return nil, err
+	}
+	// A job has no more rights than a deployer, who may have written it.
+	listed, err := listAgain(v, next, data, false)
+	return append(c.Ops, listed...), warden.Wrap(op, err)
 }

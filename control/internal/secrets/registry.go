@@ -73,8 +73,12 @@ func LogIn(ctx context.Context, s *core.Call, r *api.LogInRequest) (*api.ChangeR
 		reply.Warnings = append(reply.Warnings, warning)
 	}
 	reply.Warnings = append(reply.Warnings, effects...)
-	reply.Warnings = append(reply.Warnings, report.Line("a password for this registry was on nodes that were removed as compromised (",
-		knewLogin(s.Seen(), registry), "): if it was this one, change it at the registry")...)
+	stolen := stolenValueWarnings(s.Seen(), reply.Id)
+	if stolen == nil {
+		stolen = report.Line("a password for this registry was on nodes that were removed as compromised (",
+			knewLogin(s.Seen(), registry), "): if it was this one, change it at the registry")
+	}
+	reply.Warnings = append(reply.Warnings, stolen...)
 	if v := s.Seen(); len(v.Secret(reply.Id).GetZones()) == 0 && slices.ContainsFunc(v.Operators(), deploysInZones) {
 		reply.Warnings = append(reply.Warnings, "the login names no zone, so in zones without a login of their own, "+
 			"only admins can deploy images of this registry: "+
@@ -84,7 +88,7 @@ func LogIn(ctx context.Context, s *core.Call, r *api.LogInRequest) (*api.ChangeR
 }
 
 // knewLogin returns the host names of the compromised nodes that had a password for the registry.
-// It cannot tell which password they had, because that one may have been destroyed.
+// That password may be the new one: it may have no fingerprint, or another user or other zones.
 func knewLogin(v *store.View, registry string) (nodes []string) {
 	for _, t := range v.Tombstones() {
 		if t.Compromised && slices.ContainsFunc(v.ExposuresByNode(t.Id), func(e *api.Exposure) bool { return e.Registry == registry }) {
@@ -163,6 +167,9 @@ func planLogin(s *core.Call, v *store.View, id, registry string,
 		c.Ops = []*api.Operation{store.Put(next, now.GetMeta().GetVersion()), store.Put(version, 0)}
 		for _, old := range v.SecretVersions(next.Id) {
 			c.Ops = append(c.Ops, store.Delete(old))
+		}
+		if err := checkReturn(s, &c, v, next, value); err != nil {
+			return c, nil, err
 		}
 	}
 	for _, l := range replaced {

@@ -16,6 +16,9 @@ func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretReques
 	op := "marking " + warden.Clip(r.Reference) + " as revoked"
 	plan := map[api.Kind]func(*store.View, *core.Change) error{
 		api.Kind_KIND_SECRET: planRevokedSecret, api.Kind_KIND_TOMBSTONE: planRevokedHost}[r.Revoked]
+	if r.NotConfidential {
+		plan = map[api.Kind]func(*store.View, *core.Change) error{api.Kind_KIND_SECRET: planNotConfidential}[r.Revoked]
+	}
 	if plan == nil || s.Kind() != api.Kind_KIND_SECRET || r.Reference == "" ||
 		len(r.Data) > 0 || r.Generate != nil || r.RotateEveryNs != nil || r.Job != nil {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the request must name a secret or a removed node, and nothing else")
@@ -25,6 +28,12 @@ func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretReques
 		c.Audited = "confirm revocation"
 		if v.ApplyVersion() < warden.StolenValuesVersion {
 			return c, needs.Upgrade(op, "older managers keep no list of stolen values")
+		}
+		if r.NotConfidential {
+			c.Audited = "confirm not confidential"
+			if v.ApplyVersion() < warden.FingerprintsVersion {
+				return c, needs.Upgrade(op, "older managers cannot keep a stolen value that is not confidential")
+			}
 		}
 		if s.Request.Effect(v) != nil {
 			c.Already = &api.Meta{}
@@ -64,7 +73,7 @@ func planRevokedSecret(v *store.View, c *core.Change) error {
 		}
 	}
 	if u.current {
-		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the stolen value is still the current one"), u.step(v))
+		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the stolen value is still the current one"), u.step(v)+u.wayToKeep(v))
 	}
 	if job := loginUser(v, u.secret); !job.GetRounds().Settled() {
 		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "job %s logs in with this secret, and still owes a round, "+
@@ -73,6 +82,43 @@ func planRevokedSecret(v *store.View, c *core.Change) error {
 	c.ID = u.secret.GetId()
 	for _, e := range u.exposures {
 		c.Ops = append(c.Ops, endTheft(api.Kind_KIND_EXPOSURE, e.Id))
+	}
+	return nil
+}
+
+// wayToKeep completes the step for a current value that may be no secret, such as a user's name.
+func (u *usable) wayToKeep(v *store.View) string {
+	if !u.supplied() || u.secret.Login != nil || v.Maker(u.name) != nil {
+		return ""
+	}
+	return ". If the value is not confidential, such as a user's name, add --not-confidential"
+}
+
+// planNotConfidential ends the thefts of the current value of the secret that c names. The thefts
+// of its other values stay.
+func planNotConfidential(v *store.View, c *core.Change) error {
+	id, err := v.Resolve(api.Kind_KIND_SECRET, c.Name)
+	if err != nil {
+		return err
+	}
+	secret := v.Secret(id)
+	if err := NoLogin("", secret); err != nil {
+		return err
+	}
+	c.ID = id
+	current := v.SecretVersion(id, secret.CurrentVersion)
+	for _, t := range v.Tombstones() {
+		e := v.Exposure(t.Id, current)
+		if !t.Compromised || e == nil || e.NotConfidential {
+			continue
+		}
+		op := endTheft(api.Kind_KIND_EXPOSURE, e.Id)
+		op.GetEndTheft().NotConfidential = true
+		c.Ops = append(c.Ops, op)
+	}
+	if len(c.Ops) == 0 && len(stolenOf(v, secret)) > 0 {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "only older values are on the list of what a thief can still use"),
+			"once they have stopped working, or if they are not confidential either, run `wardenctl secret revoked "+secret.Name+"`")
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
+	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones,
 			CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG, TemplateDriver: r.TemplateDriver,
 			ZonesImplied: r.ZonesImplied && v.ApplyVersion() >= warden.AsPostedVersion}
@@ -104,8 +104,13 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 			return c, warden.Wrap(op, err)
 		}
 		c.Ops = append(c.Ops, store.Put(version, 0))
-		return c, nil
+		return c, warden.Wrap(op, checkReturn(s, &c, v, record, value))
 	})
+	if err != nil {
+		return nil, err
+	}
+	reply.Warnings = append(reply.Warnings, stolenValueWarnings(s.Seen(), id)...)
+	return reply, nil
 }
 
 // seal returns a new version of a secret or config. It encrypts a secret's value under the
@@ -188,11 +193,17 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 			return c, err
 		}
 		unscheduled = r.Generate == nil && now.RotateEveryNs != 0
+		if v.ApplyVersion() >= warden.FingerprintsVersion {
+			next.RotatedByHand = !r.ByDeploy && now.Labels[api.StackLabel] != ""
+		}
 		if err := addVersion(s.Guards(), &c, v, op, next, r.Data, r.Generate); err != nil {
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id
 			}
 			return c, err
+		}
+		if err := checkReturn(s, &c, v, next, r.Data); err != nil {
+			return c, warden.Wrap(op, err)
 		}
 		planned = c
 		return c, nil

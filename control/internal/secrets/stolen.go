@@ -34,19 +34,16 @@ func theftsOf(v *store.View) thefts {
 			all.manager = t
 		}
 		for _, e := range v.ExposuresByNode(t.Id) {
-			// After a restore, a later value can get the number of a lost version.
-			if version := v.SecretVersion(e.SecretId, e.Version); version != nil && StoredBefore(version, t) &&
-				t.RemovedNs > all.exposed[version.Id].GetRemovedNs() {
+			version := v.SecretVersion(e.SecretId, e.Version)
+			if version == nil || e.NotConfidential || !v.Had(t, version) {
+				continue
+			}
+			if t.RemovedNs > all.exposed[version.Id].GetRemovedNs() {
 				all.exposed[version.Id] = t
 			}
 		}
 	}
 	return all
-}
-
-// StoredBefore reports whether the version was stored before the node was removed.
-func StoredBefore(version *api.SecretVersion, t *api.Tombstone) bool {
-	return version.GetMeta().GetCreatedNs() <= t.RemovedNs
 }
 
 func (t thefts) none() bool { return t.manager == nil && len(t.exposed) == 0 }
@@ -58,7 +55,8 @@ func (t thefts) thief(s *api.Secret, number uint64) *api.Tombstone {
 		return nil
 	}
 	last := t.exposed[version.Id]
-	if t.manager.GetRemovedNs() > last.GetRemovedNs() && !s.Guarded && StoredBefore(version, t.manager) {
+	managerWasLast := t.manager.GetRemovedNs() > last.GetRemovedNs() && t.v.Had(t.manager, version)
+	if managerWasLast && !t.v.Exposure(t.manager.Id, version).GetNotConfidential() {
 		return t.manager
 	}
 	return last

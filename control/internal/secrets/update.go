@@ -21,6 +21,9 @@ func UpdateConfig(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 // UpdateSecret sets the labels of a secret or config, and rotates it if the value differs from the
 // current version. It can also set the period of a generated secret. All changes are one command.
 // If the secret belongs to a job, the request's value is stored only while the secret has none.
+//
+// Deploys make this call with whatever their files hold. So a value that a compromised node had
+// does not replace the current version, and the reply says so.
 func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
 	kind := s.Kind()
 	noun := store.Noun(kind)
@@ -58,16 +61,28 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 			}
 		}
 		reply.PeriodChanged = next.RotateEveryNs != now.RotateEveryNs
-		if differs, err := valueDiffers(v, now, r.Data); err != nil {
+		offer, err := judgeOffer(s, v, now, r.Data)
+		if err != nil {
 			return c, warden.Wrap(op, err)
-		} else if differs && (makerOf(v, now) == nil || now.CurrentVersion == 0) {
+		}
+		reply.Withheld, reply.UndoesRotation = offer == offerStolen, offer == offerNew && now.RotatedByHand
+		if offer == offerCurrent || offer == offerNew {
+			next.RotatedByHand = false
+		}
+		if offer == offerNew {
 			next.CurrentVersion++
 			if err := addVersion(s.Guards(), &c, v, op, next, r.Data, nil); err != nil {
 				return c, err
 			}
+			if now.CurrentVersion == 0 {
+				if err := checkReturn(s, &c, v, next, r.Data); err != nil {
+					return c, warden.Wrap(op, err)
+				}
+			}
 			planned, version, c.Action = c, next.CurrentVersion, "rotate "+noun
 		}
-		if !r.DryRun && (reply.LabelsChanged || reply.PeriodChanged || version != 0 || next.ZonesImplied != now.ZonesImplied) {
+		marksChanged := next.ZonesImplied != now.ZonesImplied || next.RotatedByHand != now.RotatedByHand
+		if !r.DryRun && (reply.LabelsChanged || reply.PeriodChanged || version != 0 || marksChanged) {
 			c.Already = nil
 		} else {
 			c.Ops = nil
@@ -91,13 +106,49 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 			reply.Rotation.PrunedFurther = planned.PrunedFurther
 		}
 	}
+	isCurrent := version == 0 || !r.DryRun
+	if len(r.Data) > 0 && !reply.Withheld && isCurrent {
+		reply.Warnings = stolenValueWarnings(v, id)
+	}
 	return reply, nil
 }
 
+// offer says what the value in an update is to the secret or config.
+type offer int
+
+const (
+	offerNone    offer = iota // The update has no value, or a job makes the value.
+	offerCurrent              // the current value
+	offerNew                  // a value that becomes the next version
+	offerStolen               // another value, which a compromised node had
+)
+
+// judgeOffer compares the value in an update with the current one, and with the stolen ones.
+func judgeOffer(s *core.Call, v *store.View, now *api.Secret, data []byte) (offer, error) {
+	if len(data) == 0 {
+		return offerNone, nil
+	}
+	if now.CurrentVersion == 0 { // There is no version to keep.
+		return offerNew, nil
+	}
+	if makerOf(v, now) != nil {
+		return offerNone, nil
+	}
+	differs, err := valueDiffers(v, now, data)
+	if err != nil || !differs {
+		return offerCurrent, err
+	}
+	stolen, err := wasStolen(s, v, now, data)
+	if stolen {
+		return offerStolen, err
+	}
+	return offerNew, err
+}
+
 // beforeUpdate authorises an update, and returns the ID of the secret or config. If the update has
-// a value, its outcome reveals whether that value is the current one, even if the update is
-// refused. The caller must therefore be allowed to rotate. For a secret, the audit log records the
-// comparison before it is made.
+// a value, its outcome reveals whether that value is the current one or a stolen one, even if the
+// update is refused. The caller must therefore be allowed to rotate. For a secret, the audit log
+// records the comparison before it is made.
 func beforeUpdate(ctx context.Context, s *core.Call, op string, kind api.Kind, r *api.UpdateSecretRequest) (string, error) {
 	v, err := s.Fresh(ctx)
 	if err != nil {
@@ -124,7 +175,7 @@ func beforeUpdate(ctx context.Context, s *core.Call, op string, kind api.Kind, r
 	if err := NoLogin(op, now); err != nil || len(r.Data) == 0 || now.Config {
 		return id, err
 	}
-	return id, s.NoteRead(ctx, "compare secret", &api.AuditObject{Kind: kind, Id: id, Name: now.Name, Zones: now.Zones})
+	return id, s.NoteRead(ctx, compareAction, compared(now))
 }
 
 // valueDiffers reports whether data is neither empty nor the current value of the secret or config.

@@ -98,9 +98,23 @@ func (u *usable) describe(v *store.View, now time.Time) string {
 	return what
 }
 
-// step says what ends the theft.
+// supplied reports whether an operator or a deploy may have supplied one of the stolen values.
+func (u *usable) supplied() bool {
+	return slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool { return e.Theft.Supplied })
+}
+
+// step says what ends the theft, and whether a stack's file may still have the value.
 func (u *usable) step(v *store.View) string {
-	supplied := slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool { return e.Theft.Supplied })
+	stack := u.secret.GetLabels()[api.StackLabel]
+	if stack == "" || !u.supplied() || v.Maker(u.name) != nil {
+		return u.remedy(v)
+	}
+	return u.remedy(v) + ". The secret comes from a file of stack " + warden.Clip(stack) + ", so put the new value into that file too"
+}
+
+// remedy says what ends the theft.
+func (u *usable) remedy(v *store.View) string {
+	supplied := u.supplied()
 	job, user := v.Maker(u.name), loginUser(v, u.secret)
 	certified := slices.ContainsFunc(u.exposures, func(e *api.Exposure) bool { return e.Theft.Leaf != nil })
 	seeded := job.GetSpec().GetTask().GetMakes().GetSeed() != "" && !supplied && !certified
@@ -117,7 +131,7 @@ func (u *usable) step(v *store.View) string {
 		return rounds
 	case job != nil && u.current && job.Rounds.Settled() && !NeedsEviction(v)(job):
 		return "job " + job.Spec.Name + " has kept this value. Change it at its source, and " + rounds +
-			". If it is not confidential, store it again with `wardenctl secret rotate " + u.name + " FILE`" + confirm
+			". If it is not confidential, run `wardenctl secret revoked --not-confidential " + u.name + "`"
 	case user != nil && u.current:
 		return "job " + user.Spec.Name + " logs in with it; " + makerlogin.Hint(u.name, user.Spec.Task.Makes.Secrets[0])
 	case user != nil && user.Rounds.Settled() && !u.stolenAfterRoundsOf(user) &&
@@ -168,9 +182,17 @@ func leftByRotation(v *store.View, s *api.Secret) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("job %s logs in with this secret, so its rounds fail unless the server takes the new value too. See %s",
 			user.Spec.Name, makerlogin.Manual))
 	}
-	u := &usable{name: s.GetName(), secret: s}
-	if u.exposures = slices.DeleteFunc(v.Stolen(), func(e *api.Exposure) bool { return e.SecretId != s.GetId() }); len(u.exposures) > 0 {
+	if again := stolenValueWarnings(v, s.GetId()); again != nil {
+		return append(warnings, again...)
+	}
+	u := &usable{name: s.GetName(), secret: s, exposures: stolenOf(v, s)}
+	if len(u.exposures) > 0 {
 		warnings = append(warnings, "a thief can still use an old value of secret "+u.name+": "+u.step(v))
 	}
 	return warnings
+}
+
+// stolenOf returns the exposures of the secret's values that a thief may still use. s may be nil.
+func stolenOf(v *store.View, s *api.Secret) []*api.Exposure {
+	return slices.DeleteFunc(v.Stolen(), func(e *api.Exposure) bool { return e.SecretId != s.GetId() })
 }

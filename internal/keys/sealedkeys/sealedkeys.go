@@ -11,6 +11,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/identity"
+	"warden/internal/keys/fingerprint"
 	"warden/secrets"
 	"warden/store/state"
 )
@@ -73,9 +74,9 @@ func OpenKey(ks *secrets.Keyset, clusterID string, sealed []byte, purpose string
 	return ca.ParseRootKey(der)
 }
 
-// Check returns nil if every key of the cluster and every version of a secret opens, and if
-// the issuing CA belongs to its key, to the root and to the cluster. It reads no clock and asks no
-// HSM.
+// Check returns nil if every key of the cluster, every version of a secret and every fingerprint
+// opens, and if the issuing CA belongs to its key, to the root and to the cluster. It reads no
+// clock and asks no HSM.
 func Check(v *state.View) error {
 	c := v.Cluster()
 	ks, _, err := Open(c)
@@ -104,6 +105,16 @@ func Check(v *state.View) error {
 			}
 			value.Wipe()
 		}
+	}
+	for _, e := range v.Exposures() {
+		if e.Fingerprint == nil {
+			continue
+		}
+		digests, err := fingerprint.Open(ks, c.Id, e)
+		if err != nil {
+			return err
+		}
+		clear(digests)
 	}
 	return nil
 }

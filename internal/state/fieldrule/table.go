@@ -1178,6 +1178,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Unaudited | Uninspected, Since: 13}
 	case "warden.v1.Secret.zones_implied":
 		return Rule{words: Unaudited | Uninspected, Since: 13}
+	case "warden.v1.Secret.rotated_by_hand":
+		return Rule{words: Unaudited | Uninspected, Since: 15}
 	case "warden.v1.SecretVersion.id":
 		return Rule{words: Private | Unaudited}
 	case "warden.v1.SecretVersion.meta":
@@ -1206,6 +1208,12 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Unaudited | Uninspected, Since: 14}
 	case "warden.v1.Exposure.theft":
 		return Rule{Since: 14}
+	case "warden.v1.Exposure.fingerprint":
+		return Rule{Since: 15}
+	case "warden.v1.Exposure.same_value":
+		return Rule{Since: 15}
+	case "warden.v1.Exposure.not_confidential":
+		return Rule{Since: 15}
 	case "warden.v1.Volume.id":
 		return Rule{words: Unaudited}
 	case "warden.v1.Volume.meta":

@@ -133,6 +133,18 @@ func (u *stackDeploy) plan(ctx context.Context, d *cli.Daemon, s *compose.Stack,
 	return stack.NewPlan(ctx, d.Control, s, problems, opt)
 }
 
+// doubtsAbout returns the sentences that begin the question before a deploy, or "" if there is
+// nothing to ask about.
+func doubtsAbout(plan *stack.Plan) (doubts string) {
+	if slices.ContainsFunc(plan.Problems, func(p stack.Problem) bool { return p.Confirm }) {
+		doubts += "A value is empty, or has lost a part. "
+	}
+	if plan.UndoesRotation() {
+		doubts += "The files undo the rotation of a secret. "
+	}
+	return doubts
+}
+
 func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stack, plan *stack.Plan) error {
 	c, op := u.c, "deploying stack "+s.Name
 	var elsewhere *workerzones.Zones
@@ -148,9 +160,9 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 			return err
 		}
 	}
-	if !u.dry && slices.ContainsFunc(plan.Problems, func(p stack.Problem) bool { return p.Confirm }) {
+	if doubts := doubtsAbout(plan); !u.dry && doubts != "" {
 		resume := c.Signing.Deadline.Pause()
-		err := c.Confirm(ctx, "A value is empty, or has lost a part. Deploy anyway?")
+		err := c.Confirm(ctx, doubts+"Deploy anyway?")
 		if resume(); err != nil {
 			return err
 		}
