@@ -1,6 +1,8 @@
 package state
 
 import (
+	"slices"
+
 	"warden"
 	"warden/api"
 	"warden/policy"
@@ -12,10 +14,12 @@ import (
 // Fingerprinted returns the exposures with a fingerprint whose secret had the name of s. For a
 // registry login, it returns those of the same registry.
 func (v *View) Fingerprinted(s *api.Secret) []*api.Exposure {
-	return list[*api.Exposure](v.txn(), api.Kind_KIND_EXPOSURE, byName, fingerprintKey(s.GetName(), s.GetLogin().GetRegistry()))
+	named := list[*api.Exposure](v.txn(), api.Kind_KIND_EXPOSURE, byName, fingerprintKey(s.GetName(), s.GetLogin().GetRegistry()))
+	return slices.DeleteFunc(named, func(e *api.Exposure) bool { return e.GetFingerprint() == nil })
 }
 
-// fingerprintKey is the key of an exposure in the index byName. No secret's name has a space.
+// fingerprintKey is the key of an exposure in the index byName, which has the exposures with a
+// fingerprint and the repeats. No secret's name has a space.
 func fingerprintKey(secretName, registry string) string {
 	if registry != "" {
 		return "login " + registry
@@ -91,9 +95,10 @@ func repeatTheft(x *tx, r *api.RepeatTheft) error {
 // dropRepeats removes the earlier repeats of the secret whose versions are gone, because next keeps
 // the secret on the list. A deployer could otherwise fill the state, beyond any quota.
 func dropRepeats(x *tx, next *api.Exposure) {
-	for _, e := range list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, byNode, next.GetNodeId()) {
-		repeatsSecret := e.GetSameValue() && e.GetSecretName() == next.GetSecretName()
-		if repeatsSecret && e.GetFingerprint() == nil && !exposedExists(x, e) {
+	key := fingerprintKey(next.GetSecretName(), next.GetRegistry())
+	for _, e := range list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, byName, key) {
+		isRepeat := e.GetNodeId() == next.GetNodeId() && e.GetFingerprint() == nil
+		if isRepeat && !exposedExists(x, e) {
 			x.remove(api.Kind_KIND_EXPOSURE, e)
 		}
 	}

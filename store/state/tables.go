@@ -186,7 +186,7 @@ func newSchema() [][]*index {
 			return ""
 		}),
 		one(byName, func(o any) string {
-			if e := o.(*api.Exposure); e.GetFingerprint() != nil {
+			if e := o.(*api.Exposure); e.GetFingerprint() != nil || e.GetSameValue() {
 				return fingerprintKey(e.GetSecretName(), e.GetRegistry())
 			}
 			return ""

@@ -17,6 +17,7 @@ func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretReques
 	plan := map[api.Kind]func(*store.View, *core.Change) error{
 		api.Kind_KIND_SECRET: planRevokedSecret, api.Kind_KIND_TOMBSTONE: planRevokedHost}[r.Revoked]
 	if r.NotConfidential {
+		op = "marking " + warden.Clip(r.Reference) + " as not confidential"
 		plan = map[api.Kind]func(*store.View, *core.Change) error{api.Kind_KIND_SECRET: planNotConfidential}[r.Revoked]
 	}
 	if plan == nil || s.Kind() != api.Kind_KIND_SECRET || r.Reference == "" ||

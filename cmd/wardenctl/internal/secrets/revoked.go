@@ -29,6 +29,12 @@ With --node, each NAME is a removed node. You confirm that you have replaced the
 in variables. Only an admin can do this, or confirm a secret that was removed.`,
 		Example: "  wardenctl secret revoked api-key\n  wardenctl secret revoked --node worker-2",
 		Args:    opt.Takes(1, -1), ValidArgsFunction: c.Names(api.Kind_KIND_SECRET),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			if nodes && notConfidential {
+				return opt.Usage(cmd, "--not-confidential is for secrets, so it does not go with --node")
+			}
+			return nil
+		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
 			if err := d.Needs(ctx, warden.StolenValuesVersion, "secret revoked"); err != nil {
 				return err
@@ -49,6 +55,5 @@ in variables. Only an admin can do this, or confirm a secret that was removed.`,
 	}
 	cmd.Flags().BoolVar(&nodes, "node", false, "confirm the other credentials of removed nodes, instead of secrets")
 	cmd.Flags().BoolVar(&notConfidential, "not-confidential", false, "keep the current value, because it is of no use to a thief")
-	cmd.MarkFlagsMutuallyExclusive("node", "not-confidential")
 	return cmd
 }
