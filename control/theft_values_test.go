@@ -286,3 +286,18 @@ func TestOlderManagersGetNoFingerprints(t *testing.T) {
 	_, err := call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Revoked: api.Kind_KIND_SECRET, NotConfidential: true})
 	wantError(t, "--not-confidential", err, warden.CodeUnsupported, "older managers")
 }
+
+func TestAStolenValueThatAJobMakesAgainIsListedAgain(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec(func(s *api.ServiceSpec) {
+		s.Task.Makes.Seed, s.Task.Constraints = "", []string{"node.hostname==a"}
+	}))
+	w.succeed("one")
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.follow().NodeId, Force: true, Compromised: true})
+	w.request(&api.RoundOptions{Eviction: true})
+	w.succeed("two")
+	w.must("ada", "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Revoked: api.Kind_KIND_SECRET})
+	w.request(&api.RoundOptions{})
+	w.succeed("one")
+	w.wantStatus("a thief can still use secret pw, stolen from b")
+}

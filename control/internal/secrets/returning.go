@@ -59,10 +59,7 @@ func wasStolen(s *core.Call, v *store.View, of *api.Secret, value []byte) (bool,
 func stolenValueWarnings(seen *store.View, id string) []string {
 	v := seen.Whole()
 	s := v.Secret(id)
-	if s == nil || len(v.Fingerprinted(s)) == 0 {
-		return nil
-	}
-	thief := theftsOf(v).thief(s, s.CurrentVersion)
+	thief := recognisedThief(v, s)
 	if thief == nil {
 		return nil
 	}
@@ -75,4 +72,19 @@ func stolenValueWarnings(seen *store.View, id string) []string {
 	}
 	u := &usable{name: s.Name, secret: s, current: true, exposures: stolenOf(v, s)}
 	return []string{who + " had this " + what + ", so it is on the list of what a thief can still use: " + u.step(v)}
+}
+
+// recognisedThief returns a compromised node that had the current value of the secret, or nil. s
+// may be nil. Unlike theftsOf, it reads only the records of this secret, because a deploy asks for
+// each of its secrets.
+func recognisedThief(v *store.View, s *api.Secret) *api.Tombstone {
+	current := v.SecretVersion(s.GetId(), s.GetCurrentVersion())
+	for _, e := range v.Fingerprinted(s) {
+		thief := v.Tombstone(e.NodeId)
+		declassified := v.Exposure(e.NodeId, current).GetNotConfidential()
+		if current != nil && v.Had(thief, current) && !declassified {
+			return thief
+		}
+	}
+	return nil
 }
