@@ -9,6 +9,7 @@
 //
 // Invariants:
 //   - Ask never returns a partial answer.
+//   - Input from before a question appeared is never part of its answer.
 //   - The terminal's mode is restored, even after an interrupt, a signal or a panic.
 //   - No error contains any part of an answer.
 //
@@ -37,7 +38,6 @@ const (
 	pasteGap   = 100 * time.Millisecond // how long to wait for the next line of a paste
 	silence    = 300 * time.Millisecond // a pause this long means that a paste is over
 	discardMax = 30 * time.Second       // limit for discarding input that never ends
-	lineMax    = 4095                   // bytes of an unread line that a terminal buffers
 )
 
 // Terminal asks on one terminal. Use one for all questions of a process; not safe for concurrent
@@ -96,9 +96,8 @@ func (t *Terminal) ask(ctx context.Context, what string, limit int, lines bool) 
 		restore()
 		fmt.Fprintln(t.out)
 	}()
-	early := t.unread()
-	if t.asked && early > 0 || early >= lineMax {
-		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "input that arrived before the question appeared was discarded"), "wait for the question, then type or paste the answer")
+	if err := t.dropEarly(); err != nil {
+		return nil, warden.Wrap(op, err)
 	}
 	t.asked = true
 	fmt.Fprintf(t.out, "%s: ", strings.ToUpper(what[:1])+what[1:])
@@ -113,6 +112,22 @@ func (t *Terminal) ask(ctx context.Context, what string, limit int, lines bool) 
 		return nil, warden.Wrap(op, err)
 	}
 	return l.answer(), nil
+}
+
+// dropEarly discards the input that has arrived before a question, and tells the user. It fails if
+// that input does not end, or if it follows an earlier answer, whose late rest it may be.
+func (t *Terminal) dropEarly() error {
+	early := t.discard(0)
+	defer clear(early)
+	if len(early) == 0 {
+		return nil
+	}
+	if t.asked || t.waits(context.Background(), 0) {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "input that arrived before the question appeared was discarded"),
+			"wait for the question, then type or paste the answer")
+	}
+	fmt.Fprintln(t.out, "What you typed before this question was discarded.")
+	return nil
 }
 
 func (t *Terminal) fd() int { return int(t.in.Fd()) }

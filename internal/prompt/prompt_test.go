@@ -211,6 +211,28 @@ func TestPastesAreAskedForAndConfirmed(t *testing.T) {
 	}
 }
 
+// The input may be meant for another question, or for the shell.
+func TestInputBeforeTheFirstQuestionIsNoAnswer(t *testing.T) {
+	for name, early := range map[string]string{
+		"a line": "y\n", "half a line": "y", "Enter": "\n", "Ctrl-D": "\x04", "a paste": asPasted("a\nb\n") + "\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			user, program := ptytest.Open(t)
+			for _, ask := range []func(*prompt.Terminal, context.Context, string, int) ([]byte, error){
+				(*prompt.Terminal).Ask, (*prompt.Terminal).AskLines,
+			} {
+				io.WriteString(user, early)
+				k := &keyboard{user: user, keys: []string{"answer\r"}, typed: make(chan error, 1)}
+				got, err := ask(prompt.On(program, k), t.Context(), "value", limit)
+				if string(got) != "answer" || err != nil || !strings.Contains(k.String(), "was discarded") {
+					t.Fatalf("Ask after %q = %q, %v with the screen %q, want the later answer and a notice", early, got, err, k)
+				}
+			}
+		})
+	}
+}
+
 // Input that is typed or pasted between two questions answers neither.
 func TestInputBeforeALaterQuestionIsNoAnswer(t *testing.T) {
 	user, program := ptytest.Open(t)

@@ -7,10 +7,9 @@ import (
 )
 
 const (
-	getMode    = unix.TIOCGETA
-	setMode    = unix.TIOCSETA
-	countInput = 0x4004667f // FIONREAD
-	noKey      = 0xff       // _POSIX_VDISABLE
+	getMode = unix.TIOCGETA
+	setMode = unix.TIOCSETA
+	noKey   = 0xff // _POSIX_VDISABLE
 )
 
 // poll reports whether input is waiting or arrives within d. It uses select(2), because poll(2) of

@@ -7,10 +7,9 @@ import (
 )
 
 const (
-	getMode    = unix.TCGETS
-	setMode    = unix.TCSETS
-	countInput = unix.TIOCINQ
-	noKey      = 0 // _POSIX_VDISABLE
+	getMode = unix.TCGETS
+	setMode = unix.TCSETS
+	noKey   = 0 // _POSIX_VDISABLE
 )
 
 // poll reports whether input is waiting or arrives within d.

@@ -13,8 +13,8 @@ import (
 var interrupts = []os.Signal{unix.SIGINT, unix.SIGTERM, unix.SIGHUP, unix.SIGQUIT, unix.SIGTSTP}
 
 // quiet sets the terminal mode for reading an answer. Echo and input translation are off. Line
-// buffering is off too, because the kernel truncates lines at lineMax. Ctrl-C still interrupts.
-// Ctrl-Z is disabled, because a shell would resume the process with echo on.
+// buffering is off too, because the kernel truncates lines at 4095 bytes. Ctrl-C still
+// interrupts. Ctrl-Z is disabled, because a shell would resume the process with echo on.
 func (t *Terminal) quiet() (keys editKeys, restore func(), err error) {
 	before, err := unix.IoctlGetTermios(t.fd(), getMode)
 	if err != nil {
@@ -32,12 +32,6 @@ func (t *Terminal) quiet() (keys editKeys, restore func(), err error) {
 		}
 	}
 	return keys, func() { unix.IoctlSetTermios(t.fd(), setMode, before) }, unix.IoctlSetTermios(t.fd(), setMode, &mode)
-}
-
-// unread returns how many bytes of input are waiting.
-func (t *Terminal) unread() int {
-	n, _ := unix.IoctlGetInt(t.fd(), countInput)
-	return n
 }
 
 // control sends an escape sequence to the terminal.

@@ -53,15 +53,6 @@ func (t *Terminal) quiet() (keys editKeys, restore func(), err error) {
 	return editKeys{'\b', 'U' & control, 'W' & control, 'D' & control}, func() { windows.SetConsoleMode(t.handle(), before) }, err
 }
 
-// unread returns 1 if input is waiting, and 0 otherwise. The amount does not matter, because a
-// console truncates nothing.
-func (t *Terminal) unread() int {
-	if ready, _ := t.poll(0); ready {
-		return 1
-	}
-	return 0
-}
-
 // control sends an escape sequence to the console, if the console interprets such sequences.
 func (t *Terminal) control(sequence string) {
 	screen, err := os.OpenFile("CONOUT$", os.O_RDWR, 0)
