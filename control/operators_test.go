@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store"
 	"warden/store/storetest"
 	"warden/tokens"
 )
@@ -158,4 +159,45 @@ func TestRemovalOfAManagerAsksToCheckOperators(t *testing.T) {
 	if w.store.View().Tokens()[0].RevokedNs == 0 {
 		t.Error("the invitation, which the removed manager knows, is still valid")
 	}
+}
+
+func TestRemovalOfAnOperatorNamesTheServices(t *testing.T) {
+	w := newStaffed(t)
+	update := func(who, name string, change func(*api.ServiceSpec)) {
+		s := api.Clone(w.store.View().ServiceByName(name))
+		change(s.Spec)
+		w.must(who, "UpdateService", &api.UpdateServiceRequest{Reference: s.Id, Version: s.Meta.Version, Spec: s.Spec})
+	}
+	scale := func(s *api.ServiceSpec) { s.Replicas++ }
+	edit := func(s *api.ServiceSpec) { s.Task.Command = append(s.Task.Command, "more") }
+	for name, creator := range map[string]string{"created": "dana", "scaled": "dora", "edited": "dora", "overwritten": "dora", "foreign": "dora"} {
+		w.must(creator, "CreateService", &api.CreateServiceRequest{Spec: storetest.Service(name, "pci").Spec})
+	}
+	update("dora", "created", edit)
+	update("dana", "scaled", scale)
+	update("dora", "scaled", func(*api.ServiceSpec) {})
+	update("dana", "edited", edit)
+	update("dora", "edited", scale)
+	update("dana", "overwritten", edit)
+	update("dora", "overwritten", edit)
+	update("ada", "lab-web", scale)
+	// Neither the leader's change nor a proposed value hides a person.
+	s := api.Clone(w.store.View().ServiceByName("edited"))
+	s.ChangedBy, s.TaskChangedBy = "", ""
+	edit(s.Spec)
+	storetest.Propose(t, w.store, store.Put(s, s.Meta.Version))
+
+	remove := func(name string) []string {
+		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(api.RequestIDKey, "remove-"+name))
+		reply, err := callAs(ctx, w.Server, "ada", "RemoveOperator", &api.ReferenceRequest{Reference: name})
+		if err != nil {
+			t.Fatalf("RemoveOperator(%s) = %v", name, err)
+		}
+		return reply.(*api.ChangeReply).Warnings
+	}
+	const services = "keep getting secrets: created, edited, scaled. "
+	wantText(t, "the warnings", remove("dana"), "dana created or last changed", services)
+	wantText(t, "the warnings of the repeated call", remove("dana"), services)
+	wantText(t, "the warnings for a viewer", remove("vic"), "!services")
+	wantText(t, "the warnings for the caller", remove("ada"), "secrets: lab-web. ")
 }

@@ -3,8 +3,11 @@ package state
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
+	"warden/policy"
 )
 
 // setAuthor records who has created a service, secret or config. For a login, it records who has
@@ -22,6 +25,7 @@ func setAuthor(x *tx, old, next Record) {
 			r.Author = author
 		}
 		r.DeployerWrote = as[*api.Service](old).GetDeployerWrote() || x.guard().limited()
+		setChangers(x, as[*api.Service](old), r)
 	case *api.Secret:
 		was := as[*api.Secret](old)
 		widened := slices.ContainsFunc(r.Zones, func(zone string) bool { return !slices.Contains(was.GetZones(), zone) })
@@ -34,5 +38,23 @@ func setAuthor(x *tx, old, next Record) {
 		if r.Maintainer = as[*api.Tombstone](old).GetMaintainer(); old == nil && r.Compromised && x.guard().limited() {
 			r.Maintainer = author
 		}
+	}
+}
+
+// setChangers records who last changed the service's spec, and who last changed its task. What the
+// leader changes by itself, as in a rollback, hides no person. old is nil for a new service.
+func setChangers(x *tx, old, next *api.Service) {
+	if x.version() < warden.ChangersVersion {
+		return
+	}
+	next.ChangedBy, next.TaskChangedBy = old.GetChangedBy(), old.GetTaskChangedBy()
+	actor := x.cmd.GetActor()
+	byPerson := actor.GetKind() == policy.KindOperator || actor.GetKind() == policy.KindUID
+	if old == nil || !byPerson || proto.Equal(old.Spec, next.Spec) {
+		return
+	}
+	next.ChangedBy = actor.Author()
+	if !proto.Equal(old.Spec.GetTask(), next.Spec.GetTask()) {
+		next.TaskChangedBy = actor.Author()
 	}
 }

@@ -75,12 +75,16 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 	return reply, nil
 }
 
-// RemoveOperator removes an operator with all keys and invitations.
+// RemoveOperator removes an operator with all keys and invitations. A warning names the services
+// that the operator leaves behind.
 func RemoveOperator(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	before := s.Seen()
 	reply, err := s.RemoveVersion(ctx, r)
 	if err != nil {
 		return nil, err
 	}
+	// Only an admin gets here. An admin who has removed their own record would see nothing.
+	reply.Warnings = append(reply.Warnings, leftBehind(s.Seen().Whole(), before.Operator(reply.Id))...)
 	reply.SilentManagers = s.AwaitManagers(ctx, reply.Index)
 	return reply, nil
 }

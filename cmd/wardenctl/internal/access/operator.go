@@ -236,7 +236,8 @@ func operatorRemoveCommand(c *cli.Run) *cobra.Command {
 		Aliases: []string{"remove"},
 		Short:   "Remove operators, with their keys and invitations",
 		Long: `Remove operators, with their keys and invitations. Their open connections end on all managers before the command returns.
-The services and other objects that they created stay. "wardenctl audit ls --operator NAME" shows what an operator did.`,
+The objects that they created stay. The command names the services that an operator created or last changed, because these keep
+running and keep getting secrets. "wardenctl audit ls --operator NAME" shows all that an operator did.`,
 		Example:           "  wardenctl operator rm alice",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_OPERATOR),
