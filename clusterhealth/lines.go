@@ -21,6 +21,8 @@ const (
 	AboutIncomplete = "the list of secrets may be incomplete: "
 	// AboutLogin begins each step in a RemoveNodeReply that concerns the password of a registry.
 	AboutLogin = "change the password for registry "
+	// ListedAgain is part of the warning that a stolen value has been stored again.
+	ListedAgain = ", so it is on the list of what a thief can still use: "
 	// AboutUnchecked begins the warning of a login that the registry has not confirmed.
 	AboutUnchecked = "the password was stored, but not checked: "
 )

@@ -164,8 +164,10 @@ func TestWhoseDockerFoldersStop(t *testing.T) {
 	wantText(t, "the warnings of the demotion", do[*api.ChangeReply](t, w.Server, "UpdateNode",
 		&api.UpdateNodeRequest{Reference: m2.Id, Role: api.Role_ROLE_WORKER}).Warnings, owners, "!bob", "!gone")
 	wantText(t, "the notes before", notes(), "!Docker folders")
-	wantText(t, "to do", do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: m2.Id, Force: true}).Todo,
-		owners, "for a file such as CI's")
+	removed := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: m2.Id, Force: true})
+	wantText(t, "to do", removed.Todo, owners, "for a file such as CI's")
+	wantText(t, "the first steps", removed.FirstSteps, "node rm --compromised --rotate "+m2.Id, "!swarm ca")
+	wantText(t, "the later steps", removed.LaterSteps, "logins of alice, ci again", "!Docker", "!secret revoked")
 	wantText(t, "the notes after", notes(), "was replaced: alice (key alice-key).")
 }
 

@@ -33,6 +33,7 @@ var exceptions = map[string]string{
 	"context ls --filter":        "a machine has few contexts, and Docker's list has no filter either",
 	"image ls --filter":          "--node and --zone choose the nodes to ask",
 	"dashboard --format":         "it serves a page",
+	"node report --format":       "it prints a saved text",
 	"service logs --format":      "it passes on what tasks wrote",
 	"task logs --format":         "it passes on what tasks wrote",
 	"zone charter --format":      "it prints the text that signers review; scripts use -q and `zone verify`",

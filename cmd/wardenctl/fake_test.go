@@ -15,6 +15,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/autolock"
 	"warden/cmd/wardenctl/internal/clitest"
 	"warden/internal/clients/browse"
@@ -265,7 +266,11 @@ func (f *fake) RotateSecret(_ context.Context, r *api.RotateSecretRequest) (*api
 	}
 	f.uses = append(f.uses, &api.SecretUse{SecretId: s.GetId(), Version: s.GetCurrentVersion(), SizeBytes: uint64(len(r.GetData())),
 		Current: true, Services: f.followers(s.GetName())})
-	return &api.RotateSecretReply{Id: s.GetId(), Version: s.GetCurrentVersion(), Services: f.followers(s.GetName())}, nil
+	reply := &api.RotateSecretReply{Id: s.GetId(), Version: s.GetCurrentVersion(), Services: f.followers(s.GetName())}
+	if string(r.GetData()) == "stolen" {
+		reply.Warnings = []string{"w1 had this value" + clusterhealth.ListedAgain}
+	}
+	return reply, nil
 }
 
 func (f *fake) RemoveSecret(_ context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {

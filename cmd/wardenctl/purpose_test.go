@@ -131,7 +131,7 @@ var namingNothing = map[string]string{
 		"oidc add, oidc ls, oidc rm, oidc update, identity bundle, identity issue, identity publish, identity rotate, identity status, " +
 		"swarm export, swarm apply",
 	"they act on one host at its socket": "swarm init, swarm join, swarm leave, swarm reconnect, swarm unlock, swarm guard, dial-stdio",
-	"they work with the user's own files and keys": "login, context ls, context use, context show, context rm, context export, " +
+	"they work with the user's own files and keys": "login, node report, context ls, context use, context show, context rm, context export, " +
 		"context import, context update, backup key, backup verify, stack config, version, help, man, completion bash, " +
 		"completion fish, completion powershell, completion zsh",
 	"they need the zone's charter in the user's folder, and then call the manager as `zone pull` does": "zone guard, zone charter, " +

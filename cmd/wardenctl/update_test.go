@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -55,29 +57,31 @@ func TestUpdateIsMadeAgainAfterAConflict(t *testing.T) {
 	}
 }
 
-// On a terminal "node rm --rotate" asks for each value without showing it; an empty answer makes
-// one.
+// On a terminal "node rm --rotate" asks for each value without showing it; what was typed ahead
+// is no answer. An empty answer skips the secret, and "random" makes a value.
 func TestNodeRotateAsks(t *testing.T) {
 	f := newFakeManager(clitest.Now)
 	ctl := served(t, f)
-	for _, name := range []string{"a", "b", "c"} {
+	for _, name := range []string{"a", "b", "c", "d"} {
 		if exit, _, errs := ctl(strings.NewReader("first"), "secret", "create", name, "-"); exit != ui.ExitDone {
 			t.Fatal(errs)
 		}
 	}
 	user, program := ptytest.Open(t)
+	io.WriteString(user, "y\n")
 	watch := &promptWatch{}
 	// the first is refused, and asked for again
-	for _, answer := range []string{"line of a paste\nCANARY-LINE\nCANARY-END\n", "CANARY-TYPED\n", "\n", "\n"} {
+	for _, answer := range []string{"line of a paste\nCANARY-LINE\nCANARY-END\n", "CANARY-TYPED\n", "random\n", "random\n", "\n"} {
 		watch.prompted = append(watch.prompted, func() { io.WriteString(user, answer) })
 	}
 	var stdout bytes.Buffer
 	exit := run(t.Context(), []string{"--host", f.host, "node", "rm", "--compromised", "--rotate", "w1"}, program, &stdout, watch)
 	out, errs := stdout.String(), watch.String()
-	if exit != ui.ExitDone {
-		t.Fatalf("node rm --rotate = %d\n%s%s", exit, out, errs)
+	if exit != 3 || !strings.Contains(errs, "secret d still has the value that the node had") {
+		t.Fatalf("node rm --rotate = %d, want 3 and the skipped secret\n%s%s", exit, out, errs)
 	}
-	if !strings.Contains(errs, "New value of secret a (leave empty for a random one): ") || strings.Count(out, ": version 2") != 3 {
+	explains := strings.Contains(errs, `"random"`) && strings.Contains(errs, "where it is checked")
+	if !explains || !strings.Contains(errs, "New value of secret a (Enter skips): ") || strings.Count(out, ": version 2") != 3 {
 		t.Errorf("it said\n%s%s", out, errs)
 	}
 	if len(f.rotates) != 3 || f.rotates[0] != "a CANARY-TYPED" {
@@ -94,6 +98,59 @@ func TestNodeRotateAsks(t *testing.T) {
 	}
 	if !ptytest.Echoes(t, program) {
 		t.Error("the terminal does not echo any more")
+	}
+}
+
+func TestNodeRotateWarnsOfAStolenAnswer(t *testing.T) {
+	f := newFakeManager(clitest.Now)
+	served(t, f)(strings.NewReader("stolen"), "secret", "create", "a", "-")
+	user, program := ptytest.Open(t)
+	watch := &promptWatch{prompted: []func(){func() { io.WriteString(user, "stolen\n") }}}
+	exit := run(t.Context(), []string{"--host", f.host, "node", "rm", "--compromised", "--rotate", "w1"}, program, io.Discard, watch)
+	if exit != 3 || !strings.Contains(watch.String(), "warning: w1 had this value") {
+		t.Errorf("node rm --rotate, answered with the stolen value = %d, %q, want 3 and the manager's warning", exit, watch)
+	}
+}
+
+// A terminal gets a summary, and the command that the summary names prints what a pipe gets.
+func TestRemovalReportAtATerminal(t *testing.T) {
+	evict := func(stdout, stderr io.Writer) int {
+		f := newFakeManager(clitest.Now)
+		ctl := served(t, f)
+		for i := range 60 {
+			ctl(strings.NewReader("first"), "secret", "create", fmt.Sprint("password-", i), "-")
+		}
+		ctl(strings.NewReader("first"), "secret", "create", "stuck", "-")
+		return run(t.Context(), strings.Fields("--host "+f.host+" node rm --compromised --rotate --generate w1"), nil, stdout, stderr)
+	}
+	var piped, full bytes.Buffer
+	wantExit := evict(&piped, &piped)
+	atTerminal := func() string {
+		return ptytest.Screen(t, 80, func(w io.Writer) {
+			if exit := evict(w, w); exit != wantExit {
+				t.Errorf("node rm at a terminal = exit %d, want %d as in a pipe", exit, wantExit)
+			}
+		})
+	}
+	if screen := atTerminal(); !strings.Contains(screen, "password-59: version 2") || strings.Contains(screen, "node report") {
+		t.Errorf("node rm without a folder for the report =\n%swant the full report", screen)
+	}
+
+	t.Setenv("WARDEN_CONFIG", t.TempDir()+"/config")
+	screen := atTerminal()
+	command := regexp.MustCompile("`wardenctl (node report .*)`").FindStringSubmatch(screen)
+	if strings.Count(screen, "\n") > 22 || command == nil || !strings.Contains(screen, "it has 100 versions") {
+		t.Fatalf("node rm at a terminal =\n%swant one screen with the failure, and the command for the rest", screen)
+	}
+	for _, line := range []string{command[1], "node report w1", "node report"} {
+		full.Reset()
+		run(t.Context(), strings.Fields(line), nil, &full, &full)
+		if _, text, _ := strings.Cut(full.String(), "\n"); text != piped.String() {
+			t.Errorf("%s =\n%swant what a pipe gets:\n%s", line, &full, &piped)
+		}
+	}
+	if exit := run(t.Context(), []string{"node", "report", "w2"}, nil, io.Discard, io.Discard); exit == ui.ExitDone {
+		t.Error("node report for another node = exit 0, want an error")
 	}
 }
 

@@ -94,18 +94,22 @@ func reportTokens(reply *api.RemoveNodeReply, v *store.View, e *eviction) {
 		"revoke it with `wardenctl swarm token revoke`: ", TokenIDs(validJoinTokens(v)), "")...)
 }
 
-// checkJoiners returns an instruction that names the nodes which the attacker may have joined
-// before the eviction, newest first. It returns nil if there are none.
-func checkJoiners(v *store.View, n *api.Node) []string {
+// joiners returns the nodes which the attacker may have joined before the eviction, newest first.
+func joiners(v *store.View, n *api.Node) []*api.Node {
 	has := hostTokens(v, n)
-	joiners := slices.DeleteFunc(slices.Clone(v.Nodes()), func(o *api.Node) bool {
+	nodes := slices.DeleteFunc(slices.Clone(v.Nodes()), func(o *api.Node) bool {
 		// The record of a token is deleted a day after the token ends.
 		t := cmp.Or(v.Token(o.TokenId), &api.Token{Id: o.TokenId})
 		return o.TokenId == "" || o.Meta.GetCreatedNs() < n.Meta.GetCreatedNs() || !has(t)
 	})
-	slices.SortStableFunc(joiners, func(a, b *api.Node) int { return cmp.Compare(b.Meta.GetCreatedNs(), a.Meta.GetCreatedNs()) })
+	slices.SortStableFunc(nodes, func(a, b *api.Node) int { return cmp.Compare(b.Meta.GetCreatedNs(), a.Meta.GetCreatedNs()) })
+	return nodes
+}
+
+// checkJoiners returns an instruction that names the joiners, or nil if there are none.
+func checkJoiners(v *store.View, n *api.Node) []string {
 	var names []string
-	for _, o := range joiners {
+	for _, o := range joiners(v, n) {
 		names = append(names, fmt.Sprintf("%s (%s, from %s)", o.Hostname, o.Id, cmp.Or(o.Ip, "an unknown address")))
 	}
 	return report.Line("check that these nodes are yours, because the thief may have added a node with one of the host's join tokens. "+

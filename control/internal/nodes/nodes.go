@@ -309,6 +309,8 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 		}
 	}
 	reply.Credentials = hostCredentials(s.Seen(), e, reply.Exposures, seesTokens)
+	reply.FirstSteps = firstSteps(s.Seen(), e, r.Compromised)
+	reply.LaterSteps = laterSteps(s.Seen(), e, r.Compromised, time.Now())
 	return reply, nil
 }
 

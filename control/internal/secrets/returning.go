@@ -2,6 +2,7 @@ package secrets
 
 import (
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/control/internal/core"
 	"warden/internal/keys/fingerprint"
 	"warden/store"
@@ -71,7 +72,7 @@ func stolenValueWarnings(seen *store.View, id string) []string {
 		what = "password for registry " + s.Login.Registry
 	}
 	u := &usable{name: s.Name, secret: s, current: true, exposures: stolenOf(v, s)}
-	return []string{who + " had this " + what + ", so it is on the list of what a thief can still use: " + u.step(v)}
+	return []string{who + " had this " + what + clusterhealth.ListedAgain + u.step(v)}
 }
 
 // recognisedThief returns a compromised node that had the current value of the secret, or nil. s

@@ -41,6 +41,9 @@ For a stolen host, use --compromised. It revokes the host's join tokens, and lis
 to do. With --rotate, it also sets new values. An outside system may still accept a stolen value, so "status" shows each one until
 its step is done.
 
+At a terminal, the report on a manager or a stolen host fits on one screen, and "node report" shows all of it. A pipe gets all of it
+at once.
+
 # Managers
 The removal of a node that is or was a manager replaces the keys that it knew, and revokes all tokens. Each folder for Docker's
 clients then needs a new export. The command first names the operators who have such folders, and asks in the same way. --dry-run
@@ -57,10 +60,11 @@ what Warden has done, and what you have to do. An admin can also pass it for a n
 
 --rotate then sets a new value for each secret whose current value the node had; for a removed manager these are all secrets. The
 leader replaces the values of generated secrets, which needs no terminal. For each other secret, the command asks for the value
-without showing it. If the answer is empty, the command creates a random value. With --generate, the command creates all these
-values without asking. A random value has 32 bytes, written as base64url text, and is not shown. Services that follow these
-secrets replace their tasks. A random value suits only a secret that no outside system has issued. A secret that holds PEM or a
-keystore never gets one: the command names that secret, and exits with 3.
+without showing it. An empty answer skips the secret, which keeps its stolen value, and the command exits with 3. The answer
+"random" creates a random value. With --generate, the command creates all these values without asking. A random value has 32
+bytes, written as base64url text, and is not shown. Services that follow these secrets replace their tasks. Change each value
+where it is checked too, such as in the database. A random value suits only a secret that no outside system has issued. A secret
+that holds PEM or a keystore never gets one: the command names that secret, and exits with 3.
 
 For a secret that a job makes, --rotate starts a round and waits for it. A job with a seed runs twice, because the outside system accepts
 the previous value for one more round. A secret that such a job uses, such as an admin's password, is only named, because a random
@@ -103,10 +107,10 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 			return err
 		}
 	}
-	var evicted []*api.RemoveNodeReply
+	r := newReport(c, cmd, f.compromised)
 	err := c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
 		var count managerCount
-		defer count.warn(c)
+		defer func() { r.counted(count) }()
 		return c.Each(args, func(ref string) (string, error) {
 			id, err := d.Self(ctx, ref)
 			if err == nil && d.Remote != nil {
@@ -126,44 +130,35 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 			if err != nil {
 				return "", err
 			}
-			evicted = append(evicted, reply)
 			if reply.GetRole() == api.Role_ROLE_MANAGER {
 				reply.Warnings = count.changed(reply.GetWarnings())
 			}
-			c.Silent(reply.GetSilentManagers())
-			c.WarnAll(reply.GetWarnings())
-			c.Println(ref)
-			return "", WriteRemoval(c.Stdout, reply, f.compromised, f.rotate)
+			return "", r.removed(ref, reply, f.rotate)
 		})
 	})(cmd, args)
-	if !f.compromised || len(evicted) == 0 {
-		return err
+	if !f.compromised || len(r.nodes) == 0 {
+		return ui.Join(err, r.end(nil))
 	}
 	if !f.rotate {
-		printUsable(c, cmd)
-		return err
+		if r.kept != nil {
+			r.listSecrets() // Without the list, the summary refers to the full report.
+		}
+		r.printUsable()
+		return ui.Join(err, r.end(nil))
 	}
 	if err != nil {
 		c.Warn("a node that was not removed may get the new values, so its removal needs --rotate too")
 	}
-	left := rotateSeen(c, cmd, evicted, f.generate)
-	printUsable(c, cmd)
+	if r.kept != nil {
+		r.save(nil) // The terminal may close during a question. end reports a failure.
+	}
+	left := rotateSeen(r, f.generate)
+	r.printUsable()
 	if err == nil && left != nil {
-		c.Note("the removal has succeeded, but the lists above and the errors below name work that is left. " +
+		r.Note("the removal has succeeded, but the lists above and the errors below name work that is left. " +
 			"docs/start/incident.md has the steps in order")
 	}
-	return ui.Join(err, left)
-}
-
-// printUsable prints what a thief can still use.
-func printUsable(c *cli.Run, cmd *cobra.Command) {
-	if err := c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-		status, err := d.Control.Status(ctx, &api.StatusRequest{})
-		ui.WriteLines(c.Stdout, "\nA thief can still use:", status.GetStolen())
-		return err
-	})(cmd, nil); err != nil {
-		c.Warn("run `wardenctl status` to see what a thief can still use: %v", err)
-	}
+	return ui.Join(err, r.end(left))
 }
 
 // WriteRemoval prints the secrets and other credentials that a removed node held, the steps that
@@ -178,7 +173,7 @@ func WriteRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 		}
 		switch {
 		case len(reply.GetExposures()) > 0 || reply.GetAllSecrets():
-		case slices.ContainsFunc(reply.GetTodo(), func(step string) bool { return strings.HasPrefix(step, clusterhealth.AboutIncomplete) }):
+		case slices.ContainsFunc(reply.GetTodo(), saysIncomplete):
 			fmt.Fprintln(w, "  The cluster knows of none, but its records may be incomplete: see the steps below.")
 		default:
 			fmt.Fprintln(w, "  No secret was ever assigned to it.")
@@ -219,8 +214,9 @@ func WriteRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 }
 
 // stoppages lists what stops working when a node that is or was a manager is removed. folders is
-// true if Docker folders are among them. It reads the manager's own copy, and so needs no leader.
-func stoppages(ctx context.Context, d *cli.Daemon) (lines []string, folders bool, err error) {
+// true if Docker folders may be among them. It reads the manager's own copy, and so needs no
+// leader.
+func stoppages(ctx context.Context, d *cli.Daemon, atTerminal bool) (lines []string, folders bool, err error) {
 	clusters, err := cli.Listed(ctx, d, api.Kind_KIND_CLUSTER, true, (*api.Object).GetCluster)
 	if err != nil || len(clusters) == 0 {
 		return nil, false, err
@@ -231,11 +227,8 @@ func stoppages(ctx context.Context, d *cli.Daemon) (lines []string, folders bool
 		if err != nil {
 			return nil, false, err
 		}
-		if owners := clusterhealth.FolderOwners(cluster, operators, time.Now()); owners != "" {
-			folders = true
-			lines = append(lines,
-				"the Docker folders of these operators, until they run `wardenctl context export --docker CONTEXT FOLDER` again: "+owners)
-		}
+		lines = folderLines(cluster, operators, atTerminal, time.Now())
+		folders = len(lines) > 0
 	}
 	lines = append(lines, "all join tokens and invitations, including the tokens of hosts that join by themselves")
 	if cluster.GetWorkloadCa() != nil {
@@ -251,6 +244,30 @@ func stoppages(ctx context.Context, d *cli.Daemon) (lines []string, folders bool
 	return lines, folders, nil
 }
 
+// folderLines names the Docker folders that stop working with the API CA. A static key may be in a
+// folder or in a file such as CI's, and the cluster cannot tell which. A terminal therefore gets
+// only the names of those operators who surely have a folder. Pure.
+func folderLines(cluster *api.Cluster, operators []*api.Operator, atTerminal bool, now time.Time) (lines []string) {
+	const head = "the Docker folders of these operators, until they run `wardenctl context export --docker CONTEXT FOLDER` again: "
+	all := clusterhealth.FolderOwners(cluster, operators, now)
+	sure := all
+	if atTerminal {
+		var exporters []*api.Operator
+		for _, o := range operators {
+			keys := slices.DeleteFunc(slices.Clone(o.GetKeys()), func(k *api.OperatorKey) bool { return k.GetParentId() == "" })
+			exporters = append(exporters, &api.Operator{Name: o.GetName(), Keys: keys})
+		}
+		sure = clusterhealth.FolderOwners(cluster, exporters, now)
+	}
+	if sure != "" {
+		lines = append(lines, head+sure)
+	}
+	if sure != all {
+		lines = append(lines, "any folder that was exported with a static key, as for Prometheus")
+	}
+	return lines
+}
+
 func stoppagesHead(n *api.Node) string {
 	return fmt.Sprintf("The removal of %s replaces the keys that it knew as a manager. These stop working:", ui.Clean(n.GetHostname()))
 }
@@ -262,7 +279,7 @@ func askAboutFolders(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string,
 	if err != nil || !n.GetWasManager() || !force && n.GetDesiredRole() == api.Role_ROLE_MANAGER {
 		return nil
 	}
-	lines, folders, err := stoppages(ctx, d)
+	lines, folders, err := stoppages(ctx, d, ui.TerminalOf(c.Stderr) != nil)
 	if err != nil || !folders {
 		return nil
 	}
@@ -283,7 +300,7 @@ func previewRemoval(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string, 
 	head := fmt.Sprintf("When %s is removed, these stop working:", ui.Clean(n.GetHostname()))
 	switch {
 	case n.GetWasManager():
-		if lines, _, err = stoppages(ctx, d); err != nil {
+		if lines, _, err = stoppages(ctx, d, ui.TerminalOf(c.Stdout.W) != nil); err != nil {
 			return err
 		}
 		head = stoppagesHead(n)

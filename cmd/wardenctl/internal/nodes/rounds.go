@@ -77,7 +77,8 @@ func withoutMade(seen []*clusterhealth.SeenSecret, makers []*api.Service) (rest 
 
 // requestRounds asks each job for the rounds that follow an eviction. The returned function waits
 // for these rounds, and returns the errors of both steps.
-func requestRounds(c *cli.Run, cmd *cobra.Command, jobs []stolenFrom) (wait func() ui.Several) {
+func requestRounds(r *report, jobs []stolenFrom) (wait func() ui.Several) {
+	c, cmd := r.c, r.cmd
 	var failed ui.Several
 	rounds := make([]*secrets.Round, len(jobs))
 	for i, j := range jobs {
@@ -97,17 +98,20 @@ func requestRounds(c *cli.Run, cmd *cobra.Command, jobs []stolenFrom) (wait func
 			}
 			var kept []string
 			if err := c.With(func(ctx context.Context, d *cli.Daemon, _ []string) (err error) {
-				kept, err = rounds[i].Await(ctx, c, cmd, d, "  ")
+				kept, err = rounds[i].Await(ctx, c, cmd, d, r.Console, "  ")
 				return err
 			})(cmd, nil); err != nil {
 				failed = append(failed, leftToDo(err, "until job "+j.job.Spec.Name+" has finished, the values that the node had still work"))
+				continue
 			}
-			for _, name := range kept {
+			for _, name := range j.secrets {
 				// A job with a seed has replaced its password. A secret that such a job leaves
 				// unchanged holds a name or an address.
-				if j.job.Spec.Task.Makes.Seed == "" && slices.Contains(j.secrets, name) {
+				if j.job.Spec.Task.Makes.Seed == "" && slices.Contains(kept, name) {
 					failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "secret %s still has the value that the node had", name),
 						"change the value at its source, then run `wardenctl secret rotate --job "+name+"`"))
+				} else {
+					r.replaced = append(r.replaced, name)
 				}
 			}
 		}

@@ -2,9 +2,6 @@ package nodes
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,31 +48,24 @@ func mayRotateUnasked(c *cli.Run, cmd *cobra.Command) error {
 // rotateSeen rotates each secret whose current value an evicted node had, and reports the services
 // that still use an old value. It continues after a failure, and names the command that completes
 // each failed step.
-func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, generate bool) error {
-	secrets, err := allSecrets(c, cmd)
-	var makers []*api.Service
-	if err == nil {
-		makers, err = allMakers(c, cmd)
-	}
-	if err != nil {
+func rotateSeen(r *report, generate bool) error {
+	if err := r.listSecrets(); err != nil {
 		return leftToDo(err,
 			"the nodes were removed, but no secret has a new value yet: "+
 				"run `wardenctl secret rotate NAME FILE` for each secret listed above, with --generate in place of FILE for a generated secret. "+
 				"Change a registry's password there, and store it with `wardenctl registry login`")
 	}
-	seen := clusterhealth.SeenBy(evicted, secrets)
-	seen, forSigners := withoutGuarded(seen)
+	seen, forSigners := withoutGuarded(r.seen)
 	if len(seen) == 0 {
 		return ui.Join(forSigners...)
 	}
 	// A signer is not asked for values, so the managers get only random ones: see newValue.
-	c.Unguarded = true
-	c.Println("\nNew values:")
+	r.c.Unguarded = true
+	r.Println("\nNew values:")
 	// The rounds and the generated secrets come first, so that no prompt delays them.
-	plain, jobs, logins := withoutMade(seen, makers)
-	awaitRounds := requestRounds(c, cmd, jobs)
-	renewed, failed := regenerate(c, cmd, plain)
-	var randomised []string
+	plain, jobs, logins := withoutMade(seen, r.makers)
+	awaitRounds := requestRounds(r, jobs)
+	renewed, failed := regenerate(r, plain)
 	for _, s := range plain {
 		generated := s.Secret.GetRecipe() != nil
 		if generated && s.Current() {
@@ -83,7 +73,7 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 		}
 		name, login := s.Secret.GetName(), s.Secret.GetLogin()
 		if login != nil && !s.Current() { // the old password is destroyed, so it cannot be compared
-			c.Printf("  %s: the node had an earlier password for this registry; if it is still valid, change it at the registry\n",
+			r.Printf("  %s: the node had an earlier password for this registry; if it is still valid, change it at the registry\n",
 				ui.Clean(login.GetRegistry()))
 			continue
 		}
@@ -94,7 +84,7 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 			continue
 		}
 		if !s.Current() {
-			c.Printf("  %s: not needed, the node did not have the current version %d\n", ui.Clean(name), s.Secret.GetCurrentVersion())
+			r.Printf("  %s: not needed, the node did not have the current version %d\n", ui.Clean(name), s.Secret.GetCurrentVersion())
 			continue
 		}
 		if login != nil {
@@ -103,7 +93,7 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 				"change it at the registry, then run `"+s.Secret.RenewCommand()+"`"))
 			continue
 		}
-		value, random, err := newValue(cmd.Context(), c, name, generate)
+		value, random, err := newValue(r, s.Secret, generate)
 		if random && s.Secret.GetTemplateDriver() != "" {
 			failed = append(failed,
 				warden.Hint(warden.Errorf(warden.CodeDenied, "", "secret %s is a template, which a random value would destroy", name),
@@ -111,7 +101,7 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 			continue
 		}
 		if err == nil {
-			err = rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Data: value, KnowsMakers: true})
+			err = rotateOne(r, &api.RotateSecretRequest{Reference: name, Data: value, KnowsMakers: true})
 			clear(value)
 		}
 		if err != nil {
@@ -120,20 +110,20 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 			continue
 		}
 		if random {
-			randomised = append(randomised, name)
+			r.randomised = append(r.randomised, name)
 		}
 	}
 	failed = slices.Concat(failed, awaitRounds(), logins)
 	if len(renewed) > 0 {
-		c.Printf("Generated again, and not shown: %s.\n", ui.Clean(strings.Join(renewed, ", ")))
-		c.Println("The other side, such as a database, must learn each new value. Until then, it accepts the value that the node had.")
+		r.Printf("Generated again, and not shown: %s.\n", ui.Clean(strings.Join(renewed, ", ")))
+		r.Println("The other side, such as a database, must learn each new value. Until then, it accepts the value that the node had.")
 	}
-	if len(randomised) > 0 {
-		c.Println("Random values are not shown: only tasks need them.")
-		c.Warn("these secrets had supplied values, and no outside system accepts their random ones: %s. "+
-			"If such a system has issued a value, get a new one there, and run `wardenctl secret rotate NAME FILE`", strings.Join(randomised, ", "))
+	if len(r.randomised) > 0 {
+		r.Println("Random values are not shown: only tasks need them.")
+		r.Warn("these secrets had supplied values, and no outside system accepts their random ones: %s. "+
+			"If such a system has issued a value, get a new one there, and run `wardenctl secret rotate NAME FILE`", strings.Join(r.randomised, ", "))
 	}
-	return ui.Join(append(slices.Concat(failed, forSigners), stillPinned(c, cmd, seen))...)
+	return ui.Join(append(slices.Concat(failed, forSigners), stillPinned(r.c, r.cmd, seen))...)
 }
 
 // withoutGuarded returns the secrets outside guarded zones, and an error for each other secret. The
@@ -155,13 +145,13 @@ func withoutGuarded(seen []*clusterhealth.SeenSecret) (rest []*clusterhealth.See
 
 // regenerate has the leader replace each generated secret whose current value an evicted node had.
 // It returns the names of the replaced secrets, and the errors of the others.
-func regenerate(c *cli.Run, cmd *cobra.Command, seen []*clusterhealth.SeenSecret) (renewed []string, failed ui.Several) {
+func regenerate(r *report, seen []*clusterhealth.SeenSecret) (renewed []string, failed ui.Several) {
 	for _, s := range seen {
 		if s.Secret.GetRecipe() == nil || !s.Current() {
 			continue
 		}
 		name := s.Secret.GetName()
-		if err := rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Generate: &api.SecretRecipe{}, KnowsMakers: true}); err != nil {
+		if err := rotateOne(r, &api.RotateSecretRequest{Reference: name, Generate: &api.SecretRecipe{}, KnowsMakers: true}); err != nil {
 			failed = append(failed, leftToDo(err,
 				fmt.Sprintf("secret %s still has the value that the node had: run `wardenctl secret rotate %s --generate`", name, name)))
 			continue
@@ -171,48 +161,24 @@ func regenerate(c *cli.Run, cmd *cobra.Command, seen []*clusterhealth.SeenSecret
 	return renewed, failed
 }
 
-// newValue prompts for a value at the terminal. It generates a random value if generate is set or
-// the answer is empty.
-func newValue(ctx context.Context, c *cli.Run, name string, generate bool) (value []byte, random bool, err error) {
-	if !generate {
-		// The managers chose the name, and could make it look like that of a guarded secret.
-		if folder, err := c.Guarded(); folder != nil || err != nil {
-			return nil, false, warden.Errorf(warden.CodeDenied, "",
-				"with a folder of guarded zones, this command does not ask for the value of secret %s", name)
+// rotateOne stores a new value, and reports it. Errors: CodeDenied if that value is a stolen one
+// too; those of the call.
+func rotateOne(r *report, request *api.RotateSecretRequest) error {
+	return r.c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+		reply, err := d.Control.RotateSecret(ctx, request)
+		if err != nil {
+			return err
 		}
-		t := c.Terminal()
-		if t == nil {
-			return nil, false,
-				warden.Errorf(warden.CodeDenied, "", "secret %s is not generated, and there is no terminal to ask for its new value", name)
-		}
-		for {
-			value, err = t.Ask(ctx, "new value of secret "+name+" (leave empty for a random one)", warden.SecretBytesMax)
-			if code := warden.CodeOf(err); code != warden.CodeInvalid && code != warden.CodeTooLarge {
-				break
+		r.Printf("  %s: %s\n", ui.Clean(request.Reference), secrets.Rotated(reply))
+		for _, warning := range reply.GetWarnings() {
+			if strings.Contains(warning, clusterhealth.ListedAgain) {
+				r.c.Warn("%s", warning) // below the question, also at a terminal
+				return warden.Errorf(warden.CodeDenied, "", "the new value of secret %s is a stolen one", request.Reference)
 			}
-			if e, ok := errors.AsType[*warden.Error](err); ok && e.Err != nil {
-				err = e.Err // the prompt already names the secret
-			}
-			c.Warn("secret %s: %v; try again", name, err)
 		}
-		if err != nil || len(value) > 0 {
-			return value, false, err
-		}
-	}
-	raw := make([]byte, 32)
-	defer clear(raw)
-	rand.Read(raw) // never fails
-	return base64.RawURLEncoding.AppendEncode(nil, raw), true, nil
-}
-
-func rotateOne(c *cli.Run, cmd *cobra.Command, r *api.RotateSecretRequest) error {
-	return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-		reply, err := d.Control.RotateSecret(ctx, r)
-		if err == nil {
-			c.Printf("  %s: %s\n", ui.Clean(r.Reference), secrets.Rotated(reply))
-		}
-		return err
-	})(cmd, nil)
+		r.replaced = append(r.replaced, request.Reference)
+		return nil
+	})(r.cmd, nil)
 }
 
 // stillPinned names the services that pin a version that an evicted node had. A rotation does not

@@ -98,7 +98,7 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 				round, err := RequestRound(ctx, d, args[0], &source.round)
 				if err == nil {
-					_, err = round.Await(ctx, c, cmd, d, "")
+					_, err = round.Await(ctx, c, cmd, d, &c.Console, "")
 				}
 				return err
 			})(cmd, args)

@@ -41,7 +41,8 @@ func RequestRound(ctx context.Context, d *cli.Daemon, secret string, options *ap
 // Await waits for the rounds that the job owes, and prints the result for each secret that the job
 // makes. Each line begins with indent. Await returns the names of the secrets that have kept their
 // value.
-func (r *Round) Await(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cli.Daemon, indent string) (kept []string, err error) {
+func (r *Round) Await(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cli.Daemon,
+	out *ui.Console, indent string) (kept []string, err error) {
 	name := r.job.GetSpec().GetName()
 	if r.job.GetSpec().Suspended() {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "job %s is scaled to 0, so the round does not begin", name),
@@ -58,9 +59,9 @@ func (r *Round) Await(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cl
 	for _, secret := range r.job.GetSpec().GetTask().GetMakes().GetSecrets() {
 		if after[secret] == r.before[secret] {
 			kept = append(kept, secret)
-			c.Printf("%s%s: still version %d, because job %s wrote no other value\n", indent, ui.Clean(secret), after[secret], ui.Clean(name))
+			out.Printf("%s%s: still version %d, because job %s wrote no other value\n", indent, ui.Clean(secret), after[secret], ui.Clean(name))
 		} else {
-			c.Printf("%s%s: version %d, made by job %s\n", indent, ui.Clean(secret), after[secret], ui.Clean(name))
+			out.Printf("%s%s: version %d, made by job %s\n", indent, ui.Clean(secret), after[secret], ui.Clean(name))
 		}
 	}
 	return kept, nil

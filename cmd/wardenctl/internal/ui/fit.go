@@ -154,6 +154,25 @@ func (f *fitter) belowRow(cells []string) string {
 	return out.String()
 }
 
+// Columns returns the width of the terminal w, or 80 if the width is unknown.
+func Columns(w io.Writer) int {
+	if f := fitterFor(w); f != nil {
+		return f.room
+	}
+	return 80
+}
+
+// Wrap breaks a clean line between words, and indents the further lines. It never breaks a command
+// in backticks, so that the command can be copied. Pure.
+func Wrap(line, indent string, room int) string {
+	const glue = "\x00" // takes one column, like the space that it stands for
+	parts := strings.Split(line, "`")
+	for i := 1; i < len(parts)-1; i += 2 {
+		parts[i] = strings.ReplaceAll(parts[i], " ", glue)
+	}
+	return strings.ReplaceAll(wrap(strings.Join(parts, "`"), indent, room), glue, " ")
+}
+
 // wrap breaks a line between words, and indents the further lines. It breaks a word that is too
 // long for a line only after its commas. The terminal wraps what is still too long, so that an ID
 // or a name can be copied in one piece. Pure.
