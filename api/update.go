@@ -190,14 +190,19 @@ func (s *Service) BeforeUpdate(has func(secretID string, version uint64) bool, c
 // record.
 func (s *Service) PausedWithWayBack() bool {
 	status := s.GetUpdateStatus()
-	return status.GetState().Paused() && !status.GetRebalances() && s.RollbackTarget() != nil && s.GetSpec().GetRun() == nil
+	hasTarget := s.RollbackTarget() != nil && !status.GetRetries().GetNoWayBack()
+	return status.GetState().Paused() && !status.GetRebalances() && hasTarget && s.GetSpec().GetRun() == nil
 }
 
-// PauseHint says how to find the cause of a paused update, and how to end the pause. s must be the
-// whole record. guarded says that the service is in a guarded zone.
+// PauseHint says which versions of secrets the retries of a paused update get, how to find the
+// cause, and how to end the pause. s must be the whole record. guarded says that the service is in
+// a guarded zone.
 func (s *Service) PauseHint(guarded bool) string {
 	command := func(verb string) string { return "`wardenctl service " + verb + " " + s.GetSpec().GetName() + "`" }
 	hint := "find the cause with " + command("logs") + " and " + command("ps") + "; "
+	if retries := s.GetUpdateStatus().GetRetries().Text(); retries != "" {
+		hint = retries + "; " + hint
+	}
 	switch {
 	case s.GetUpdateStatus().GetRebalances():
 		return hint + "then continue with " + command("rebalance")

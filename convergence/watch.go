@@ -23,6 +23,9 @@ const (
 	// listenTime replaces SettleTime for running programs that may still begin to listen on their
 	// ports.
 	listenTime = 30 * time.Second
+
+	// retryTime is how long a watch waits for a pause that may end by itself.
+	retryTime = time.Minute
 )
 
 // A Watch follows one service over several looks at its tasks. It measures all durations by the
@@ -38,6 +41,7 @@ type Watch struct {
 	tasks        map[string]times // by task ID, for the tasks of the last look
 	digest       [sha256.Size]byte
 	changed      time.Time // when digest last changed
+	pausedAt     time.Time // when Look first saw a pause that may end by itself
 	mostRunning  int
 	lastProgress time.Time
 }
@@ -86,7 +90,30 @@ func (w *Watch) Look(s *api.Service, tasks []*api.Line, now time.Time) Progress 
 	if p.Verdict = w.verdict(update, p); s.GetRounds() != nil {
 		p.judgeRounds(s)
 	}
+	if p.Verdict == Paused && w.mayResume(s, tasks, now) {
+		p.Verdict = UnderWay
+	}
 	return p
+}
+
+// mayResume reports whether the service's pause may soon end by itself. The new versions of secrets
+// are tried only while the old ones fail, so the pause is final once all tasks have stayed up on
+// their first attempt, or have ended for good.
+func (w *Watch) mayResume(s *api.Service, tasks []*api.Line, now time.Time) bool {
+	if len(s.GetUpdateStatus().GetRetries().GetNewVersions()) == 0 {
+		return false
+	}
+	if w.pausedAt.IsZero() {
+		w.pausedAt = now
+	}
+	if now.Sub(w.pausedAt) >= retryTime {
+		return false
+	}
+	return now.Sub(w.changed) < s.Policy().Monitor() || slices.ContainsFunc(tasks, func(l *api.Line) bool {
+		t := l.GetObject().GetTask()
+		isRetry := t.GetRestarts() > 0 && t.GetMeta().GetCreatedNs() >= s.GetUpdateStatus().GetEndedNs()
+		return isRetry && t.GetDesiredState() == api.TaskState_TASK_RUNNING && !t.GetStatus().GetState().Ended()
+	})
 }
 
 // verdict combines the state of the service's update with the progress of its tasks.

@@ -232,6 +232,9 @@ func TestVerdict(t *testing.T) {
 		return &api.UpdateStatus{Index: index, State: state, Message: message, Rebalances: rebalances}
 	}
 	up, waits := []*api.Task{task("a", run, run, "")}, task("b", run, pending, "no suitable node")
+	retrying, retry := update(1, api.UpdateState_UPDATE_PAUSED, "a task failed", false), api.Clone(waits)
+	retrying.Retries, retrying.EndedNs = &api.Retries{NewVersions: []string{"db@2"}}, start.UnixNano()
+	retry.Restarts, retry.Meta = 1, &api.Meta{CreatedNs: start.UnixNano()}
 	for _, c := range []struct {
 		name    string
 		tasks   []*api.Task
@@ -246,6 +249,8 @@ func TestVerdict(t *testing.T) {
 		{"ended", []*api.Task{task("a", run, api.TaskState_TASK_FAILED, "exit code 1")}, nil, false, convergence.SettleTime, convergence.Ended},
 		{"not listening", []*api.Task{task("a", run, run, "nothing listens on port 80/tcp")}, nil, false, 30 * time.Second, convergence.NotListening},
 		{"paused", up, update(1, api.UpdateState_UPDATE_PAUSED, "a task failed", false), false, 0, convergence.Paused},
+		{"the old secret works", up, retrying, false, warden.UpdateMonitor, convergence.Paused},
+		{"both secrets fail", []*api.Task{retry}, retrying, false, time.Minute, convergence.Paused},
 		{"scaled while paused", up, update(1, api.UpdateState_UPDATE_PAUSED, "a task failed", false), true, warden.UpdateMonitor, convergence.Converged},
 		{"rebalancing paused", up, update(1, api.UpdateState_UPDATE_PAUSED, "a task failed", true), false, 0, convergence.RebalancePaused},
 		{"rebalancing", up, update(1, api.UpdateState_UPDATE_UPDATING, "", true), false, time.Hour, convergence.UnderWay},
@@ -259,6 +264,9 @@ func TestVerdict(t *testing.T) {
 		w.Look(s, listed(s, c.tasks...), start)
 		if c.update != nil {
 			s.UpdateStatus = c.update
+		}
+		if c.update == retrying { // The wait counts from the first look that sees the pause.
+			w.Look(s, listed(s, c.tasks...), start)
 		}
 		if c.after > 0 {
 			if got := w.Look(s, listed(s, c.tasks...), start.Add(c.after-1)).Verdict; got != convergence.UnderWay {

@@ -79,6 +79,9 @@ func updateStatus(s *api.Service, rollout *api.Rollout) *swarm.UpdateStatus {
 	if st.GetMessage() != "" {
 		why = " due to failure: " + PlainText(st.GetMessage())
 	}
+	if retries := st.GetRetries().Text(); retries != "" {
+		why += "; " + retries
+	}
 	shown := &swarm.UpdateStatus{StartedAt: new(timeOf(st.GetStartedNs()))}
 	switch state {
 	case api.UpdateState_UPDATE_PAUSED:

@@ -149,7 +149,7 @@ func (r *roster) concernsAll(judge *reconciler, w *want, t *api.Task) bool {
 // settle reports whether the slot with these tasks is settled. If so, it records the slot.
 func (r *roster) settle(judge *reconciler, w *want, tasks []*api.Task) bool {
 	t := judge.calm(w, tasks)
-	if t == nil || slices.ContainsFunc(tasks, func(t *api.Task) bool { return r.concernsAll(judge, w, t) }) {
+	if t == nil || w.isTrial(t) || slices.ContainsFunc(tasks, func(t *api.Task) bool { return r.concernsAll(judge, w, t) }) {
 		return false
 	}
 	if w.service.GetUpdateStatus().GetState().Ongoing() {

@@ -101,6 +101,7 @@ func New(cfg Config) *Orchestrator {
 var watched = []api.Kind{
 	api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SECRET,
 	api.Kind_KIND_CONFIG, api.Kind_KIND_CLUSTER, api.Kind_KIND_ZONE, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME,
+	api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_CONFIG_VERSION,
 }
 
 // Run orchestrates until ctx ends, and then returns nil. The caller cancels ctx when this manager
@@ -253,6 +254,7 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 	// the names of the volumes that have changed, or whose task has started
 	volumes := make(map[string]bool)
 	defer o.noteData(v, volumes, todo)
+	versionRemoved := false
 	for _, k := range c.Keys {
 		switch k.Kind {
 		case api.Kind_KIND_TASK:
@@ -279,6 +281,9 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 				}
 			}
 			volumes[path.Base(k.ID)] = true // See store.VolumeID.
+		// A paused update may have lost its way back.
+		case api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_CONFIG_VERSION:
+			versionRemoved = versionRemoved || v.Object(k.Kind, k.ID) == nil
 		// More addresses may be available.
 		case api.Kind_KIND_CLUSTER, api.Kind_KIND_NETWORK:
 			todo.now = todo.now || len(o.waiting) > 0
@@ -286,6 +291,13 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 		default:
 			if v.File(k.ID).GetMeta().GetVersion() > 1 {
 				todo.now, todo.all = true, true
+			}
+		}
+	}
+	if versionRemoved {
+		for _, s := range v.Services() {
+			if s.GetUpdateStatus().GetState().Paused() {
+				todo.service(s.GetId())
 			}
 		}
 	}

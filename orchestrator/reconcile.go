@@ -98,9 +98,9 @@ type Step []*api.Operation
 //     task in a planned move stays until its successor takes connections (see mayLinger).
 //   - An outdated task (see changed) is replaced at once if it does not run, and otherwise slot by
 //     slot (see roll). If new tasks fail, the update is paused or rolled back (see judge). While
-//     the update is paused, running tasks stay and new tasks get the last spec that worked. With
-//     the order start-first, the old task of a slot stays until the new one takes connections (see
-//     pair).
+//     the update is paused, running tasks stay and new tasks get the last spec that worked, unless
+//     they are trials of new secrets (see retries.go). With the order start-first, the old task of
+//     a slot stays until the new one takes connections (see pair).
 //   - Every task gets the current version of the secrets and configs that its node replaces in
 //     place, even a task that is about to be replaced.
 //   - Each slot keeps its newest TaskHistoryPerSlot ended tasks. A removed slot or service keeps
@@ -110,7 +110,7 @@ type Step []*api.Operation
 //   - A job with rounds has tasks only while a round is open (see job).
 //
 // Steps that take a task off a node come first. Once the steps are applied, a second call at the
-// same time only deletes orphaned tasks. Delays are measured from the command times in the records,
+// same time only deletes orphaned tasks, or goes on with an update that has resumed. Delays are measured from the command times in the records,
 // and the progress of a rollout is derived from the tasks, so a new leader continues where the old
 // one stopped. Reconcile is pure, except that it calls NewID.
 func Reconcile(in Input) (steps []Step, next int64) {
@@ -206,6 +206,11 @@ type want struct {
 	constraints []scheduler.Constraint
 	broken      bool // a constraint does not parse, so no node meets it
 
+	// These fields are set during a pause; see retries.go.
+	retries *api.Retries
+	trial   *api.TaskSpec // nil if the pause has no trials
+	trying  bool          // a slot has a trial
+
 	free int // how many more tasks may start; -1 means no limit
 
 	vacant    map[string]bool // IDs of the tasks whose slots are vacancies, see findVacancies
@@ -228,6 +233,7 @@ func (r *reconciler) want(s *api.Service) *want {
 	}
 	if state := s.GetUpdateStatus().GetState(); state.Paused() {
 		w.paused = true
+		w.retries, w.trial = r.cluster.retries(s, state)
 		if spec := r.cluster.previous(s); spec != nil && state == api.UpdateState_UPDATE_PAUSED && !s.GetUpdateStatus().GetRebalances() {
 			w.ask(spec, s.Fallback().GetSpecVersion())
 			return w
@@ -237,8 +243,13 @@ func (r *reconciler) want(s *api.Service) *want {
 	if s.GetRounds() != nil {
 		spec = s.RoundSpec(r.cluster.secretNamed)
 	}
-	w.ask(api.Resolve(spec, func(id string) uint64 { return r.cluster.secret(id).GetCurrentVersion() }), s.GetSpecVersion())
+	w.ask(r.cluster.resolve(spec), s.GetSpecVersion())
 	return w
+}
+
+// resolve returns the spec with the current version of each secret and config that it follows.
+func (c *cluster) resolve(spec *api.TaskSpec) *api.TaskSpec {
+	return api.Resolve(spec, func(id string) uint64 { return c.secret(id).GetCurrentVersion() })
 }
 
 // ask sets the spec that the service's tasks should run.
@@ -321,6 +332,7 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 		used, vacated = r.reserve(w, slots, used, replicas-len(used))
 	}
 	w.limit(used, vacated)
+	r.watchTrials(w, used)
 	for _, x := range used {
 		r.keep(w, x)
 	}
@@ -457,13 +469,20 @@ func (x *slot) class() int {
 func (r *reconciler) keep(w *want, x *slot) {
 	old := x.current
 	switch state := old.GetStatus().GetState(); {
+	case x.changed && w.isTrial(old) && (state.Ended() || x.moves == ""):
+		r.keepTrial(w, x)
 	case state.Ended() && (!x.changed || w.paused && api.Finished(w.spec, old)):
 		again, ok := restart(w.spec, old)
 		if !ok {
 			x.up = api.Finished(w.spec, old)
 			return
 		}
+		tries := r.needsTrial(w, x)
 		fresh := r.replace(w, x, "")
+		if tries {
+			fresh.Spec, fresh.SpecVersion, w.trying = w.trial, w.service.GetSpecVersion(), true
+			r.rolling[w.service.GetId()] = true
+		}
 		fresh.StartAfterNs, fresh.Restarts, fresh.Attempts, fresh.AttemptsSinceNs = again.after, again.row, again.attempts, again.since
 		next := "the next run"
 		if again.row > 0 {

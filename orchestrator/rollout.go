@@ -50,7 +50,9 @@ func (r *reconciler) judge(w *want, slots []slot) {
 	case status.GetState() == api.UpdateState_UPDATE_ROLLING_BACK:
 		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_ROLLBACK_PAUSED, Message: r.whyFailed(why)})
 	case works == nil || !api.Changed(w.spec, works):
-		if !older { // no old task needs protection, as in a new service
+		// No old task needs protection, as in a new service. An update that has lost its way back
+		// pauses all the same, because its failure would otherwise go unreported.
+		if !older && !r.cluster.lostWayBack(w.service) {
 			return
 		}
 		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_PAUSED, Message: r.whyFailed(why)})
@@ -259,14 +261,26 @@ func (r *reconciler) whyFailed(t *api.Task) string {
 	return fmt.Sprintf("%s.%d %s: %s", t.GetServiceName(), t.GetSlot(), how, cmp.Or(why, "no reason given"))
 }
 
-// previous returns the last task spec of the service that worked, with the versions of secrets and
-// configs that it had then. It returns nil if there is no such spec, or if one of its secrets,
-// configs or networks is unavailable. Files that are replaced in place get their current version,
-// because they are not part of an update.
+// previous is like fallback, but returns nil if one of the spec's secrets, configs or networks is
+// unavailable.
 func (c *cluster) previous(s *api.Service) *api.TaskSpec {
+	spec := c.fallback(s)
+	removed := func(ref *api.SecretReference) bool {
+		return c.exists != nil && !c.exists(ref.GetSecretId(), ref.GetVersion())
+	}
+	if spec == nil || c.closed(spec) != nil || slices.ContainsFunc(spec.Files(), removed) {
+		return nil
+	}
+	return spec
+}
+
+// fallback returns the last task spec of the service that worked, with the versions of secrets and
+// configs that it had then. It returns nil if there is no such spec. Files that are replaced in
+// place get their current version, because they are not part of an update.
+func (c *cluster) fallback(s *api.Service) *api.TaskSpec {
 	p := s.Fallback()
 	refs := p.GetSpec().GetTask().Files()
-	if p == nil || len(refs) != len(p.GetSecretVersions()) || c.closed(p.GetSpec().GetTask()) != nil {
+	if p == nil || len(refs) != len(p.GetSecretVersions()) {
 		return nil
 	}
 	if len(refs) == 0 {
@@ -278,9 +292,6 @@ func (c *cluster) previous(s *api.Service) *api.TaskSpec {
 			ref.Version = c.secret(ref.GetSecretId()).GetCurrentVersion()
 		} else {
 			ref.Version = p.GetSecretVersions()[i]
-		}
-		if c.exists != nil && !c.exists(ref.GetSecretId(), ref.GetVersion()) {
-			return nil
 		}
 	}
 	return spec
@@ -502,6 +513,9 @@ func (r *reconciler) progress(w *want, p *progress) (steady bool) {
 // advance adds a step that changes the state of the update.
 func (r *reconciler) advance(w *want, a *api.AdvanceUpdate) {
 	a.ServiceId, a.Index = w.service.GetId(), w.service.GetUpdateStatus().GetIndex()
+	if a.State.Paused() {
+		a.Retries, _ = r.cluster.retries(w.service, a.State)
+	}
 	r.ends = append(r.ends, Step{{Of: &api.Operation_AdvanceUpdate{AdvanceUpdate: a}}})
 }
 

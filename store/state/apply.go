@@ -128,7 +128,7 @@ func (x *tx) run() error {
 			if x.version() < warden.UpdatesVersion {
 				return errUnknownOperation
 			}
-			advanceUpdate(x, of.AdvanceUpdate)
+			err = advanceUpdate(x, of.AdvanceUpdate)
 		case *api.Operation_RollBack:
 			if x.version() < warden.RollbackVersion {
 				return errUnknownOperation

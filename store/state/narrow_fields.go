@@ -1,6 +1,8 @@
 package state
 
 import (
+	"slices"
+
 	"warden/api"
 	"warden/store/state/internal/redact"
 )
@@ -60,6 +62,11 @@ func (s *sight) redactedService(r *api.Service) *api.Service {
 			r.UpdateStatus = api.Shallow(status)
 			r.UpdateStatus.VersionsBefore = nil
 		}
+		if r.GetUpdateStatus().GetRetries() != nil {
+			r.UpdateStatus = api.Shallow(r.UpdateStatus)
+			r.UpdateStatus.Retries = nil
+		}
+		r.RollbackPins = slices.DeleteFunc(slices.Clone(r.RollbackPins), func(p *api.RollbackPin) bool { return !hasPin(r.Spec, p) })
 		r.Previous = &api.PreviousSpec{SpecVersion: r.Previous.GetSpecVersion(), Spec: &api.ServiceSpec{Name: r.GetSpec().GetName(), Task: &api.TaskSpec{Zone: was}}}
 	}
 	return r

@@ -155,8 +155,8 @@ func rebalance(x *tx, r *api.Rebalance) (uint64, error) {
 func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 	op := "rolling back service " + warden.Clip(r.GetServiceId())
 	old := x.service(r.GetServiceId())
-	target := old.RollbackTarget()
-	if x.cmd.GetActor().GetKind() == "system" { // The update has failed.
+	target, automatic := old.RollbackTarget(), x.cmd.GetActor().GetKind() == "system"
+	if automatic { // The update has failed.
 		target = old.Fallback()
 	}
 	spec, err := (&api.Service{Spec: old.GetSpec(), Previous: target}).BeforeUpdate(func(id string, version uint64) bool {
@@ -180,6 +180,9 @@ func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 	done.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_ROLLING_BACK, Index: x.index, StartedNs: x.now, Message: warden.Cut(r.GetMessage(), statusTextMax)}
 	if old.GetUpdateStatus().GetRenews() && target != old.GetPrevious() {
 		undoRenewal(old, done)
+	}
+	if automatic {
+		notePins(x, old, done, target.GetSpec())
 	}
 	done.UpdateStatus = x.confinedMessage(done, old.GetSpec())
 	x.amend(api.Kind_KIND_SERVICE, done)
@@ -217,13 +220,17 @@ func (x *tx) currentVersion(id string) uint64 {
 	return as[*api.Secret](x.find(api.Kind_KIND_CONFIG, id)).GetCurrentVersion()
 }
 
-// advanceUpdate records the progress of an ongoing update. It ignores a report about any other
-// update.
-func advanceUpdate(x *tx, a *api.AdvanceUpdate) {
+// advanceUpdate records the progress of an ongoing or paused update. It ignores a report about any
+// other update.
+func advanceUpdate(x *tx, a *api.AdvanceUpdate) error {
 	old := x.service(a.GetServiceId())
 	status := old.GetUpdateStatus()
+	hasRetries := x.version() >= warden.RetriesVersion
+	if hasRetries && status.GetState().Paused() && status.GetIndex() == a.GetIndex() {
+		return advancePause(x, old, a)
+	}
 	if !status.GetState().Ongoing() || status.GetIndex() != a.GetIndex() {
-		return
+		return nil
 	}
 	next := api.Shallow(old)
 	next.UpdateStatus = &api.UpdateStatus{State: status.GetState(), Index: status.GetIndex(), StartedNs: status.GetStartedNs(), Steady: status.GetSteady() || a.GetSteady(), Message: status.GetMessage(), Rebalances: status.GetRebalances()}
@@ -233,6 +240,9 @@ func advanceUpdate(x *tx, a *api.AdvanceUpdate) {
 	case state.Ends(status.GetState()):
 		if state.Paused() {
 			next.UpdateStatus.Message = warden.Cut(a.GetMessage(), statusTextMax)
+			if hasRetries {
+				next.UpdateStatus.Retries = a.GetRetries()
+			}
 		} else if x.version() >= warden.QuotasVersion && !status.GetRebalances() {
 			next.QuotaPeak = nil
 		}
@@ -241,7 +251,8 @@ func advanceUpdate(x *tx, a *api.AdvanceUpdate) {
 		}
 		next.UpdateStatus.State, next.UpdateStatus.EndedNs = state, x.now
 	default:
-		return
+		return nil
 	}
 	x.amend(api.Kind_KIND_SERVICE, next)
+	return nil
 }

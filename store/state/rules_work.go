@@ -62,6 +62,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)
+		keepPins(x, nil, next)
 		keepPeak(x, nil, next)
 		return cmp.Or(x.unique(api.Kind_KIND_SERVICE, spec.GetName()), x.room(api.Kind_KIND_SERVICE, warden.ServicesMax))
 	}
@@ -79,6 +80,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 		next.SpecVersion++
 	}
 	ruleUpdate(x, old, next)
+	keepPins(x, old, next)
 	keepPeak(x, old, next)
 	return nil
 }
