@@ -110,9 +110,10 @@ type Step []*api.Operation
 //   - A job with rounds has tasks only while a round is open (see job).
 //
 // Steps that take a task off a node come first. Once the steps are applied, a second call at the
-// same time only deletes orphaned tasks, or goes on with an update that has resumed. Delays are measured from the command times in the records,
-// and the progress of a rollout is derived from the tasks, so a new leader continues where the old
-// one stopped. Reconcile is pure, except that it calls NewID.
+// same time only deletes orphaned tasks, or goes on with an update that has resumed. Delays are
+// measured from the command times in the records, and the progress of a rollout is derived from the
+// tasks, so a new leader continues where the old one stopped. Reconcile is pure, except that it
+// calls NewID.
 func Reconcile(in Input) (steps []Step, next int64) {
 	r := reconcile(in, newCluster(in))
 	for _, at := range r.wakes {

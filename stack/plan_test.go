@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/store/storetest"
 )
 
 const shop = `
@@ -113,6 +114,29 @@ update service app_web (new tasks); secret app_key: gets version 2`)
 	w.addGuest()
 	w.write("key", "sesami")
 	same(t, "the problems", problemsOf(w.plan(shop, Options{})), "23 secrets.key.file [] services outside the stack get the new value, too: guest")
+}
+
+// A deploy ends the pins of its own services, so it names only those of other services.
+func TestADeployNamesThePinsThatItLeaves(t *testing.T) {
+	w := newShop(t)
+	guest := w.addGuest().Id
+	ids := []string{guest, w.service("web").Id}
+	for _, id := range ids {
+		storetest.Propose(t, w.store, storetest.Advance(w.store.View().Service(id), api.UpdateState_UPDATE_COMPLETED))
+	}
+	w.write("key", "sesamo")
+	w.deploy(shop, Options{})
+	for _, id := range ids {
+		back := &api.RollBack{ServiceId: id, Expect: w.store.View().Service(id).Meta.Version, Message: "it failed"}
+		c := storetest.Command(&api.Operation{Of: &api.Operation_RollBack{RollBack: back}})
+		c.Actor = &api.Actor{Kind: "system", Name: "orchestrator"}
+		if _, err := w.store.Propose(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.write("key", "sesami")
+	same(t, "the problems", problemsOf(w.plan(shop, Options{})), "23 secrets.key.file [] service guest keeps secret app_key@1, because an "+
+		"automatic rollback has pinned it. To follow the current version again, run `wardenctl service update --secret-add app_key guest`")
 }
 
 // addGuest creates a service outside the stack that uses the stack's secret.

@@ -40,7 +40,8 @@ func notePins(x *tx, old, done *api.Service, target *api.ServiceSpec) {
 		following := &api.RollbackPin{SecretId: r.GetSecretId(), Target: r.GetTarget()}
 		followed := hasPin(target, following) || hasPin(old.GetSpec(), following)
 		if r.GetVersion() != 0 && (followed || old.PinnedByRollback(r)) {
-			done.RollbackPins = append(done.RollbackPins, &api.RollbackPin{SecretId: r.GetSecretId(), Version: r.GetVersion(), Target: r.GetTarget()})
+			pin := &api.RollbackPin{SecretId: r.GetSecretId(), Version: r.GetVersion(), Target: r.GetTarget()}
+			done.RollbackPins = append(done.RollbackPins, pin)
 		}
 	}
 }

@@ -143,7 +143,11 @@ func requestRound(ctx context.Context, s *core.Call, op string, r *api.RotateSec
 	if err != nil {
 		return nil, err
 	}
-	return &api.RotateSecretReply{Id: done.Id, Index: done.Index, Job: job}, nil
+	reply, v := &api.RotateSecretReply{Id: done.Id, Index: done.Index, Job: job}, s.Seen()
+	for _, name := range v.ServiceByName(job).GetSpec().GetTask().GetMakes().Names() {
+		reply.PassedOver = append(reply.PassedOver, passedOver(v, v.SecretByName(name))...)
+	}
+	return reply, nil
 }
 
 // makerOf returns the job to which the secret belongs, or nil. A config has none.

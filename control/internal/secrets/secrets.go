@@ -266,9 +266,10 @@ func addVersion(guards guarded.Checker, c *core.Change, v *store.View, op string
 	return nil
 }
 
-// rotation describes a new version of a secret or config, with the services that get it.
+// rotation describes a new version of a secret or config, with the services that get it, and those
+// that a rollback keeps from it.
 func rotation(v *store.View, id string, version, index uint64) *api.RotateSecretReply {
-	reply := &api.RotateSecretReply{Id: id, Index: index, Version: version}
+	reply := &api.RotateSecretReply{Id: id, Index: index, Version: version, PassedOver: passedOver(v, v.File(id))}
 	for sv := range v.ServicesBySecret(id) {
 		switch {
 		case sv.Wanted() == 0 || !follows(sv, id):
@@ -359,17 +360,27 @@ func RemoveConfig(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*
 
 // removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version.
 // It refuses while a service or task uses the object, and names the users. A stopping task blocks
-// the removal of the version that it uses, but not of the whole secret or config.
+// the removal of the version that it uses, but not of the whole secret or config. The way back of
+// an unfinished update only causes a warning, because a stolen value must be removable.
 func removeFile(ctx context.Context, s *core.Call, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "removing " + store.Noun(s.Kind()) + " " + r.Reference
 	name, n, err := CutVersion(op, r.Reference)
 	if err != nil {
 		return nil, err
 	}
+	kind := versions
 	if n == 0 {
-		return s.Remove(ctx, r.Reference)
+		kind = s.Kind()
 	}
-	return s.RemoveFound(ctx, versions, r.Reference, func(v *store.View) (string, error) {
+	var warnings []string
+	reply, err := s.RemoveFound(ctx, kind, r.Reference, func(v *store.View) (string, error) {
+		if n == 0 {
+			id, err := v.Resolve(kind, r.Reference)
+			if err == nil {
+				warnings = lostWaysBack(v, v.File(id), 0)
+			}
+			return id, err
+		}
 		version, err := FindVersion(v, op, s.Kind(), name, n)
 		if err != nil {
 			return "", err
@@ -377,8 +388,13 @@ func removeFile(ctx context.Context, s *core.Call, versions api.Kind, r *api.Ref
 		if err := s.Owns(v, version); err != nil {
 			return "", warden.Wrap(op, err)
 		}
+		warnings = lostWaysBack(v, v.File(version.SecretId), n)
 		return version.Id, mayRemove(v, op, v.File(version.SecretId), n)
 	})
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, warnings...)
+	}
+	return reply, err
 }
 
 // CutVersion parses NAME or NAME@VERSION. It returns version 0 for NAME alone.

@@ -145,6 +145,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	r.Join(cluster.TunnelNotes(c, visible), in.charters, finding.PortWithheld.Each(networks.WithheldPorts(v, v.Services())),
 		networks.NodesInSubnets(v), zones.QuotaNotes(v), logTroubles(v, visible, r.Nodes), finding.EgressEscape.Each(zones.EgressEscapes(v)))
 	secrets.ReportStolen(r, v, now)
+	r.Join(secrets.LeftBehind(v))
 	if v.SeesAllZones() {
 		nodes.ReportStolen(r, v)
 	}

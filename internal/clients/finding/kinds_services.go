@@ -12,6 +12,14 @@ var (
 		Text:     "the update of $Services is paused: $Why; $How",
 		Means:    "An update or a rollback is paused. The finding says how to go back or to continue.",
 		Remedies: []Remedy{SeeTasks, ReadLogs}})
+	RollbackPinned = declare(Warning, "rollback-pinned", Kind{
+		Text:     "service $Service keeps $Version, because an automatic rollback has pinned it. To follow the current version again, $How",
+		Means:    "An automatic rollback has pinned a service to an old version of a secret or config, so rotations pass the service over.",
+		Remedies: []Remedy{SeeTasks}})
+	RotationUnfinished = declare(Warning, "rotation-unfinished", Kind{
+		Text:     "tasks of these services keep an old version of a secret or config, because their successors have failed: $Services",
+		Advice:   ". `wardenctl service ps` shows why",
+		Remedies: []Remedy{SeeTasks, ReadLogs}})
 	FarFromWorkers = declare(Note, "zone-without-workers", Kind{
 		Text:     "$Workers, but these services are in zone default: $Services$How",
 		Means:    "Services wait in the zone `default`, while all workers are in other zones.",

@@ -29,6 +29,10 @@ var (
 		Advice: ". Let it follow the new value with `wardenctl service update --secret-rm $Secret@$N --secret-add $Secret " +
 			"$Service`, and repeat the options of the file if it has any",
 		Remedies: []Remedy{followSecret}})
+	StolenRetried = declare(Problem, "stolen-retried", Kind{Hidden: true,
+		Text:     "the paused update of service $Service gives its retries $Secret@$N, which the compromised node $Thief had",
+		Advice:   ". Make the new value work, and run `wardenctl service update $Service`",
+		Remedies: []Remedy{ReadLogs, Continue}})
 	StolenInTasks = declare(Note, "stolen-in-tasks", Kind{Hidden: true,
 		Text:     "tasks of these services still have an old value of a secret that a compromised node had: $Services",
 		Advice:   ". `wardenctl service ps` shows whether they are being replaced",

@@ -19,6 +19,7 @@ import (
 type Round struct {
 	job    *api.Service
 	before map[string]uint64 // the versions of the job's secrets, by name
+	reply  *api.RotateSecretReply
 }
 
 // RequestRound asks the job that makes the secret for a round.
@@ -35,7 +36,7 @@ func RequestRound(ctx context.Context, d *cli.Daemon, secret string, options *ap
 		return nil, err
 	}
 	job, err := d.Service(ctx, reply.GetJob(), false)
-	return &Round{job, before}, err
+	return &Round{job, before, reply}, err
 }
 
 // Await waits for the rounds that the job owes, and prints the result for each secret that the job
@@ -64,6 +65,7 @@ func (r *Round) Await(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cl
 			out.Printf("%s%s: version %d, made by job %s\n", indent, ui.Clean(secret), after[secret], ui.Clean(name))
 		}
 	}
+	WarnOfPins(c, r.reply)
 	return kept, nil
 }
 

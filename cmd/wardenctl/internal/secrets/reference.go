@@ -1,7 +1,6 @@
 package secrets
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -10,7 +9,7 @@ import (
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/servicespec"
+	"warden/internal/clients/specrule"
 	"warden/taskspec"
 )
 
@@ -65,16 +64,7 @@ func ParseReference(s string) (*api.SecretReference, error) {
 // Following returns the value for --secret-add that gives tasks of t the same file and variable
 // as r, but follows the secret's current version. ParseReference is its inverse.
 func Following(r *api.SecretReference, t *api.TaskSpec) string {
-	mode := cmp.Or(r.GetMode(), taskspec.SecretFileMode)
-	text := fmt.Sprintf("source=%s,target=%s,uid=%d,gid=%d,mode=%04o", r.GetSecretName(), r.GetTarget(), r.GetUid(), r.GetGid(), mode)
-	if r.GetEnv() != "" {
-		return text + ",env=" + r.GetEnv()
-	}
-	if r.GetTarget() == r.GetSecretName() && r.GetUid() == 0 && r.GetGid() == 0 &&
-		mode == servicespec.DefaultFileMode(api.Kind_KIND_SECRET, t) {
-		return r.GetSecretName()
-	}
-	return text
+	return specrule.Following(api.Kind_KIND_SECRET, r, t)
 }
 
 // SetField sets one field of ref from a key=value pair of a reference's long form, such as

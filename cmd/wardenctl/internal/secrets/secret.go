@@ -84,12 +84,26 @@ func Rotated(reply *api.RotateSecretReply) string {
 	if services := reply.GetRefreshed(); len(services) > 0 {
 		line += "; running tasks get it in place: " + ui.Clean(namelist.Some(services, namesShown))
 	}
+	var pinned []string
+	for _, p := range reply.GetPassedOver() {
+		pinned = append(pinned, p.GetService())
+	}
+	if len(pinned) > 0 {
+		line += "; passed over: " + ui.Clean(namelist.Some(pinned, namesShown))
+	}
 	if pruned, further := reply.GetPrunedVersion(), reply.GetPrunedFurther(); further != 0 {
 		line += fmt.Sprintf("; the unused version %d and %d more were removed, because the quota for stored bytes is used up", pruned, further)
 	} else if pruned != 0 {
 		line += fmt.Sprintf("; the unused version %d was removed", pruned)
 	}
 	return line
+}
+
+// WarnOfPins names the services that a rotation passes over, with the commands that end their pins.
+func WarnOfPins(c *cli.Run, reply *api.RotateSecretReply) {
+	for _, p := range reply.GetPassedOver() {
+		c.Warn("%s", p.GetWarning())
+	}
 }
 
 // SecretListing returns the table of secrets or configs. As in Docker, IDs are not shortened.
