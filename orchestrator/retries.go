@@ -84,7 +84,7 @@ func (w *want) isTrial(t *api.Task) bool {
 		return false
 	}
 	isRetry := t.GetRestarts() > 0 || w.retries.GetNoWayBack()
-	ranBefore := t.GetRunningNs() != 0 && t.GetRunningNs() <= w.service.GetUpdateStatus().GetEndedNs()
+	ranBefore := t.GetRunningNs() != 0 && t.GetRunningNs() < w.service.GetUpdateStatus().GetEndedNs()
 	return isRetry && !ranBefore && !api.Changed(w.trial, t.GetSpec())
 }
 

@@ -169,6 +169,7 @@ func TestRotationReachesEveryTask(t *testing.T) {
 		{"second rotation after a rollback", 2, back, "rotate db=- 20s rotate 10s db=3", "completed 3 3", ""},
 		{"the database changes much later", 2, nil, "rotate 200s db=2", "completed 2 2", ""},
 		{"enough attempts", 3, attempts(3), restarts, "completed 2 2 2", ""},
+		{"one attempt after a rollback", 1, func(s *api.ServiceSpec) { back(s); attempts(1)(s) }, "rotate db=- 5s db=2", "completed 2", ""},
 		{"too few attempts", 1, attempts(2), "rotate db=- 60s db=2", "paused", "retries get key@1, or key@2 if"},
 
 		{"bad value", 3, nil, "rotate", "paused 1 1 1", "retries get key@1, or key@2 if"},

@@ -49,6 +49,8 @@ func (r *reconciler) judge(w *want, slots []slot) {
 	switch {
 	case status.GetState() == api.UpdateState_UPDATE_ROLLING_BACK:
 		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_ROLLBACK_PAUSED, Message: r.whyFailed(why)})
+		// The old versions have just failed too, so the next task may be a trial.
+		w.retries, w.trial = r.cluster.retries(w.service, api.UpdateState_UPDATE_ROLLBACK_PAUSED)
 	case works == nil || !api.Changed(w.spec, works):
 		// No old task needs protection, as in a new service. An update that has lost its way back
 		// pauses all the same, because its failure would otherwise go unreported.
