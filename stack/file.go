@@ -182,7 +182,8 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 		if len(others) > 0 {
 			p.report(f.origin, "Data", "", "services outside the stack get the new value, too: "+some(others), "")
 		}
-		for _, over := range reply.Rotation.GetPassedOver() { // The deploy itself ends the pins of its services.
+		// The deploy itself ends the pins of its services.
+		for _, over := range reply.Rotation.GetPassedOver() {
 			if !slices.ContainsFunc(p.services, func(s *serviceChange) bool { return s.Name == over.Service }) {
 				p.report(f.origin, "Data", "", over.Warning, "")
 			}
