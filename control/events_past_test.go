@@ -41,7 +41,7 @@ func TestPastEventsEqualLiveOnes(t *testing.T) {
 		{"CreateToken", &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER}, 1},
 		{"UpdateNode", &api.UpdateNodeRequest{Reference: "w1", Availability: api.Availability_AVAILABILITY_PAUSE}, 1},
 		{"UpdateNode", &api.UpdateNodeRequest{Reference: "w1", Zone: "dmz"}, 1},
-		{"RemoveSecret", &api.ReferenceRequest{Reference: "db"}, 2},
+		{"RemoveSecret", &api.ReferenceRequest{Reference: "db"}, 3},
 	} {
 		index := w.store.View().Index()
 		do[proto.Message](t, w.Server, c.method, c.request)

@@ -138,7 +138,7 @@ func TestTheRestoreRemembersAStolenManagerThatJoinedAfterTheBackup(t *testing.T)
 
 	v, _ := prepare(t, input(file, c.export(1)))
 	wantAll(t, map[string]bool{
-		"the root key is stolen":    len(v.Tombstone(manager.Id).GetTheft().GetRootCert()) > 0,
+		"the root key is stolen":    len(v.ManagerKeys(v.Tombstone(manager.Id)).GetRoots()) > 0,
 		"the secret is stolen":      len(v.Stolen()) == 1,
 		"the worker was no manager": v.Tombstone(worker.Id).GetCompromised() && !v.Tombstone(worker.Id).WasManager,
 	})

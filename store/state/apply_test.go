@@ -252,7 +252,7 @@ func TestExposureIsDerived(t *testing.T) {
 	}
 	w.ok(store.Delete(w.s.View().Service(w.web.Id)), store.Delete(w.s.View().Task(w.running.Id)), store.Delete(w.s.View().Task(w.webTask.Id)))
 	w.ok(store.Delete(w.s.View().Secret(w.open.Id)))
-	if v := w.s.View(); len(v.Exposures()) != 0 || len(v.SecretVersions(w.open.Id)) != 0 {
+	if v := w.s.View(); len(v.ExposuresByNode(w.worker.Id)) != 0 || len(v.SecretVersions(w.open.Id)) != 0 {
 		t.Fatalf("left: %v %v", v.Exposures(), v.SecretVersions(w.open.Id))
 	}
 }
@@ -268,7 +268,7 @@ func TestExposureOutlivesItsVersion(t *testing.T) {
 	}
 	w.ok(store.Put(&api.Tombstone{Id: w.worker.Id, Role: api.Role_ROLE_WORKER}, 0))
 	w.ok(store.Delete(w.s.View().Node(w.worker.Id)))
-	if len(w.s.View().Exposures()) != 0 {
+	if len(w.s.View().ExposuresByNode(w.worker.Id)) != 0 {
 		t.Fatal("the exposure has outlived both")
 	}
 }

@@ -23,12 +23,17 @@ func rulePut(x *tx, kind api.Kind, old, next Record) error {
 	}
 	switch n := next.(type) {
 	case *api.Cluster:
-		return ruleCluster(x, as[*api.Cluster](old), n)
+		err := ruleCluster(x, as[*api.Cluster](old), n)
+		if err == nil {
+			rulePastKeys(x, as[*api.Cluster](old), n)
+		}
+		return err
 	case *api.Node:
 		return ruleNode(x, as[*api.Node](old), n)
 	case *api.Tombstone:
 		err := ruleTombstone(x, as[*api.Tombstone](old), n)
 		if err == nil {
+			ruleManagerKeys(x, as[*api.Tombstone](old), n)
 			ruleTheft(x, as[*api.Tombstone](old), n)
 		}
 		return err

@@ -171,9 +171,11 @@ func ruleDeleteSecret(x *tx, kind api.Kind, old *api.Secret) error {
 	if err := release(x, services, list[*api.Task](x.txn, api.Kind_KIND_TASK, bySecret, old.GetId())); err != nil {
 		return err
 	}
+	current := as[*api.SecretVersion](x.find(versionsOf(kind), SecretVersionID(old.GetId(), old.GetCurrentVersion())))
 	for _, v := range list[*api.SecretVersion](x.txn, versionsOf(kind), bySecret, old.GetId()) {
 		x.remove(versionsOf(kind), v)
 	}
+	rememberRemoved(x, old, current)
 	forget := func(x *tx) error {
 		forgetExposures(x, list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, bySecret, old.GetId()))
 		return nil
@@ -254,6 +256,11 @@ func ruleDeleteSecretVersion(x *tx, kind api.Kind, old *api.SecretVersion) error
 	x.after = append(x.after, func(x *tx) error {
 		if as[*api.Secret](x.find(secretKind(old.GetConfig()), old.GetSecretId())).GetCurrentVersion() == old.GetVersion() {
 			return refuseDelete(x, kind, old.GetId(), warden.Errorf(warden.CodeInUse, "", "it is the current one"))
+		}
+		// A later version keeps the secret on the list of stolen values. A job's rounds can end that
+		// entry, but they do not end a value from before the job.
+		if s := as[*api.Secret](x.find(api.Kind_KIND_SECRET, old.GetSecretId())); old.GetSupplied() && makerOf(x.txn, s.GetName()) != nil {
+			rememberRemoved(x, s, old)
 		}
 		forgetExposures(x, list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, bySecret, old.GetSecretId()))
 		return nil

@@ -30,9 +30,7 @@ func ruleTheft(x *tx, old, next *api.Tombstone) {
 	next.Theft = &api.HostTheft{}
 	if c := x.cluster(); next.GetWasManager() {
 		next.Theft.UnlockKeyId = c.GetUnlockKeyId()
-		// A rotation since the removal counts only if it has brought another key.
-		replaced := c.GetRootRotation().GetStartedNs() > next.GetRemovedNs() && len(c.GetOldRootKeys()) > 0
-		if c.GetRootPlace() == api.RootPlace_ROOT_PLACE_STATE && !replaced {
+		if c.GetRootPlace() == api.RootPlace_ROOT_PLACE_STATE && !rootReplacedSince(c, next.GetRemovedNs()) {
 			next.Theft.RootCert = c.GetRootCert()
 		}
 		exposeToManager(x, next)
@@ -57,9 +55,10 @@ func markEarlierThefts(x *tx) error {
 	return nil
 }
 
-// exposeToManager records that a removed manager knew every secret outside guarded zones. A secret
-// can have many versions, so only these get an exposure: the newest one, the newest supplied one,
-// and those with a valid certificate.
+// exposeToManager records that a removed manager knew every secret outside guarded zones. These
+// versions get an exposure: the newest one, the newest supplied one, and those with a valid
+// certificate. From warden.HostHistoryVersion on, so do all others, except those that a job or a
+// period has made. A silent manager may have an older version, and a file may still hold its value.
 func exposeToManager(x *tx, t *api.Tombstone) {
 	for s := range every[*api.Secret](x.txn, api.Kind_KIND_SECRET) {
 		if s.GetGuarded() {
@@ -69,12 +68,13 @@ func exposeToManager(x *tx, t *api.Tombstone) {
 			func(v *api.SecretVersion) bool { return v.GetMeta().GetCreatedNs() > t.GetRemovedNs() })
 		slices.SortFunc(known, func(a, b *api.SecretVersion) int { return cmp.Compare(b.GetVersion(), a.GetVersion()) })
 		supplied := slices.IndexFunc(known, (*api.SecretVersion).GetSupplied)
+		renewed := s.GetRotateEveryNs() != 0 || makerOf(x.txn, s.GetName()) != nil
 		for i, v := range known {
-			id := ExposureID(t.GetId(), s.GetId(), v.GetVersion())
+			e := managerExposure(t.GetId(), s, v)
+			lasting := x.version() >= warden.HostHistoryVersion && (v.GetSupplied() || !renewed)
 			certified := cmp.Or(v.GetLeaf().GetNotAfterNs(), v.GetNotAfterNs()) > x.now
-			if (i == 0 || i == supplied || certified) && x.find(api.Kind_KIND_EXPOSURE, id) == nil {
-				x.store(api.Kind_KIND_EXPOSURE, nil, &api.Exposure{Id: id, NodeId: t.GetId(), SecretId: s.GetId(), SecretName: s.GetName(),
-					Version: v.GetVersion(), Registry: s.GetLogin().GetRegistry()})
+			if (i == 0 || i == supplied || certified || lasting) && x.find(api.Kind_KIND_EXPOSURE, e.Id) == nil {
+				x.store(api.Kind_KIND_EXPOSURE, nil, e)
 			}
 		}
 	}
@@ -100,11 +100,14 @@ func theftOf(x *tx, e *api.Exposure, t *api.Tombstone) *api.Theft {
 
 // endedByRounds reports whether a job with a seed has replaced the value in the outside system.
 // That system accepts the previous value too, so this takes two rounds. A certificate stays valid
-// after its replacement.
+// after its replacement, and so may a value whose job has reported a problem.
 func endedByRounds(x *tx, e *api.Exposure, theft *api.Theft) bool {
 	s := as[*api.Secret](x.find(api.Kind_KIND_SECRET, e.GetSecretId()))
 	job := makerOf(x.txn, s.GetName())
 	if theft.GetSupplied() || theft.GetLeaf() != nil || job.GetSpec().GetTask().GetMakes().GetSeed() == "" || !job.GetRounds().Settled() {
+		return false
+	}
+	if job.GetRounds().GetEvictionProblem() != "" {
 		return false
 	}
 	// After a restore, the stolen version can have a higher number than its successor.

@@ -45,7 +45,7 @@ func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure, seesToken
 		c.add("key of zone "+e.node.Zone, "valid until an owner runs `wardenctl zone rotate-key`")
 	}
 	if e.knew {
-		c.addManagerKeys(v.Cluster(), e.index)
+		c.addManagerKeys(v.Cluster(), v.ManagerKeys(e.tombstone), e.index)
 	} else {
 		c.addTaskData(e)
 		c.addTokens(v.Cluster(), e)
@@ -57,7 +57,8 @@ func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure, seesToken
 // hostFiles names the credentials that a host can have without the cluster's knowledge.
 func hostFiles(manager bool) string {
 	if manager {
-		return "credentials for discovery, for receivers of logs and for the unlock program, the key in --tls-key, operators' contexts and Docker folders"
+		return "credentials for discovery, for receivers of logs and for the unlock program, the key in --tls-key, " +
+			"a backup key or root key file that was used there, operators' contexts and Docker folders"
 	}
 	return "credentials for discovery and for receivers of logs, operators' contexts and Docker folders"
 }
@@ -103,15 +104,21 @@ func (c *credentials) addTokens(cluster *api.Cluster, e *eviction) {
 	c.add("tokens of tasks", state)
 }
 
-func (c *credentials) addManagerKeys(cluster *api.Cluster, removedAt uint64) {
+func (c *credentials) addManagerKeys(cluster *api.Cluster, had *api.ManagerKeys, removedAt uint64) {
 	replaced := "replaced"
 	if cluster.GetRotatedIndex() < removedAt {
 		replaced = "not replaced yet"
 	}
-	switch cluster.GetRootPlace() {
-	case api.RootPlace_ROOT_PLACE_STATE:
+	switch state := stateOfRoots(cluster, had.GetRoots()); {
+	case state == rootInUse && cluster.GetRootPlace() == api.RootPlace_ROOT_PLACE_STATE:
 		c.add("root CA key", "valid until you run `wardenctl swarm ca --rotate`")
-	case api.RootPlace_ROOT_PLACE_HSM:
+	case state != rootsUntrusted:
+		c.add("root CA key", "still valid: "+state.step(cluster))
+	}
+	if hadOldRoot(cluster, had) {
+		c.add("earlier root CA key", "valid for each program outside the cluster that still trusts an earlier root")
+	}
+	if len(had.GetHsmRoots()) > 0 {
 		c.add("PIN and access to the HSM", "valid until you change them at the HSM")
 	}
 	if cluster.GetIssuingExposed() {
@@ -133,7 +140,7 @@ func (c *credentials) addManagerKeys(cluster *api.Cluster, removedAt uint64) {
 		c.add("key for the tokens of tasks", "valid for any token until the verifiers have the keys that remain after that rotation. "+
 			"Revoke the sessions that a cloud or Vault has granted until then")
 	}
-	if cluster.GetAutolock() {
+	if hadUnlockKey(cluster, had) {
 		c.add("unlock key", "if it was entered on that host, valid until you run `wardenctl swarm unlock-key --rotate`")
 	}
 	c.add("settings of all services", "a password in a variable, a config or the options of a volume is valid until you change it")

@@ -23,7 +23,7 @@ func takeFingerprints(ctx context.Context, s *core.Call, reply *api.RemoveNodeRe
 	}
 }
 
-// listExposures puts the exposures of a removed worker into the reply.
+// listExposures puts the exposures of a removed node into the reply.
 //
 // A node keeps one exposure for each name that it ever had, so deploys that give each value a new
 // name add exposures without end. The reply must still fit into a message, so it has at most
@@ -42,13 +42,20 @@ func listExposures(reply *api.RemoveNodeReply, v *store.View, all []*api.Exposur
 
 // listManagersSecrets puts the secret versions that a removed manager knew into the reply. If the
 // theft is noticed late, the list leaves out the versions that were stored after the removal.
-// `node rm --rotate --generate` would otherwise overwrite these safe values with random ones.
+// `node rm --rotate --generate` would otherwise overwrite these safe values with random ones. The
+// list of a compromised manager also has removed secrets.
 func listManagersSecrets(reply *api.RemoveNodeReply, v *store.View, t *api.Tombstone) {
 	all := allSecrets(v, t.Id)
 	known := slices.DeleteFunc(slices.Clone(all), func(e *api.Exposure) bool {
 		return markedLate(t) && !v.Had(t, v.SecretVersion(e.SecretId, e.Version))
 	})
-	reply.Exposures, reply.OlderExposures = fitting(known, exposuresBytesMax)
+	var removed []*api.Exposure
+	for _, e := range v.ExposuresByNode(t.Id) {
+		if t.Compromised && v.SecretVersion(e.SecretId, e.Version) == nil {
+			removed = append(removed, e)
+		}
+	}
+	listExposures(reply, v, slices.Concat(known, removed))
 	if reply.AllSecrets = len(known) == len(all); reply.AllSecrets {
 		return
 	}

@@ -114,13 +114,14 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 					"Check that you meant this node, because %s", t.Id, removalTime(t), findRenamed(ref)))
 		}
 	}
-	if e.knew { // A manager's list does not come from exposures, so it has none of the gaps below.
-		return
-	}
 	if markedLate(t) {
+		search := "wardenctl audit ls --kind exposure --object " + t.Id
+		if e.knew {
+			search = "wardenctl audit ls --kind secret"
+		}
 		reply.Todo = append(reply.Todo,
 			clusterhealth.AboutIncomplete+"it lacks the versions and registry passwords that were removed or replaced. "+
-				"`wardenctl audit ls --kind exposure --object "+t.Id+"` shows those that the audit log still has")
+				"`"+search+"` shows those that the audit log still has")
 	}
 	// The time of the join is unknown for a node that was removed earlier.
 	if r := v.Cluster().GetRestore(); r != nil && e.node.GetMeta().GetCreatedNs() <= r.KnownNs && t.RemovedNs > r.KnownNs {
@@ -128,10 +129,13 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 		if r.Exported {
 			source = "from a backup and an export of the audit log"
 		}
+		step := "Rotate the secrets of each service that ran in zone " + t.Zone + " during that time"
+		if e.knew {
+			step = "Revoke each value that was stored during that time"
+		}
 		reply.Todo = append(reply.Todo,
-			fmt.Sprintf("%sthe cluster was restored %s, and does not know what the node got between %s and the restore. "+
-				"Rotate the secrets of each service that ran in zone %s during that time",
-				clusterhealth.AboutIncomplete, source, warden.FormatTime(time.Unix(0, r.KnownNs)), t.Zone))
+			fmt.Sprintf("%sthe cluster was restored %s, and does not know what the node got between %s and the restore. %s",
+				clusterhealth.AboutIncomplete, source, warden.FormatTime(time.Unix(0, r.KnownNs)), step))
 	}
 }
 

@@ -266,12 +266,14 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 		if t.Role == api.Role_ROLE_MANAGER {
 			reply.Warnings = evenManagers(countManagers(s.Seen()))
 		}
+		had := s.Seen().ManagerKeys(t)
+		reply.Todo = append(reply.Todo, earlierKeysTodo(s.Seen().Cluster(), had)...)
 		listManagersSecrets(reply, s.Seen(), t)
 		reply.Todo = slices.Concat(reply.Todo, changeLogins(reply.Exposures), exportAgain(s.Seen()))
 		if r.Compromised {
 			reply.Todo = append(reply.Todo, checkAdminsWork()...)
 		}
-		if r.Compromised && s.Seen().Cluster().GetAutolock() {
+		if r.Compromised && hadUnlockKey(s.Seen().Cluster(), had) {
 			reply.Todo = append(reply.Todo,
 				"replace the unlock key with `wardenctl swarm unlock-key --rotate`: the attacker may have seen it on that host")
 		}

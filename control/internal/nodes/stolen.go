@@ -1,9 +1,8 @@
 package nodes
 
 import (
-	"bytes"
-	"crypto/x509"
 	"slices"
+	"strings"
 
 	"warden/api"
 	"warden/control/internal/report"
@@ -14,16 +13,18 @@ import (
 // use. v must show all zones.
 func ReportStolen(r report.Status, v *store.View) {
 	c := v.Cluster()
-	var root, unlock, further []string
+	root, hsm := map[rootState][]string{}, map[rootState][]string{}
+	var unlock, further []string
 	shown := 0
 	for _, t := range v.Tombstones() {
 		if t.Theft == nil {
 			continue
 		}
-		if trustsKeyOf(c, t.Theft.RootCert) {
-			root = append(root, t.Hostname)
-		}
-		if c.GetAutolock() && t.Theft.UnlockKeyId == c.UnlockKeyId {
+		had := v.ManagerKeys(t)
+		inState, inHSM := stateOfRoots(c, had.GetRoots()), stateOfRoots(c, had.GetHsmRoots())
+		root[inState] = append(root[inState], t.Hostname)
+		hsm[inHSM] = append(hsm[inHSM], t.Hostname)
+		if hadUnlockKey(c, had) {
 			unlock = append(unlock, t.Hostname)
 		}
 		if t.Theft.Revoked {
@@ -33,11 +34,7 @@ func ReportStolen(r report.Status, v *store.View) {
 			further = append(further, t.Hostname)
 			continue
 		}
-		kinds := "passwords in variables, configs and volumes; join tokens of other zones; " + hostFiles(t.WasManager)
-		if t.WasManager && c.GetRootPlace() == api.RootPlace_ROOT_PLACE_HSM {
-			kinds = "the PIN of the HSM; " + kinds
-		}
-		r.Usable("any other credential that was on "+t.Hostname+" ("+kinds+")",
+		r.Usable("any other credential that was on "+t.Hostname+" ("+otherCredentials(c, t, had)+")",
 			"replace those that the host had, give `wardenctl swarm ca crl` to outside programs that trust node certificates, "+
 				"and then run `wardenctl secret revoked --node "+t.Id+"`")
 	}
@@ -47,16 +44,29 @@ func ReportStolen(r report.Status, v *store.View) {
 		}
 	}
 	add("any other credential that was on ", further, "their steps appear once you have done those above")
-	add("the root CA key, stolen from ", root, "run `wardenctl swarm ca --rotate`, and wait until the rotation has ended")
+	for _, state := range []rootState{rootInUse, rootLeaving} {
+		add("the root CA key, stolen from ", root[state], state.step(c))
+		add("the root CA key in the HSM, or a CA that it has signed for ", hsm[state], state.step(c))
+	}
 	add("the unlock key, if it was entered on ", unlock, "run `wardenctl swarm unlock-key --rotate`")
 }
 
-// trustsKeyOf reports whether a root that the cluster trusts has the key of the certificate.
-func trustsKeyOf(c *api.Cluster, certificate []byte) bool {
-	stolen, err := x509.ParseCertificate(certificate)
-	if err != nil {
-		return false
+// otherCredentials names what a compromised host may have had, and only an admin can declare ended.
+func otherCredentials(c *api.Cluster, t *api.Tombstone, had *api.ManagerKeys) string {
+	var kinds []string
+	if len(had.GetHsmRoots()) > 0 {
+		kinds = append(kinds, "the PIN of the HSM")
 	}
-	hasKey := func(root []byte) bool { return bytes.Contains(root, stolen.RawSubjectPublicKeyInfo) }
-	return hasKey(c.RootCert) || slices.ContainsFunc(c.OldRoots, func(old *api.OldRoot) bool { return old.LeftNs == 0 && hasKey(old.Cert) })
+	if hadOldRoot(c, had) {
+		kinds = append(kinds, "an earlier root CA, which outside programs must stop trusting")
+	}
+	if markedLate(t) {
+		kinds = append(kinds, "secrets that were removed before the theft was noticed")
+	}
+	// A tombstone does not say when its node joined, so this includes the nodes that joined later.
+	if c.GetRestore() != nil && t.RemovedNs > c.Restore.KnownNs {
+		kinds = append(kinds, "secrets that the restore has lost")
+	}
+	kinds = append(kinds, "passwords in variables, configs and volumes", "join tokens of other zones", hostFiles(t.WasManager))
+	return strings.Join(kinds, "; ")
 }
