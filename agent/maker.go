@@ -27,6 +27,8 @@ type making struct {
 	// values is nil unless the task is complete and the node has its values.
 	values map[string]sensitive.Bytes
 	expiry *time.Timer // wipes values
+	// problem is what a complete task has written to warden.ProblemFile.
+	problem string
 }
 
 // newMaking returns the state of a task that has just arrived. record is nil for an adopted task.
@@ -72,6 +74,9 @@ func (a *Agent) addNext(spec *executor.Spec, record *api.Task) error {
 	}
 	if a.cfg.Guard != nil {
 		return invalid("a guarded node runs no job that makes secrets")
+	}
+	if len(spec.Env) < warden.EnvMax-1 { // The task's identity may need the last place.
+		spec.Env = append(slices.Clip(spec.Env), warden.ProblemVariable+"="+warden.NextDir+"/"+warden.ProblemFile)
 	}
 	values := record.GetSpec().Values(0)
 	values.Program = spec.Program // A placeholder may have changed the target of a mount.
@@ -121,11 +126,8 @@ func (t *task) takeMade() error {
 	if !ok {
 		return warden.Errorf(warden.CodeUnsupported, "", "the node's executor gives tasks no %s", warden.NextDir)
 	}
-	var files []string
-	for _, name := range makes.GetSecrets() {
-		files = append(files, makes.File(name))
-	}
-	written, err := maker.TakeNext(files)
+	files := filesOf(makes)
+	written, err := maker.TakeNext(append(files, warden.ProblemFile))
 	if err != nil {
 		return err
 	}
@@ -135,19 +137,58 @@ func (t *task) takeMade() error {
 			values[name] = value
 		}
 	}
+	problem := problemIn(written, files)
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	if t.stopping {
 		wipeValues(values)
 		return nil
 	}
-	t.making.values = values
+	t.making.values, t.making.problem = values, problem
 	t.making.expiry = time.AfterFunc(makes.Timeout(), func() {
 		t.a.mu.Lock()
 		defer t.a.mu.Unlock()
 		t.making.wipe()
 	})
 	return nil
+}
+
+// takeProblem returns the problem that a maker's failed task has reported, with a colon before it.
+// It returns "" if there is none, and for another task.
+func (t *task) takeProblem() string {
+	t.a.mu.Lock()
+	makes := t.record.GetSpec().GetMakes()
+	t.a.mu.Unlock()
+	maker, ok := t.exec.(executor.Maker)
+	if makes == nil || !ok {
+		return ""
+	}
+	written, _ := maker.TakeNext([]string{warden.ProblemFile}) // The task has failed in any case.
+	defer wipeValues(written)
+	if problem := problemIn(written, filesOf(makes)); problem != "" {
+		return ": " + problem
+	}
+	return ""
+}
+
+// problemIn returns the report among a task's files, unless a secret has the report's file name.
+func problemIn(written map[string]sensitive.Bytes, secretFiles []string) (problem string) {
+	if report, ok := written[warden.ProblemFile]; ok && !slices.Contains(secretFiles, warden.ProblemFile) {
+		_ = report.Use(func(b []byte) error { // fails only after a wipe
+			problem = api.ProblemText(string(b))
+			return nil
+		})
+		report.Wipe()
+	}
+	return problem
+}
+
+// filesOf returns the file names of the secrets that a maker makes, in their order.
+func filesOf(makes *api.Making) (files []string) {
+	for _, name := range makes.GetSecrets() {
+		files = append(files, makes.File(name))
+	}
+	return files
 }
 
 // Collect returns the values of a maker's complete task, sorted by name.
@@ -158,7 +199,7 @@ func (s *session) Collect(_ context.Context, req *api.CollectRequest) (*api.Coll
 	if t == nil || t.making.values == nil || t.status.GetState() != api.TaskState_TASK_COMPLETE {
 		return nil, warden.Errorf(warden.CodeNotFound, "", "the node does not have the values of the task")
 	}
-	reply := &api.CollectReply{}
+	reply := &api.CollectReply{Problem: t.making.problem}
 	for _, name := range slices.Sorted(maps.Keys(t.making.values)) {
 		if err := t.making.values[name].Use(func(b []byte) error {
 			reply.Values = append(reply.Values, &api.MadeValue{Name: name, Data: bytes.Clone(b)})

@@ -174,6 +174,28 @@ func TestBadOutputFailsAMaker(t *testing.T) {
 	}
 }
 
+func TestAMakerReportsAProblem(t *testing.T) {
+	report := func(text, value string) func(string) error {
+		return func(dir string) error {
+			return errors.Join(os.WriteFile(filepath.Join(dir, warden.ProblemFile), []byte(text), 0o600), files("a", []byte(value))(dir))
+		}
+	}
+	for written, want := range map[string]string{
+		"": "", "not\x1b\xff\r\nrevoked\n": "not revoked", strings.Repeat("x", 4000): strings.Repeat("x", warden.ProblemMax),
+	} {
+		m := newMaker(t, "host")
+		m.end(0, report(written, "canary"))
+		m.awaitState(m.id, api.TaskState_TASK_COMPLETE)
+		if reply, err := m.agent.Collect(m.id); err != nil || reply.Problem != want || len(reply.Values) != 1 {
+			t.Errorf("Collect() = %v, %v, want one value and the problem %q", reply, err, want)
+		}
+	}
+	// The empty value of a command that has failed does not hide the report.
+	m := newMaker(t, "host")
+	m.end(3, report("rate limit\n", ""))
+	m.failed("exit code 3: rate limit")
+}
+
 func TestAFailedMakerLeavesNoValues(t *testing.T) {
 	m := newMaker(t, "host")
 	task := m.end(3, files("a", []byte("canary")))

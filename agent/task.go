@@ -403,7 +403,7 @@ func (t *task) finish(exit executor.Exit, err error) {
 	case exit.Signal != "":
 		t.setExit(api.TaskState_TASK_FAILED, "failed", "ended by "+exit.Signal+after, exit)
 	case exit.Code != 0:
-		t.setExit(api.TaskState_TASK_FAILED, "failed", fmt.Sprintf("exit code %d%s", exit.Code, after), exit)
+		t.setExit(api.TaskState_TASK_FAILED, "failed", fmt.Sprintf("exit code %d%s%s", exit.Code, after, t.takeProblem()), exit)
 	default:
 		if err := t.takeMade(); err != nil {
 			t.setExit(api.TaskState_TASK_FAILED, "failed", err.Error(), exit)

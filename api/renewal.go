@@ -3,6 +3,9 @@ package api
 import (
 	"slices"
 	"strings"
+	"unicode"
+
+	"warden"
 )
 
 // HeldText says what the round of a job waits for. services is Renewal.held_by. The text completes
@@ -20,6 +23,12 @@ func (r *CollectReply) Wipe() {
 	for _, value := range r.GetValues() {
 		clear(value.GetData())
 	}
+}
+
+// ProblemText turns the content of warden.ProblemFile into one short line of printable characters.
+func ProblemText(written string) string {
+	words := strings.FieldsFunc(strings.ToValidUTF8(written, " "), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
+	return warden.Cut(strings.Join(words, " "), warden.ProblemMax)
 }
 
 // GuardedRoundsHint is the hint for a job with rounds in a guarded zone.

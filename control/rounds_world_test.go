@@ -27,6 +27,7 @@ type renewing struct {
 	mu      sync.Mutex // guards the fields below
 	down    map[string]bool
 	written map[string][]*api.MadeValue // by task ID
+	problem string                      // what each complete task reports
 }
 
 func newRenewing(t *testing.T) *renewing {
@@ -51,7 +52,7 @@ func (w *renewing) lead() {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if values, kept := w.written[r.TaskId]; kept {
-				return api.Clone(&api.CollectReply{Values: values}), nil
+				return api.Clone(&api.CollectReply{Values: values, Problem: w.problem}), nil
 			}
 			return nil, warden.Errorf(warden.CodeNotFound, "", "no values")
 		})

@@ -36,9 +36,13 @@ func Service(s *api.Service, r *api.Rollout) Object {
 		members = append(members, Member{"PreviousSpec", ServiceSpec(spec)}, Member{"PreviousSpecVersion", p.GetSpecVersion()})
 	}
 	if r := s.GetRounds(); r != nil {
-		members = append(members, Member{"Rounds", Object{{"Running", r.GetOpen() != 0}, {"ScheduledAt", Stamp(r.GetScheduledNs())},
+		rounds := Object{{"Running", r.GetOpen() != 0}, {"ScheduledAt", Stamp(r.GetScheduledNs())},
 			{"BegunAt", Stamp(r.GetBegunNs())}, {"EndedAt", Stamp(r.GetEndedNs())}, {"SucceededAt", Stamp(r.GetSucceededNs())},
-			{"Failures", r.GetFailures()}, {"Message", r.GetMessage()}, {"Owed", r.GetOwed()}, {"Cause", r.GetCause().Word()}}})
+			{"Failures", r.GetFailures()}, {"Message", r.GetMessage()}, {"Owed", r.GetOwed()}, {"Cause", r.GetCause().Word()}}
+		if problem := r.GetEvictionProblem(); problem != "" {
+			rounds = append(rounds, Member{"EvictionProblem", problem})
+		}
+		members = append(members, Member{"Rounds", rounds})
 	}
 	return record(s.GetId(), s.GetMeta(), append(members, lostVolumes(s)...)...)
 }

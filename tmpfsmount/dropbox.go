@@ -35,8 +35,10 @@ func NewDropbox() (Dropbox, error) {
 
 // Read returns the contents of all files by name. The caller must wipe them. Each entry must be a
 // regular file that has one of the names and from 1 to warden.SecretBytesMax bytes, and all files
-// together may have warden.MadeBytesMax bytes. No error contains a part of a file. Errors:
-// CodeInvalid, CodeTooLarge, CodeInternal.
+// together may have warden.MadeBytesMax bytes. No error contains a part of a file.
+//
+// An empty warden.ProblemFile counts as missing. If names has only that file, Read ignores all
+// other entries. Errors: CodeInvalid, CodeTooLarge, CodeInternal.
 func (d Dropbox) Read(names []string) (_ map[string]sensitive.Bytes, err error) {
 	const op = "listing the files"
 	fd, err := unix.Openat(int(d.Mount.Fd()), ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
@@ -50,6 +52,10 @@ func (d Dropbox) Read(names []string) (_ map[string]sensitive.Bytes, err error) 
 		return nil, fail(op, err)
 	}
 	slices.Sort(found)
+	// A task that has failed may have left anything beside its report.
+	if slices.Equal(names, []string{warden.ProblemFile}) {
+		found = slices.DeleteFunc(found, func(name string) bool { return name != warden.ProblemFile })
+	}
 	values, total := map[string]sensitive.Bytes{}, int64(0)
 	defer func() {
 		for _, value := range values {
@@ -62,6 +68,9 @@ func (d Dropbox) Read(names []string) (_ map[string]sensitive.Bytes, err error) 
 		var st unix.Stat_t
 		if err := unix.Fstatat(fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 			return nil, fail(op, err)
+		}
+		if name == warden.ProblemFile && st.Size == 0 { // A shell's `2>` creates it in any case.
+			continue
 		}
 		total += st.Size
 		if err := checkDropped(name, st, names, total); err != nil {

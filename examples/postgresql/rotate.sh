@@ -37,6 +37,9 @@ SQL
   if [ "$WARDEN_ROUND" = eviction ] || [ "$WARDEN_ROUND" = restore ]; then
     echo "ALTER ROLE $user NOLOGIN;"
     echo "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = '$user';"
+    # That function only warns if a session does not end in time.
+    echo "DO \$\$ BEGIN IF EXISTS (SELECT FROM pg_stat_activity WHERE usename = '$user') THEN"
+    echo "  RAISE 'a session of $user has not ended'; END IF; END \$\$;"
   fi
   # \password reads the next two lines, and sends only a hash, so no log can have the password.
   printf '%s\n' "\\password $user" "$password" "$password" "ALTER ROLE $user LOGIN;"

@@ -141,6 +141,9 @@ func stepRound(x *tx, o *api.Operation) error {
 		return invalid("the cause of the round is unknown")
 	case request != nil:
 		r = r.Requested(request.GetCause(), request.GetNewSeed(), m, x.now)
+		if request.GetCause() == api.RoundCause_ROUND_CAUSE_EVICTION {
+			r.EvictionProblem = ""
+		}
 		r.VolumeRestored = r.VolumeRestored && request.GetCause() != api.RoundCause_ROUND_CAUSE_RESTORE
 	case begin != nil:
 		r = r.Begun(begin.GetId(), x.now)
@@ -150,8 +153,12 @@ func stepRound(x *tx, o *api.Operation) error {
 				return err
 			}
 		}
+		evicting := r.GetOpenCause() == api.RoundCause_ROUND_CAUSE_EVICTION
 		r = r.Ended(end, m != nil, x.now)
 		r.Message = warden.Cut(r.Message, statusTextMax)
+		if x.version() >= warden.RoundProblemsVersion && evicting && end.GetHasProblem() {
+			r.EvictionProblem = r.Message
+		}
 	}
 	setRounds(x, s, r)
 	return nil

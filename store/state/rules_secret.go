@@ -257,8 +257,8 @@ func ruleDeleteSecretVersion(x *tx, kind api.Kind, old *api.SecretVersion) error
 		if as[*api.Secret](x.find(secretKind(old.GetConfig()), old.GetSecretId())).GetCurrentVersion() == old.GetVersion() {
 			return refuseDelete(x, kind, old.GetId(), warden.Errorf(warden.CodeInUse, "", "it is the current one"))
 		}
-		// A later version keeps the secret on the list of stolen values. A job's rounds can end that
-		// entry, but they do not end a value from before the job.
+		// A later version keeps the secret on the list of stolen values. A job's rounds can end
+		// that entry, but they do not end a value from before the job.
 		if s := as[*api.Secret](x.find(api.Kind_KIND_SECRET, old.GetSecretId())); old.GetSupplied() && makerOf(x.txn, s.GetName()) != nil {
 			rememberRemoved(x, s, old)
 		}

@@ -6,8 +6,11 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -161,6 +164,38 @@ func (s *outsideStory) startPebble(t *testing.T) (root string) {
 	return root
 }
 
+// limitOrders puts a proxy on port 14001 before the CA. The proxy refuses an order as Let's Encrypt
+// does at its rate limit, once the returned number of orders is used up.
+func (s *outsideStory) limitOrders(t *testing.T) (left *atomic.Int64) {
+	left = new(atomic.Int64)
+	left.Store(math.MaxInt64)
+	address := s.outside.IP + ":14000"
+	pebble := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: address})
+	pebble.Transport = s.transport(address, s.ca)
+	s.serveTLS(t, ":14001", &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/order-plz" || left.Add(-1) >= 0 {
+			pebble.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusTooManyRequests)
+		fmt.Fprint(w, `{"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many certificates already issued", "status": 429}`)
+	})})
+	return left
+}
+
+// serveTLS runs the server on the outside machine until the test ends.
+func (s *outsideStory) serveTLS(t *testing.T, address string, server *http.Server) {
+	l, err := s.outside.Listen(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	// ends with Close
+	serving.Go(func() { _ = server.ServeTLS(l, filepath.Join(s.dir, "cert.pem"), filepath.Join(s.dir, "key.pem")) })
+	t.Cleanup(func() { server.Close(); serving.Wait() })
+}
+
 // failNextChallenge points the domain at the CA's own closed port, until a challenge has failed.
 func (s *outsideStory) failNextChallenge(t *testing.T) {
 	s.run(t, `point() { curl -fsS -d "{\"ip\": \"$1\"}" http://127.0.0.1:8055/set-default-ipv4; }
@@ -170,9 +205,9 @@ func (s *outsideStory) failNextChallenge(t *testing.T) {
 
 func (s *outsideStory) acme(t *testing.T) {
 	s.showLogsOnFailure(t, "site_acme", "site_http", "site_https")
-	root := s.startPebble(t)
+	root, ordersLeft := s.startPebble(t), s.limitOrders(t)
 	settings := []string{"NGINX_IMAGE=" + s.image, "LEGO_IMAGE=" + s.image, "DOMAIN=WWW.bücher.test",
-		"EMAIL=admin@example.test", "ACME_SERVER=https://" + s.outside.IP + ":14000/dir", "ACME_CA=" + s.ca}
+		"EMAIL=admin@example.test", "ACME_SERVER=https://" + s.outside.IP + ":14001/dir", "ACME_CA=" + s.ca}
 	deploy := func(want string, variables ...string) {
 		t.Helper()
 		s.deploy(t, "acme", "site", 0, want, append(variables, settings...)...)
@@ -259,11 +294,25 @@ func (s *outsideStory) acme(t *testing.T) {
 	if log := out + stderr; !strings.Contains(log, "Trying to solve") || strings.Contains(log, "already valid") {
 		t.Errorf("want a challenge for each certificate, so that the account's key alone gets none:\n%s", log)
 	}
+	// evict runs the round of an eviction with so many orders left, and wants words in its errors.
+	evict := func(orders int64, words ...string) {
+		t.Helper()
+		ordersLeft.Store(orders)
+		defer ordersLeft.Store(math.MaxInt64)
+		_, stderr, _ := s.m.Try("secret", "rotate", "--timeout", "3m", "--job", "--compromised", "site_tls")
+		t.Log(stderr)
+		wantWords(t, "the errors of the round", stderr, words...)
+	}
+	const limited = "rateLimited :: too many certificates already issued"
+	evict(0, "NOT REVOKED: the present certificate stays in use", limited)
+	status, _, _ := s.m.Try("status")
+	wantWords(t, "the status at the rate limit", status, "NOT REVOKED", limited)
+	statuses("Revoked", "Valid")
 	renewed(func() {
 		s.failNextChallenge(t)
 		shell(t, s.m, "/", "wardenctl secret rotate --timeout 3m --job --compromised site_tls")
 	})
-	testcluster.AwaitOutput(t, s.m, "the order has failed", "service", "logs", "site_acme")
+	testcluster.AwaitOutput(t, s.m, "the order has failed; trying once more", "service", "logs", "site_acme")
 	versions("3 2")
 	statuses("Revoked", "Revoked", "Valid")
 	testcluster.AwaitOutput(t, s.m, "the earlier certificates are revoked", "service", "logs", "site_acme")
@@ -272,9 +321,9 @@ func (s *outsideStory) acme(t *testing.T) {
 	// other account revoke.
 	const unknownKey = "openssl ecparam -name prime256v1 -genkey -noout | wardenctl secret rotate site_account -"
 	shell(t, s.m, "/", unknownKey)
-	renewed(func() { s.ctl(t, "secret", "rotate", "--job", "--compromised", "site_tls") })
+	renewed(func() { evict(2, "job site_acme has reported a problem: NOT REVOKED: 1 of the earlier certificates") })
 	statuses("Revoked", "Revoked", "Valid", "Valid")
-	testcluster.AwaitOutput(t, s.m, "NOT REVOKED", "service", "logs", "site_acme")
+	testcluster.AwaitOutput(t, s.m, "BEGIN CERTIFICATE", "service", "logs", "site_acme")
 	// An unknown key, as after a change of the CA, is replaced once.
 	shell(t, s.m, "/", unknownKey)
 	renewed(func() { deploy("updated service site_acme", "CHECK_EVERY=1s", "RENEW_DAYS=91") })
@@ -289,6 +338,12 @@ func (s *outsideStory) acme(t *testing.T) {
 	}
 	stop()
 	load.Wait()
+
+	// A value that somebody stores by hand lacks the job's list, and this CA cannot revoke it.
+	deploy("updated service site_acme")
+	shell(t, s.m, s.dir, "cat cert.pem key.pem | wardenctl secret rotate site_tls -")
+	s.ctl(t, "secret", "rotate", "--job", "site_tls")
+	evict(1, "the order for a second attempt has failed too: "+limited, "MAYBE NOT REVOKED")
 	s.ctl(t, "stack", "rm", "site")
 	if left := s.secret(t, "site_", "Name"); left != "" {
 		t.Errorf("stack rm has left the secrets %q", left)
@@ -301,10 +356,6 @@ func (s *outsideStory) serveValue(t *testing.T) (set func(status int, body strin
 	s.ctl(t, "identity", "rotate")
 	clients := x509.NewCertPool()
 	clients.AppendCertsFromPEM([]byte(s.ctl(t, "identity", "bundle")))
-	l, err := s.outside.Listen(":8200")
-	if err != nil {
-		t.Fatal(err)
-	}
 	var answer atomic.Pointer[func(http.ResponseWriter)]
 	server := &http.Server{TLSConfig: &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients},
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -313,10 +364,7 @@ func (s *outsideStory) serveValue(t *testing.T) (set func(status int, body strin
 			}
 			(*answer.Load())(w)
 		})}
-	var serving sync.WaitGroup
-	// ends with Close
-	serving.Go(func() { _ = server.ServeTLS(l, filepath.Join(s.dir, "cert.pem"), filepath.Join(s.dir, "key.pem")) })
-	t.Cleanup(func() { server.Close(); serving.Wait() })
+	s.serveTLS(t, ":8200", server)
 	return func(status int, body string) {
 		answer.Store(new(func(w http.ResponseWriter) {
 			w.WriteHeader(status)

@@ -228,7 +228,7 @@ func (l *loop) commit(ctx context.Context, t *api.Task) error {
 		err = warden.Errorf(warden.CodeNotFound, "", "the node has lost the values before the managers could collect them")
 	case err == nil:
 		var ops []*api.Operation
-		if ops, err = finish(l.server, v, s, t, reply.GetValues()); err == nil {
+		if ops, err = finish(l.server, v, s, t, reply); err == nil {
 			err = l.propose(ctx, "finish round", ops)
 		}
 	}

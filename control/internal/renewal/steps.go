@@ -33,14 +33,14 @@ func begin(c *core.Server, v *store.View, s *api.Service) (ops []*api.Operation,
 
 // finish returns the operations that store the values of a maker's task, and end the round. The
 // values come from a node, which may be hostile. An error says why the round has failed.
-func finish(c *core.Server, v *store.View, s *api.Service, t *api.Task, values []*api.MadeValue) ([]*api.Operation, error) {
+func finish(c *core.Server, v *store.View, s *api.Service, t *api.Task, reply *api.CollectReply) ([]*api.Operation, error) {
 	refuse := func(format string, args ...any) ([]*api.Operation, error) {
 		return nil, warden.Errorf(warden.CodeInvalid, "", format, args...)
 	}
 	m, total, written := s.Spec.Task.Makes, 0, map[string]bool{}
 	end := &api.EndRound{ServiceId: s.Id, Id: s.Rounds.Open, TaskId: t.Id}
 	ops := []*api.Operation{{Of: &api.Operation_EndRound{EndRound: end}}}
-	for _, value := range values {
+	for _, value := range reply.GetValues() {
 		switch total += len(value.Data); {
 		case !slices.Contains(m.Secrets, value.Name):
 			return nil, warden.Errorf(warden.CodeDenied, "", "the node offered a value for %q, which the job does not make", warden.Clip(value.Name))
@@ -66,6 +66,9 @@ func finish(c *core.Server, v *store.View, s *api.Service, t *api.Task, values [
 		if end.Message = "the job wrote no new value to " + warden.NextDir; m.Seed != "" {
 			return refuse("%s", end.Message)
 		}
+	}
+	if problem := api.ProblemText(reply.GetProblem()); problem != "" {
+		end.Message, end.HasProblem = problem, true
 	}
 	return ops, nil
 }

@@ -124,7 +124,14 @@ func (u *usable) remedy(v *store.View) string {
 	if !supplied && u.secret.GetRecipe() != nil {
 		revoke = "make sure that no database or other system accepts the stolen value" + confirm
 	}
+	evicting := job != nil && job.Rounds.GetCause() == api.RoundCause_ROUND_CAUSE_EVICTION
 	switch {
+	case evicting && job.Rounds.Failures > 0:
+		return "job " + job.Spec.Name + " has not finished replacing it, because its round has failed (" + job.Rounds.Message + "). " +
+			"The job tries again; to try at once, " + rounds
+	case job != nil && job.Rounds.GetEvictionProblem() != "" && !u.current:
+		return "job " + job.Spec.Name + " has reported a problem (" + job.Rounds.EvictionProblem + "). To try again, " + rounds +
+			". Otherwise " + revoke
 	case seeded && !job.Rounds.Settled() && job.Rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION:
 		return "job " + job.Spec.Name + " has not finished replacing it. If this lasts, `wardenctl service ps " + job.Spec.Name + "` shows why"
 	case seeded && (!u.current || NeedsEviction(v)(job)):

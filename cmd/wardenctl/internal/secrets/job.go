@@ -17,9 +17,10 @@ import (
 
 // A Round is a request for a round that a manager has accepted.
 type Round struct {
-	job    *api.Service
-	before map[string]uint64 // the versions of the job's secrets, by name
-	reply  *api.RotateSecretReply
+	job      *api.Service
+	before   map[string]uint64 // the versions of the job's secrets, by name
+	reply    *api.RotateSecretReply
+	eviction bool
 }
 
 // RequestRound asks the job that makes the secret for a round.
@@ -36,7 +37,7 @@ func RequestRound(ctx context.Context, d *cli.Daemon, secret string, options *ap
 		return nil, err
 	}
 	job, err := d.Service(ctx, reply.GetJob(), false)
-	return &Round{job, before, reply}, err
+	return &Round{job, before, reply, options.GetEviction()}, err
 }
 
 // Await waits for the rounds that the job owes, and prints the result for each secret that the job
@@ -66,7 +67,14 @@ func (r *Round) Await(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cl
 		}
 	}
 	WarnOfPins(c, r.reply)
-	return kept, nil
+	if !r.eviction {
+		return kept, nil
+	}
+	job, err := d.Service(cli.Incidentally(wait.Ctx), r.job.GetId(), false)
+	if problem := job.GetRounds().GetEvictionProblem(); problem != "" {
+		c.Warn("job %s has reported a problem: %s", ui.Clean(name), ui.Clean(problem))
+	}
+	return kept, err
 }
 
 // versions returns the current versions of the secrets that belong to jobs, by name.
