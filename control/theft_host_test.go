@@ -72,7 +72,7 @@ func TestTheListHasTheRootKeysThatAManagerHad(t *testing.T) {
 		list, report []string
 	}{
 		"moved to a file": {func(w robbed) { move(w, inFile) },
-			[]string{stolen + "run `wardenctl swarm ca --rotate --root-out FILE`", "!HSM"}, []string{"may still have a root CA key", "--root-out"}},
+			[]string{stolen + "run `wardenctl swarm ca --rotate --root-out FILE`", "!HSM"}, []string{"may still have a root CA key", "Replace the root CA: `wardenctl swarm ca --rotate --root-out"}},
 		"moved into an HSM": {func(w robbed) { move(w, inHSM) },
 			[]string{stolen + "run `wardenctl swarm ca --rotate --root-kms URI`", "the PIN"}, []string{"may still have a root CA key", "PIN"}},
 		"in new certificates": {func(w robbed) {
@@ -82,9 +82,9 @@ func TestTheListHasTheRootKeysThatAManagerHad(t *testing.T) {
 			w.replaceRoot('a', inFile)
 		}, []string{stolen}, []string{"may still have a root CA key"}},
 		"an old root that is still trusted": {func(w robbed) { w.rotateRoot('b', inFile) },
-			[]string{stolen + "wait until the rotation has ended"}, []string{"may still have a root CA key", "swarm ca --status"}},
+			[]string{stolen + "wait until the rotation has ended"}, []string{"may still have a root CA key", "See that the rotation ends"}},
 		"an old root": {func(w robbed) { w.replaceRoot('b', inFile) },
-			[]string{"!" + stolen, "an earlier root CA"}, []string{"!may still have", "earlier root CA key"}},
+			[]string{"!" + stolen, "an earlier root CA"}, []string{"!may still have", "earlier root CA key", "Remove that root"}},
 		"taken out of an HSM": {func(w robbed) { w.replaceRoot('b', inHSM); move(w, inFile) },
 			[]string{"!" + stolen, signed, "the PIN"}, []string{"could sign in an HSM", "PIN"}},
 		"an old root in an HSM": {func(w robbed) { w.replaceRoot('b', inHSM); w.replaceRoot('c', inFile) },
@@ -94,14 +94,14 @@ func TestTheListHasTheRootKeysThatAManagerHad(t *testing.T) {
 		"noticed after a new certificate": {func(w robbed) { w.remove("m2", false); w.replaceRoot('a', inState) },
 			[]string{stolen + "run `wardenctl swarm ca --rotate`"}, []string{"root CA key"}},
 		"noticed after a new key": {func(w robbed) { w.remove("m2", false); w.replaceRoot('b', inHSM) },
-			[]string{"!" + stolen, "!HSM", "removed before the theft was noticed"}, []string{"!PIN", "audit ls --kind secret"}},
+			[]string{"!" + stolen, "!HSM", "removed before the theft was noticed"}, []string{"!PIN", "!Replace the root", "audit ls --kind secret"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newRobbed(t, secondManager())
 			w.replaceRoot('a', inState)
 			c.before(w)
 			reply := w.remove("m2", true)
-			wantText(t, "the report", fmt.Sprint(reply.Todo, credentialNames(reply)), c.report...)
+			wantText(t, "the report", fmt.Sprint(reply.FirstSteps, reply.Todo, credentialNames(reply)), c.report...)
 			w.wantStolen("after the theft", c.list...)
 			w.replaceRoot('z', inState)
 			w.wantStolen("under a new root", "!"+stolen, "!"+signed)
@@ -146,7 +146,9 @@ func TestALateTheftHasTheUnlockKeyOfTheRemoval(t *testing.T) {
 			lock()
 			want = "!" + want
 		}
-		wantText(t, "the steps", w.remove("m2", true).Todo, want)
+		reply := w.remove("m2", true)
+		wantText(t, "the steps", reply.Todo, want)
+		wantText(t, "the first steps", reply.FirstSteps, want)
 		w.wantStolen("after the theft", want)
 	}
 }

@@ -45,15 +45,20 @@ func (s rootState) step(c *api.Cluster) string {
 	if s == rootLeaving {
 		return wait + ", because the cluster trusts the old root until then. `wardenctl swarm ca --status` shows the nodes that are late"
 	}
+	return "run " + newRoot(c) + ", and " + wait
+}
+
+// newRoot returns the command that makes a root with a new key, in the place of the present key.
+func newRoot(c *api.Cluster) string {
 	switch c.GetRootPlace() {
 	case api.RootPlace_ROOT_PLACE_HSM:
-		return "run `wardenctl swarm ca --rotate --root-kms URI` with a new object in the URI, and " + wait
+		return "`wardenctl swarm ca --rotate --root-kms URI` with a new object in the URI"
 	case api.RootPlace_ROOT_PLACE_FILE:
-		return "run `wardenctl swarm ca --rotate --root-out FILE` for a root with a new key, and " + wait
+		return "`wardenctl swarm ca --rotate --root-out FILE`"
 	case api.RootPlace_ROOT_PLACE_ORGANISATION:
-		return "have the output of `wardenctl swarm ca csr` signed by a CA with a new key, run `wardenctl swarm ca install FILE`, and " + wait
+		return "`wardenctl swarm ca install FILE` once a CA with a new key has signed the output of `wardenctl swarm ca csr`"
 	}
-	return "run `wardenctl swarm ca --rotate`, and " + wait
+	return "`wardenctl swarm ca --rotate`"
 }
 
 // hadOldRoot reports whether the host could sign with a root that the cluster has replaced. The

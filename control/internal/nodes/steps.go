@@ -40,11 +40,11 @@ func firstSteps(v *store.View, e *eviction, compromised bool) (steps []string) {
 		steps = append(steps, "Bring back the data of "+namelist.Plural(len(e.losses), "service", "services")+
 			" with a volume there. See the full report.")
 	}
-	return append(steps, keySteps(v.Cluster(), e, compromised)...)
+	return append(steps, keySteps(v.Cluster(), v.ManagerKeys(e.tombstone), e, compromised)...)
 }
 
 // keySteps returns the steps for those keys of a manager that only an operator can replace.
-func keySteps(c *api.Cluster, e *eviction, compromised bool) (steps []string) {
+func keySteps(c *api.Cluster, had *api.ManagerKeys, e *eviction, compromised bool) (steps []string) {
 	if !e.knew {
 		return nil
 	}
@@ -55,17 +55,29 @@ func keySteps(c *api.Cluster, e *eviction, compromised bool) (steps []string) {
 		return append(steps, "Wipe its disk, which has every secret. If somebody else may have that disk: "+
 			"`wardenctl node rm --compromised --rotate "+e.tombstone.Id+"`")
 	}
-	switch {
-	case c.GetRootPlace() == api.RootPlace_ROOT_PLACE_HSM:
-		steps = append(steps, "End its access to the HSM, and replace the root CA: `wardenctl swarm ca --rotate --root-kms URI`")
-	case c.GetRootPlace() == api.RootPlace_ROOT_PLACE_STATE:
-		steps = append(steps, "Replace the root CA: `wardenctl swarm ca --rotate`")
-	}
-	if c.GetAutolock() {
+	steps = append(steps, rootSteps(c, had)...)
+	if hadUnlockKey(c, had) {
 		steps = append(steps, "Replace the unlock key: `wardenctl swarm unlock-key --rotate`")
 	}
 	return slices.Insert(steps, 0,
 		"Look for access that the thief has added. Unless the host was locked, plan a new cluster. See docs/start/incident.md.")
+}
+
+// rootSteps returns the steps for the root keys that a compromised manager had.
+func rootSteps(c *api.Cluster, had *api.ManagerKeys) (steps []string) {
+	if len(had.GetHsmRoots()) > 0 {
+		steps = append(steps, "End its access to the HSM, and change the PIN.")
+	}
+	switch stateOfRoots(c, slices.Concat(had.GetRoots(), had.GetHsmRoots())) {
+	case rootInUse:
+		return append(steps, "Replace the root CA: "+newRoot(c))
+	case rootLeaving:
+		return append(steps, "It had the key of the old root CA. See that the rotation ends: `wardenctl swarm ca --status`")
+	}
+	if hadOldRoot(c, had) {
+		steps = append(steps, "It may have the key of an earlier root CA. Remove that root from outside programs.")
+	}
+	return steps
 }
 
 // laterSteps returns the steps that come after new values for the secrets. Pure.
