@@ -229,8 +229,10 @@ func (f files) delete(r *request) error {
 	if err != nil {
 		return err
 	}
-	if _, err := f.remove(r.Control, r.ctx, &api.ReferenceRequest{Reference: s.Id}); err != nil {
+	reply, err := f.remove(r.Control, r.ctx, &api.ReferenceRequest{Reference: s.Id})
+	if err != nil {
 		return namedError(err, s.Id, s.Name)
 	}
+	r.keepWarnings(reply.Warnings)
 	return r.reply(http.StatusNoContent, nil)
 }
