@@ -177,7 +177,7 @@ func (p *rehearsal) try(ctx context.Context, step *api.PlanStep, whole *api.Task
 	case rotate != nil:
 		_, err = secrets.RotateSecret(ctx, s,
 			&api.RotateSecretRequest{Reference: rotate.Reference, Data: value(rotate.Data, rotate.Generate), Generate: rotate.Generate,
-				KnowsMakers: rotate.KnowsMakers, Revoked: rotate.Revoked})
+				KnowsMakers: rotate.KnowsMakers, Revoked: rotate.Revoked, NotConfidential: rotate.NotConfidential})
 	case step.GetCreateService() != nil:
 		reply, err = CreateService(ctx, s, step.GetCreateService())
 	case step.GetUpdateService() != nil:
