@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"warden/api"
 	"warden/test/testcluster"
@@ -12,7 +14,8 @@ import (
 
 // TestUpgradeWithStolenValues replaces the managers of a cluster of the fifth release one by one.
 // That release has evicted a node with the password of a stack. While one manager is old, a new
-// leader deploys a second stack, and evicts its node too.
+// leader deploys a second stack, and evicts its node too. After the upgrade, no deploy stores
+// either password again.
 func TestUpgradeWithStolenValues(t *testing.T) {
 	t.Parallel()
 	if *write {
@@ -25,22 +28,37 @@ func TestUpgradeWithStolenValues(t *testing.T) {
 	}
 	c := newManagers(t, fifthRelease)
 	m := c.m
-	c.robStack("w2")
+	deploys := map[string][]string{"w2": c.robStack("w2")}
 	for _, h := range m[:2] {
 		c.restart(h, "")
 		c.well(m[0], 3)
 	}
 	c.electNewManager(3)
 	m[0].Tool = ""
-	c.robStack("w3")
+	deploys["w3"] = c.robStack("w3")
 	awaitSameRecords(t, m[0].Sock, m[2].Sock, api.Kind_KIND_OPERATOR)
 	auditor := testcluster.NewTool(t, "WARDEN_HOST=unix://"+m[0].Sock, "WARDEN_CONFIG="+t.TempDir())
 	testcluster.AwaitSuccess(t, &operator{t: t, tool: auditor}, "audit", "verify")
 
 	c.restart(m[2], "")
 	testcluster.AwaitOutput(t, m[0], "raise apply version", "audit", "ls", "--format", "{{.Action}}")
-	for _, node := range []string{"w2", "w3"} { // Both were evicted under the old rules.
+	for node, deploy := range deploys { // Both were evicted under the old rules.
 		testcluster.AwaitOutput(t, m[0], "a thief can still use an old value of secret "+node+"_pw, stolen from "+node, "status")
+		// The leader makes the fingerprints a moment after it has raised the apply version.
+		testcluster.Await(t, time.Minute, func() error {
+			out, stderr, _ := m[0].Try(append(deploy, "--dry-run")...)
+			if !strings.Contains(stderr, "keeps version 2") || !strings.Contains(stderr, "pw.txt") {
+				return fmt.Errorf("the dry run does not name the file with the stolen value:\n%s%s", out, stderr)
+			}
+			return nil
+		})
+		for _, tool := range []string{c.old, ""} {
+			m[0].Tool = tool
+			m[0].Ctl(deploy...)
+			if got := m[0].Line("secret", "inspect", "--format", "{{.CurrentVersion}}", node+"_pw"); got != "2" {
+				t.Errorf("after a deploy with the wardenctl in %q, secret %s_pw has version %s, want 2", tool, node, got)
+			}
+		}
 	}
 }
 
