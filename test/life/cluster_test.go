@@ -122,6 +122,7 @@ func (s *story) build() {
 			s.createReader()
 		}
 	}
+	s.createApp()
 }
 
 func (s *story) must(out string, err error) string {

@@ -6,11 +6,12 @@
 // upgrade. From then on, two secrets renew themselves every few seconds (rounds_test.go), tasks
 // print lines for a syslog receiver (logs_test.go), and the managers are asked for the usage of
 // tasks (usage_test.go). An episode has up to three overlapping events (events_test.go,
-// egress_test.go, keys_test.go, passwords_test.go, removal_test.go, restore_test.go and
-// volumes_test.go). When the events are over, an operator does what `status` and the manual say
-// (operator_test.go). Once the cluster has settled, the verdicts (verdicts_test.go) compare what
-// users saw (watch_test.go) with what the events explain (excuses_test.go). The story has no Docker
-// Engine and no images, and its reboots lose no unsynced writes.
+// application_test.go, egress_test.go, keys_test.go, passwords_test.go, removal_test.go,
+// restore_test.go and volumes_test.go). When the events are over, an operator does what `status`
+// and the manual say (operator_test.go). Once the cluster has settled, the verdicts
+// (verdicts_test.go) compare what users saw (watch_test.go) with what the events explain
+// (excuses_test.go). The story has no Docker Engine and no images, and its reboots lose no unsynced
+// writes.
 //
 // The verdicts check that no stored row is lost or missing from a backup, nothing broke without a
 // cause, `status` told the truth, removed nodes get nothing, no old secret returned, no forbidden
@@ -23,6 +24,12 @@
 // whatever still works. The thief does not use a guarded zone's key, and signs nothing with a
 // manager's CAs. After each episode, a CI job also signs on and meets its zone's quota
 // (signon_test.go).
+//
+// A team's ordinary application follows no recipe: its password is a file beside its stack file,
+// and its programs exit when a login fails. The team rotates the password by hand or in the file,
+// and a CI job deploys the files after every episode (application_test.go). No task may get a
+// stolen password unless `status` names it. Every rotation must end with all tasks on the new
+// password, by itself or through the step of a finding (rotations_test.go).
 //
 // A tired operator takes the wrong file, omits the zone, drains the database's host, leaves a
 // manager locked, repeats commands, presses Ctrl-C, and pastes the first hint (slips_test.go). No

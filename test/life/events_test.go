@@ -78,6 +78,9 @@ var events = []event{
 	{"a lost database", afterwards("remove the host, and restore its volume", loseDatabase)},
 
 	{"rotate secrets", rotateSecrets},
+	{"rotate a password by hand", rotateByHand},
+	{"change a password's file", changeFile},
+	{"store a password's file by hand", storeFileByHand},
 	{"request rounds", requestRounds},
 	{"a hundred days", hundredDays},
 	{"rotate the unlock key", unlockKey.begin},
@@ -94,6 +97,7 @@ var events = []event{
 	// The removal of a manager rotates the keyset, the audit key and the API CA.
 	{"remove a manager", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.managers), gone) }},
 	{"evict a host", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.members(shop)), stolen) }},
+	{"evict the application's host", func(s *story, r *rand.Rand) func() { return s.remove(r, s.appHost(r), stolen) }},
 	{"evict a guarded host", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.members(vault)), stolen) }},
 	{"evict a manager", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.managers), stolen) }},
 	{"remove an operator", removeOperator},

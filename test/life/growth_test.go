@@ -23,13 +23,13 @@ import (
 // leader, and the snapshots of raft. It does not depend on the number of events.
 var room = map[string]int{
 	"KiB on disk": 16 << 10,
-	"files":       150,
+	"files":       230,
 	"KiB of heap": 12 << 10,
 	"goroutines":  150,
-	"open files":  60,
-	"processes":   20,
-	"mounts":      12,
-	"devices":     8,
+	"open files":  80,
+	"processes":   30,
+	"mounts":      16,
+	"devices":     12,
 }
 
 // judgeGrowth gives temporary growth three minutes to go away. Go collects garbage at least every

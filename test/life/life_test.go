@@ -38,6 +38,7 @@ func TestYear(t *testing.T) {
 	s.tell("rotate secrets + a hundred days + remove the host of the database for 0s")
 	s.tell("reload a firewall + move the database for 0s")
 	s.tell("rotate the root CA + rotate the workload CA + evict a guarded host for 0s")
+	// The end of the thefts rotates the application's password, whose file stays as it is.
 	s.tell("evict a manager + lose all managers + end the thefts + restore the database + a bad release for 0s")
 	s.sabotage()
 }

@@ -30,9 +30,13 @@ type values map[string][]string
 // addFrom adds the values that a task can read.
 func (v values) addFrom(t task) {
 	for _, name := range slices.Concat(t.service.secrets, t.service.passwords) {
-		if value := t.value(name); value != "" && !slices.Contains(v[name], value) {
-			v[name] = append(v[name], value)
-		}
+		v.add(name, t.value(name))
+	}
+}
+
+func (v values) add(name, value string) {
+	if value != "" && !slices.Contains(v[name], value) {
+		v[name] = append(v[name], value)
 	}
 }
 
@@ -58,9 +62,9 @@ func (s *story) stealIdentities(m *machine) {
 	}
 }
 
-// stealSecrets takes every value that the host's tasks have had since it joined. A manager knew the
+// valuesOf returns every value that the host's tasks have had since it joined. A manager knew the
 // values of all hosts outside the guarded zone.
-func (s *story) stealSecrets(m *machine) {
+func (s *story) valuesOf(m *machine) values {
 	had := values{}
 	s.seen.change(func() {
 		for _, w := range filter(s.workers, func(w *machine) bool { return w == m || m.zone == "" && w.zone != vault }) {
@@ -69,6 +73,11 @@ func (s *story) stealSecrets(m *machine) {
 			}
 		}
 	})
+	return had
+}
+
+func (s *story) stealSecrets(m *machine) {
+	had := s.valuesOf(m)
 	for _, name := range slices.Sorted(maps.Keys(had)) {
 		stolen := slices.Compact(slices.Sorted(slices.Values(had[name])))
 		s.steal("the secret "+name+" of "+m.Name, stillUsable+"(an old value of )?secret "+name+",", func() error {
@@ -94,6 +103,8 @@ func (s *story) trySecret(name, value string) (err error) {
 		return s.logInAtDatabase("default", value)
 	case dbReader:
 		return s.logInAtDatabase(dbReader, value)
+	case appSecret: // The store knows only the password of its task.
+		return acceptedIf(slices.ContainsFunc(s.seen.appTasks(), func(t task) bool { return t.service == appStore && t.value(appTarget) == value }))
 	case made:
 		s.outside.change(func() { err = acceptedIf(slices.Contains(s.outside.accepted, value)) })
 		return err

@@ -118,6 +118,9 @@ func (s *story) rotateWith(wardenctl func(args ...string) (string, error), secre
 // lockedWords matches the advice for unlocking a manager.
 var lockedWords = regexp.MustCompile("unlock it with `wardenctl swarm unlock`" + `, which asks for the unlock key whose ID is (\w+)`)
 
+// errWaits says that the operator has not taken a step, because the problem must heal by itself.
+var errWaits = errors.New("the operator waits")
+
 // advice lists everything that the operator does about an unwell host. Each row has words that
 // `status` prints on that host, and the step that `status` or docs/operate/failures.md names for
 // them. Every other problem must heal by itself.
@@ -134,6 +137,9 @@ var advice = []struct {
 		return err
 	}},
 	{regexp.MustCompile(`the update of (\w+).* is paused`), func(s *story, _ *machine, found []string) error {
+		if !s.mayResume(found[1]) {
+			return errWaits
+		}
 		_, err := s.as(admin, "service", "update", "--detach", found[1])
 		return err
 	}},
@@ -173,8 +179,12 @@ func (s *story) tend() error {
 // followAdvice takes the steps that a host's status calls for.
 func (s *story) followAdvice(m *machine, unwell error) {
 	for _, a := range advice {
-		if found := a.words.FindStringSubmatch(fmt.Sprint(unwell)); found != nil {
-			s.note("operator: %s says %q; following that: %v", m, found[0], a.step(s, m, found))
+		found := a.words.FindStringSubmatch(fmt.Sprint(unwell))
+		if found == nil {
+			continue
+		}
+		if err := a.step(s, m, found); !errors.Is(err, errWaits) {
+			s.note("operator: %s says %q; following that: %v", m, found[0], err)
 		}
 	}
 }

@@ -47,6 +47,7 @@ func (s *story) remove(r *rand.Rand, m *machine, how string) (end func()) {
 	})
 	if how == stolen && m.zone != vault {
 		s.evictFromRounds()
+		s.evictFromApp(m, isPrompt)
 	}
 	switch {
 	case m.zone == shop:

@@ -69,6 +69,15 @@ var sabotages = []struct {
 		s.seen.change(func() { s.seen.floor["daily"]++ })
 		return soon(s.seen.relapsed)
 	}},
+	{"has a stolen password", func(s *story) error {
+		s.seen.change(func() { s.seen.stolen = append(s.seen.stolen, s.app.password) })
+		return soon(func() error { return s.judgeStolen(facts{}) })
+	}},
+	// The cluster drops a rotation, so the operator has no finding to follow.
+	{`findings about the application: ""`, func(s *story) error {
+		s.app.password = s.newAppPassword()
+		return s.tendApp()
+	}},
 	{"refuses password", func(s *story) error {
 		s.must(s.as(deployer, "service", "rm", maker))
 		s.outside.change(func() { s.outside.accepted, s.outside.isFrozen = nil, true })

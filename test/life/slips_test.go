@@ -32,7 +32,14 @@ func (s *story) readSafeguards() []string {
 		{"operator", "ls", "--format", "operator {{.Name}} has {{.Grants}}"},
 		{"status", "--format", "autolock is {{.Autolock}}"},
 	} {
-		lines = slices.AppendSeq(lines, strings.Lines(s.must(s.save("settings", args...))))
+		// After a sabotage, `status` fails until the nodes have reached the log receiver again.
+		s.must("", within(time.Minute, func() error {
+			out, err := s.save("settings", args...)
+			if err == nil {
+				lines = slices.AppendSeq(lines, strings.Lines(out))
+			}
+			return err
+		}))
 	}
 	for _, zone := range []string{"default", shop, vault} {
 		for line := range strings.Lines(s.must(s.save("settings", "zone", "inspect", zone))) {

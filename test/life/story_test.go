@@ -54,6 +54,7 @@ type story struct {
 	every func(pause time.Duration, f func())
 
 	seen      seen
+	app       application
 	outside   outside
 	syslog    syslog
 	archive   archive
@@ -98,6 +99,7 @@ func newStory(t *testing.T) *story {
 	s.serveOutside()
 	s.watch()
 	s.watchEgress()
+	s.watchStolen()
 	s.settle()
 	s.seen.take() // Services that were starting did not have to answer.
 	s.episode(0, upgrade)
@@ -144,8 +146,8 @@ func (s *story) report() {
 }
 
 // episode begins the events one after the other, lets them last together for hold, and ends them in
-// a drawn order. It then waits until the cluster has settled and has renewed its secrets, and asks
-// for the verdicts.
+// a drawn order. It then waits until the cluster has settled, lets the CI deploy, waits until the
+// secrets have renewed themselves, and asks for the verdicts.
 func (s *story) episode(hold time.Duration, overlapping ...event) {
 	s.t.Helper()
 	var names []string
@@ -181,6 +183,7 @@ func (s *story) episode(hold time.Duration, overlapping ...event) {
 	s.calmSince = time.Now()
 	before := s.outside.progress()
 	s.settle()
+	s.runCI()
 	if err := within(settleTime, func() error { return s.renewedSince(before) }); err != nil {
 		s.t.Fatalf("verdict: %s\n%v", roundsGoOn, err)
 	}
@@ -197,14 +200,14 @@ func (s *story) episode(hold time.Duration, overlapping ...event) {
 }
 
 // settle lets the operator work until `status` is well on every host and every service works. If
-// that takes too long, the verdict on `status` has failed.
+// that takes too long, the verdict on rotations or the one on `status` has failed.
 func (s *story) settle() {
 	s.t.Helper()
 	began, said := time.Now(), ""
 	var since time.Time // when the cluster was last unwell, or its tasks last changed
 	for ; ; <-time.After(500 * time.Millisecond) {
 		asked := time.Now()
-		err := errors.Join(s.tend(), s.await(), s.tasksAreComplete())
+		err := errors.Join(s.tend(), s.await(), s.tasksAreComplete(), s.tendApp())
 		if err != nil || s.seen.lastChange().After(since) {
 			since = time.Now()
 		}
@@ -222,7 +225,11 @@ func (s *story) settle() {
 		}
 		if asked.Sub(began) > settleTime || s.seen.statusLied() != nil {
 			err = fmt.Errorf("%s after the events: %w", time.Since(began).Round(time.Second), err)
-			s.t.Fatalf("verdict: %s\n%v", statusIsTrue, errors.Join(s.seen.statusLied(), err))
+			verdict := statusIsTrue
+			if errors.Is(err, errBehind) && s.seen.statusLied() == nil {
+				verdict = rotationsEnd
+			}
+			s.t.Fatalf("verdict: %s\n%v", verdict, errors.Join(s.seen.statusLied(), err))
 		}
 	}
 }

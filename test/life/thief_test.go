@@ -144,6 +144,8 @@ func (s *story) takeStep(r *rand.Rand, command string) error {
 		return nil
 	case "secret rotate " + dbAdmin + " FILE":
 		return s.changeAdminPassword()
+	case "secret rotate " + appSecret + " FILE":
+		return s.changeAppPassword()
 	case "secret rotate " + name + " FILE":
 		for _, v := range filter(services, func(v *service) bool { return v != probe && slices.Contains(v.secrets, name) }) {
 			s.excuses.updated[v] = true

@@ -24,6 +24,8 @@ const (
 	quotaHolds         = "a CI job can sign on, and cannot exceed its zone's quota"
 	forbiddenStaysShut = "no task keeps a connection that the rules forbid"
 	secretsStayNew     = "no task gets an old value of a secret again"
+	stolenStaysOut     = "no task gets a stolen value unless status names it"
+	rotationsEnd       = "every rotation ends with all tasks on the new value, or with a finding whose step gets them there"
 	loginsWork         = "the server accepts the password of every task, except after a restore"
 	roundsGoOn         = "secrets renew themselves again after every event"
 	archivesHaveRows   = "a volume's backup has every row that the database had acknowledged"
@@ -33,7 +35,7 @@ const (
 )
 
 // verdicts are asked after each episode, when the cluster has settled. Each has a row in sabotages
-// that shows that it can fail. The verdict roundsGoOn, which episode checks, has one too.
+// that shows that it can fail. So have roundsGoOn and rotationsEnd, which episode and settle check.
 var verdicts = []struct {
 	name  string
 	judge func(*story, facts) error
@@ -48,6 +50,7 @@ var verdicts = []struct {
 	{quotaHolds, (*story).judgeQuota},
 	{forbiddenStaysShut, (*story).judgeEgress},
 	{secretsStayNew, func(s *story, _ facts) error { return s.seen.relapsed() }},
+	{stolenStaysOut, (*story).judgeStolen},
 	{loginsWork, (*story).judgeLogins},
 	{archivesHaveRows, (*story).judgeArchive},
 	{linesArrive, (*story).judgeLines},

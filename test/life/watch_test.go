@@ -52,7 +52,8 @@ func (t task) secret(name string) int {
 	return -1
 }
 
-func tasksOn(m *machine) (found []task) {
+// tasksOn returns the tasks of services on a host, and those of the ordinary application.
+func tasksOn(m *machine) (found, ofApp []task) {
 	processes, _ := filepath.Glob(filepath.Join(m.Root(), "proc/[0-9]*"))
 	for _, proc := range processes {
 		b, _ := os.ReadFile(filepath.Join(proc, "cmdline"))
@@ -62,8 +63,14 @@ func tasksOn(m *machine) (found []task) {
 				found = append(found, task{m, v, proc})
 			}
 		}
+		for _, v := range appServices {
+			isScript := argv[0] == "bash" && len(argv) > 3 && argv[3] == v.name
+			if isScript || argv[0] == v.name {
+				ofApp = append(ofApp, task{m, v, proc})
+			}
+		}
 	}
-	return found
+	return found, ofApp
 }
 
 // route is one way in which users call a service: at a node's published port, or from the node's
@@ -109,6 +116,9 @@ type seen struct {
 	mu sync.Mutex // guards all fields, and those of the routes
 	facts
 	tasks    []task
+	ofApp    []task    // the tasks of the ordinary application
+	stolen   []string  // those of its passwords that evicted hosts had
+	unnamed  error     // a task had such a password, and `status` did not say so
 	changed  time.Time // when tasks last changed
 	looked   time.Time // when the last look at the hosts began
 	lastDB   *machine
@@ -165,10 +175,11 @@ func (s *story) watch() {
 }
 
 func (s *story) lookAtTasks() {
-	var now []task
+	var now, ofApp []task
 	began := time.Now()
 	for _, m := range s.workers {
-		now = append(now, tasksOn(m)...)
+		tasks, more := tasksOn(m)
+		now, ofApp = append(now, tasks...), append(ofApp, more...)
 	}
 	w := &s.seen
 	w.mu.Lock()
@@ -208,7 +219,16 @@ func (s *story) lookAtTasks() {
 			}
 		}
 	}
-	w.tasks, w.looked = now, began
+	for _, t := range ofApp {
+		password := t.value(appTarget)
+		if !slices.Contains(w.ofApp, t) {
+			s.note("task: %s runs with %s", t, password)
+		}
+		if w.isInside(t.host) {
+			w.had[t.host].add(appSecret, password)
+		}
+	}
+	w.tasks, w.ofApp, w.looked = now, ofApp, began
 	for _, v := range services {
 		if count[v] >= max(1, v.replicas) {
 			delete(w.short, v)
