@@ -15,8 +15,8 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/clusterhealth"
 	"warden/autolock"
+	"warden/clusterhealth"
 	"warden/cmd/wardenctl/internal/clitest"
 	"warden/internal/clients/browse"
 	"warden/internal/courier"

@@ -104,6 +104,9 @@ func requestRounds(r *report, jobs []stolenFrom) (wait func() ui.Several) {
 				failed = append(failed, leftToDo(err, "until job "+j.job.Spec.Name+" has finished, the values that the node had still work"))
 				continue
 			}
+			if warning := rounds[i].Warning; warning != "" {
+				r.warnings = append(r.warnings, warning)
+			}
 			for _, name := range j.secrets {
 				// A job with a seed has replaced its password. A secret that such a job leaves
 				// unchanged holds a name or an address.

@@ -170,7 +170,7 @@ func rotateOne(r *report, request *api.RotateSecretRequest) error {
 			return err
 		}
 		r.Printf("  %s: %s\n", ui.Clean(request.Reference), secrets.Rotated(reply))
-		secrets.WarnOfPins(r.c, reply)
+		secrets.WarnOfPins(r.Console, reply)
 		for _, warning := range reply.GetWarnings() {
 			if strings.Contains(warning, clusterhealth.ListedAgain) {
 				r.c.Warn("%s", warning) // below the question, also at a terminal

@@ -72,12 +72,15 @@ func (s *summary) happened() []string {
 	for _, n := range s.nodes {
 		names = append(names, cmp.Or(n.GetHostname(), n.GetId()))
 	}
-	wasManager := slices.ContainsFunc(s.nodes, (*api.RemoveNodeReply).GetAllSecrets)
-	lines := []string{"Removed and locked out: " + some(names) + ". Its join tokens are revoked."}
-	if wasManager {
-		lines[0] = "Removed and locked out: " + some(names) + ". All join tokens are revoked."
+	it, tokens := "It", "Its"
+	if len(s.nodes) > 1 {
+		it, tokens = "They", "Their"
 	}
-	had := "It had " + namelist.Plural(len(s.seen), "secret", "secrets") + "."
+	if slices.ContainsFunc(s.nodes, (*api.RemoveNodeReply).GetAllSecrets) {
+		tokens = "All"
+	}
+	lines := []string{"Removed and locked out: " + some(names) + ". " + tokens + " join tokens are revoked."}
+	had := it + " had " + namelist.Plural(len(s.seen), "secret", "secrets") + "."
 	switch {
 	case !s.compromised:
 		return append(lines, "The cluster replaces its own keys, except the root CA's and the unlock key.")
@@ -86,7 +89,7 @@ func (s *summary) happened() []string {
 	case len(s.replaced) > 0:
 		had += " New values: " + some(s.replaced) + "."
 	case len(s.seen) == 0:
-		had = "It had none of the present secrets."
+		had = it + " had none of the present secrets."
 	}
 	return append(lines, had)
 }
@@ -143,10 +146,10 @@ func (s *summary) secretSteps() (steps []string) {
 		default:
 			supplied = append(supplied, name)
 		}
-		if !isMade && stackOf(secret) != "" && seen.Current() {
+		if !isMade && stackOf(secret) != "" {
 			inFiles = append(inFiles, name)
 		}
-		if !isMade && secret.GetLogin() == nil && secret.GetRotateEveryNs() == 0 && seen.Current() {
+		if !isMade && secret.GetLogin() == nil && secret.GetRotateEveryNs() == 0 {
 			toRevoke = append(toRevoke, name)
 		}
 	}
@@ -157,7 +160,7 @@ func (s *summary) secretSteps() (steps []string) {
 	}
 	add("Set the random value of %s where it is checked. Until then, logins fail, and the stolen value works.", s.randomised)
 	add("Change %s where it is checked, such as in the database, and then run `wardenctl secret rotate NAME FILE`", supplied)
-	add("Change the stack's file, which has the stolen value of %s.", inFiles)
+	add("Change the stack's file, which may have the stolen value of %s.", inFiles)
 	add("Replace %s, as `wardenctl status` says.", others)
 	add("Change the password at %s, and then run `wardenctl registry login`", registries)
 	add("Once nothing accepts the stolen value of %s, run `wardenctl secret revoked NAME`", slices.Concat(toRevoke, registries))

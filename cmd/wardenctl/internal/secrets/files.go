@@ -121,7 +121,7 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 				return err
 			}
 			c.WarnAll(reply.GetWarnings())
-			WarnOfPins(c, reply)
+			WarnOfPins(&c.Console, reply)
 			if reply.GetUnscheduled() {
 				c.Warn("secret %s has a supplied value, so it does not rotate by itself any more", args[0])
 			}

@@ -21,6 +21,8 @@ type Round struct {
 	before   map[string]uint64 // the versions of the job's secrets, by name
 	reply    *api.RotateSecretReply
 	eviction bool
+	// Warning is what Await has printed about a problem that the job has reported, or "".
+	Warning string
 }
 
 // RequestRound asks the job that makes the secret for a round.
@@ -37,7 +39,7 @@ func RequestRound(ctx context.Context, d *cli.Daemon, secret string, options *ap
 		return nil, err
 	}
 	job, err := d.Service(ctx, reply.GetJob(), false)
-	return &Round{job, before, reply, options.GetEviction()}, err
+	return &Round{job: job, before: before, reply: reply, eviction: options.GetEviction()}, err
 }
 
 // Await waits for the rounds that the job owes, and prints the result for each secret that the job
@@ -66,13 +68,14 @@ func (r *Round) Await(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cl
 			out.Printf("%s%s: version %d, made by job %s\n", indent, ui.Clean(secret), after[secret], ui.Clean(name))
 		}
 	}
-	WarnOfPins(c, r.reply)
+	WarnOfPins(out, r.reply)
 	if !r.eviction {
 		return kept, nil
 	}
 	job, err := d.Service(cli.Incidentally(wait.Ctx), r.job.GetId(), false)
 	if problem := job.GetRounds().GetEvictionProblem(); problem != "" {
-		c.Warn("job %s has reported a problem: %s", ui.Clean(name), ui.Clean(problem))
+		r.Warning = "job " + name + " has reported a problem: " + problem
+		out.Warn("%s", r.Warning)
 	}
 	return kept, err
 }

@@ -100,7 +100,7 @@ func Rotated(reply *api.RotateSecretReply) string {
 }
 
 // WarnOfPins names the services that a rotation passes over, with the commands that end their pins.
-func WarnOfPins(c *cli.Run, reply *api.RotateSecretReply) {
+func WarnOfPins(c *ui.Console, reply *api.RotateSecretReply) {
 	for _, p := range reply.GetPassedOver() {
 		c.Warn("%s", p.GetWarning())
 	}
