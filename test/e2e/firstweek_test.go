@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"warden/internal/shellword"
 	"warden/test/testcluster"
 )
 
@@ -60,7 +61,9 @@ func TestFirstWeek(t *testing.T) {
 	login := page.prelude["m4"] + "wardenctl service exec shop_db psql -c '' " + stolen
 	shell(t, h["m4"], page.dir, login)
 	onM4("wardenctl service scale --detach shop_web=2")
+	checkWiki := deployWiki(page, incident)
 	run(incident, "A stolen worker")
+	checkWiki()
 	if out, _ := h["m4"].Shell(page.dir, login); !strings.Contains(out, "password authentication failed") {
 		t.Errorf("a login with the stolen password = %q, want a refusal", out)
 	}
@@ -69,8 +72,10 @@ func TestFirstWeek(t *testing.T) {
 	run(incident, "A leaked token")
 
 	onM4("wardenctl operator invite bob --role deployer --zone prod >invitation; export WARDEN_CONFIG=~/bob; " +
-		"sh invitation && wardenctl service exec shop_db true")
+		"sh invitation && wardenctl service exec shop_db true && " +
+		"wardenctl service create --detach --name debug --replicas 0 $POSTGRES_IMAGE")
 	run(incident, "A person leaves")
+	onM4("wardenctl service rm debug")
 
 	for _, name := range []string{"m2", "m3"} {
 		h[name].Stop()
@@ -93,5 +98,39 @@ func TestFirstWeek(t *testing.T) {
 				t.Errorf("the test does not run the section %q of %s", heading, path)
 			}
 		}
+	}
+}
+
+// deployWiki deploys the stack file that the page shows, with a program that only holds the secret.
+// Call the returned function after the page's steps: it deploys the old files as CI would, tries
+// both passwords, and removes the stack.
+func deployWiki(page *manualPage, path string) (check func()) {
+	t, m4 := page.t, page.hosts["m4"]
+	page.turnTo(path)
+	_, file, _ := strings.Cut(page.text, "```yaml\n")
+	file, _, _ = strings.Cut(file, "```")
+	file = strings.Replace(file, teamRegistry+"/wiki:1", "${POSTGRES_IMAGE}\n    entrypoint: [sleep, infinity]\n    stop_grace_period: 1s", 1)
+	onM4 := func(line string) string { return shell(t, m4, page.dir, page.prelude["m4"]+line) }
+	const deploy = "wardenctl --timeout 5m stack deploy --detach=false -c ~/old-wiki/stack.yml wiki"
+	login := func(password string) error {
+		line := "wardenctl service exec wiki_web sh -c 'PGPASSWORD=" + password + " psql -h db -U postgres -l'"
+		if out, err := m4.Shell(page.dir, page.prelude["m4"]+line); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	}
+	ownLogin := func() error { return login("$(cat /run/secrets/password)") }
+	onM4("mkdir ~/wiki && printf %s " + shellword.Quote(file) + " >~/wiki/stack.yml && printf stolen >~/wiki/password.txt")
+	onM4("cp -r ~/wiki ~/old-wiki && " + deploy)
+	testcluster.Await(t, 2*limit, ownLogin)
+	return func() {
+		if out := onM4(deploy + " 2>&1"); !strings.Contains(out, "password.txt") {
+			t.Errorf("a deploy of the old files = %q, want a warning that names the file", out)
+		}
+		testcluster.Await(t, 2*limit, ownLogin)
+		if err := login("stolen"); err == nil || !strings.Contains(err.Error(), "password authentication failed") {
+			t.Errorf("a login with the wiki's stolen password = %v, want a refusal", err)
+		}
+		onM4("wardenctl stack rm wiki")
 	}
 }

@@ -125,6 +125,16 @@ func inTerminal(command string) string {
 	return "NO_COLOR=1 SHELL=/bin/sh script -qec " + shellword.Quote("stty cols 2000; "+command) + " /dev/null"
 }
 
+// inSmallTerminal wraps a command in a terminal of 80 columns, and presses Enter at its first
+// question for a secret. The keyboard stays open until the command has ended.
+func inSmallTerminal(command, transcript string) string {
+	await := func(pattern string) string {
+		return "until grep -qsE '" + pattern + "' " + transcript + "; do sleep 0.1; done"
+	}
+	user := "(" + await("Enter skips|^Script done") + "; echo; " + await("^Script done") + ")"
+	return user + " | NO_COLOR=1 SHELL=/bin/sh script -qefc " + shellword.Quote("stty cols 80; "+command) + " " + transcript
+}
+
 func (p *manualPage) try(h *bed.Host, command, want string) error {
 	if pageRollout.MatchString(command) {
 		command = strings.Replace(command, "wardenctl ", "wardenctl --timeout 5m ", 1)
@@ -136,6 +146,8 @@ func (p *manualPage) try(h *bed.Host, command, want string) error {
 		command = "echo " + registryPassword + rand.Text() + " | " + command + " --password-stdin"
 	case strings.HasPrefix(command, "wardenctl swarm apply") && !strings.Contains(command, "--check"):
 		command = "echo y | " + inTerminal(command)
+	case p.terminal && strings.Contains(command, " node rm "):
+		command = inSmallTerminal(command, filepath.Join(p.dir, "screen-"+rand.Text()))
 	case p.terminal && strings.HasPrefix(command, "wardenctl "):
 		command = inTerminal(command)
 	}

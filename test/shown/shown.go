@@ -60,8 +60,9 @@ func HasLines(shown, printed string) bool {
 	})
 }
 
-// progress matches the lines that wardenctl draws at a terminal while it waits.
-var progress = regexp.MustCompile(`(?s)(\x1b\[\d+A)?\x1b\[J\x1b\[\?7l.*?\x1b\[\?7h`)
+// progress matches the lines that wardenctl draws at a terminal while it waits, and the
+// sequences with which a question has pastes marked.
+var progress = regexp.MustCompile(`(?s)(\x1b\[\d+A)?\x1b\[J\x1b\[\?7l.*?\x1b\[\?7h|\x1b\[\?2004[hl]`)
 
 func tidyOutput(text string) (tidy string) {
 	for line := range strings.Lines(progress.ReplaceAllString(text, "")) {
