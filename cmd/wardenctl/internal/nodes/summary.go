@@ -48,7 +48,7 @@ func (s *summary) screen(columns int) string {
 	text += "Do next:\n"
 	foot := wrapped("Full report, on this machine: `wardenctl node report "+ui.ShortID(s.nodes[0].GetId())+"`", "  ")
 	if s.compromised {
-		foot = wrapped("`wardenctl status` lists what a thief can still use.", "  ") + foot
+		foot = wrapped("All that a thief can still use: `wardenctl status`", "  ") + foot
 	}
 	steps := s.steps()
 	for i, step := range steps {
