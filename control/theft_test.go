@@ -77,6 +77,17 @@ func TestStatusReportsStolenValuesUntilTheyAreOutOfUse(t *testing.T) {
 	}
 }
 
+// The program looks for the file under its target, so the command must keep that target.
+func TestTheHintForAStolenPinKeepsTheOptionsOfTheFile(t *testing.T) {
+	w := newRobbed(t)
+	pinned := storetest.Reference(w.db)
+	pinned.Target = "pw"
+	storetest.Propose(t, w.store, store.Put(storetest.Service("api", "default", pinned), 0))
+	w.remove("box", true)
+	w.rotate("RotateSecret", "db")
+	w.wantStatus("with the pin", "`wardenctl service update --secret-add 'source=db,target=pw,uid=0,gid=0,mode=0400' api`", "")
+}
+
 func TestStatusReportsAStolenLogin(t *testing.T) {
 	box, login := worker("box"), storetest.Secret("login")
 	login.Login = &api.RegistryLogin{Registry: "ghcr.io"}

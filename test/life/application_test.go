@@ -184,9 +184,6 @@ func (s *story) unpin(findings string) {
 			continue
 		}
 		command := found[1]
-		if strings.Contains(finding, "repeat the options of the file") {
-			command = strings.Replace(command, "--secret-add "+appSecret, "--secret-add source="+appSecret+",target="+appTarget, 1)
-		}
 		_, err := s.asThrough([]string{"sh", "-c", `"$@" ` + command + " --detach", "sh"}, deployer, nil)
 		s.note("operator: status says %q; following that: %v", finding, err)
 		return // Another finding may be about the same pin.

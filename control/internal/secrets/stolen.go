@@ -8,7 +8,9 @@ import (
 	"warden/api"
 	"warden/control/internal/report"
 	"warden/internal/clients/finding"
+	"warden/internal/clients/specrule"
 	"warden/internal/keys/makerlogin"
+	"warden/internal/shellword"
 	"warden/store"
 )
 
@@ -89,7 +91,8 @@ func (t thefts) pinned(sv *api.Service) (found finding.List) {
 	for _, r := range sv.GetSpec().GetTask().GetSecrets() {
 		s := t.v.Secret(r.SecretId)
 		if thief := t.thief(s, r.Version); thief != nil && r.Version != s.CurrentVersion {
-			found.Add(finding.StolenPinned, sv.Spec.Name, s.Name, r.Version, thief.Hostname)
+			following := specrule.Following(api.Kind_KIND_SECRET, r, sv.Spec.Task)
+			found.Add(finding.StolenPinned, sv.Spec.Name, s.Name, r.Version, thief.Hostname, shellword.Quote(following))
 		}
 	}
 	return found

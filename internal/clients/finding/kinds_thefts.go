@@ -25,9 +25,8 @@ var (
 		Means: "A secret or a key that a compromised node had may still work. The finding has the commands that end it."})
 	// This is a problem, because such a pin has undone a rotation or escaped one.
 	StolenPinned = declare(Problem, "stolen-pinned", Kind{Hidden: true,
-		Text: "service $Service pins $Secret@$N, which the compromised node $Thief had",
-		Advice: ". Let it follow the new value with `wardenctl service update --secret-rm $Secret@$N --secret-add $Secret " +
-			"$Service`, and repeat the options of the file if it has any",
+		Text:     "service $Service pins $Secret@$N, which the compromised node $Thief had",
+		Advice:   ". Let it follow the new value with `wardenctl service update --secret-add $Reference $Service`",
 		Remedies: []Remedy{followSecret}})
 	StolenRetried = declare(Problem, "stolen-retried", Kind{Hidden: true,
 		Text:     "the paused update of service $Service gives its retries $Secret@$N, which the compromised node $Thief had",

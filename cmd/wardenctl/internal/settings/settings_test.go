@@ -28,7 +28,7 @@ var kinds = map[string]struct {
 	"cluster": {Cluster, &api.Cluster{}, `id meta oidc_issuers apply_version restore spent_id_tokens brake_released_ns
 		root_cert issuing_cert sealed_root_key sealed_issuing_key issuing_generation leaf_ttl_changed_ns distrusted_issuers old_issuers
 		root_place root_kms sealed_root_kms sealed_next_key issuing_csr issuing_exposed cross_cert distrusted_keys old_roots old_root_keys
-		root_rotation root_chain root_crl cross_crl force_rotate_base api_ca_cert sealed_api_ca_key workload_ca
+		root_rotation past_keys root_chain root_crl cross_crl force_rotate_base api_ca_cert sealed_api_ca_key workload_ca
 		unlock_recipient unlock_key_id unlock_shares shares_dropped_ns keyset keyset_generation rotated_index lock_generation
 		dek_generation dek_changed_ns recovered_generation tunnel_epoch sealed_audit_key audit_keys audit_epoch`},
 }
