@@ -75,7 +75,7 @@ func (a *Agent) addNext(spec *executor.Spec, record *api.Task) error {
 	if a.cfg.Guard != nil {
 		return invalid("a guarded node runs no job that makes secrets")
 	}
-	if len(spec.Env) < warden.EnvMax-1 { // The task's identity may need the last place.
+	if len(spec.Env) < warden.EnvMax-1 { // Leave room for the variable of the task's identity.
 		spec.Env = append(slices.Clip(spec.Env), warden.ProblemVariable+"="+warden.NextDir+"/"+warden.ProblemFile)
 	}
 	values := record.GetSpec().Values(0)
@@ -154,7 +154,7 @@ func (t *task) takeMade() error {
 }
 
 // takeProblem returns the problem that a maker's failed task has reported, with a colon before it.
-// It returns "" if there is none, and for another task.
+// It returns "" if there is none, or if the task is not a maker's.
 func (t *task) takeProblem() string {
 	t.a.mu.Lock()
 	makes := t.record.GetSpec().GetMakes()

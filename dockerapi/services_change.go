@@ -31,8 +31,8 @@ func createService(r *request) error {
 	reply, err := r.Control.CreateService(r.ctx, &api.CreateServiceRequest{Spec: spec})
 	switch err = api.FromError(err); {
 	case err == nil:
-		// `docker stack deploy` does not print this reply's warnings, so the kept ones go on
-		// waiting.
+		// `docker stack deploy` does not print this reply's warnings, so the kept warnings stay
+		// for the next update of a service.
 		warnings = plainTexts(r.keptWarnings(), warnings, reply.Warnings)
 		return r.reply(http.StatusCreated, swarm.ServiceCreateResponse{ID: reply.Id, Warnings: warnings})
 	case r.taken(api.Kind_KIND_SERVICE, spec.Name, err):

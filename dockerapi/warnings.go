@@ -33,7 +33,7 @@ func (r *request) keptWarnings() []string {
 	return strings.FieldsFunc(text, func(c rune) bool { return c == '\n' })
 }
 
-// takeWarnings is like keptWarnings, but the warnings wait no longer.
+// takeWarnings is like keptWarnings, but also forgets the warnings.
 func (r *request) takeWarnings() []string {
 	defer r.server.warnings.drop(r.ID, "")
 	return r.keptWarnings()

@@ -11,8 +11,8 @@ import (
 )
 
 // keepFingerprints makes the fingerprints of stolen values that no eviction has made: after a
-// change of the leader, an upgrade or a restore. It runs while this manager leads, and wakes when
-// the cluster's record changes, which holds the apply version.
+// change of the leader, an upgrade or a restore. It runs while this manager leads. It wakes every
+// minute, and on a change of the cluster's record, which holds the apply version.
 func (m *Manager) keepFingerprints(ctx context.Context) {
 	w := m.store.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()

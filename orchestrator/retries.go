@@ -78,7 +78,7 @@ func (c *cluster) lostWayBack(s *api.Service) bool {
 }
 
 // isTrial reports whether t is a trial of the present pause. A task that already ran before the
-// pause is none, because the update has failed in spite of that task.
+// pause is not a trial, because the update has failed in spite of that task.
 func (w *want) isTrial(t *api.Task) bool {
 	if w.trial == nil {
 		return false

@@ -60,7 +60,8 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 		case Update:
 			phases[1] = append(phases[1], job{&f.Change, func() error { return p.updateFile(ctx, f) }})
 		case Keep:
-			// The managers must learn of it, or they would warn of the next new value.
+			// Tell the managers that the files have the rotated value. They would otherwise warn
+			// that the files' next value undoes the rotation.
 			if f.catchesUp {
 				phases[1] = append(phases[1], job{do: func() error { return p.updateFile(ctx, f) }})
 			}

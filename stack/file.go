@@ -30,7 +30,7 @@ type fileChange struct {
 	stored     *api.Secret // nil if the file is new
 	rotates    bool        // The value differs from the current version.
 	undoes     bool        // The value replaces one that was rotated by hand.
-	catchesUp  bool        // The files have got the value of a rotation by hand.
+	catchesUp  bool        // The files hold the value that was rotated by hand.
 	prunes     uint64      // the unused version that the rotation removes, or 0
 	prunesMore uint32      // how many further versions it removes
 	// update is nil if the managers are too old for the call. Only the value can change then.

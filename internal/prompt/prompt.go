@@ -115,7 +115,8 @@ func (t *Terminal) ask(ctx context.Context, what string, limit int, lines bool) 
 }
 
 // dropEarly discards the input that has arrived before a question, and tells the user. It fails if
-// that input does not end, or if it follows an earlier answer, whose late rest it may be.
+// that input does not end. It also fails after an earlier question, because the input may be the
+// delayed rest of that question's answer.
 func (t *Terminal) dropEarly() error {
 	early := t.discard(0)
 	defer clear(early)

@@ -41,8 +41,8 @@ func setAuthor(x *tx, old, next Record) {
 	}
 }
 
-// setChangers records who last changed the service's spec, and who last changed its task. What the
-// leader changes by itself, as in a rollback, hides no person. old is nil for a new service.
+// setChangers records who last changed the service's spec, and who last changed its task. A change
+// by the leader itself, such as a rollback, keeps both records. old is nil for a new service.
 func setChangers(x *tx, old, next *api.Service) {
 	if x.version() < warden.ChangersVersion {
 		return

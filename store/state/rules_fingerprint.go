@@ -18,8 +18,9 @@ func (v *View) Fingerprinted(s *api.Secret) []*api.Exposure {
 	return slices.DeleteFunc(named, func(e *api.Exposure) bool { return e.GetFingerprint() == nil })
 }
 
-// fingerprintKey is the key of an exposure in the index byName, which has the exposures with a
-// fingerprint and the repeats. No secret's name has a space.
+// fingerprintKey is the key of an exposure in the index byName. That index has the exposures with a
+// fingerprint, and the repeats: exposures of versions that hold a stolen value again. A login's key
+// cannot collide with a secret's, because no secret's name has a space.
 func fingerprintKey(secretName, registry string) string {
 	if registry != "" {
 		return "login " + registry
@@ -47,8 +48,8 @@ func (v *View) Had(t *api.Tombstone, version *api.SecretVersion) bool {
 	return e != nil || (t.GetWasManager() && managersKnowIt)
 }
 
-// setFingerprint applies a SetFingerprint. The exposure keeps its metadata, whose time of update
-// says when its theft has ended.
+// setFingerprint applies a SetFingerprint. The exposure keeps its metadata, because the time of its
+// last update says when the theft ended.
 func setFingerprint(x *tx, set *api.SetFingerprint) error {
 	if x.version() < warden.FingerprintsVersion {
 		return errUnknownOperation

@@ -42,7 +42,7 @@ func rulePastKeys(x *tx, old, next *api.Cluster) {
 	}
 }
 
-// ruleManagerKeys sets next.ManagerKeys at the removal, also if nobody suspects a theft yet.
+// ruleManagerKeys sets next.ManagerKeys at the removal, even if nobody suspects a theft yet.
 func ruleManagerKeys(x *tx, old, next *api.Tombstone) {
 	if x.version() < warden.HostHistoryVersion || old != nil {
 		return
@@ -124,10 +124,10 @@ func withUnlockKey(keys *api.ManagerKeys, id string) *api.ManagerKeys {
 }
 
 // rememberRemoved records that each present or former manager had a version, which the command has
-// just removed. The exposures of existing versions wait for a theft; see exposeToManager. s or v
-// may be nil. It costs a pass over the nodes.
+// just removed. A version that still exists gets its exposures only after a theft; see
+// exposeToManager. s or v may be nil. It costs a pass over the nodes.
 func rememberRemoved(x *tx, s *api.Secret, v *api.SecretVersion) {
-	// A value with a period ends when no task has it.
+	// A generated value with a rotation period is useless once no task has it.
 	endsByItself := s.GetRotateEveryNs() != 0 && !v.GetSupplied()
 	if x.version() < warden.HostHistoryVersion || s == nil || v == nil || s.GetConfig() || s.GetGuarded() || endsByItself {
 		return

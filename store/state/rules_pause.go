@@ -28,8 +28,9 @@ func advancePause(x *tx, old *api.Service, a *api.AdvanceUpdate) error {
 	return nil
 }
 
-// followAgain ends a paused rollback with an update to the secrets that the rollback has left. The
-// service is then as it was during their rotation, with the pinned versions as its way back.
+// followAgain ends a paused rollback. It removes the rollback's pins of secrets, and starts an
+// update to the current versions. The service is then as it was during the rotation, with the
+// pinned versions as its way back.
 func followAgain(x *tx, old *api.Service) error {
 	next := api.Shallow(old)
 	next.Spec = old.Unpinned()

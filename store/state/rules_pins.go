@@ -10,8 +10,9 @@ import (
 // This file maintains Service.rollback_pins, which tells the pins of automatic rollbacks from those
 // that a person chose. It applies from warden.RetriesVersion on.
 
-// keepPins ignores the proposed record of pins. It keeps each recorded pin that the spec still has,
-// or to which a rollback could return. A pin that the change itself makes is a person's choice.
+// keepPins derives next.RollbackPins from old, and ignores the proposed value. It keeps each
+// recorded pin that the spec still has, or to which a rollback could return. A pin that the change
+// itself makes is a person's choice.
 func keepPins(x *tx, old, next *api.Service) {
 	if x.version() < warden.RetriesVersion {
 		return

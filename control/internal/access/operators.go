@@ -83,7 +83,8 @@ func RemoveOperator(ctx context.Context, s *core.Call, r *api.ReferenceRequest) 
 	if err != nil {
 		return nil, err
 	}
-	// Only an admin gets here. An admin who has removed their own record would see nothing.
+	// Only an admin gets here. Use the whole view, because an admin who has removed their own
+	// record sees nothing.
 	reply.Warnings = append(reply.Warnings, leftBehind(s.Seen().Whole(), before.Operator(reply.Id))...)
 	reply.SilentManagers = s.AwaitManagers(ctx, reply.Index)
 	return reply, nil

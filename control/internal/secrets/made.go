@@ -225,7 +225,7 @@ func Renew(s *core.Server, v *store.View, of *api.Secret, data []byte) ([]*api.O
 	if err := addVersion(s.Guards(), &c, v, op, next, data, asked); err != nil {
 		return nil, err
 	}
-	// A job has no more rights than a deployer, who may have written it.
+	// A deployer may have written the job, so compare its value with a deployer's rights.
 	listed, err := listAgain(v, next, data, false)
 	return append(c.Ops, listed...), warden.Wrap(op, err)
 }

@@ -88,7 +88,8 @@ func LogIn(ctx context.Context, s *core.Call, r *api.LogInRequest) (*api.ChangeR
 }
 
 // knewLogin returns the host names of the compromised nodes that had a password for the registry.
-// That password may be the new one: it may have no fingerprint, or another user or other zones.
+// A new login may repeat such a password unrecognised, because the stolen one may lack a
+// fingerprint, or belong to another user or other zones.
 func knewLogin(v *store.View, registry string) (nodes []string) {
 	for _, t := range v.Tombstones() {
 		if t.Compromised && slices.ContainsFunc(v.ExposuresByNode(t.Id), func(e *api.Exposure) bool { return e.Registry == registry }) {

@@ -10,9 +10,10 @@ import (
 
 // This file notices a stolen value that somebody stores again.
 
-// listAgain returns the operations that must follow those which store value as the current version
-// of next. If the secret has stolen values, they record the comparison in the audit log. If value
-// is one of them, they also put the version on the list of what a thief can use.
+// listAgain compares value, the new current value of next, with the secret's stolen values. It
+// returns the operations to append after those that store the value, or nil if there is nothing to
+// compare. The operations record the comparison in the audit log. If the value is stolen, they also
+// put the version on the list of what a thief can use.
 func listAgain(v *store.View, next *api.Secret, value []byte, byAdmin bool) ([]*api.Operation, error) {
 	exposures := fingerprint.Comparable(v, next, byAdmin)
 	if len(exposures) == 0 || len(value) == 0 {
@@ -55,8 +56,8 @@ func wasStolen(s *core.Call, v *store.View, of *api.Secret, value []byte) (bool,
 	return len(thieves) > 0, err
 }
 
-// stolenValueWarnings warns the caller who has just supplied the current value of the secret with
-// the ID, if that value is stolen. It names the node only if the caller's view has it.
+// stolenValueWarnings returns a warning if the current value of the secret with the ID is stolen.
+// The warning names the compromised node only if the caller may see that node.
 func stolenValueWarnings(seen *store.View, id string) []string {
 	v := seen.Whole()
 	s := v.Secret(id)

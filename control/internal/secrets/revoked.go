@@ -87,7 +87,8 @@ func planRevokedSecret(v *store.View, c *core.Change) error {
 	return nil
 }
 
-// wayToKeep completes the step for a current value that may be no secret, such as a user's name.
+// wayToKeep returns the sentence that offers --not-confidential for the current value, or "" if
+// the value is generated, made by a job, or a registry's password.
 func (u *usable) wayToKeep(v *store.View) string {
 	if !u.supplied() || u.secret.Login != nil || v.Maker(u.name) != nil {
 		return ""

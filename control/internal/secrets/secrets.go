@@ -266,8 +266,8 @@ func addVersion(guards guarded.Checker, c *core.Change, v *store.View, op string
 	return nil
 }
 
-// rotation describes a new version of a secret or config, with the services that get it, and those
-// that a rollback keeps from it.
+// rotation describes a new version of a secret or config. It names the services that get the
+// version, and those that an automatic rollback has pinned to an older one.
 func rotation(v *store.View, id string, version, index uint64) *api.RotateSecretReply {
 	reply := &api.RotateSecretReply{Id: id, Index: index, Version: version, PassedOver: passedOver(v, v.File(id))}
 	for sv := range v.ServicesBySecret(id) {

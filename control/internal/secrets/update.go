@@ -113,7 +113,7 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 	return reply, nil
 }
 
-// offer says what the value in an update is to the secret or config.
+// offer classifies the value in an update of a secret or config.
 type offer int
 
 const (

@@ -1,9 +1,9 @@
 // Package fingerprint recognises a stolen value by its content, also after its version is gone.
 //
-// A fingerprint (api.Fingerprint) holds SHA-256 digests, sealed under the cluster's keyset. It lies
-// in the exposure of a compromised node. The leader makes it right after the eviction, because the
-// apply can open no secret. A value that was deleted before that has none, and neither has a value
-// of a guarded zone, which managers cannot open.
+// A fingerprint (api.Fingerprint) holds SHA-256 digests, sealed under the cluster's keyset. It is
+// stored in the exposure of a compromised node. The leader makes it in a separate command right
+// after the eviction, because applying a command can open no secret. A value that was deleted
+// before that has none, and neither has a value of a guarded zone, which managers cannot open.
 //
 // A match tells whether a guess is right. Callers must therefore authorise and audit [Thieves] like
 // the comparison with a secret's current value.
@@ -58,8 +58,8 @@ func Open(ks *secrets.Keyset, clusterID string, e *api.Exposure) ([]byte, error)
 }
 
 // Comparable returns the exposures with whose fingerprints a value of the secret may be compared.
-// Whoever may write the secret could have compared these values before they were stolen. So a
-// secret that has taken the name in another zone gets none.
+// It includes a stolen value only if whoever may write s could also have written the stolen secret,
+// so that nobody gains a way to test guesses. A secret of the same name in another zone gets none.
 func Comparable(v *state.View, s *api.Secret, byAdmin bool) []*api.Exposure {
 	if s.GetConfig() || s.GetGuarded() {
 		return nil

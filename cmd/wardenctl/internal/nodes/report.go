@@ -15,8 +15,9 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 )
 
-// A report takes what "node rm" says about managers and compromised nodes. In a pipe, it prints
-// all of that at once. At a terminal, it keeps the text for "node report", and ends with a summary.
+// A report collects the output of "node rm" for managers and compromised nodes. In a pipe, it
+// prints the output directly. At a terminal, it saves the output for "node report", and prints a
+// summary.
 type report struct {
 	*ui.Console // takes the text
 	summary
@@ -94,8 +95,8 @@ func (r *report) save(left error) (exit int, err error) {
 	return exit, saved.save()
 }
 
-// end finishes the report. left has the errors of the rotation. At a terminal, the result is one
-// error in their place, with the same exit code.
+// end finishes the report, and returns left, which has the errors of the rotation. After a summary,
+// it returns one short error instead, with the same exit code.
 func (r *report) end(left error) error {
 	if r.kept == nil {
 		return left
@@ -122,7 +123,7 @@ func (r *report) end(left error) error {
 	return ui.WithExit(warden.Errorf(code, "", "the removal has succeeded, but work is left"), exit)
 }
 
-// unexpected returns the errors in left that are more than a secret which keeps its value.
+// unexpected returns the errors in left, except those which only say that a secret keeps its value.
 func unexpected(left error) (failures []error) {
 	all, isSeveral := left.(ui.Several)
 	if !isSeveral && left != nil {

@@ -33,8 +33,8 @@ type summary struct {
 	listed bool                        // seen and makers are known
 	seen   []*clusterhealth.SeenSecret // as they were before any new value
 	makers []*api.Service
-	// The names of the secrets that have got new values, and of those among them whose supplied
-	// value has become a random one.
+	// replaced names the secrets that have new values. randomised names those among them whose
+	// supplied value was replaced by a random one.
 	replaced, randomised []string
 }
 
