@@ -11,9 +11,9 @@ func (r *Retries) Text() string {
 	ends := "the pause ends by itself once a retry works with " + next
 	switch {
 	case r.GetNoWayBack() && next != "":
-		return "retries get " + next + ", because the way back was removed; " + ends
+		return "retries get " + next + ", because a part of the earlier version was removed; " + ends
 	case r.GetNoWayBack():
-		return "retries get the new version of the service, because the way back was removed"
+		return "retries get the new version of the service, because a secret, config or network of the earlier one was removed"
 	case next != "":
 		return "retries get " + old + ", or " + next + " if that fails too; " + ends
 	case old != "":

@@ -58,6 +58,7 @@ var wholeViews = map[string]string{
 	"forgetVolume":        "finishes a removal that the caller was allowed to begin",
 	"RemoveTask":          "keeps a visible task that its service needs, even if the service has moved",
 	"stolenValueWarnings": "says that a value which the caller may compare was stolen, and names no hidden node",
+	"RemoveOperator":      "only an admin removes an operator, and may have just removed their own record",
 	"afterIdentities":     "reads the tombstone that the caller has made, and the public overlap of the rotation",
 	"newValue":            "says that a removed manager still knows the keyset",
 	"versionToPrune":      "keeps the versions that hidden services need, and names none of those",

@@ -42,7 +42,7 @@ func TestTheWarningsAboutASecretComeWithTheNextService(t *testing.T) {
 			t.Errorf("the next service got the warnings %q again", got)
 		}
 	}
-	rotateAndDeploy("undoes a rotation by hand: the value in the file of secret pw replaces version 2", 3)
+	rotateAndDeploy("undoes a manual rotation: the value in the file of secret pw replaces version 2", 3)
 
 	storetest.Steal(t, w.store, w.store.View().Secret(id))
 	if err := upkeep.Run(t.Context(), w.store, store.System("test", "")); err != nil {

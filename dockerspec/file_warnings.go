@@ -24,7 +24,7 @@ func UndoneRotation(stored *api.Secret, source string) (text, hint string) {
 	if stored.GetConfig() {
 		noun = "config"
 	}
-	text = fmt.Sprintf("this deploy undoes a rotation by hand: the value in %s replaces version %d of %s %s",
+	text = fmt.Sprintf("this deploy undoes a manual rotation: the value in %s replaces version %d of %s %s",
 		source, stored.GetCurrentVersion(), noun, stored.GetName())
 	hint = fmt.Sprintf("to keep the rotated value, put it into %s, or mark the %s `external: true`", source, noun)
 	return text, hint

@@ -177,7 +177,7 @@ func TestRotationReachesEveryTask(t *testing.T) {
 		{"bad value, a rollback and an outage", 3, back, "rotate 3s db=- 30s db=1", "rollback_paused 1 1 1 pinned", "retries get key@1, or"},
 		{"a release is not tried again", 1, nil, "release " + restarts, "paused", "retries get the earlier version of the service, with key@1"},
 
-		{"no way back", 1, nil, "rotate db=12 4s rm1 db=-", "paused", "retries get key@2, because the way back was removed"},
+		{"no way back", 1, nil, "rotate db=12 4s rm1 db=-", "paused", "retries get key@2, because a part of the earlier version was removed"},
 		{"no way back for a rollback", 1, back, "rotate db=12 4s rm1 db=-", "paused", "retries get key@2, because"},
 		{"no way back, and the value works", 1, nil, "rotate db=12 4s rm1 db=- 10s db=2", "completed 2", ""},
 		{"the way back goes during the pause", 1, attempts(1), "rotate db=- 30s rm1", "paused", "retries get key@2, because"},

@@ -79,8 +79,8 @@ func TestADeploySaysThatItUndoesARotation(t *testing.T) {
 	}
 	p := w.plan(withPassword, Options{})
 	same(t, "the problems", problemsOf(p), `
-5 secrets.pw.file [] this deploy undoes a rotation by hand: the value in the file "./pw.txt" replaces version 2 of secret app_pw
-7 configs.conf.content [] this deploy undoes a rotation by hand: the value in the stack file replaces version 2 of config app_conf`)
+5 secrets.pw.file [] this deploy undoes a manual rotation: the value in the file "./pw.txt" replaces version 2 of secret app_pw
+7 configs.conf.content [] this deploy undoes a manual rotation: the value in the stack file replaces version 2 of config app_conf`)
 	if !p.UndoesRotation() {
 		t.Error("UndoesRotation() = false, want true")
 	}

@@ -52,7 +52,7 @@ func keySteps(c *api.Cluster, had *api.ManagerKeys, e *eviction, compromised boo
 		steps = append(steps, "Replace the issuing CA: "+c.HowToRotateIssuing())
 	}
 	if !compromised {
-		return append(steps, "Wipe its disk, which has every secret. If somebody else may have that disk: "+
+		return append(steps, "Wipe its disk, which has every secret. If somebody else may have that disk, distrust it for good: "+
 			"`wardenctl node rm --compromised --rotate "+e.tombstone.Id+"`")
 	}
 	steps = append(steps, rootSteps(c, had)...)
@@ -60,7 +60,7 @@ func keySteps(c *api.Cluster, had *api.ManagerKeys, e *eviction, compromised boo
 		steps = append(steps, "Replace the unlock key: `wardenctl swarm unlock-key --rotate`")
 	}
 	return slices.Insert(steps, 0,
-		"Look for access that the thief has added. Unless the host was locked, plan a new cluster. See docs/start/incident.md.")
+		"Look for access that the thief has added. If the host may have been unlocked, plan a new cluster. See docs/start/incident.md.")
 }
 
 // rootSteps returns the steps for the root keys that a compromised manager had.

@@ -161,9 +161,9 @@ func (s *summary) secretSteps() (steps []string) {
 	add("Set the random value of %s where it is checked. Until then, logins fail, and the stolen value works.", s.randomised)
 	add("Change %s where it is checked, such as in the database, and then run `wardenctl secret rotate NAME FILE`", supplied)
 	add("Change the stack's file, which may have the stolen value of %s.", inFiles)
-	add("Replace %s, as `wardenctl status` says.", others)
+	add("Replace %s. `wardenctl status` shows how.", others)
 	add("Change the password at %s, and then run `wardenctl registry login`", registries)
-	add("Once nothing accepts the stolen value of %s, run `wardenctl secret revoked NAME`", slices.Concat(toRevoke, registries))
+	add("Once the stolen values have stopped working, run `wardenctl secret revoked NAME` for %s.", slices.Concat(toRevoke, registries))
 	return steps
 }
 

@@ -32,7 +32,7 @@ func TestSummaryNamesTheWorkOfEachSecret(t *testing.T) {
 	screen := s.screen(200)
 	for _, want := range []string{
 		"It had 6 secrets. New values: typed, random, generated.", "random value of random where it is checked", "Change skipped where",
-		"file, which may have the stolen value of skipped, typed.", "Replace made,", "password at hub,", "value of random, skipped, typed, hub, run",
+		"file, which may have the stolen value of skipped, typed.", "Replace made.", "password at hub,", "NAME` for random, skipped, typed, hub.",
 	} {
 		if !strings.Contains(screen, want) {
 			t.Errorf("screen() =\n%swant %q", screen, want)
