@@ -6,6 +6,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keys/fingerprint"
+	"warden/internal/keys/fingerprint/upkeep"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -43,6 +45,18 @@ func (w burgled) giveToNode(name string, meanwhile ...func()) {
 		f()
 	}
 	storetest.Propose(w.t, w.store, store.Delete(w.store.View().Service(s.Id)))
+}
+
+// newBurgledVault evicts pci-1 while a protected service uses db, whose value is "old". That
+// service is removed afterwards.
+func newBurgledVault(t *testing.T) burgled {
+	w := burgled{newStaffed(t)}
+	zone := api.Clone(w.store.View().Zone("pci"))
+	zone.TaskPolicy = &api.TaskPolicy{ProtectedServices: []*api.ProtectedService{{Name: "vault"}}}
+	storetest.Propose(t, w.store, store.Put(zone, zone.Meta.Version))
+	w.create("ada", "old", "pci")
+	w.giveToNode("vault", func() { w.evict("pci-1") })
+	return w
 }
 
 func (w burgled) db() *api.Secret { return w.store.View().SecretByName("db") }
@@ -182,6 +196,55 @@ func TestAVersionThatRepeatsAStolenValueIsStolenToo(t *testing.T) {
 	w.wantList("after the theft", "[secret db, stolen from pci-1")
 }
 
+func TestASecretKeepsItsFingerprintsWhenItsProtectionEnds(t *testing.T) {
+	w := newBurgledVault(t)
+	w.rotate("new")
+	if r := w.deploy("old"); !r.Withheld {
+		t.Errorf("UpdateSecret(the stolen value, by a deployer) = %v, want it withheld", r)
+	}
+}
+
+// The deploy has seen no fingerprint, and the maker of the fingerprint has seen no new version.
+func TestAValueThatReturnsDuringTheEvictionIsListed(t *testing.T) {
+	w := burgled{newStaffed(t)}
+	w.create("ada", "old")
+	storetest.Steal(t, w.store, w.db())
+	rotate := func(value string) {
+		w.must("ada", "RotateSecret", &api.RotateSecretRequest{Reference: "db", Data: []byte(value)})
+	}
+	rotate("new")
+	fingerprints, err := fingerprint.Due(w.store.View())
+	if err != nil {
+		t.Fatal(err)
+	}
+	rotate("old")
+	storetest.Propose(t, w.store, fingerprints...)
+	if err := upkeep.Run(t.Context(), w.store, store.System("test", "")); err != nil {
+		t.Fatal(err)
+	}
+	w.wantList("after the leader's next pass", "[secret db, stolen from thief")
+}
+
+func TestAManagerRemembersOnlySoManyRemovedSecrets(t *testing.T) {
+	m2 := storetest.Manager(warden.NewID())
+	records := []store.Record{m2}
+	for i := range warden.SecretsMax {
+		id := warden.NewID()
+		records = append(records, &api.Exposure{Id: store.ExposureID(m2.Id, id, 1), NodeId: m2.Id, SecretId: id,
+			SecretName: fmt.Sprint("gone", i), Version: 1, LastNs: int64(i + 1)})
+	}
+	w := burgled{newStaffed(t, records...)}
+	w.create("dana", "value", "pci")
+	w.remove("db")
+	kept := map[string]bool{}
+	for _, e := range w.store.View().ExposuresByNode(m2.Id) {
+		kept[e.SecretName] = true
+	}
+	if len(kept) != warden.SecretsMax || !kept["db"] || kept["gone0"] {
+		t.Errorf("the manager has %d records, want the last %d", len(kept), warden.SecretsMax)
+	}
+}
+
 func TestRepeatsOfAStolenValueDoNotFillTheState(t *testing.T) {
 	w := newBurgled(t, "old")
 	w.evict("pci-1")
@@ -223,12 +286,7 @@ func TestNobodyGainsAWayToTestGuesses(t *testing.T) {
 		wantText(t, "the verdict", r, "!compromised", "!REFUSED")
 	})
 	t.Run("about the secret of a protected service", func(t *testing.T) {
-		w := burgled{newStaffed(t)}
-		zone := api.Clone(w.store.View().Zone("pci"))
-		zone.TaskPolicy = &api.TaskPolicy{ProtectedServices: []*api.ProtectedService{{Name: "vault"}}}
-		storetest.Propose(t, w.store, store.Put(zone, zone.Meta.Version))
-		w.create("ada", "old", "pci")
-		w.giveToNode("vault", func() { w.evict("pci-1") })
+		w := newBurgledVault(t)
 		w.remove("db")
 		wantText(t, "a deployer's warnings", w.create("dana", "old", "pci"), "!compromised")
 		w.remove("db")

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"warden"
@@ -143,8 +144,21 @@ func rememberRemoved(x *tx, s *api.Secret, v *api.SecretVersion) {
 		if x.find(api.Kind_KIND_EXPOSURE, e.Id) == nil {
 			e.FirstNs, e.LastNs = v.GetMeta().GetCreatedNs(), x.now
 			foldExposures(x, e)
+			forgetOldestRemoved(x, node)
 			x.store(api.Kind_KIND_EXPOSURE, nil, e)
 		}
+	}
+}
+
+// forgetOldestRemoved makes room for another record of rememberRemoved. No quota counts these
+// records, so a manager keeps only as many as a cluster can have secrets.
+func forgetOldestRemoved(x *tx, nodeID string) {
+	removed := slices.DeleteFunc(list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, byNode, nodeID), func(e *api.Exposure) bool {
+		return e.GetFirstTaskId() != ""
+	})
+	if len(removed) >= warden.SecretsMax {
+		oldest := slices.MinFunc(removed, func(a, b *api.Exposure) int { return cmp.Compare(a.GetLastNs(), b.GetLastNs()) })
+		x.remove(api.Kind_KIND_EXPOSURE, oldest)
 	}
 }
 

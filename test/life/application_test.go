@@ -63,7 +63,7 @@ func (s *story) deployApp() string {
 
 var (
 	warnsOfFile  = regexp.MustCompile(`warning: .*` + regexp.QuoteMeta(passwordFile))
-	warnsOfUndo  = regexp.MustCompile(`warning: .*by hand`)
+	warnsOfUndo  = regexp.MustCompile(`warning: .*undoes a manual rotation`)
 	warnsOfTheft = regexp.MustCompile(`warning: .*(stolen|compromised)`)
 )
 

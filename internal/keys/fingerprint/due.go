@@ -2,6 +2,7 @@ package fingerprint
 
 import (
 	"slices"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -32,6 +33,10 @@ func Due(v *state.View) (ops []*api.Operation, err error) {
 	return p.ops, nil
 }
 
+// recheckFor is how long Due compares a new version with the fingerprints of its secret. A version
+// that was stored while the fingerprint was being made has not been compared at all.
+const recheckFor = 10 * time.Minute
+
 // planner is the state of Due.
 type planner struct {
 	v       *state.View
@@ -52,7 +57,10 @@ func (p *planner) plan(t *api.Tombstone, e *api.Exposure) (err error) {
 	secret := p.v.Secret(e.SecretId)
 	stale := e.Fingerprint != nil && e.Fingerprint.KeysetGeneration != p.cluster.KeysetGeneration
 	missing := e.Fingerprint == nil && !e.SameValue && secret != nil && !secret.Guarded
-	if !stale && !missing {
+	current := p.v.SecretVersion(e.SecretId, secret.GetCurrentVersion())
+	isRecent := current != nil && current.Meta.GetCreatedNs() > p.v.Time()-int64(recheckFor)
+	recheck := e.Fingerprint != nil && isRecent && !p.v.Had(t, current)
+	if !stale && !missing && !recheck {
 		return nil
 	}
 	if p.keyset == nil {
@@ -69,6 +77,12 @@ func (p *planner) plan(t *api.Tombstone, e *api.Exposure) (err error) {
 		return err
 	}
 	defer clear(digests)
+	if recheck && contains(digests, p.digest(current)) {
+		p.ops = append(p.ops, Repeat(t.Id, secret.Id, current.Version))
+	}
+	if !stale {
+		return nil
+	}
 	return p.seal(e, api.Clone(e.Fingerprint), digests)
 }
 

@@ -65,9 +65,12 @@ func Comparable(v *state.View, s *api.Secret, byAdmin bool) []*api.Exposure {
 		return nil
 	}
 	return slices.DeleteFunc(v.Whole().Fingerprinted(s), func(e *api.Exposure) bool {
-		sameSecret := e.SecretId == s.Id || covers(s.Zones, e.Fingerprint.Zones)
-		mayCompare := byAdmin || !e.Fingerprint.Protected
-		return !sameSecret || !mayCompare
+		if e.SecretId == s.Id {
+			return false
+		}
+		// The secret was created anew.
+		hasTheRight := byAdmin || !e.Fingerprint.Protected
+		return !hasTheRight || !covers(s.Zones, e.Fingerprint.Zones)
 	})
 }
 
