@@ -525,7 +525,12 @@ func (c *controlled) follow(changed map[store.Key]bool, was, is map[store.Key]st
 			// A removed node gets nothing, but its theft changes exposures. A manager knew all
 			// secrets.
 			gone := v.Tombstone(r.NodeId)
-			if gone.GetCompromised() && (from != nil || gone.WasManager) {
+			if gone.GetCompromised() && (from != nil || gone.WasManager || r.SameValue) {
+				continue
+			}
+			// The removal of a version records that each manager had it, in whichever zone.
+			isRemoved := v.SecretVersion(r.SecretId, r.Version) == nil
+			if isRemoved && v.Node(r.NodeId).GetWasManager() {
 				continue
 			}
 			if s := v.Secret(r.SecretId); !mayEnter(s, v.Node(r.NodeId).GetZone()) {

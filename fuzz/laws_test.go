@@ -77,7 +77,8 @@ func noted(from, to store.Record) bool {
 		is := to.(*api.Service)
 		was.UpdateStatus, was.Previous = is.UpdateStatus, is.Previous
 	case *api.Exposure:
-		was.Theft = to.(*api.Exposure).Theft
+		is := to.(*api.Exposure)
+		was.Theft, was.Fingerprint = is.Theft, is.Fingerprint
 	case *api.Tombstone:
 		was.Theft = to.(*api.Tombstone).Theft
 	default:
