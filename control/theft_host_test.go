@@ -72,7 +72,8 @@ func TestTheListHasTheRootKeysThatAManagerHad(t *testing.T) {
 		list, report []string
 	}{
 		"moved to a file": {func(w robbed) { move(w, inFile) },
-			[]string{stolen + "run `wardenctl swarm ca --rotate --root-out FILE`", "!HSM"}, []string{"may still have a root CA key", "Replace the root CA: `wardenctl swarm ca --rotate --root-out"}},
+			[]string{stolen + "run `wardenctl swarm ca --rotate --root-out FILE`", "!HSM"},
+			[]string{"may still have a root CA key", "Replace the root CA: `wardenctl swarm ca --rotate --root-out"}},
 		"moved into an HSM": {func(w robbed) { move(w, inHSM) },
 			[]string{stolen + "run `wardenctl swarm ca --rotate --root-kms URI`", "the PIN"}, []string{"may still have a root CA key", "PIN"}},
 		"in new certificates": {func(w robbed) {

@@ -21,7 +21,7 @@ func (r *request) keepWarnings(warnings []string) {
 	if len(warnings) == 0 {
 		return
 	}
-	// Perhaps no reply about a service follows.
+	// Log them too, because the caller may change no service within the minute.
 	r.server.cfg.Logger.Warn("a change of a secret or config has warnings", "caller", r.ID, "warnings", warnings)
 	all := slices.DeleteFunc(r.keptWarnings(), func(kept string) bool { return slices.Contains(warnings, kept) })
 	all = append(all, warnings...)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"warden/api"
 	"warden/control/internal/lookup"
@@ -22,7 +23,8 @@ import (
 func LeftBehind(v *store.View) finding.List {
 	var pins, stolen finding.List
 	var unfinished []string
-	thefts := theftsOf(v)
+	// Only a paused update needs the thefts, which cost a pass over the tombstones.
+	allThefts := sync.OnceValue(func() thefts { return theftsOf(v) })
 	for _, sv := range v.Services() {
 		for _, id := range pinnedFiles(sv) {
 			pins = append(pins, rollbackPin(v, sv, v.File(id)))
@@ -30,7 +32,9 @@ func LeftBehind(v *store.View) finding.List {
 		if keepsOldTasks(v, sv) {
 			unfinished = append(unfinished, sv.Spec.Name)
 		}
-		stolen = append(stolen, thefts.retried(sv)...)
+		if sv.UpdateStatus.GetState() == api.UpdateState_UPDATE_PAUSED {
+			stolen = append(stolen, allThefts().retried(sv)...)
+		}
 	}
 	const more = "and %d more such lines, which appear once you mend those above"
 	found := append(pins.Sorted().First(report.ProblemsMax, more), stolen.Sorted().First(report.ProblemsMax, more)...)
@@ -114,10 +118,10 @@ func keepsOldTasks(v *store.View, sv *api.Service) bool {
 }
 
 // retried finds each stolen version that the retries of the service's paused update get, although
-// the secret has a newer one.
+// the secret has a newer one. The update must be paused.
 func (t thefts) retried(sv *api.Service) (found finding.List) {
 	status, back := sv.UpdateStatus, sv.Fallback()
-	if status.GetState() != api.UpdateState_UPDATE_PAUSED || status.Rebalances || status.Retries.GetNoWayBack() {
+	if status.Rebalances || status.Retries.GetNoWayBack() {
 		return nil
 	}
 	versions := back.GetSecretVersions()

@@ -50,7 +50,7 @@ func compared(s *api.Secret) *api.AuditObject {
 	return &api.AuditObject{Kind: api.Kind_KIND_SECRET, Id: s.Id, Name: s.Name, Zones: s.Zones}
 }
 
-// wasStolen reports whether a compromised node had the value of the secret.
+// wasStolen reports whether value is one of the secret's stolen values.
 func wasStolen(s *core.Call, v *store.View, of *api.Secret, value []byte) (bool, error) {
 	thieves, err := fingerprint.Thieves(v.Cluster(), fingerprint.Comparable(v, of, !s.Limited()), value)
 	return len(thieves) > 0, err

@@ -14,12 +14,10 @@ import (
 // confirmRevoked records the caller's confirmation that something stolen has stopped working.
 func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
 	op := "marking " + warden.Clip(r.Reference) + " as revoked"
-	plan := map[api.Kind]func(*store.View, *core.Change) error{
-		api.Kind_KIND_SECRET: planRevokedSecret, api.Kind_KIND_TOMBSTONE: planRevokedHost}[r.Revoked]
 	if r.NotConfidential {
 		op = "marking " + warden.Clip(r.Reference) + " as not confidential"
-		plan = map[api.Kind]func(*store.View, *core.Change) error{api.Kind_KIND_SECRET: planNotConfidential}[r.Revoked]
 	}
+	plan := planOfConfirmation(r)
 	if plan == nil || s.Kind() != api.Kind_KIND_SECRET || r.Reference == "" ||
 		len(r.Data) > 0 || r.Generate != nil || r.RotateEveryNs != nil || r.Job != nil {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the request must name a secret or a removed node, and nothing else")
@@ -54,6 +52,19 @@ func confirmRevoked(ctx context.Context, s *core.Call, r *api.RotateSecretReques
 		return nil, err
 	}
 	return &api.RotateSecretReply{Id: done.Id, Index: done.Index, Warnings: done.Warnings}, nil
+}
+
+// planOfConfirmation returns the function that plans the request, or nil if the request is invalid.
+func planOfConfirmation(r *api.RotateSecretRequest) func(*store.View, *core.Change) error {
+	switch {
+	case r.Revoked == api.Kind_KIND_SECRET && r.NotConfidential:
+		return planNotConfidential
+	case r.Revoked == api.Kind_KIND_SECRET:
+		return planRevokedSecret
+	case r.Revoked == api.Kind_KIND_TOMBSTONE && !r.NotConfidential:
+		return planRevokedHost
+	}
+	return nil
 }
 
 func endTheft(kind api.Kind, id string) *api.Operation {
