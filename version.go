@@ -264,4 +264,7 @@ const (
 	// RetriesVersion lets a paused rotation try its new values again and end by itself, and records
 	// the pins of automatic rollbacks.
 	RetriesVersion = 15
+	// ReloadVersion adds reload commands and restarts for new identities, and tracks the tasks that
+	// may not be using their newest identity.
+	ReloadVersion = 15
 )

@@ -38,7 +38,12 @@ type TaskIdentity struct {
 	DnsNames []string `protobuf:"bytes,5,rep,name=dns_names,json=dnsNames,proto3" json:"dns_names,omitempty"`
 	// The task gets a JWT-SVID for each of these audiences, sorted. The zone must allow them.
 	// Requires apply version 13.
-	Audiences     []string `protobuf:"bytes,6,rep,name=audiences,proto3" json:"audiences,omitempty"`
+	Audiences []string `protobuf:"bytes,6,rep,name=audiences,proto3" json:"audiences,omitempty"`
+	// How the program comes to use new files, if signal is empty. Never ON_CHANGE_SIGNAL. If it is
+	// unspecified, the task's reload command runs, if the task has one. With ON_CHANGE_RESTART, the
+	// files still change in place, and the task is replaced only before its first files stop working.
+	// Requires apply version 15.
+	OnChange      OnChange `protobuf:"varint,7,opt,name=on_change,json=onChange,proto3,enum=warden.v1.OnChange" json:"on_change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -115,6 +120,13 @@ func (x *TaskIdentity) GetAudiences() []string {
 	return nil
 }
 
+func (x *TaskIdentity) GetOnChange() OnChange {
+	if x != nil {
+		return x.OnChange
+	}
+	return OnChange_ON_CHANGE_UNSPECIFIED
+}
+
 // WorkloadCA holds the CAs of the trust bundle, and the rotation from one to the next.
 type WorkloadCA struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -150,8 +162,17 @@ type WorkloadCA struct {
 	NextTokenKey       []byte   `protobuf:"bytes,12,opt,name=next_token_key,json=nextTokenKey,proto3" json:"next_token_key,omitempty"`
 	SealedNextTokenKey []byte   `protobuf:"bytes,13,opt,name=sealed_next_token_key,json=sealedNextTokenKey,proto3" json:"sealed_next_token_key,omitempty"`
 	OldTokenKeys       [][]byte `protobuf:"bytes,14,rep,name=old_token_keys,json=oldTokenKeys,proto3" json:"old_token_keys,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The next three fields are values of sequence. Each concerns the tasks whose
+	// IdentityStart.sequence is lower. The store sets them, from apply version 15 on.
+	//
+	// The first files of these tasks lack the newest CA, or have an SVID of an earlier CA.
+	OutdatedBefore uint64 `protobuf:"varint,15,opt,name=outdated_before,json=outdatedBefore,proto3" json:"outdated_before,omitempty"`
+	// The first SVID of these tasks is from a CA that has left the bundle.
+	DistrustedBefore uint64 `protobuf:"varint,16,opt,name=distrusted_before,json=distrustedBefore,proto3" json:"distrusted_before,omitempty"`
+	// The first bundle of these tasks has a CA that a thief can use, and that has left the bundle.
+	ExposedBefore uint64 `protobuf:"varint,17,opt,name=exposed_before,json=exposedBefore,proto3" json:"exposed_before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkloadCA) Reset() {
@@ -289,6 +310,27 @@ func (x *WorkloadCA) GetOldTokenKeys() [][]byte {
 	return nil
 }
 
+func (x *WorkloadCA) GetOutdatedBefore() uint64 {
+	if x != nil {
+		return x.OutdatedBefore
+	}
+	return 0
+}
+
+func (x *WorkloadCA) GetDistrustedBefore() uint64 {
+	if x != nil {
+		return x.DistrustedBefore
+	}
+	return 0
+}
+
+func (x *WorkloadCA) GetExposedBefore() uint64 {
+	if x != nil {
+		return x.ExposedBefore
+	}
+	return 0
+}
+
 // IdentityRotation is a replacement of the workload CA that is under way.
 type IdentityRotation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -306,7 +348,10 @@ type IdentityRotation struct {
 	Slowed bool `protobuf:"varint,73,opt,name=slowed,proto3" json:"slowed,omitempty"`
 	// How long leaders have waited for late nodes after the present step was due. Requires apply
 	// version 13.
-	OvertimeNs    int64 `protobuf:"varint,5,opt,name=overtime_ns,json=overtimeNs,proto3" json:"overtime_ns,omitempty"`
+	OvertimeNs int64 `protobuf:"varint,5,opt,name=overtime_ns,json=overtimeNs,proto3" json:"overtime_ns,omitempty"`
+	// True if a removed manager knows the key of the old CA. Set by the store, from apply version 15
+	// on.
+	KeyKnown      bool `protobuf:"varint,6,opt,name=key_known,json=keyKnown,proto3" json:"key_known,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +426,13 @@ func (x *IdentityRotation) GetOvertimeNs() int64 {
 		return x.OvertimeNs
 	}
 	return 0
+}
+
+func (x *IdentityRotation) GetKeyKnown() bool {
+	if x != nil {
+		return x.KeyKnown
+	}
+	return false
 }
 
 // ExternalIdentity records a certificate for a host outside the cluster.
@@ -1307,16 +1359,17 @@ var File_identity_proto protoreflect.FileDescriptor
 
 const file_identity_proto_rawDesc = "" +
 	"\n" +
-	"\x0eidentity.proto\x12\twarden.v1\"\xb3\x01\n" +
+	"\x0eidentity.proto\x12\twarden.v1\x1a\freload.proto\"\xe5\x01\n" +
 	"\fTaskIdentity\x12\x15\n" +
 	"\x03uid\x18\x01 \x01(\rH\x00R\x03uid\x88\x01\x01\x12\x15\n" +
 	"\x03gid\x18\x02 \x01(\rH\x01R\x03gid\x88\x01\x01\x12\x12\n" +
 	"\x04mode\x18\x03 \x01(\rR\x04mode\x12\x16\n" +
 	"\x06signal\x18\x04 \x01(\tR\x06signal\x12\x1b\n" +
 	"\tdns_names\x18\x05 \x03(\tR\bdnsNames\x12\x1c\n" +
-	"\taudiences\x18\x06 \x03(\tR\taudiencesB\x06\n" +
+	"\taudiences\x18\x06 \x03(\tR\taudiences\x120\n" +
+	"\ton_change\x18\a \x01(\x0e2\x13.warden.v1.OnChangeR\bonChangeB\x06\n" +
 	"\x04_uidB\x06\n" +
-	"\x04_gid\"\xc7\x04\n" +
+	"\x04_gid\"\xc4\x05\n" +
 	"\n" +
 	"WorkloadCA\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x12\n" +
@@ -1335,7 +1388,10 @@ const file_identity_proto_rawDesc = "" +
 	"\x10sealed_token_key\x18\v \x01(\fR\x0esealedTokenKey\x12$\n" +
 	"\x0enext_token_key\x18\f \x01(\fR\fnextTokenKey\x121\n" +
 	"\x15sealed_next_token_key\x18\r \x01(\fR\x12sealedNextTokenKey\x12$\n" +
-	"\x0eold_token_keys\x18\x0e \x03(\fR\foldTokenKeys\"\xbd\x01\n" +
+	"\x0eold_token_keys\x18\x0e \x03(\fR\foldTokenKeys\x12'\n" +
+	"\x0foutdated_before\x18\x0f \x01(\x04R\x0eoutdatedBefore\x12+\n" +
+	"\x11distrusted_before\x18\x10 \x01(\x04R\x10distrustedBefore\x12%\n" +
+	"\x0eexposed_before\x18\x11 \x01(\x04R\rexposedBefore\"\xda\x01\n" +
 	"\x10IdentityRotation\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x17\n" +
 	"\astep_ns\x18\x02 \x01(\x03R\x06stepNs\x12\x1d\n" +
@@ -1344,7 +1400,8 @@ const file_identity_proto_rawDesc = "" +
 	"\vcompromised\x18\x04 \x01(\bR\vcompromised\x12\x16\n" +
 	"\x06slowed\x18I \x01(\bR\x06slowed\x12\x1f\n" +
 	"\vovertime_ns\x18\x05 \x01(\x03R\n" +
-	"overtimeNs\"\xbc\x01\n" +
+	"overtimeNs\x12\x1b\n" +
+	"\tkey_known\x18\x06 \x01(\bR\bkeyKnown\"\xbc\x01\n" +
 	"\x10ExternalIdentity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tdns_names\x18\x02 \x03(\tR\bdnsNames\x12\x16\n" +
@@ -1454,20 +1511,22 @@ var file_identity_proto_goTypes = []any{
 	(*RotateIdentityRequest)(nil), // 13: warden.v1.RotateIdentityRequest
 	(*IssueIdentityRequest)(nil),  // 14: warden.v1.IssueIdentityRequest
 	(*IssueIdentityReply)(nil),    // 15: warden.v1.IssueIdentityReply
+	(OnChange)(0),                 // 16: warden.v1.OnChange
 }
 var file_identity_proto_depIdxs = []int32{
-	2,  // 0: warden.v1.WorkloadCA.rotation:type_name -> warden.v1.IdentityRotation
-	3,  // 1: warden.v1.WorkloadCA.externals:type_name -> warden.v1.ExternalIdentity
-	6,  // 2: warden.v1.IdentifyRequest.svids:type_name -> warden.v1.TaskSVID
-	5,  // 3: warden.v1.IdentifyRequest.tokens:type_name -> warden.v1.TaskTokens
-	8,  // 4: warden.v1.IdentifyReply.keys:type_name -> warden.v1.TaskKey
-	1,  // 5: warden.v1.IdentityStatusReply.ca:type_name -> warden.v1.WorkloadCA
-	12, // 6: warden.v1.IdentityStatusReply.late_nodes:type_name -> warden.v1.LateNode
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	16, // 0: warden.v1.TaskIdentity.on_change:type_name -> warden.v1.OnChange
+	2,  // 1: warden.v1.WorkloadCA.rotation:type_name -> warden.v1.IdentityRotation
+	3,  // 2: warden.v1.WorkloadCA.externals:type_name -> warden.v1.ExternalIdentity
+	6,  // 3: warden.v1.IdentifyRequest.svids:type_name -> warden.v1.TaskSVID
+	5,  // 4: warden.v1.IdentifyRequest.tokens:type_name -> warden.v1.TaskTokens
+	8,  // 5: warden.v1.IdentifyReply.keys:type_name -> warden.v1.TaskKey
+	1,  // 6: warden.v1.IdentityStatusReply.ca:type_name -> warden.v1.WorkloadCA
+	12, // 7: warden.v1.IdentityStatusReply.late_nodes:type_name -> warden.v1.LateNode
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_identity_proto_init() }
@@ -1475,6 +1534,7 @@ func file_identity_proto_init() {
 	if File_identity_proto != nil {
 		return
 	}
+	file_reload_proto_init()
 	file_identity_proto_msgTypes[0].OneofWrappers = []any{}
 	file_identity_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}

@@ -13,7 +13,11 @@ import (
 
 // InPlace reports whether a running task gets a new version without being replaced.
 func (r *SecretReference) InPlace() bool {
-	return r.GetOnChange() == OnChange_ON_CHANGE_SIGNAL || r.GetOnChange() == OnChange_ON_CHANGE_NONE
+	switch r.GetOnChange() {
+	case OnChange_ON_CHANGE_SIGNAL, OnChange_ON_CHANGE_COMMAND, OnChange_ON_CHANGE_NONE:
+		return true
+	}
+	return false
 }
 
 // Refreshed returns the spec of a running task after an in-place refresh. The result is a copy of

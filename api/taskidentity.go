@@ -21,6 +21,21 @@ func (s *TaskSpec) CheckIdentity(serviceName string) error {
 	return taskspec.CheckIdentity(serviceName, s.Values(0))
 }
 
+// IdentityOnChange returns how the program comes to use a new identity. The result is
+// OnChange_ON_CHANGE_UNSPECIFIED if the spec does not say, or has no identity.
+func (s *TaskSpec) IdentityOnChange() OnChange {
+	switch id := s.GetIdentity(); {
+	case id == nil:
+		return OnChange_ON_CHANGE_UNSPECIFIED
+	case id.Signal != "":
+		return OnChange_ON_CHANGE_SIGNAL
+	case id.OnChange == OnChange_ON_CHANGE_UNSPECIFIED && len(s.ReloadCommand) > 0:
+		return OnChange_ON_CHANGE_COMMAND
+	default:
+		return id.OnChange
+	}
+}
+
 // KnowsIdentities reports whether the node's daemon is new enough to give tasks an identity. An
 // older daemon would run such a task without one.
 func (d *NodeDescription) KnowsIdentities() bool {

@@ -676,12 +676,13 @@ func edit(t *api.Task) *api.Task {
 		DesiredState: t.GetDesiredState(), Spec: t.GetSpec(), SpecVersion: t.GetSpecVersion(), StartAfterNs: t.GetStartAfterNs(), Restarts: t.GetRestarts(), RunningNs: t.GetRunningNs(),
 		OnlyNode: t.GetOnlyNode(), Attempts: t.GetAttempts(), AttemptsSinceNs: t.GetAttemptsSinceNs(), MovingSinceNs: t.GetMovingSinceNs(),
 		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(), Node: t.GetNode(),
-		ExpectedVolumes: t.GetExpectedVolumes(),
+		ExpectedVolumes: t.GetExpectedVolumes(), IdentityStart: t.GetIdentityStart(), RestartsOn: t.GetRestartsOn(),
 		AwaitClient:     t.GetAwaitClient(), OfRun: t.GetOfRun(), AbsentSinceNs: t.GetAbsentSinceNs(), Bypassed: t.GetBypassed(),
 		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(),
 			TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(),
 			Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(), MissingVolume: s.GetMissingVolume(),
-			OutOfMemory: s.GetOutOfMemory(), SilentServers: s.GetSilentServers(), ImageCommand: s.GetImageCommand()},
+			OutOfMemory: s.GetOutOfMemory(), SilentServers: s.GetSilentServers(), ImageCommand: s.GetImageCommand(),
+			Reloading: s.GetReloading()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

@@ -74,6 +74,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed}
 	case "warden.v1.TaskIdentity.audiences":
 		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.TaskIdentity.on_change":
+		return Rule{words: Private | Signed, Since: 15}
 	case "warden.v1.IdentifyRequest.sequence":
 		return Rule{words: Obeyed}
 	case "warden.v1.IdentifyRequest.bundle":
@@ -808,6 +810,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed | Audited | Replaces, Since: 13}
 	case "warden.v1.TaskSpec.timeout_ns":
 		return Rule{words: Private | Signed | Audited | Replaces, Since: 14}
+	case "warden.v1.TaskSpec.reload_command":
+		return Rule{words: Sensitive | Signed | Audited | Replaces, Since: 15}
 	case "warden.v1.LogLimits.file_bytes":
 		return Rule{words: Private | Signed}
 	case "warden.v1.LogLimits.files":
@@ -1036,6 +1040,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.Service.rollback_pins":
 		return Rule{words: Private | Uninspected, Since: 15}
+	case "warden.v1.Service.restart_before":
+		return Rule{words: Private | Uninspected, Since: 15}
+	case "warden.v1.Service.vouched_before":
+		return Rule{words: Private | Uninspected, Since: 15}
 	case "warden.v1.VirtualIP.network_id":
 		return Rule{words: Public}
 	case "warden.v1.VirtualIP.address":
@@ -1090,6 +1098,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored, Since: 13}
 	case "warden.v1.TaskStatus.image_command":
 		return Rule{words: Sensitive | Ignored | Uninspected, Since: 13}
+	case "warden.v1.TaskStatus.reloading":
+		return Rule{words: Private | Ignored, Since: 15}
 	case "warden.v1.Task.id":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.Task.meta":
@@ -1144,6 +1154,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored, Since: 13}
 	case "warden.v1.Task.expected_volumes":
 		return Rule{words: Private | Obeyed, Since: 13}
+	case "warden.v1.Task.identity_start":
+		return Rule{words: Private | Ignored | Uninspected, Since: 15}
+	case "warden.v1.Task.restarts_on":
+		return Rule{words: Private | Ignored | Uninspected, Since: 15}
 	case "warden.v1.StateTime.state":
 		return Rule{words: Public}
 	case "warden.v1.StateTime.time_ns":
@@ -1252,6 +1266,22 @@ func ruleOf(field string) Rule {
 		return Rule{words: Unaudited | Uninspected, Since: 14}
 	case "warden.v1.Volume.node_implied":
 		return Rule{words: Unaudited | Uninspected, Since: 13}
+	case "warden.v1.Reloading.read_expires_ns":
+		return Rule{words: Private | Ignored}
+	case "warden.v1.Reloading.read_issuer":
+		return Rule{words: Private | Ignored | Uninspected}
+	case "warden.v1.Reloading.bundle_unread":
+		return Rule{words: Private | Ignored}
+	case "warden.v1.Reloading.command_failure":
+		return Rule{words: Private | Ignored}
+	case "warden.v1.Reloading.command_output":
+		return Rule{words: Sensitive | Ignored}
+	case "warden.v1.Reloading.unwatched":
+		return Rule{words: Private | Ignored}
+	case "warden.v1.IdentityStart.sequence":
+		return Rule{words: Private | Ignored}
+	case "warden.v1.IdentityStart.ttl_ns":
+		return Rule{words: Private | Ignored}
 	case "warden.v1.Making.secrets":
 		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.Making.seed":
