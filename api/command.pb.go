@@ -245,6 +245,7 @@ type Operation struct {
 	//	*Operation_EndTheft
 	//	*Operation_SetFingerprint
 	//	*Operation_RepeatTheft
+	//	*Operation_AnswerExposure
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -530,6 +531,15 @@ func (x *Operation) GetRepeatTheft() *RepeatTheft {
 	return nil
 }
 
+func (x *Operation) GetAnswerExposure() *AnswerExposure {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_AnswerExposure); ok {
+			return x.AnswerExposure
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -651,6 +661,10 @@ type Operation_RepeatTheft struct {
 	RepeatTheft *RepeatTheft `protobuf:"bytes,152,opt,name=repeat_theft,json=repeatTheft,proto3,oneof"`
 }
 
+type Operation_AnswerExposure struct {
+	AnswerExposure *AnswerExposure `protobuf:"bytes,153,opt,name=answer_exposure,json=answerExposure,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -704,6 +718,8 @@ func (*Operation_EndTheft) isOperation_Of() {}
 func (*Operation_SetFingerprint) isOperation_Of() {}
 
 func (*Operation_RepeatTheft) isOperation_Of() {}
+
+func (*Operation_AnswerExposure) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -2294,7 +2310,7 @@ var File_command_proto protoreflect.FileDescriptor
 
 const file_command_proto_rawDesc = "" +
 	"\n" +
-	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\x1a\n" +
+	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\x1a\x0eidentity.proto\x1a\n" +
 	"oidc.proto\x1a\frounds.proto\x1a\x14volume_records.proto\"\xb6\x01\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -2313,7 +2329,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xad\f\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xf4\f\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -2349,7 +2365,8 @@ const file_command_proto_rawDesc = "" +
 	"noteRepost\x123\n" +
 	"\tend_theft\x18\x96\x01 \x01(\v2\x13.warden.v1.EndTheftH\x00R\bendTheft\x12E\n" +
 	"\x0fset_fingerprint\x18\x97\x01 \x01(\v2\x19.warden.v1.SetFingerprintH\x00R\x0esetFingerprint\x12<\n" +
-	"\frepeat_theft\x18\x98\x01 \x01(\v2\x16.warden.v1.RepeatTheftH\x00R\vrepeatTheftB\x04\n" +
+	"\frepeat_theft\x18\x98\x01 \x01(\v2\x16.warden.v1.RepeatTheftH\x00R\vrepeatTheft\x12E\n" +
+	"\x0fanswer_exposure\x18\x99\x01 \x01(\v2\x19.warden.v1.AnswerExposureH\x00R\x0eanswerExposureB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2517,16 +2534,17 @@ var file_command_proto_goTypes = []any{
 	(*BeginRound)(nil),       // 30: warden.v1.BeginRound
 	(*EndRound)(nil),         // 31: warden.v1.EndRound
 	(*HoldVolume)(nil),       // 32: warden.v1.HoldVolume
-	(*AuditObject)(nil),      // 33: warden.v1.AuditObject
-	(*Object)(nil),           // 34: warden.v1.Object
-	(Kind)(0),                // 35: warden.v1.Kind
-	(*TaskStatus)(nil),       // 36: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 37: warden.v1.NodeDescription
-	(UpdateState)(0),         // 38: warden.v1.UpdateState
-	(*Retries)(nil),          // 39: warden.v1.Retries
-	(*Fingerprint)(nil),      // 40: warden.v1.Fingerprint
-	(*AuditTree)(nil),        // 41: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 42: warden.v1.AuditAge
+	(*AnswerExposure)(nil),   // 33: warden.v1.AnswerExposure
+	(*AuditObject)(nil),      // 34: warden.v1.AuditObject
+	(*Object)(nil),           // 35: warden.v1.Object
+	(Kind)(0),                // 36: warden.v1.Kind
+	(*TaskStatus)(nil),       // 37: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 38: warden.v1.NodeDescription
+	(UpdateState)(0),         // 39: warden.v1.UpdateState
+	(*Retries)(nil),          // 40: warden.v1.Retries
+	(*Fingerprint)(nil),      // 41: warden.v1.Fingerprint
+	(*AuditTree)(nil),        // 42: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 43: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2558,24 +2576,25 @@ var file_command_proto_depIdxs = []int32{
 	18, // 26: warden.v1.Operation.end_theft:type_name -> warden.v1.EndTheft
 	19, // 27: warden.v1.Operation.set_fingerprint:type_name -> warden.v1.SetFingerprint
 	20, // 28: warden.v1.Operation.repeat_theft:type_name -> warden.v1.RepeatTheft
-	33, // 29: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 30: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	34, // 31: warden.v1.Put.object:type_name -> warden.v1.Object
-	35, // 32: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	36, // 33: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	37, // 34: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	38, // 35: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	39, // 36: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
-	35, // 37: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
-	40, // 38: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
-	41, // 39: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	42, // 40: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	25, // 41: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	42, // [42:42] is the sub-list for method output_type
-	42, // [42:42] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	33, // 29: warden.v1.Operation.answer_exposure:type_name -> warden.v1.AnswerExposure
+	34, // 30: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 31: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	35, // 32: warden.v1.Put.object:type_name -> warden.v1.Object
+	36, // 33: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	37, // 34: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	38, // 35: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	39, // 36: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	40, // 37: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
+	36, // 38: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
+	41, // 39: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
+	42, // 40: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	43, // 41: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	25, // 42: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	43, // [43:43] is the sub-list for method output_type
+	43, // [43:43] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2585,6 +2604,7 @@ func file_command_proto_init() {
 	}
 	file_objects_proto_init()
 	file_audit_proto_init()
+	file_identity_proto_init()
 	file_oidc_proto_init()
 	file_rounds_proto_init()
 	file_volume_records_proto_init()
@@ -2616,6 +2636,7 @@ func file_command_proto_init() {
 		(*Operation_EndTheft)(nil),
 		(*Operation_SetFingerprint)(nil),
 		(*Operation_RepeatTheft)(nil),
+		(*Operation_AnswerExposure)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

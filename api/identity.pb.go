@@ -1026,9 +1026,15 @@ type IdentityStatusReply struct {
 	// The nodes whose tasks lack the present bundle or an SVID of the signing CA.
 	LateNodes []*LateNode `protobuf:"bytes,6,rep,name=late_nodes,json=lateNodes,proto3" json:"late_nodes,omitempty"`
 	// The claim "iss" of new tokens.
-	Issuer        string `protobuf:"bytes,7,opt,name=issuer,proto3" json:"issuer,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Issuer string `protobuf:"bytes,7,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// The services whose programs may lag behind the CA, sorted by name.
+	Services []*ServiceIdentity `protobuf:"bytes,8,rep,name=services,proto3" json:"services,omitempty"`
+	// The earliest time of the next step of the rotation, and the time from which that step waits
+	// for nobody. 0 without a rotation.
+	StepEarliestNs int64 `protobuf:"varint,9,opt,name=step_earliest_ns,json=stepEarliestNs,proto3" json:"step_earliest_ns,omitempty"`
+	StepLatestNs   int64 `protobuf:"varint,10,opt,name=step_latest_ns,json=stepLatestNs,proto3" json:"step_latest_ns,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *IdentityStatusReply) Reset() {
@@ -1110,6 +1116,206 @@ func (x *IdentityStatusReply) GetIssuer() string {
 	return ""
 }
 
+func (x *IdentityStatusReply) GetServices() []*ServiceIdentity {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+func (x *IdentityStatusReply) GetStepEarliestNs() int64 {
+	if x != nil {
+		return x.StepEarliestNs
+	}
+	return 0
+}
+
+func (x *IdentityStatusReply) GetStepLatestNs() int64 {
+	if x != nil {
+		return x.StepLatestNs
+	}
+	return 0
+}
+
+// ServiceIdentity says how the tasks of a service follow the workload CA. The numbers count tasks.
+type ServiceIdentity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The tasks that may still trust a CA that a thief can use, and that has left the bundle.
+	Exposed uint32 `protobuf:"varint,3,opt,name=exposed,proto3" json:"exposed,omitempty"`
+	// The tasks that have not read the present bundle.
+	BundleUnread uint32 `protobuf:"varint,4,opt,name=bundle_unread,json=bundleUnread,proto3" json:"bundle_unread,omitempty"`
+	// The tasks for whose restart a change of the CA waits.
+	Awaited uint32 `protobuf:"varint,5,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	// The tasks whose spec does not say how the program comes to use a new identity.
+	Unset uint32 `protobuf:"varint,6,opt,name=unset,proto3" json:"unset,omitempty"`
+	// Why the restart of a task is held up, or empty. May quote a node.
+	Obstacle string `protobuf:"bytes,7,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// False for a job, a container of `docker run` and a removed service.
+	Restartable bool `protobuf:"varint,8,opt,name=restartable,proto3" json:"restartable,omitempty"`
+	// True if the caller may deploy in the service's zone.
+	Deployable    bool `protobuf:"varint,9,opt,name=deployable,proto3" json:"deployable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceIdentity) Reset() {
+	*x = ServiceIdentity{}
+	mi := &file_identity_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceIdentity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceIdentity) ProtoMessage() {}
+
+func (x *ServiceIdentity) ProtoReflect() protoreflect.Message {
+	mi := &file_identity_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceIdentity.ProtoReflect.Descriptor instead.
+func (*ServiceIdentity) Descriptor() ([]byte, []int) {
+	return file_identity_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ServiceIdentity) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ServiceIdentity) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ServiceIdentity) GetExposed() uint32 {
+	if x != nil {
+		return x.Exposed
+	}
+	return 0
+}
+
+func (x *ServiceIdentity) GetBundleUnread() uint32 {
+	if x != nil {
+		return x.BundleUnread
+	}
+	return 0
+}
+
+func (x *ServiceIdentity) GetAwaited() uint32 {
+	if x != nil {
+		return x.Awaited
+	}
+	return 0
+}
+
+func (x *ServiceIdentity) GetUnset() uint32 {
+	if x != nil {
+		return x.Unset
+	}
+	return 0
+}
+
+func (x *ServiceIdentity) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *ServiceIdentity) GetRestartable() bool {
+	if x != nil {
+		return x.Restartable
+	}
+	return false
+}
+
+func (x *ServiceIdentity) GetDeployable() bool {
+	if x != nil {
+		return x.Deployable
+	}
+	return false
+}
+
+// AnswerExposure is an operator's answer to the theft of a workload CA. It raises the fields of
+// the same names in a service, and changes nothing else. Each is 0, or a value that
+// WorkloadCA.exposed_before has had. Requires apply version 15.
+type AnswerExposure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	RestartBefore uint64                 `protobuf:"varint,2,opt,name=restart_before,json=restartBefore,proto3" json:"restart_before,omitempty"`
+	VouchedBefore uint64                 `protobuf:"varint,3,opt,name=vouched_before,json=vouchedBefore,proto3" json:"vouched_before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnswerExposure) Reset() {
+	*x = AnswerExposure{}
+	mi := &file_identity_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnswerExposure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnswerExposure) ProtoMessage() {}
+
+func (x *AnswerExposure) ProtoReflect() protoreflect.Message {
+	mi := &file_identity_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnswerExposure.ProtoReflect.Descriptor instead.
+func (*AnswerExposure) Descriptor() ([]byte, []int) {
+	return file_identity_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *AnswerExposure) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *AnswerExposure) GetRestartBefore() uint64 {
+	if x != nil {
+		return x.RestartBefore
+	}
+	return 0
+}
+
+func (x *AnswerExposure) GetVouchedBefore() uint64 {
+	if x != nil {
+		return x.VouchedBefore
+	}
+	return 0
+}
+
 type LateNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1121,7 +1327,7 @@ type LateNode struct {
 
 func (x *LateNode) Reset() {
 	*x = LateNode{}
-	mi := &file_identity_proto_msgTypes[12]
+	mi := &file_identity_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1339,7 @@ func (x *LateNode) String() string {
 func (*LateNode) ProtoMessage() {}
 
 func (x *LateNode) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[12]
+	mi := &file_identity_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1352,7 @@ func (x *LateNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateNode.ProtoReflect.Descriptor instead.
 func (*LateNode) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{12}
+	return file_identity_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LateNode) GetNodeId() string {
@@ -1182,7 +1388,7 @@ type RotateIdentityRequest struct {
 
 func (x *RotateIdentityRequest) Reset() {
 	*x = RotateIdentityRequest{}
-	mi := &file_identity_proto_msgTypes[13]
+	mi := &file_identity_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1400,7 @@ func (x *RotateIdentityRequest) String() string {
 func (*RotateIdentityRequest) ProtoMessage() {}
 
 func (x *RotateIdentityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[13]
+	mi := &file_identity_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1413,7 @@ func (x *RotateIdentityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateIdentityRequest.ProtoReflect.Descriptor instead.
 func (*RotateIdentityRequest) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{13}
+	return file_identity_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RotateIdentityRequest) GetOverlapNs() int64 {
@@ -1238,7 +1444,7 @@ type IssueIdentityRequest struct {
 
 func (x *IssueIdentityRequest) Reset() {
 	*x = IssueIdentityRequest{}
-	mi := &file_identity_proto_msgTypes[14]
+	mi := &file_identity_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1456,7 @@ func (x *IssueIdentityRequest) String() string {
 func (*IssueIdentityRequest) ProtoMessage() {}
 
 func (x *IssueIdentityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[14]
+	mi := &file_identity_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1469,7 @@ func (x *IssueIdentityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueIdentityRequest.ProtoReflect.Descriptor instead.
 func (*IssueIdentityRequest) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{14}
+	return file_identity_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *IssueIdentityRequest) GetName() string {
@@ -1306,7 +1512,7 @@ type IssueIdentityReply struct {
 
 func (x *IssueIdentityReply) Reset() {
 	*x = IssueIdentityReply{}
-	mi := &file_identity_proto_msgTypes[15]
+	mi := &file_identity_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1318,7 +1524,7 @@ func (x *IssueIdentityReply) String() string {
 func (*IssueIdentityReply) ProtoMessage() {}
 
 func (x *IssueIdentityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[15]
+	mi := &file_identity_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1331,7 +1537,7 @@ func (x *IssueIdentityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueIdentityReply.ProtoReflect.Descriptor instead.
 func (*IssueIdentityReply) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{15}
+	return file_identity_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *IssueIdentityReply) GetCert() []byte {
@@ -1450,7 +1656,7 @@ const file_identity_proto_rawDesc = "" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1d\n" +
 	"\n" +
 	"expires_ns\x18\x02 \x01(\x03R\texpiresNs\"\x17\n" +
-	"\x15IdentityStatusRequest\"\xf7\x01\n" +
+	"\x15IdentityStatusRequest\"\xff\x02\n" +
 	"\x13IdentityStatusReply\x12!\n" +
 	"\ftrust_domain\x18\x01 \x01(\tR\vtrustDomain\x12\x15\n" +
 	"\x06ttl_ns\x18\x02 \x01(\x03R\x05ttlNs\x12%\n" +
@@ -1460,7 +1666,28 @@ const file_identity_proto_rawDesc = "" +
 	"expires_ns\x18\x05 \x01(\x03R\texpiresNs\x122\n" +
 	"\n" +
 	"late_nodes\x18\x06 \x03(\v2\x13.warden.v1.LateNodeR\tlateNodes\x12\x16\n" +
-	"\x06issuer\x18\a \x01(\tR\x06issuer\"S\n" +
+	"\x06issuer\x18\a \x01(\tR\x06issuer\x126\n" +
+	"\bservices\x18\b \x03(\v2\x1a.warden.v1.ServiceIdentityR\bservices\x12(\n" +
+	"\x10step_earliest_ns\x18\t \x01(\x03R\x0estepEarliestNs\x12$\n" +
+	"\x0estep_latest_ns\x18\n" +
+	" \x01(\x03R\fstepLatestNs\"\x82\x02\n" +
+	"\x0fServiceIdentity\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\aexposed\x18\x03 \x01(\rR\aexposed\x12#\n" +
+	"\rbundle_unread\x18\x04 \x01(\rR\fbundleUnread\x12\x18\n" +
+	"\aawaited\x18\x05 \x01(\rR\aawaited\x12\x14\n" +
+	"\x05unset\x18\x06 \x01(\rR\x05unset\x12\x1a\n" +
+	"\bobstacle\x18\a \x01(\tR\bobstacle\x12 \n" +
+	"\vrestartable\x18\b \x01(\bR\vrestartable\x12\x1e\n" +
+	"\n" +
+	"deployable\x18\t \x01(\bR\n" +
+	"deployable\"}\n" +
+	"\x0eAnswerExposure\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12%\n" +
+	"\x0erestart_before\x18\x02 \x01(\x04R\rrestartBefore\x12%\n" +
+	"\x0evouched_before\x18\x03 \x01(\x04R\rvouchedBefore\"S\n" +
 	"\bLateNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x12\n" +
@@ -1493,7 +1720,7 @@ func file_identity_proto_rawDescGZIP() []byte {
 	return file_identity_proto_rawDescData
 }
 
-var file_identity_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_identity_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_identity_proto_goTypes = []any{
 	(*TaskIdentity)(nil),          // 0: warden.v1.TaskIdentity
 	(*WorkloadCA)(nil),            // 1: warden.v1.WorkloadCA
@@ -1507,26 +1734,29 @@ var file_identity_proto_goTypes = []any{
 	(*IdentityState)(nil),         // 9: warden.v1.IdentityState
 	(*IdentityStatusRequest)(nil), // 10: warden.v1.IdentityStatusRequest
 	(*IdentityStatusReply)(nil),   // 11: warden.v1.IdentityStatusReply
-	(*LateNode)(nil),              // 12: warden.v1.LateNode
-	(*RotateIdentityRequest)(nil), // 13: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),  // 14: warden.v1.IssueIdentityRequest
-	(*IssueIdentityReply)(nil),    // 15: warden.v1.IssueIdentityReply
-	(OnChange)(0),                 // 16: warden.v1.OnChange
+	(*ServiceIdentity)(nil),       // 12: warden.v1.ServiceIdentity
+	(*AnswerExposure)(nil),        // 13: warden.v1.AnswerExposure
+	(*LateNode)(nil),              // 14: warden.v1.LateNode
+	(*RotateIdentityRequest)(nil), // 15: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),  // 16: warden.v1.IssueIdentityRequest
+	(*IssueIdentityReply)(nil),    // 17: warden.v1.IssueIdentityReply
+	(OnChange)(0),                 // 18: warden.v1.OnChange
 }
 var file_identity_proto_depIdxs = []int32{
-	16, // 0: warden.v1.TaskIdentity.on_change:type_name -> warden.v1.OnChange
+	18, // 0: warden.v1.TaskIdentity.on_change:type_name -> warden.v1.OnChange
 	2,  // 1: warden.v1.WorkloadCA.rotation:type_name -> warden.v1.IdentityRotation
 	3,  // 2: warden.v1.WorkloadCA.externals:type_name -> warden.v1.ExternalIdentity
 	6,  // 3: warden.v1.IdentifyRequest.svids:type_name -> warden.v1.TaskSVID
 	5,  // 4: warden.v1.IdentifyRequest.tokens:type_name -> warden.v1.TaskTokens
 	8,  // 5: warden.v1.IdentifyReply.keys:type_name -> warden.v1.TaskKey
 	1,  // 6: warden.v1.IdentityStatusReply.ca:type_name -> warden.v1.WorkloadCA
-	12, // 7: warden.v1.IdentityStatusReply.late_nodes:type_name -> warden.v1.LateNode
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	14, // 7: warden.v1.IdentityStatusReply.late_nodes:type_name -> warden.v1.LateNode
+	12, // 8: warden.v1.IdentityStatusReply.services:type_name -> warden.v1.ServiceIdentity
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_identity_proto_init() }
@@ -1536,14 +1766,14 @@ func file_identity_proto_init() {
 	}
 	file_reload_proto_init()
 	file_identity_proto_msgTypes[0].OneofWrappers = []any{}
-	file_identity_proto_msgTypes[13].OneofWrappers = []any{}
+	file_identity_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_identity_proto_rawDesc), len(file_identity_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
