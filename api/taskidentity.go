@@ -9,7 +9,11 @@ func (id *TaskIdentity) values() *taskspec.Identity {
 	if id == nil {
 		return nil
 	}
-	return &taskspec.Identity{UID: id.GetUid(), GID: id.GetGid(), Mode: id.GetMode(), Signal: id.GetSignal(), DNSNames: id.GetDnsNames()}
+	v := &taskspec.Identity{UID: id.GetUid(), GID: id.GetGid(), Mode: id.GetMode(), Signal: id.GetSignal(), DNSNames: id.GetDnsNames()}
+	if id.OnChange != OnChange_ON_CHANGE_UNSPECIFIED {
+		v.OnChange = id.OnChange.Word()
+	}
+	return v
 }
 
 // CheckIdentity is taskspec.CheckIdentity for the spec of the named service. It costs nothing if
@@ -19,6 +23,11 @@ func (s *TaskSpec) CheckIdentity(serviceName string) error {
 		return nil
 	}
 	return taskspec.CheckIdentity(serviceName, s.Values(0))
+}
+
+// CheckReload is taskspec.CheckReload for the service's tasks.
+func (s *ServiceSpec) CheckReload() error {
+	return taskspec.CheckReload(s.GetTask().Values(0), s.GetMode().Job() || s.GetRun() != nil)
 }
 
 // IdentityOnChange returns how the program comes to use a new identity. The result is

@@ -131,6 +131,8 @@ func (c OnChange) Word() string {
 		return taskspec.OnChangeSignal
 	case OnChange_ON_CHANGE_NONE:
 		return taskspec.OnChangeNone
+	case OnChange_ON_CHANGE_COMMAND:
+		return taskspec.OnChangeCommand
 	}
 	return c.String()
 }
@@ -175,7 +177,7 @@ func (s *TaskSpec) Values(applyVersion uint32) taskspec.Spec {
 		v.Networks = append(v.Networks, taskspec.Attachment{Network: n.GetNetworkName(), Aliases: n.GetAliases()})
 	}
 	v.Files, v.Configs = filesOf(s.GetSecrets()), filesOf(s.GetConfigs())
-	v.Identity = s.GetIdentity().values()
+	v.Identity, v.ReloadCommand = s.GetIdentity().values(), s.GetReloadCommand()
 	if applyVersion == 0 {
 		return v
 	}

@@ -30,6 +30,7 @@ var flagsAsKeys = strings.NewReplacer(
 	"add --network NAME or --publish; or --network bridge, if the service needs only the outside world", "put the service into another network",
 	"--publish", "the ports", "--subnet", "the subnet", "--health-cmd", "healthcheck.test", "--dns", "the key dns", "--cap-drop", "cap_drop:",
 	"--endpoint-mode", "deploy.endpoint_mode:", "--confinement", "x-warden.confinement:", "--template-driver", "template_driver:",
+	"--reload-cmd", "x-warden.reload_command",
 	"--identity-dns", "x-warden.identity_dns", "--audience", "x-warden.identity_audiences",
 	"create the service with --mode", "set deploy.mode to",
 	"--job-timeout", "job_timeout", "--makes-timeout", "makes_timeout", "--makes", "makes", "--every", "every",
@@ -53,7 +54,7 @@ const containerFields = "TaskTemplate.ContainerSpec."
 // fields whose rule in api/objects.proto lacks the word "docker=".
 var dockerFields = map[string]string{
 	"update": "UpdateConfig", "rollback": "RollbackConfig", "task.network": "TaskTemplate.Networks",
-	"task.image": imageField, "task.identity": compose.IdentityField,
+	"task.image": imageField, "task.identity": compose.IdentityField, "task.reload_command": compose.ReloadField,
 	"task.makes": compose.MakesField, "schedule": compose.ScheduleField, "task.timeout_ns": compose.TimeoutField,
 }
 

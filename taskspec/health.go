@@ -74,20 +74,14 @@ func (h Health) Command(shell []string) []string {
 // Check refuses a health check that no executor runs. Errors: CodeInvalid, CodeTooLarge.
 func (h Health) Check() error {
 	const op = "checking the health check"
-	if err := checkCommand(h.Test); err != nil {
+	if err := checkTestSize(h.Test); err != nil {
 		return warden.Wrap(op, err)
-	}
-	total := 0
-	for _, w := range h.Test {
-		total += len(w)
 	}
 	kind := ""
 	if len(h.Test) > 0 {
 		kind = h.Test[0]
 	}
 	switch {
-	case total > healthTestMax:
-		return warden.Wrap(op, tooLarge("its command has %d bytes; the limit is %d", total, healthTestMax))
 	case kind == HealthNone && len(h.Test) > 1, kind == HealthShell && len(h.Test) != 2, kind == HealthCommand && (len(h.Test) < 2 || h.Test[1] == ""),
 		kind != "" && kind != HealthNone && kind != HealthShell && kind != HealthCommand, kind == "" && len(h.Test) > 0:
 		return warden.Hint(warden.Wrap(op, invalid("its test is none that exists")), `a test is ["NONE"], ["CMD", PROGRAM, ARGUMENT…] or ["CMD-SHELL", LINE]`)
@@ -101,6 +95,21 @@ func (h Health) Check() error {
 		if t.time != 0 && (t.time < healthTimeMin || t.time > healthTimeMax) {
 			return warden.Wrap(op, invalid("its %s is %s; it must be 0, or from %s to %s", t.what, t.time, healthTimeMin, healthTimeMax))
 		}
+	}
+	return nil
+}
+
+// checkTestSize applies the bounds of a command that runs in a task.
+func checkTestSize(test []string) error {
+	if err := checkCommand(test); err != nil {
+		return err
+	}
+	total := 0
+	for _, w := range test {
+		total += len(w)
+	}
+	if total > healthTestMax {
+		return tooLarge("its command has %d bytes; the limit is %d", total, healthTestMax)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 type Identity struct {
 	UID, GID, Mode uint32
 	Signal         string // as SignalName returns it
+	OnChange       string // "", OnChangeRestart, OnChangeCommand or OnChangeNone; see CheckReload
 	DNSNames       []string
 }
 

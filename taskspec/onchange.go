@@ -11,15 +11,21 @@ const (
 	OnChangeRestart = "restart" // the task is replaced
 	OnChangeSignal  = "signal"  // its file is replaced, and its program gets a signal
 	OnChangeNone    = "none"    // its file is replaced
+	OnChangeCommand = "command" // its file is replaced, and the reload command runs in the task
 )
 
 // unhandled are signals that no program can handle.
 var unhandled = []string{"SIGKILL", "SIGSTOP"}
 
-func (f File) checkOnChange() error {
-	const hint = "write on-change=restart, on-change=signal:HUP or on-change=none"
+// checkOnChange judges by the rules of p, which is nil on a node.
+func (f File) checkOnChange(p *Placement) error {
+	known := []string{"", OnChangeRestart, OnChangeSignal, OnChangeNone}
+	if p == nil || p.ApplyVersion >= warden.ReloadVersion {
+		known = append(known, OnChangeCommand)
+	}
+	const hint = "write on-change=restart, on-change=signal:HUP, on-change=command or on-change=none"
 	switch name := warden.Clip(f.Secret); {
-	case f.OnChange != "" && f.OnChange != OnChangeRestart && f.OnChange != OnChangeSignal && f.OnChange != OnChangeNone:
+	case !slices.Contains(known, f.OnChange):
 		return warden.Hint(invalid("on-change of %q is %q", name, warden.Clip(f.OnChange)), hint)
 	case f.OnChange != OnChangeSignal && f.Signal != "":
 		return warden.Hint(invalid("%q has a signal without on-change=signal", name), hint)

@@ -41,6 +41,8 @@ type Spec struct {
 	Configs  []File
 	Networks []Attachment // the networks that the task is in
 	Identity *Identity    // nil if the task has none; see CheckIdentity
+	// ReloadCommand has the form of Health.Test; see CheckReload.
+	ReloadCommand []string
 
 	Placement *Placement // nil on a node, which accepts the decisions of managers of any version
 }
@@ -103,7 +105,7 @@ type File struct {
 	Target         string
 	UID, GID, Mode uint32
 	// OnChange says how a running task reacts to a new version: OnChangeRestart (the default),
-	// OnChangeSignal or OnChangeNone.
+	// OnChangeSignal, OnChangeCommand or OnChangeNone.
 	OnChange string
 	Signal   string // with OnChangeSignal, as SignalName returns it
 	Env      string // the environment variable that also gets a secret's value, or ""
@@ -170,7 +172,7 @@ func Check(s Spec) error {
 		return err
 	}
 	for _, f := range slices.Concat(s.Files, s.Configs) {
-		if err := f.checkOnChange(); err != nil {
+		if err := f.checkOnChange(s.Placement); err != nil {
 			return err
 		}
 	}

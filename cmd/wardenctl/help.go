@@ -69,7 +69,7 @@ const serviceHelp = `
 	Basics: name image zone replicas mode label container-label force rollback
 	Checking and waiting: dry-run detach quiet yes
 	Program: args entrypoint env env-file workdir init tty stop-signal stop-grace-period
-	Secrets and configs: secret config
+	Secrets and configs: secret config reload-cmd
 	Storage: mount read-only
 	Network: publish network endpoint-mode
 	Host names and DNS: hostname host dns dns-search dns-option

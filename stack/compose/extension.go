@@ -35,6 +35,7 @@ func serviceExtensionShape() *shape {
 		"identity_files":     identityFilesShape(),
 		"identity_dns":       setOfTexts(),
 		"identity_audiences": setOfTexts(),
+		"reload_command":     texts.spelled(longHealthTest).merged(mergeAlways),
 		"makes":              setOfTexts(),
 		"seed":               aName.merged(mergeAlways),
 		"makes_timeout":      periodShape(),
@@ -46,7 +47,7 @@ func serviceExtensionShape() *shape {
 }
 
 func referenceExtensionShape() *shape {
-	return object(keys{"on_change": oneOf("restart", "signal", "none"), "signal": aName, "version": aText, "env": aName})
+	return object(keys{"on_change": oneOf("restart", "signal", "command", "none"), "signal": aName, "version": aText, "env": aName})
 }
 
 // checkExtensionVersion warns about x-warden in a file whose version has no extensions there.
@@ -161,7 +162,25 @@ func (b *builder) extensionKeys() {
 	}
 	b.portZones(x.get("port_zones"))
 	b.identity(x)
+	b.reloadCommand(x.get("reload_command"))
 	b.rounds(x)
+}
+
+// ReloadField is the field of a Service's Origin that stands for its reload command. Docker's spec
+// has no such field.
+const ReloadField = "ReloadCommand"
+
+// reloadCommand reads a command that is written as the test of a health check. An empty string, an
+// empty list and [NONE] remove the command.
+func (b *builder) reloadCommand(n *node) {
+	if n == nil {
+		return
+	}
+	words := b.from(ReloadField, n).strings()
+	if slices.Equal(words, []string{taskspec.HealthShell, ""}) || slices.Equal(words, []string{taskspec.HealthNone}) {
+		words = nil
+	}
+	b.extend(func(spec *api.ServiceSpec) { spec.Task.ReloadCommand = slices.Clone(words) })
 }
 
 func (b *builder) extendPlacement(set func(*api.Placement)) {
@@ -285,6 +304,8 @@ func (b *builder) onChange(x *node) (set bool, onChange api.OnChange, signal str
 		return true, api.OnChange_ON_CHANGE_SIGNAL, taskspec.SignalName(name.text)
 	case word.str() == "signal":
 		b.fail(word, "names no signal", "add a key such as signal: HUP")
+	case word.str() == "command":
+		return true, api.OnChange_ON_CHANGE_COMMAND, ""
 	case word.str() == "none":
 		return true, api.OnChange_ON_CHANGE_NONE, ""
 	}

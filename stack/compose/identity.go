@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"warden/api"
+	"warden/internal/clients/specrule"
 	"warden/taskspec"
 )
 
@@ -15,7 +16,34 @@ const IdentityField = "Identity"
 
 func identityFilesShape() *shape {
 	id := between(0, math.MaxInt32).merged(mergeAlways)
-	return object(keys{"uid": id, "gid": id, "mode": plain(modeForm), "signal": aText.merged(mergeAlways)})
+	way := aText.merged(mergeAlways)
+	return object(keys{"uid": id, "gid": id, "mode": plain(modeForm), "signal": way, "on_change": way}).merged(mergeIdentityFiles)
+}
+
+// mergeIdentityFiles lets the signal or on_change of a later file replace both keys.
+func mergeIdentityFiles(l *loader, s *shape, base, over *node) *node {
+	merged := l.mergeKeys(s, base, over)
+	switch signal, onChange := over.get("signal"), over.get("on_change"); {
+	case signal.str() != "" && onChange == nil:
+		delete(merged.keys, "on_change")
+	case onChange.str() != "" && onChange.str() != "signal" && signal == nil:
+		delete(merged.keys, "signal")
+	}
+	return merged
+}
+
+// identityOnChange reads on_change into id, which has the value of the key signal. As for a secret,
+// "on_change: signal" may stand beside that key.
+func (b *builder) identityOnChange(id *api.TaskIdentity, n *node) {
+	switch {
+	case n.str() == "", n.str() == "signal" && id.Signal != "":
+	case id.Signal != "":
+		b.fail(n, "contradicts the key signal", "remove one of them")
+	default:
+		if err := specrule.SetIdentityOnChange(id, n.text); err != nil {
+			b.fail(n, err.Error(), "write signal:HUP, command, restart or self")
+		}
+	}
 }
 
 // identity reads the keys identity, identity_files, identity_dns and identity_audiences of a
@@ -37,6 +65,7 @@ func (b *builder) identity(x *node) {
 	number := func(n *node) uint32 { return uint32(n.int()) }
 	settings := &api.TaskIdentity{Uid: optional(files.get("uid"), number), Gid: optional(files.get("gid"), number),
 		Mode: number(files.get("mode")), Signal: taskspec.SignalName(files.get("signal").str())}
+	b.identityOnChange(settings, files.get("on_change"))
 	names := taskspec.ChangeDNSNames(nil, nil, dns.strings())
 	b.extend(func(spec *api.ServiceSpec) {
 		had := spec.Task.Identity

@@ -36,6 +36,11 @@ func ruleService(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
+	if x.version() >= warden.ReloadVersion {
+		if err := spec.CheckReload(); err != nil {
+			return err
+		}
+	}
 	if x.version() >= warden.ContainersVersion {
 		var had *api.TaskSpec
 		if !starts(x, old, next) {
@@ -96,11 +101,15 @@ func starts(x *tx, old, next *api.Service) bool {
 // changes is api.Changes under the rules in force. An older manager stores the fields that it does
 // not know, but does not compare them.
 func (x *tx) changes(want *api.TaskSpec) func(has *api.TaskSpec) bool {
-	if x.version() >= warden.JobLimitsVersion {
+	if x.version() >= warden.ReloadVersion {
 		return api.Changes(want)
 	}
 	known := func(s *api.TaskSpec) *api.TaskSpec {
-		if s.GetTimeoutNs() != 0 {
+		if len(s.GetReloadCommand()) > 0 {
+			s = api.Shallow(s)
+			s.ReloadCommand = nil
+		}
+		if x.version() < warden.JobLimitsVersion && s.GetTimeoutNs() != 0 {
 			s = api.Shallow(s)
 			s.TimeoutNs = 0
 		}

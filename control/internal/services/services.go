@@ -350,7 +350,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 	if newer := fieldrule.Newer(spec, rules); len(newer) > 0 {
 		return needs.Upgrade(op, "older managers would ignore %s", strings.ReplaceAll(string(newer[0].Name()), "_", "-"))
 	}
-	if err := specrule.CheckNames(op, spec, now); err != nil {
+	if err := cmp.Or(warden.Wrap(op, spec.CheckReload()), specrule.CheckNames(op, spec, now)); err != nil {
 		return err
 	}
 	if rules < warden.GatewayVersion && t.Values(rules).Container.NamesNode() {
@@ -402,6 +402,8 @@ func checkOnChange(v *store.View, op, noun string, ref *api.SecretReference) err
 	case ref.OnChange == api.OnChange_ON_CHANGE_UNSPECIFIED && ref.Signal == "":
 	case v.ApplyVersion() < warden.ContainersVersion:
 		return needs.Upgrade(op, "older managers would ignore on-change of %s %q", noun, ref.SecretName)
+	case ref.OnChange == api.OnChange_ON_CHANGE_COMMAND && v.ApplyVersion() < warden.ReloadVersion:
+		return needs.Upgrade(op, "older managers do not support on-change=command of %s %q", noun, ref.SecretName)
 	}
 	return specrule.CheckOnChange(op, noun, ref)
 }

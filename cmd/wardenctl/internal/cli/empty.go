@@ -24,6 +24,7 @@ var clearedByEmpty = map[string]string{
 	"service update --schedule": "the job has no schedule from now on",
 	"service update --seed":     "the job has no seed from now on",
 	"--health-cmd":              "at most the image's health check applies",
+	"--reload-cmd":              "the service has no reload command",
 }
 
 // harmOfEmpty says what an empty value does where it turns off a protection, widens a right, or

@@ -15,14 +15,14 @@ import (
 
 // SecretForm is the hint for a malformed reference to a secret.
 const SecretForm = "write NAME or NAME@VERSION, or " +
-	"source=NAME,target=FILE|/PATH,uid=N,gid=N,mode=0400,on-change=restart|signal:HUP|none,env=VARIABLE; only source is required"
+	"source=NAME,target=FILE|/PATH,uid=N,gid=N,mode=0400,on-change=restart|signal:HUP|command|none,env=VARIABLE; only source is required"
 
 // ConfigForm is the hint for a malformed reference to a config.
-const ConfigForm = "write NAME or NAME@VERSION, or source=NAME,target=/PATH,uid=N,gid=N,mode=0444,on-change=restart|signal:HUP|none; " +
+const ConfigForm = "write NAME or NAME@VERSION, or source=NAME,target=/PATH,uid=N,gid=N,mode=0444,on-change=restart|signal:HUP|command|none; " +
 	"only source is required"
 
 // ParseReference parses NAME or
-// source=S[,target=T][,uid=N][,gid=N][,mode=OCTAL][,on-change=restart|signal:SIGNAL|none][,env=V];
+// source=S[,target=T][,uid=N][,gid=N][,mode=OCTAL][,on-change=restart|signal:SIGNAL|command|none][,env=V];
 // NAME and S may be pinned to a version, as db@3. S is a secret or a config. Its name goes into
 // secret_name; the daemon resolves it and, where no target is given, uses the name.
 func ParseReference(s string) (*api.SecretReference, error) {
@@ -103,12 +103,14 @@ func SetField(ref *api.SecretReference, key, value string) error {
 	return nil
 }
 
-// setOnChange parses restart, signal:SIGNAL or none.
+// setOnChange parses restart, signal:SIGNAL, command or none.
 func setOnChange(ref *api.SecretReference, value string) error {
 	word, signal, named := strings.Cut(value, ":")
 	switch word = strings.ToLower(strings.TrimSpace(word)); {
 	case word == "restart" && !named:
 		ref.OnChange = api.OnChange_ON_CHANGE_RESTART
+	case word == "command" && !named:
+		ref.OnChange = api.OnChange_ON_CHANGE_COMMAND
 	case word == "none" && !named:
 		ref.OnChange = api.OnChange_ON_CHANGE_NONE
 	case word == "signal" && strings.TrimSpace(signal) != "":
@@ -119,7 +121,7 @@ func setOnChange(ref *api.SecretReference, value string) error {
 	case word == "signal":
 		return fmt.Errorf("on-change=%s names no signal: write on-change=signal:HUP", value)
 	default:
-		return fmt.Errorf("on-change=%s is not one of restart, signal:SIGNAL and none", value)
+		return fmt.Errorf("on-change=%s is not one of restart, signal:SIGNAL, command and none", value)
 	}
 	return nil
 }

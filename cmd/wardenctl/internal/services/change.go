@@ -64,6 +64,7 @@ type serviceChange struct {
 	placement                    placementChange
 	resolver                     imageResolver
 	health                       healthChange
+	reloadCommand                string
 	logs                         logChange
 	identity                     identityChange
 	rounds                       roundsChange
@@ -125,10 +126,11 @@ func (u *serviceChange) addLists(flags *pflag.FlagSet) {
 		"run only on nodes that match `KEY==VALUE` or KEY!=VALUE, such as node.labels.disk==ssd (repeatable)")
 	flags.StringArrayVar(&u.secretAdd, u.adds("secret"), nil,
 		"secret to provide: `NAME`[@VERSION] or "+
-			"source=NAME[@VERSION][,target=FILE|/PATH][,uid=N][,gid=N][,mode=0400][,on-change=restart|signal:HUP|none][,env=VARIABLE] (repeatable)")
+			"source=NAME[@VERSION][,target=FILE|/PATH][,uid=N][,gid=N][,mode=0400]"+
+			"[,on-change=restart|signal:HUP|command|none][,env=VARIABLE] (repeatable)")
 	flags.StringArrayVar(&u.configAdd, u.adds("config"), nil,
 		"config to provide: `NAME`[@VERSION] or "+
-			"source=NAME[@VERSION][,target=/PATH][,uid=N][,gid=N][,mode=0444][,on-change=restart|signal:HUP|none] (repeatable)")
+			"source=NAME[@VERSION][,target=/PATH][,uid=N][,gid=N][,mode=0444][,on-change=restart|signal:HUP|command|none] (repeatable)")
 	flags.Var(&opt.EachOf{Kind: "mount", Take: u.mounts.take}, u.adds("mount"),
 		"mount a volume, a path of the node or memory: type=volume,source=NAME,target=/PATH (repeatable)")
 	flags.StringArrayVarP(&u.envAdd, u.adds("env"), u.onCreate("e"), nil,
@@ -165,6 +167,9 @@ func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 	flags.BoolVar(&u.withLogin, "with-registry-auth", false,
 		"refuse the service if there is no login for its registry; nodes always use the one of \"registry login\"")
 	flags.BoolVar(&u.asIs, "no-resolve-image", false, "store the image as it is, without the digest of what its tag names at present")
+	flags.StringVar(&u.reloadCommand, "reload-cmd", "",
+		"`COMMAND` for the shell in each task that makes the program load a new identity, or a secret or config with on-change=command; "+
+			"an empty string: none")
 	flags.Uint64Var(&u.replicas, "replicas", preset.GetReplicas(), "run `N` tasks")
 	flags.Uint64Var(&u.maxConcurrent, "max-concurrent", 0, "run at most `N` tasks of a replicated job at the same time (0: all)")
 	flags.StringVar(&u.zone, "zone", "", "`ZONE` to run in"+u.byDefault(`"`+warden.DefaultZone+`"`))
@@ -267,6 +272,7 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secretRecords, configRecord
 	if u.command != nil {
 		t.Command = u.command
 	}
+	set(u, "reload-cmd", &t.ReloadCommand, shellCommand(u.reloadCommand))
 	if u.force {
 		t.Force++
 	}

@@ -73,11 +73,7 @@ func (u *serviceChange) watch(t *api.TaskSpec) {
 	} else if len(h.Test) == 1 {
 		h.Test = nil // the health check was disabled
 	}
-	if u.given("health-cmd") {
-		if h.Test = nil; u.health.command != "" {
-			h.Test = []string{taskspec.HealthShell, u.health.command}
-		}
-	}
+	set(u, "health-cmd", &h.Test, shellCommand(u.health.command))
 	set(u, "health-interval", &h.IntervalNs, int64(u.health.interval))
 	set(u, "health-timeout", &h.TimeoutNs, int64(u.health.timeout))
 	set(u, "health-retries", &h.Retries, u.health.retries)
@@ -86,4 +82,12 @@ func (u *serviceChange) watch(t *api.TaskSpec) {
 	if t.Health = h; proto.Size(h) == 0 { // no settings are left, so use the image's check
 		t.Health = nil
 	}
+}
+
+// shellCommand returns the command that runs line in a task's shell, or nil for an empty line.
+func shellCommand(line string) []string {
+	if line == "" {
+		return nil
+	}
+	return []string{taskspec.HealthShell, line}
 }

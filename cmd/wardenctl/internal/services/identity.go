@@ -2,6 +2,7 @@ package services
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/secrets"
+	"warden/internal/clients/specrule"
 	"warden/taskspec"
 )
 
@@ -20,6 +22,10 @@ const taskIdentityHelp = `
 With --identity, each task gets a certificate for its service's name and host name, such as shop_api and api.shop.svc.warden.internal.
 Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem, combined.pem, keystore.p12, truststore.p12
 and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `.
+
+Many programs read these files only once. --identity-files on-change=WAY says how the program comes to use new files: signal:HUP sends a
+signal, command runs --reload-cmd in the task, restart replaces the tasks before their first files stop working, and self says that the
+program reloads by itself. The default is command if the service has --reload-cmd.
 
 With --audience, each task also gets a token (JWT-SVID) with which it logs in to a cloud or Vault. The token is in the file AUDIENCE.jwt
 of the same folder, where _ stands for each character other than a letter, a digit, "." and "-". Warden renews the token without a
@@ -43,7 +49,8 @@ func (u *serviceChange) addIdentity(flags *pflag.FlagSet) {
 	}
 	flags.BoolVar(&i.on, "identity", false, "give each task a certificate in "+warden.IdentityDir+off)
 	flags.StringArrayVar(&i.files, "identity-files", nil,
-		"`OPTIONS` for the files' owner, the key's mode and the signal after a renewal: [uid=N][,gid=N][,mode=0400][,signal=HUP]"+reset)
+		"`OPTIONS` for the files' owner, the key's mode and what follows a renewal: "+
+			"[uid=N][,gid=N][,mode=0400][,on-change=signal:HUP|command|restart|self]; signal=HUP is short for on-change=signal:HUP"+reset)
 	flags.StringSliceVar(&i.dnsAdd, u.adds("identity-dns"), nil,
 		"add the DNS name `NAME` to the certificates, if the zone allows it (repeatable)")
 	flags.StringArrayVar(&i.audienceAdd, u.adds("audience"), nil,
@@ -68,7 +75,7 @@ func (u *serviceChange) checkIdentity() error {
 	}
 	if err := u.identity.setFiles(&api.TaskIdentity{}); err != nil {
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --identity-files", "%w", err),
-			"write uid=N,gid=N,mode=0400,signal=HUP, or some of them")
+			"write uid=N,gid=N,mode=0400,on-change=signal:HUP|command|restart|self, or some of them")
 	}
 	return nil
 }
@@ -87,6 +94,9 @@ func (i *identityChange) setFiles(id *api.TaskIdentity) error {
 				return fmt.Errorf("%s is given twice", key)
 			}
 			seen[key] = true
+			if seen["signal"] && seen["on-change"] {
+				return errors.New("signal and on-change are both given")
+			}
 			if err := setIdentityField(id, key, value); err != nil {
 				return err
 			}
@@ -117,11 +127,11 @@ func setIdentityField(id *api.TaskIdentity, key, value string) (err error) {
 		err = secrets.SetField(&file, key, value)
 		id.Mode = file.Mode
 	case key == "signal":
-		if id.Signal = taskspec.SignalName(value); taskspec.SignalNumber(id.Signal) == 0 {
-			err = fmt.Errorf("the signal %q does not exist", value)
-		}
+		err = specrule.SetIdentityOnChange(id, "signal:"+value)
+	case key == "on-change":
+		err = specrule.SetIdentityOnChange(id, value)
 	default:
-		err = fmt.Errorf("%q is not one of uid, gid, mode, signal", key)
+		err = fmt.Errorf("%q is not one of uid, gid, mode, on-change, signal", key)
 	}
 	return err
 }
