@@ -503,6 +503,7 @@ func (t *task) spec(record *api.Task) (executor.Spec, error) {
 		}
 		spec.Container.Hosts = spec.Container.HostsOn(t.a.nodeAddress)
 	}
+	addSlotName(&spec.Program, record)
 	if spec.Secrets, err = t.files(s.GetSecrets(), "secret", taskspec.SecretFileMode, warden.TaskSecretsMax); err == nil {
 		spec.Configs, err = t.files(s.GetConfigs(), "config", taskspec.ConfigFileMode, warden.TaskConfigsMax)
 	}

@@ -118,7 +118,7 @@ func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) (
 	names := ca.SVIDNames{
 		Path:    pathOf(task, zone),
 		Subject: pkix.Name{CommonName: name, OrganizationalUnit: []string{zone.GetName()}},
-		DNS:     []string{strings.ToLower(name), servicehost.Of(name)},
+		DNS:     []string{strings.ToLower(name), servicehost.Of(name), servicehost.OfTask(task)},
 	}
 	policy := zone.GetTaskPolicy().Values()
 	for _, dns := range task.GetSpec().GetIdentity().GetDnsNames() {

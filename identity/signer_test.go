@@ -49,7 +49,7 @@ func newWorld() *world {
 	must(c, err).TrustDomain = "example.org"
 	must(0, identity.Create(c, 10, time.Now()))
 	return &world{c, &api.Node{Id: "n", Zone: "pci", HadIdentity: true}, &api.Zone{Name: "pci"},
-		&api.Task{Id: "t", NodeId: "n", ServiceName: "Shop_db", DesiredState: api.TaskState_TASK_RUNNING, Spec: &api.TaskSpec{Zone: "pci", Identity: &api.TaskIdentity{}}},
+		&api.Task{Id: "t", NodeId: "n", ServiceName: "Shop_db", Slot: 2, DesiredState: api.TaskState_TASK_RUNNING, Spec: &api.TaskSpec{Zone: "pci", Identity: &api.TaskIdentity{}}},
 		&api.TaskKey{TaskId: "t", PublicKey: must(must(ca.NewKey()).Public().(*ecdsa.PublicKey).Bytes())}}
 }
 
@@ -86,15 +86,15 @@ func TestSign(t *testing.T) {
 	w.zone.TaskPolicy = &api.TaskPolicy{IdentityDns: []string{"*.shop.example.org"}}
 	w.task.Spec.Identity.DnsNames = []string{"db.shop.example.org", "withdrawn.example.org"}
 	w.wantSVID(t, must(w.sign()), "spiffe://example.org/zone/pci/service/Shop_db", "CN=Shop_db,OU=pci",
-		"shop_db", "db.shop.svc.warden.internal", "db.shop.example.org")
+		"shop_db", "db.shop.svc.warden.internal", "x--2.db.shop.svc.warden.internal", "db.shop.example.org")
 }
 
 func TestNobodyElseGetsAHostName(t *testing.T) {
 	w := newWorld()
 	w.zone.TaskPolicy = &api.TaskPolicy{IdentityDns: []string{"*.internal"}}
-	w.task.Spec.Identity.DnsNames = []string{"api.bank.svc.warden.internal", "db.internal"}
+	w.task.Spec.Identity.DnsNames = []string{"api.bank.svc.warden.internal", "db.internal", "x--1.db.shop.svc.warden.internal"}
 	w.wantSVID(t, must(w.sign()), "spiffe://example.org/zone/pci/service/Shop_db", "CN=Shop_db,OU=pci",
-		"shop_db", "db.shop.svc.warden.internal", "db.internal")
+		"shop_db", "db.shop.svc.warden.internal", "x--2.db.shop.svc.warden.internal", "db.internal")
 
 	r := &api.IssueIdentityRequest{Name: "erp", Csr: must(ca.NewCSR(must(ca.NewKey()))), DnsNames: w.task.Spec.Identity.DnsNames}
 	if _, err := identity.IssueExternal(w.cluster, r, 11, time.Now()); err == nil || !strings.Contains(err.Error(), "reserved") {

@@ -78,6 +78,13 @@ type HostEntry struct{ Name, Address string }
 // On the host network, it stands for 127.0.0.1.
 const HostGateway = "host-gateway"
 
+// AddHost appends a host entry, unless the container has the most entries that Check allows.
+func (c *Container) AddHost(h HostEntry) {
+	if len(c.Hosts) < hostsMax {
+		c.Hosts = append(slices.Clip(c.Hosts), h)
+	}
+}
+
 // HostsOn returns the host entries with the given address of the node in place of HostGateway.
 func (c Container) HostsOn(node string) []HostEntry {
 	entries := slices.Clone(c.Hosts)

@@ -1,11 +1,11 @@
 package feed
 
 import (
-	"strconv"
 	"strings"
 
 	"warden"
 	"warden/api"
+	"warden/internal/network/servicehost"
 	"warden/taskspec"
 )
 
@@ -14,11 +14,7 @@ import (
 func named(e *api.TaskEndpoint, t *api.Task) *api.TaskEndpoint {
 	e = api.Shallow(e)
 	e.Hostname, e.Edition, e.Stopping = sharedHostname(t), t.GetSpec().GetEdition(), t.GetDesiredState() != api.TaskState_TASK_RUNNING
-	e.AwaitsHealth = !e.Ready && hasHealthCheck(t)
-	// As in Docker, the node's ID takes the place of the slot in a global service.
-	if e.Slot = t.GetOnlyNode(); e.Slot == "" {
-		e.Slot = strconv.FormatUint(t.GetSlot(), 10)
-	}
+	e.Slot, e.AwaitsHealth = servicehost.Slot(t), !e.Ready && hasHealthCheck(t)
 	return e
 }
 

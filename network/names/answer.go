@@ -54,7 +54,8 @@ func (t *client) judge(query []byte, room int) verdict {
 	defer t.server.knowing.RUnlock()
 	x := &t.server.index
 	found, known := x.lookup(t.Service, t.Networks, name, most+1)
-	if name == t.Host && t.Address.IsValid() {
+	// A task's own names lead to that task alone, even while its slot has a second task.
+	if isOwn := name == t.Host || (name == t.SlotName && name != ""); isOwn && t.Address.IsValid() {
 		found, known = []netip.Addr{t.Address}, true
 	}
 	if known {

@@ -25,6 +25,7 @@ type members struct {
 	tasks    map[string]*task         // by ID
 	hosts    map[string]*task         // by default host name
 	chosen   map[hostKey][]*task      // by the host name that their service chose
+	slots    map[slotKey][]*task      // by their service and slot
 	owners   map[netip.Addr]string    // the service of each virtual IP
 	holders  map[netip.Addr]*task     // the task of each address
 }
@@ -101,6 +102,7 @@ func (x *index) setNetwork(id string, record *api.Network) *members {
 			tasks:    map[string]*task{},
 			hosts:    map[string]*task{},
 			chosen:   map[hostKey][]*task{},
+			slots:    map[slotKey][]*task{},
 			owners:   map[netip.Addr]string{},
 			holders:  map[netip.Addr]*task{},
 		}
@@ -164,6 +166,7 @@ func (m *members) setTask(id string, e *api.TaskEndpoint) {
 	if t.host.name != "" {
 		m.chosen[t.host] = t.enlist(m.chosen[t.host], hostList)
 	}
+	m.slots[t.slotKey()] = t.enlist(m.slots[t.slotKey()], slotList)
 	s := m.services[t.service]
 	if s == nil {
 		s = &service{id: t.service}
@@ -196,6 +199,10 @@ func (m *members) removeTask(t *task) {
 		if m.chosen[t.host] = t.delist(m.chosen[t.host], hostList); len(m.chosen[t.host]) == 0 {
 			delete(m.chosen, t.host)
 		}
+	}
+	key := t.slotKey()
+	if m.slots[key] = t.delist(m.slots[key], slotList); len(m.slots[key]) == 0 {
+		delete(m.slots, key)
 	}
 	if m.holders[t.address] == t { // the address may have gone to another task
 		delete(m.holders, t.address)
@@ -234,14 +241,14 @@ func remove(from map[string][]*service, name string, s *service) {
 //
 // It tries each kind of name with and without a network suffix before it tries the next kind. A
 // host name that a service chose therefore shadows no other name. A reserved name can only be the
-// certified name of a service.
+// certified name of a service or of a slot.
 func (x *index) lookup(asker string, networks []string, name string, most int) (found []netip.Addr, known bool) {
 	within := func(x *index, networks []string, name string, most int) ([]netip.Addr, bool) {
 		return x.within(asker, networks, name, most)
 	}
 	finders := []finder{within, (*index).peers, (*index).chosenHosts}
 	if servicehost.Reserved(name) {
-		finders = []finder{(*index).certifiedNames}
+		finders = []finder{(*index).certifiedNames, (*index).slotNames}
 	}
 	for _, find := range finders {
 		if found, known = find(x, networks, name, most); known {

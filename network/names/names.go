@@ -61,6 +61,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/fairshare"
+	"warden/internal/network/servicehost"
 	"warden/network"
 )
 
@@ -185,6 +186,7 @@ type profile struct {
 	ID           string
 	Service      string // the ID of the task's service
 	Host         string // the task's host name
+	SlotName     string // from package servicehost
 	Address      netip.Addr
 	Networks     []string // IDs
 	Searches     []string // see resolvers.searchesOf
@@ -193,6 +195,7 @@ type profile struct {
 
 func profileOf(task *api.Task, node *resolvers) profile {
 	p := profile{ID: task.GetId(), Service: task.GetServiceId(), Host: hostname(task.GetId()), Searches: node.searchesOf(task)}
+	p.SlotName = servicehost.OfTask(task)
 	p.HasResolvers = len(task.GetSpec().GetContainer().GetDnsServers()) > 0
 	if h := task.Hostname(); h != "" {
 		p.Host = strings.ToLower(strings.TrimSuffix(h, "."))

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/network/servicehost"
 )
 
 // This file resolves the names with which tasks find each other before they are ready.
@@ -20,6 +21,7 @@ const (
 	stayingList        // service.staying
 	earlyList          // service.early
 	hostList           // a list in members.chosen
+	slotList           // a list in members.slots
 	lists
 )
 
@@ -102,6 +104,34 @@ func (x *index) chosenHosts(networks []string, name string, most int) ([]netip.A
 		for _, stopping := range []bool{false, true} {
 			if tasks := m.chosen[hostKey{name, stopping}]; len(tasks) > 0 {
 				return sample(nil, tasks, most), true
+			}
+		}
+	}
+	return nil, false
+}
+
+// slotKey identifies the tasks of one slot that are all stopping, or all not.
+type slotKey struct {
+	service, slot string
+	stopping      bool
+}
+
+func (t *task) slotKey() slotKey { return slotKey{t.service, t.slot, t.host.stopping} }
+
+// slotNames resolves the name of a slot to its tasks, ready or not. As in chosenHosts, a stopping
+// task yields to its successor.
+func (x *index) slotNames(networks []string, name string, most int) ([]netip.Addr, bool) {
+	slot, host, ok := servicehost.CutSlot(name)
+	for _, id := range networks {
+		m := x.networks[id]
+		if !ok || m == nil {
+			continue
+		}
+		for _, stopping := range []bool{false, true} {
+			for _, s := range m.names[certified][host] {
+				if tasks := m.slots[slotKey{s.id, slot, stopping}]; len(tasks) > 0 {
+					return sample(nil, tasks, most), true
+				}
 			}
 		}
 	}

@@ -4,24 +4,30 @@
 // The host name depends only on the service's name, which is unique in the cluster in any letter
 // case. Managers certify the host name and nodes resolve it, so the rule must never change.
 //
-// Invariants: two names that differ in more than case have different host names. Every host name
-// is Reserved, and the callers give a reserved name to nobody else.
+// Each slot of a service has a slot name below the host name.
+//
+// Invariants: two names that differ in more than case have different host names. No slot name is a
+// host name, or the name of another slot. All these names are Reserved, and the callers give a
+// reserved name to nobody else.
 package servicehost
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
+	"warden/api"
 	"warden/internal/lazy"
 )
 
 // Domain ends every host name. ICANN has reserved the top-level domain for private use.
 const Domain = "svc.warden.internal"
 
-// hashed begins the label of a name whose parts cannot be labels.
-const hashed = "x--"
+// mark begins each label that is not a part of a service's name: a hash, or a slot.
+const mark = "x--"
 
 var label = lazy.Regexp(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
@@ -33,13 +39,29 @@ func Of(service string) string {
 	parts := strings.Split(name, "_")
 	for _, part := range parts {
 		// Clients decode a label with "xn--" as Punycode, and refuse it if that fails.
-		if !label().MatchString(part) || strings.HasPrefix(part, hashed) || strings.HasPrefix(part, "xn--") {
+		if !label().MatchString(part) || strings.HasPrefix(part, mark) || strings.HasPrefix(part, "xn--") {
 			sum := sha256.Sum256([]byte(name))
-			return fmt.Sprintf("%s%x.%s", hashed, sum[:16], Domain)
+			return fmt.Sprintf("%s%x.%s", mark, sum[:16], Domain)
 		}
 	}
 	slices.Reverse(parts)
 	return strings.Join(parts, ".") + "." + Domain
+}
+
+// OfTask returns the name of the task's slot, such as x--2.api.shop.svc.warden.internal. Without the
+// mark, that would be the host name of the service shop_api_2.
+func OfTask(t *api.Task) string { return mark + Slot(t) + "." + Of(t.GetServiceName()) }
+
+// Slot returns the task's slot as names have it. As in Docker, the node's ID takes the place of the
+// number in a global service.
+func Slot(t *api.Task) string { return cmp.Or(t.GetOnlyNode(), strconv.FormatUint(t.GetSlot(), 10)) }
+
+// CutSlot splits a lower-case slot name into the slot and the service's host name. ok is false if
+// the name cannot be a slot name.
+func CutSlot(name string) (slot, host string, ok bool) {
+	first, host, _ := strings.Cut(name, ".")
+	slot, ok = strings.CutPrefix(first, mark)
+	return slot, host, ok && slot != "" && strings.HasSuffix(host, "."+Domain)
 }
 
 // Reserved reports whether a DNS name has the labels of Domain. They count in the middle too,

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"warden"
+	"warden/api"
 )
 
 func TestOf(t *testing.T) {
@@ -30,16 +31,24 @@ func TestHostNamesAreValidAndDistinct(t *testing.T) {
 		}
 	}
 	valid := regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+internal$`)
-	owners := map[string]string{}
+	owners, node := map[string]string{}, warden.NewID()
 	for _, name := range names[1:] {
-		host := Of(name)
-		if !valid.MatchString(host) || len(host) > warden.HostnameMax || strings.Contains("."+host, ".xn--") || !Reserved(host) {
-			t.Errorf("Of(%q) = %s, want a valid and reserved host name", name, host)
+		first := OfTask(&api.Task{ServiceName: name, Slot: 1})
+		for _, host := range []string{Of(name), first, OfTask(&api.Task{ServiceName: name, Slot: 1, OnlyNode: node})} {
+			if !valid.MatchString(host) || len(host) > warden.HostnameMax || strings.Contains("."+host, ".xn--") || !Reserved(host) {
+				t.Errorf("service %q has %s, want a valid and reserved host name", name, host)
+			}
+			if other, taken := owners[host]; taken {
+				t.Errorf("services %q and %q both have %s", name, other, host)
+			}
+			owners[host] = name
 		}
-		if other, taken := owners[host]; taken {
-			t.Errorf("Of(%q) = Of(%q) = %s", name, other, host)
+		if slot, host, ok := CutSlot(first); slot != "1" || host != Of(name) || !ok {
+			t.Errorf("CutSlot(%s) = %s, %s, %v, want 1 and %s", first, slot, host, ok, Of(name))
 		}
-		owners[host] = name
+		if _, _, ok := CutSlot(Of(name)); ok {
+			t.Errorf("CutSlot(%s) takes a host name for a slot name", Of(name))
+		}
 	}
 }
 
