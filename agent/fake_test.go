@@ -137,6 +137,7 @@ type fakeTask struct {
 	once     sync.Once
 	ended    chan struct{}
 	exit     executor.Exit // set before ended is closed
+	command  fakeCommand
 	stubborn bool          // ends only when it is killed
 	big      bool          // leaves much output behind
 	own      time.Duration // the grace period in the task's spec

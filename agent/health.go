@@ -62,6 +62,8 @@ func (t *task) problem() string {
 		return reportable(t.health.Failure)
 	case t.stale != "":
 		return t.stale
+	case t.reload.failure.Reason != "" && t.refreshes < t.reload.placed:
+		return "its reload command has failed for new versions of its secrets and configs"
 	case t.unrenewed != "":
 		return t.unrenewed
 	}
@@ -81,7 +83,7 @@ func (t *task) retell() {
 	status := api.Clone(t.status)
 	status.Error, status.Refreshes, status.Health = t.problem(), t.refreshes, api.Health(t.health.State)
 	status.Ready, status.Exposed = t.serves() && state == api.TaskState_TASK_RUNNING, t.exposed
-	status.ImageCommand = imageCommand(t.exec)
+	status.ImageCommand, status.Reloading = imageCommand(t.exec), t.reloading(state)
 	if state == api.TaskState_TASK_STARTING {
 		status.Message = "waiting for its health check to succeed"
 	} else {

@@ -135,6 +135,7 @@ func (a *Agent) resumeIdentities(ctx context.Context) (adopted []*task) {
 	a.mu.Unlock()
 	for _, t := range adopted {
 		t.unresumed = t.resumeIdentity(ctx) != nil // followIdentity tries again, and logs the error
+		t.resumeCommand(ctx)
 	}
 	return adopted
 }
@@ -216,11 +217,8 @@ func (t *task) renewIdentity(ctx context.Context, holder executor.Identified) er
 	}
 	if id := t.keptIdentity(); id != nil {
 		err = cmp.Or(err, id.Deliver(func(files executor.IdentityFiles) error {
-			t.a.mu.Lock()
-			signal := t.record.GetSpec().GetIdentity().GetSignal()
-			t.a.mu.Unlock()
 			// Both calls run, so that trouble with the socket does not hold up the files.
-			return cmp.Or(t.a.cfg.WorkloadAPI.Update(ctx, t.id, files), holder.RenewIdentity(ctx, files, signal))
+			return cmp.Or(t.a.cfg.WorkloadAPI.Update(ctx, t.id, files), t.giveFiles(ctx, holder, id, files))
 		}))
 		_, trouble = id.State()
 	}
@@ -235,6 +233,22 @@ func (t *task) renewIdentity(ctx context.Context, holder executor.Identified) er
 		t.retell()
 	}
 	return err
+}
+
+// giveFiles puts the files into the task, and tells its program in the way that the spec names.
+func (t *task) giveFiles(ctx context.Context, holder executor.Identified, id *keeper.Task, files executor.IdentityFiles) error {
+	t.a.mu.Lock()
+	spec, wakeCommand := t.record.GetSpec(), t.reload.wake
+	t.a.mu.Unlock()
+	onChange := spec.IdentityOnChange()
+	if err := holder.RenewIdentity(ctx, files, signalFor(onChange, spec.GetIdentity().GetSignal())); err != nil {
+		return err
+	}
+	if onChange == api.OnChange_ON_CHANGE_COMMAND {
+		id.AwaitLoad()
+		wakeCommand()
+	}
+	return nil
 }
 
 // dropIdentity wipes this daemon's copies of the task's key, and closes the task's socket.

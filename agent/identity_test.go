@@ -41,12 +41,16 @@ func (t *fakeTask) RenewIdentity(_ context.Context, files executor.IdentityFiles
 
 // withIdentity returns a cluster with one task that asks for an identity.
 func withIdentity(t *testing.T, image string) (c *cluster, web *api.Task) {
+	return withIdentitySpec(t, image, func(s *api.TaskSpec) { s.Identity = &api.TaskIdentity{Signal: "SIGHUP"} })
+}
+
+func withIdentitySpec(t *testing.T, image string, edit func(*api.TaskSpec)) (c *cluster, web *api.Task) {
 	c = newCluster(t, func(c *cluster) []*api.Object {
 		c.node.HadIdentity, c.node.Description = true, &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
 		c.record = storetest.WithWorkloadCA(t, storetest.Cluster(warden.NewID()))
 		c.record.IdentityTtlNs = int64(warden.IdentityTTLMin)
 		web = c.task(image)
-		web.Spec.Identity = &api.TaskIdentity{Signal: "SIGHUP"}
+		edit(web.Spec)
 		return []*api.Object{store.Wrap(web)}
 	})
 	return c, web

@@ -58,7 +58,7 @@ func (t *task) follow(ctx context.Context) {
 func (t *task) refresh(ctx context.Context) error {
 	t.a.mu.Lock()
 	record := t.record
-	if record.GetRefreshes() == t.refreshes {
+	if record.GetRefreshes() == t.reload.placed {
 		t.a.mu.Unlock()
 		return nil
 	}
@@ -95,7 +95,13 @@ func (t *task) refresh(ctx context.Context) error {
 		}
 		t.stale = reportable(t.stale)
 	} else {
-		t.refreshes = record.GetRefreshes()
+		t.reload.placed = record.GetRefreshes()
+		if !reloadsFiles(record.GetSpec()) { // Otherwise the refresh counts when the command has succeeded.
+			t.refreshes = t.reload.placed
+		}
+		if len(record.GetSpec().GetReloadCommand()) > 0 {
+			t.reload.wake()
+		}
 		t.a.cfg.Logger.Info("gave a task new versions of its secrets and configs", "task_id", t.id)
 	}
 	t.retell()

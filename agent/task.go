@@ -88,6 +88,7 @@ type task struct {
 	failure string      // the task's error, if the node has given the task up
 
 	making making
+	reload reload
 
 	silentServers []string        // the servers of network shares that do not answer
 	egressChecked *api.TaskPolicy // the latest policy that those shares were checked against
@@ -318,6 +319,7 @@ func (t *task) attend(ctx context.Context, isAdopted bool) {
 	defer beside.Wait()
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	t.reloadLater(waitCtx, &beside)
 	// Most tasks need none of these goroutines, but the needs of an adopted task are not known yet.
 	t.a.mu.Lock()
 	spec, hasIdentity := t.record.GetSpec(), t.identity != nil
@@ -470,7 +472,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	if state == api.TaskState_TASK_RUNNING {
 		t.status.Silent, t.status.SilentServers = t.listening.GetSilent(), t.silentServers
 	}
-	t.status.ImageCommand = imageCommand(t.exec)
+	t.status.ImageCommand, t.status.Reloading = imageCommand(t.exec), t.reloading(state)
 	t.status.OutOfMemory = exit.OutOfMemory && state == api.TaskState_TASK_FAILED
 	t.a.tell(t)
 	if state.Ended() {
@@ -529,7 +531,7 @@ func (t *task) files(refs []*api.SecretReference, noun string, mode uint32, byte
 			}
 		}
 		files = append(files, executor.SecretFile{Target: ref.GetTarget(), UID: ref.GetUid(), GID: ref.GetGid(), Mode: cmp.Or(ref.GetMode(), mode),
-			Data: data, Signal: ref.GetSignal(), Env: ref.GetEnv()})
+			Data: data, Signal: signalFor(ref.GetOnChange(), ref.GetSignal()), Env: ref.GetEnv()})
 		if total += data.Len(); total > bytesMax {
 			return files, tooLarge("the sum of the task's %ss", noun)
 		}

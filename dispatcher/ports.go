@@ -51,9 +51,13 @@ func withExposed(r *api.TaskReport, task *api.Task, told *api.TaskReport) *api.T
 	return r
 }
 
-// storable returns the report without the lists of ports that some manager is too old to know. The
+// storable returns the report without the fields that some manager is too old to know. The
 // session keeps the whole report, and repeats it when the apply version has risen.
 func storable(v *store.View, r *api.TaskReport) *api.TaskReport {
+	if r.GetStatus().GetReloading() != nil && v.ApplyVersion() < warden.ReloadVersion {
+		r = api.Clone(r)
+		r.Status.Reloading = nil
+	}
 	if len(r.GetStatus().GetSilent())+len(r.GetStatus().GetExposed()) == 0 || v.ApplyVersion() >= warden.RunVersion {
 		return r
 	}

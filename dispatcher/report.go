@@ -153,7 +153,7 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
 		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent()),
 		MissingVolume: warden.Cut(s.GetMissingVolume(), reportTextMax), Exposed: cutPorts(s.GetExposed()), OutOfMemory: s.GetOutOfMemory(),
-		SilentServers: s.GetSilentServers(), ImageCommand: api.CutCommand(s.GetImageCommand())}}
+		SilentServers: s.GetSilentServers(), ImageCommand: api.CutCommand(s.GetImageCommand()), Reloading: s.CutReloading()}}
 }
 
 // withOwnServers returns the report with only those silent servers that the task's spec names. That
@@ -327,8 +327,8 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 
 // isNews reports whether the status s adds anything to the known statuses, which are ordered from
 // oldest to newest. A later state is news. For a starting or running task, so are newer secrets and
-// a change of readiness, health, error, silent servers, or silent or exposed ports. For an accepted
-// task, so is a change of the missing volume.
+// a change of readiness, health, error, silent servers, silent or exposed ports, or the report on
+// reloading. For an accepted task, so is a change of the missing volume.
 func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	var last *api.TaskStatus
 	for _, k := range known {
@@ -343,7 +343,7 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 		runs := s.GetState() == api.TaskState_TASK_RUNNING || s.GetState() == api.TaskState_TASK_STARTING
 		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || !samePorts(s.GetSilent(), last.GetSilent()) ||
 			!samePorts(s.GetExposed(), last.GetExposed()) || s.GetRefreshes() > last.GetRefreshes() ||
-			!slices.Equal(s.GetSilentServers(), last.GetSilentServers()))
+			!slices.Equal(s.GetSilentServers(), last.GetSilentServers()) || !proto.Equal(s.CutReloading(), last.CutReloading()))
 	}
 	return s.GetState() > last.GetState()
 }

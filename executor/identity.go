@@ -24,6 +24,13 @@ type IdentityFiles struct {
 	Derive func(IdentityFiles) ([]DerivedFile, error)
 }
 
+// IdentityVersion is one version of the files in warden.IdentityDir. Dir is a path to them that is
+// valid only during the call that passes it.
+type IdentityVersion struct {
+	Dir          string
+	SVID, Bundle []byte // in PEM
+}
+
 // DerivedFile is a further file in warden.IdentityDir.
 type DerivedFile struct {
 	Name   string

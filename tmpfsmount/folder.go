@@ -28,6 +28,7 @@ const (
 	current      = "current"
 	sideA, sideB = ".a", ".b"
 	draft        = ".draft"
+	notes        = ".notes"
 )
 
 // The limits of a Folder. Two versions need a few pages. The rest is for older files that the task
@@ -79,6 +80,19 @@ func (d Folder) fd() int { return int(d.Mount.Fd()) }
 
 // path returns a path to the entry name, for a thread that sees this process in /proc.
 func (d Folder) path(name string) string { return fmt.Sprintf("/proc/self/fd/%d/%s", d.fd(), name) }
+
+// Current returns a path to the directory of the current files. The path is valid while Mount is
+// open.
+func (d Folder) Current() string { return d.path(current) }
+
+// Notes returns a path to a directory whose files outlast all updates. It belongs to the caller's
+// user. The path is valid while Mount is open.
+func (d Folder) Notes() (string, error) {
+	if err := unix.Mkdirat(d.fd(), notes, 0o700); err != nil && !errors.Is(err, unix.EEXIST) {
+		return "", fail("creating "+notes, err)
+	}
+	return d.path(notes), nil
+}
 
 // Seal gives the files to a user and a group of the host, and makes the mount read-only. Only then
 // may a task get the mount.

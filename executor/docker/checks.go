@@ -7,12 +7,16 @@ import (
 	"warden/executor"
 	"warden/executor/health"
 	"warden/executor/internal/gate"
+	"warden/executor/refresh"
 )
 
-// giveChecks sends the health check's command and socket to the gate. It does nothing if the task
-// has no health check.
+// giveChecks sends the health check's command and socket to the gate, if the task has a health
+// check. It also records the shell, which a reload command shares with the health check.
 func (e *Executor) giveChecks(g *gateConn, spec executor.Spec, img image) error {
 	const op = "giving the task its health check"
+	if err := refresh.KeepShell(e.taskDir(spec.TaskID), img.shell); err != nil {
+		return err
+	}
 	plan := spec.Health.Over(img.health)
 	if err := plan.Check(); err != nil {
 		return warden.Wrap(op, err)

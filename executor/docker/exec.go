@@ -8,6 +8,7 @@ import (
 	"warden/executor"
 	"warden/executor/internal/gate"
 	"warden/executor/internal/runner"
+	"warden/executor/refresh"
 )
 
 // Exec runs a command through the task's runner; see executor.Execer. The engine's exec is not
@@ -19,6 +20,16 @@ func (t *task) Exec(ctx context.Context, c executor.Command) (executor.Exit, err
 			"if the task keeps running, replace it: wardenctl service update --force SERVICE")
 	}
 	return exit, warden.Wrap("task "+t.id, err)
+}
+
+// Reload implements executor.Reloader.
+func (t *task) Reload(ctx context.Context, command []string) (executor.ReloadFailure, error) {
+	return refresh.Command{Identity: t.identity(), Task: t}.Reload(ctx, command)
+}
+
+// LastReload implements executor.Reloader.
+func (t *task) LastReload(ctx context.Context) executor.ReloadFailure {
+	return refresh.Command{Identity: t.identity(), Task: t}.LastReload(ctx)
 }
 
 // Copy copies files through the task's runner; see executor.Copier. The engine's own copy is not

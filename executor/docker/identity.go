@@ -45,10 +45,14 @@ func (e *Executor) giveIdentity(g *gateConn, spec executor.Spec, places *mounts.
 
 // ResumeIdentity implements executor.Identified.
 func (t *task) ResumeIdentity(ctx context.Context) (executor.IdentityFiles, *os.File, error) {
-	return refresh.Identity{Dir: t.e.taskDir(t.id), WithInit: t.refresh}.Resume(ctx)
+	return t.identity().Resume(ctx)
 }
 
 // RenewIdentity implements executor.Identified.
 func (t *task) RenewIdentity(ctx context.Context, files executor.IdentityFiles, signal string) error {
-	return refresh.Identity{Dir: t.e.taskDir(t.id), WithInit: t.refresh}.Renew(ctx, files, signal)
+	return t.identity().Renew(ctx, files, signal)
+}
+
+func (t *task) identity() refresh.Identity {
+	return refresh.Identity{Dir: t.e.taskDir(t.id), WithInit: t.refresh}
 }

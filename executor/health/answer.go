@@ -69,3 +69,9 @@ func readable(b []byte) string {
 	}
 	return s
 }
+
+// Output is a writer that keeps the end of a command's output, as a health check does.
+type Output struct{ tail }
+
+// String returns the output as one line of printable characters.
+func (o *Output) String() string { return readable(o.bytes) }

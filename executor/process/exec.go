@@ -14,12 +14,23 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/internal/runner"
+	"warden/executor/refresh"
 )
 
 // Exec runs a command through the task's init; see executor.Execer.
 func (t *task) Exec(ctx context.Context, c executor.Command) (executor.Exit, error) {
 	exit, err := runner.Exec(ctx, t.dir, c)
 	return exit, warden.Wrap("task "+t.id, err)
+}
+
+// Reload implements executor.Reloader.
+func (t *task) Reload(ctx context.Context, command []string) (executor.ReloadFailure, error) {
+	return refresh.Command{Identity: t.identity(), Task: t}.Reload(ctx, command)
+}
+
+// LastReload implements executor.Reloader.
+func (t *task) LastReload(ctx context.Context) executor.ReloadFailure {
+	return refresh.Command{Identity: t.identity(), Task: t}.LastReload(ctx)
 }
 
 // Copy copies files through the task's init; see executor.Copier.

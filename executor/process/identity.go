@@ -47,5 +47,9 @@ func (t *task) ResumeIdentity(ctx context.Context) (executor.IdentityFiles, *os.
 
 // RenewIdentity implements executor.Identified.
 func (t *task) RenewIdentity(ctx context.Context, files executor.IdentityFiles, signal string) error {
-	return refresh.Identity{Dir: t.dir, WithInit: t.refresh}.Renew(ctx, files, signal)
+	return t.identity().Renew(ctx, files, signal)
+}
+
+func (t *task) identity() refresh.Identity {
+	return refresh.Identity{Dir: t.dir, WithInit: t.refresh}
 }

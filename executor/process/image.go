@@ -138,7 +138,7 @@ func (j *job) fromImage(img Unpacked) error {
 	if err := j.Health.Check(); err != nil {
 		return err
 	}
-	j.Check = j.Health.Command(img.Shell)
+	j.Check, j.shell = j.Health.Command(img.Shell), img.Shell
 	j.Layers, j.Exposed = img.Layers, exposedPorts(img.Exposed)
 	c.ReadOnly = c.ReadOnly || c.IsStrict()
 	if c.ReadOnly {

@@ -473,6 +473,9 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		}
 		defer checks.Close()
 	}
+	if err := refresh.KeepShell(j.Dir, j.shell); err != nil {
+		return nil, err
+	}
 	commands, err := runner.Listen(j.Dir)
 	if err != nil {
 		return nil, err

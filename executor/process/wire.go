@@ -53,6 +53,7 @@ type job struct {
 	AwaitClient  bool           // whether the daemon attaches clients before the program starts
 	Exposed      []string       // the ports that the image declares
 	imageCommand []string       // see executor.ImageCommander; only the daemon needs it
+	shell        []string       // the image's own shell; only the daemon needs it
 	Variables    []runner.SecretVariable
 
 	IdentityOwner *identityOwner // nil if the task has no identity

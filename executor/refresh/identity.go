@@ -142,7 +142,11 @@ func (i Identity) Renew(ctx context.Context, files executor.IdentityFiles, signa
 		if err != nil || owed == "" {
 			return err
 		}
-		if err := tell(ctx, init, []string{owed}); err != nil {
+		notes, err := folder.Notes()
+		if err != nil {
+			return err
+		}
+		if err := tell(ctx, init, []string{owed}, notes); err != nil {
 			return warden.Wrap("signalling the program", err)
 		}
 		return folder.Remove(owedFile)
@@ -152,6 +156,19 @@ func (i Identity) Renew(ctx context.Context, files executor.IdentityFiles, signa
 		err = i.WithInit(func(Init) error { return err })
 	}
 	return warden.Wrap("renewing the task's identity", err)
+}
+
+// Visit calls f with the current version and the directory for notes, unless the task has ended.
+func (i Identity) Visit(ctx context.Context, f func(current executor.IdentityVersion, notes string) error) error {
+	return i.withFolder(ctx, func(_ Init, folder tmpfsmount.Folder) error {
+		svid, svidErr := readPublic(folder, svidFile)
+		bundle, bundleErr := readPublic(folder, bundleFile)
+		notes, err := folder.Notes()
+		if err := cmp.Or(svidErr, bundleErr, err); err != nil {
+			return err
+		}
+		return f(executor.IdentityVersion{Dir: folder.Current(), SVID: svid, Bundle: bundle}, notes)
+	})
 }
 
 // update puts the files into the folder, unless they are there already. It returns the signal that

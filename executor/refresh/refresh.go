@@ -1,5 +1,5 @@
 // Package refresh gives a running task new versions of its secrets, its configs and its identity,
-// and signals its program.
+// and signals its program or runs its reload command.
 //
 // The package works from outside the task: it enters the task's mount namespace and replaces the
 // old mount with a new one. Neither the program nor its supervisor takes part, so tasks that an
@@ -12,7 +12,7 @@
 //   - A reader sees either the whole old file or the whole new one, with the same owner and mode.
 //     A reader that has the old file open keeps it.
 //   - The program gets each signal after all files are in place, even if the daemon dies in
-//     between.
+//     between. The same holds for the reload command.
 //   - Nothing that the task can change, such as a symlink in a path, can redirect the refresh to a
 //     mount other than the task's own secret, config or identity.
 //
@@ -92,7 +92,7 @@ func Files(ctx context.Context, dir string, init Init, secrets, configs []execut
 	if len(p.Signals) == 0 {
 		return nil
 	}
-	if err := tell(ctx, init, p.Signals); err != nil {
+	if err := tell(ctx, init, p.Signals, dir); err != nil {
 		return warden.Wrap("signalling the program after its files were replaced", err)
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

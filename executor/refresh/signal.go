@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor"
 	"warden/internal/host"
 	"warden/taskspec"
 )
@@ -27,9 +28,16 @@ const (
 	tick      = time.Second / 100 // the unit of times in /proc on all supported architectures
 )
 
-// tell sends the signals to the task's program. It does nothing if the program has exited.
-func tell(ctx context.Context, init Init, signals []string) error {
+// tell sends the signals to the task's program. It does nothing if the program has exited. For
+// executor.SignalReload, it leaves a note in the directory notes.
+func tell(ctx context.Context, init Init, signals []string, notes string) error {
 	for _, name := range signals {
+		if name == executor.SignalReload {
+			if err := os.WriteFile(filepath.Join(notes, dueNote), nil, 0o600); err != nil {
+				return warden.Recode(warden.CodeInternal, "", err)
+			}
+			continue
+		}
 		n := unix.Signal(taskspec.SignalNumber(name))
 		if n == 0 {
 			return warden.Errorf(warden.CodeInvalid, "", "there is no signal %.40q", name)

@@ -15,8 +15,9 @@ import (
 	"warden/internal/sensitive"
 )
 
-// deliveryPatience is how long a task whose files cannot be replaced keeps its node unsettled. A
-// task can cause that failure itself, and must not hold up the rotation of the whole cluster.
+// deliveryPatience is how long a task whose files cannot be replaced or loaded keeps its node
+// unsettled. A task can cause that failure itself, and must not hold up the rotation of the whole
+// cluster.
 const deliveryPatience = time.Minute
 
 // Task is the identity of one task. Only one goroutine at a time may call First and Deliver.
@@ -35,6 +36,9 @@ type Task struct {
 	told    error     // the result of problem when news was last signalled
 	failing time.Time // since when each delivery has failed, or zero
 	retry   time.Time // no key is sent before this time
+
+	loads    uint64    // counts the calls of AwaitLoad
+	unloaded time.Time // since when the program has had files that it has yet to load, or zero
 }
 
 // files is one version of a task's files.
@@ -148,6 +152,31 @@ func (t *Task) Deliver(give func(executor.IdentityFiles) error) error {
 	return err
 }
 
+// AwaitLoad keeps the node unsettled until the program has loaded the files that it has been
+// given, or for deliveryPatience. See Loading.
+func (t *Task) AwaitLoad() {
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	if t.loads++; t.unloaded.IsZero() {
+		t.unloaded = time.Now()
+	}
+}
+
+// Loading is called before the program is told to load its files. The caller calls loaded if the
+// program has done so.
+func (t *Task) Loading() (loaded func()) {
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	loads := t.loads
+	return func() {
+		t.k.mu.Lock()
+		defer t.k.mu.Unlock()
+		if t.unloaded = (time.Time{}); t.loads != loads { // Newer files have arrived meanwhile.
+			t.unloaded = time.Now()
+		}
+	}
+}
+
 // deliverable reports whether newer files exist than those that the task has. A new bundle waits
 // for an SVID that is on its way, because the bundle may lack the CA of the present SVID. In the
 // same way, a new key set waits for tokens that are on their way.
@@ -161,7 +190,8 @@ func (t *Task) deliverable() bool {
 // task that has yet to take its first files will take the newest ones.
 func (t *Task) awaited() bool {
 	givenUp := !t.failing.IsZero() && time.Since(t.failing) > deliveryPatience
-	return (t.adopted || t.given.svid != nil) && t.deliverable() && !givenUp
+	loading := !t.unloaded.IsZero() && time.Since(t.unloaded) <= deliveryPatience
+	return loading || ((t.adopted || t.given.svid != nil) && t.deliverable() && !givenUp)
 }
 
 // wake signals news if there is any. The caller holds Keeper.mu.

@@ -480,6 +480,7 @@ func noteStateTime(x *tx, old, next *api.Task) {
 
 func cutStatus(s *api.TaskStatus) {
 	s.Message, s.Error = warden.Cut(s.GetMessage(), statusTextMax), warden.Cut(s.GetError(), statusTextMax)
+	s.Reloading = s.CutReloading()
 }
 
 // checkTaskStates checks that the task's state and desired state are valid, and that the state

@@ -30,15 +30,20 @@ func Failure(st *api.TaskStatus) string {
 	return "the node reported an error"
 }
 
-// Status hides the error of a task, and the command that its image supplies.
+// Status hides the error of a task, the command that its image supplies, and the output of its
+// reload command.
 func Status(t *api.Task) *api.Task {
 	st := t.GetStatus()
-	if st.GetError() == "" && len(st.GetImageCommand()) == 0 {
+	if st.GetError() == "" && len(st.GetImageCommand()) == 0 && st.GetReloading().GetCommandOutput() == "" {
 		return t
 	}
 	t = api.Shallow(t)
 	t.Status = api.Shallow(st)
 	t.Status.ImageCommand = hideAfter(0, st.ImageCommand)
+	if st.Reloading.GetCommandOutput() != "" {
+		t.Status.Reloading = api.Shallow(st.Reloading)
+		t.Status.Reloading.CommandOutput = Value
+	}
 	if st.Error != "" {
 		t.Status.Error = Failure(st) + "; " + Details
 	}
