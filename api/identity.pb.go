@@ -1253,9 +1253,9 @@ func (x *ServiceIdentity) GetDeployable() bool {
 	return false
 }
 
-// AnswerExposure is an operator's answer to the theft of a workload CA. It raises the fields of
-// the same names in a service, and changes nothing else. Each is 0, or a value that
-// WorkloadCA.exposed_before has had. Requires apply version 15.
+// AnswerExposure is an operator's answer to the theft of a workload CA. It raises one of the fields
+// of the same names in a service, to a value that WorkloadCA.exposed_before has had. A restart also
+// clears vouched_before. Requires apply version 15.
 type AnswerExposure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`

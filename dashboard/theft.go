@@ -33,7 +33,8 @@ func (s *scene) theftOf(n *api.Node) theft {
 		t.Summary = "This node has joined as a manager, but has never connected. Until the node is removed, a thief can connect with its key and get the whole state."
 	}
 	if !t.Everything && n.GetHadIdentity() {
-		t.Summary += " With the SVIDs of its tasks, the thief can pass as their services until the SVIDs expire or the workload CA is replaced."
+		t.Summary += " With the SVIDs of its tasks, the thief can pass as their services until the SVIDs expire or the workload CA is replaced " +
+			"and no program trusts the old one."
 	}
 	if !t.Everything {
 		t.Summary += " With a join token from the host, the thief can join as a new node. A removal with --compromised revokes the tokens of the zone."
@@ -50,6 +51,9 @@ func (s *scene) theftOf(n *api.Node) theft {
 			s.step("Ask an owner to replace the zone key in FILE, and only then rotate every secret of the zone", "zone rotate-key FILE")}
 	case t.Everything && len(guarded) > 0:
 		t.Summary += " Guarded zones are the exception: a manager has their secrets only in encrypted form, and their nodes run only signed services."
+	}
+	if s.cluster.GetWorkloadCa() != nil && (t.Everything || n.GetHadIdentity()) {
+		t.Steps = append(t.Steps, s.step("After the removal, replace the tasks that may still trust the old workload CA", "identity restart"))
 	}
 	for _, seen := range s.seenBy(n) { // The removal rotates neither of these kinds.
 		switch st := s.rotation(seen.Secret); {

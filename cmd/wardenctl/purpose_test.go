@@ -51,6 +51,8 @@ var attemptsByCommand = map[string][]attempt{
 	"service scale":     {onHidden("-d hidden=2", "scale service", "service")},
 	"service rollback":  {onHidden("-d hidden", "roll back service", "service")},
 	"service rebalance": {onHidden("-d hidden", "rebalance service", "service")},
+	"identity restart":  {onHidden("-d hidden", "update service", "service")},
+	"identity vouch":    {onHidden("hidden", "update service", "service")},
 	"service rm":        {onHidden("hidden", "remove service", "service")},
 	"service stats":     {onHidden("hidden", "read usage", "service"), onHidden(hiddenTask, "read usage", "task")},
 	"service logs":      {onHidden("hidden", "read logs", "service"), onHidden(hiddenTask, "read logs", "task")},

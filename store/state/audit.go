@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keys/firstfiles"
 	"warden/audit"
 	"warden/policy"
 	"warden/store/state/internal/describe"
@@ -209,6 +210,10 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 	case *api.Operation_EndTheft:
 		if kind := of.EndTheft.GetKind(); x.version() >= warden.StolenValuesVersion && canBeStolen(kind) {
 			return Key{kind, of.EndTheft.GetId()}, "confirm revocation"
+		}
+	case *api.Operation_AnswerExposure:
+		if x.version() >= warden.ReloadVersion {
+			return Key{api.Kind_KIND_SERVICE, of.AnswerExposure.GetServiceId()}, firstfiles.AuditAction(of.AnswerExposure)
 		}
 	case *api.Operation_WithdrawJoin:
 		return Key{api.Kind_KIND_NODE, of.WithdrawJoin.GetNodeId()}, "withdraw join"

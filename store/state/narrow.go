@@ -58,16 +58,16 @@ func Sees(grants []*api.Grant, kind api.Kind, zones []string) bool {
 	return extentOf(grants, policy.View).hasAny(zones)
 }
 
-// sight holds the zones in which an operator has the rights to view, to read and to maintain. These
-// rights decide what the operator sees.
+// sight holds the zones in which an operator has the rights to view, to read logs, to read and to
+// maintain. These rights decide what the operator sees.
 type sight struct {
-	operatorID           string
-	view, read, maintain extent
+	operatorID                 string
+	view, logs, read, maintain extent
 }
 
 func sightOf(o *api.Operator) *sight {
 	g := o.GetGrants()
-	return &sight{o.GetId(), extentOf(g, policy.View), extentOf(g, policy.Read), extentOf(g, policy.Maintain)}
+	return &sight{o.GetId(), extentOf(g, policy.View), extentOf(g, policy.Logs), extentOf(g, policy.Read), extentOf(g, policy.Maintain)}
 }
 
 // extent is the set of zones in which a right applies.

@@ -16,6 +16,9 @@ import (
 func (s *sight) redacted(db source, record any) any {
 	switch r := record.(type) {
 	case *api.Task:
+		if !s.logs.has(r.GetSpec().GetZone()) {
+			r = redact.Output(r)
+		}
 		if !s.read.has(r.GetSpec().GetZone()) {
 			return redact.Status(r)
 		}

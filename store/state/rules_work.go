@@ -64,6 +64,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	ruleProtected(x, x.zoneNamed(zone), next)
 	ruleServiceVolumes(x, old, next)
 	keepCounts(x, old, next)
+	keepAnswers(x, old, next)
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)

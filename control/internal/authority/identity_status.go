@@ -17,6 +17,7 @@ import (
 	"warden/control/internal/report"
 	"warden/identity"
 	"warden/internal/clients/finding"
+	"warden/internal/keys/firstfiles"
 	"warden/store"
 )
 
@@ -49,21 +50,42 @@ func IdentityStatus(ctx context.Context, s *core.Call, _ *api.IdentityStatusRequ
 	slices.SortFunc(r.LateNodes, func(a, b *api.LateNode) int {
 		return cmp.Or(cmp.Compare(a.Hostname, b.Hostname), cmp.Compare(a.NodeId, b.NodeId))
 	})
+	if c.GetWorkloadCa().GetRotation() != nil {
+		earliest, latest := identity.StepTimes(c)
+		r.StepEarliestNs, r.StepLatestNs = earliest.UnixNano(), latest.UnixNano()
+	}
+	r.Services = serviceIdentities(s, v, time.Now())
 	return r, nil
 }
 
+// serviceIdentities describes the services whose programs may lag behind the CA.
+func serviceIdentities(s *core.Call, v *store.View, now time.Time) (all []*api.ServiceIdentity) {
+	for _, f := range followers(v, now) {
+		if len(f.exposed)+len(f.bundleUnread)+len(f.awaited)+len(f.unset) == 0 {
+			continue
+		}
+		all = append(all, &api.ServiceIdentity{Id: f.id, Name: f.name, Exposed: uint32(len(f.exposed)),
+			BundleUnread: uint32(len(f.bundleUnread)), Awaited: uint32(len(f.awaited)), Unset: uint32(len(f.unset)),
+			Obstacle: f.obstacle(v, now), Restartable: firstfiles.Restartable(f.service),
+			Deployable: f.service != nil && v.Authorise(s.Actor, []*api.Operation{store.Delete(f.service)}) == nil})
+	}
+	return all
+}
+
 // shownWorkloadCA returns the workload CA without its keys, or nil. An operator who is limited to
-// zones gets only the bundle and the times of a rotation. Outside hosts belong to no zone, and the
-// reason for a rotation may name a node of any zone.
+// zones gets the bundle, the times of a rotation, and what says whether tasks may trust a stolen CA.
+// Outside hosts belong to no zone, and the reason for a rotation may name a node of any zone.
 func shownWorkloadCA(v *store.View) *api.WorkloadCA {
 	w := lookup.Redact(store.Wrap(v.Cluster())).GetCluster().GetWorkloadCa()
 	if w == nil || v.SeesAllZones() {
 		return w
 	}
 	shown := &api.WorkloadCA{Sequence: w.Sequence, Cert: w.Cert, NextCert: w.NextCert, OldCerts: w.OldCerts,
-		TokenKey: w.TokenKey, NextTokenKey: w.NextTokenKey, OldTokenKeys: w.OldTokenKeys}
+		TokenKey: w.TokenKey, NextTokenKey: w.NextTokenKey, OldTokenKeys: w.OldTokenKeys,
+		OutdatedBefore: w.OutdatedBefore, DistrustedBefore: w.DistrustedBefore, ExposedBefore: w.ExposedBefore}
 	if r := w.Rotation; r != nil {
-		shown.Rotation = &api.IdentityRotation{StepNs: r.StepNs, OverlapNs: r.OverlapNs}
+		shown.Rotation = &api.IdentityRotation{StepNs: r.StepNs, OverlapNs: r.OverlapNs,
+			Compromised: r.Compromised, Slowed: r.Slowed, KeyKnown: r.KeyKnown}
 	}
 	return shown
 }

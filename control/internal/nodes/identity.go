@@ -28,11 +28,15 @@ func afterIdentities(ctx context.Context, s *core.Call, reply *api.RemoveNodeRep
 	} else if overlap := time.Duration(w.GetRotation().GetOverlapNs()); overlap > 0 {
 		reply.Done = append(reply.Done,
 			"began to replace the workload CA, whose key the node knows. The old CA stays trusted for "+warden.FormatSpan(overlap)+
-				"; `wardenctl identity rotate --overlap 0` removes the old CA sooner")
+				"; `wardenctl identity rotate --overlap 0` removes the old CA sooner, but leaves no time to mend a program that ignores the new bundle")
 	} else {
 		reply.Done = append(reply.Done,
 			"began to replace the workload CA without an overlap. "+
-				"The node's SVIDs stay valid until `wardenctl identity status` shows that the rotation has ended")
+				"The old CA stays in the bundle until `wardenctl identity status` shows that the rotation has ended")
+	}
+	if v.ApplyVersion() >= warden.ReloadVersion {
+		reply.Todo = append(reply.Todo, "run `wardenctl identity restart` when the rotation of the workload CA has ended: "+
+			"a program that reads its bundle only once still trusts the old CA")
 	}
 	reply.Todo = append(reply.Todo,
 		"give the output of `wardenctl identity bundle` to every outside program that trusts the cluster's tasks, "+

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"warden"
 	"warden/api"
 	"warden/control/internal/guarded"
 	"warden/identity"
@@ -93,6 +94,9 @@ func laterSteps(v *store.View, e *eviction, compromised bool, now time.Time) (st
 		steps = append(steps, "Export the logins of "+namelist.Some(names, stepNames)+" again: `wardenctl context export`")
 	}
 	if v.Cluster().GetWorkloadCa() != nil && identity.Exposes(e.tombstone) {
+		if v.ApplyVersion() >= warden.ReloadVersion {
+			steps = append(steps, "Replace the tasks that trust the old CA: `wardenctl identity restart`")
+		}
 		steps = append(steps, "Give outside programs the new `wardenctl identity bundle`.")
 	}
 	if Slowed(v.Cluster().GetWorkloadCa(), e.tombstone) {

@@ -21,8 +21,9 @@ var (
 			do(policy.Maintain, "If the host is stolen, remove the node for good, and give its secrets new values",
 				"wardenctl node rm --compromised --rotate $Node")}})
 	StolenUsable = declare(Warning, "stolen-usable", Kind{Hidden: true,
-		Text:  "a thief can still use $What: $How",
-		Means: "A secret or a key that a compromised node had may still work. The finding has the commands that end it."})
+		Text: "a thief can still use $What: $How",
+		Means: "A secret or a key that a compromised node had may still work, or tasks may still trust a stolen workload CA. " +
+			"The finding has the commands that end it."})
 	// This is a problem, because such a pin has undone a rotation or escaped one.
 	StolenPinned = declare(Problem, "stolen-pinned", Kind{Hidden: true,
 		Text:     "service $Service pins $Secret@$N, which the compromised node $Thief had",

@@ -49,6 +49,9 @@ func (a *Flags) AddForService(c *cli.Run, cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&a.Quiet, "quiet", "q", false, "do not show the progress while waiting")
 }
 
+// Always returns the settings for a command that waits whether or not it has a terminal.
+func Always(c *cli.Run, cmd *cobra.Command) *Flags { return &Flags{C: c, cmd: cmd, Quiet: true} }
+
 // Wait holds the time limits and the terminal of one wait.
 type Wait struct {
 	Ctx      context.Context
@@ -113,7 +116,7 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 		return cli.Ongoing(warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%s", why), hint))
 	}
 	shown := ui.Display{Out: w.Screen}
-	watch := convergence.Watch{Scaling: was == "scaled"}
+	watch := convergence.Watch{Scaling: was == "scaled" || was == "restarted"} // Neither ends a paused update.
 	now := convergence.Progress{LastProgress: time.Now()}
 	for {
 		began := time.Now()

@@ -24,7 +24,8 @@ import (
 func IdentityCommand(c *cli.Run) *cobra.Command {
 	return opt.Group("identity", "Manage the CA that signs the identities of tasks",
 		"  wardenctl identity status\n  wardenctl identity bundle > bundle.pem",
-		identityStatusCommand(c), identityBundleCommand(c), identityPublishCommand(c), identityRotateCommand(c), identityIssueCommand(c))
+		identityStatusCommand(c), identityBundleCommand(c), identityPublishCommand(c), identityRotateCommand(c), identityIssueCommand(c),
+		identityRestartCommand(c), identityVouchCommand(c))
 }
 
 // identityStatus returns the state of the workload CA. Errors: CodeUnsupported until all managers
@@ -42,7 +43,8 @@ func identityStatusCommand(c *cli.Run) *cobra.Command {
 		Use:   "status",
 		Short: "Show the workload CA, its rotation and the outside hosts",
 		Long: `Show the trust domain, the CAs of the trust bundle, the step of a rotation, and the earliest expiry of a task's
-certificate (SVID). A node is late while its tasks lack the present bundle or an SVID of the signing CA.
+certificate (SVID). A node is late while its tasks lack the present bundle or an SVID of the signing CA. The command also
+names the services for whose restart a rotation waits, those that have not read the new bundle, and those that may trust a stolen CA.
 
 The command counts only the tasks and nodes of your zones. Auditors and admins also see the reason for a rotation, and the hosts
 that have a certificate from "wardenctl identity issue".`,
@@ -103,6 +105,9 @@ func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Ti
 	line("Tasks", fmt.Sprintf("%d with an identity", st.GetTasks()))
 	line("SVIDs", SVIDExpiryText(st.GetExpiresNs(), now))
 	line("Late nodes", lateText(st.GetLateNodes()))
+	line("Restarts", around("", where(st, isAwaited), "; the next step waits for them until "+ui.Moment(st.GetStepLatestNs())))
+	line("Bundle unread", around("", where(st, hasNotRead), "; "+timeLeft(st, now)))
+	line("Exposed", around("", where(st, isExposed), "; they may trust a stolen CA until `wardenctl identity restart`"))
 	var rows []ui.Row
 	for e, state := range clusterhealth.Externals(w, now) {
 		rows = append(rows, ui.Row{"OutsideHost": e.GetName(), "Status": string(state), "Expires": ui.Moment(e.GetNotAfterNs()),
@@ -169,6 +174,10 @@ func identityView(st *api.IdentityStatusReply, now time.Time) dockerview.Object 
 	for _, n := range st.GetLateNodes() {
 		late = append(late, ui.MessageView(n.ProtoReflect()))
 	}
+	services := []dockerview.Object{}
+	for _, s := range st.GetServices() {
+		services = append(services, ui.MessageView(s.ProtoReflect()))
+	}
 	for e, state := range clusterhealth.Externals(w, now) {
 		hosts = append(hosts, dockerview.Object{
 			{"Name", e.GetName()}, {"Status", string(state)}, {"NotAfter", dockerview.Stamp(e.GetNotAfterNs())},
@@ -189,6 +198,6 @@ func identityView(st *api.IdentityStatusReply, now time.Time) dockerview.Object 
 		{"TrustDomain", st.GetTrustDomain()}, {"TTL", st.GetTtlNs()}, {"Sequence", w.GetSequence()},
 		{"SigningCA", authority(w.GetCert())}, {"NextCA", authority(w.GetNextCert())}, {"OldCAs", old}, {"Rotation", rotation},
 		{"Tasks", st.GetTasks()}, {"Expires", dockerview.Stamp(st.GetExpiresNs())}, {"LateNodes", late}, {"OutsideHosts", hosts},
-		{"Issuer", st.GetIssuer()},
+		{"Issuer", st.GetIssuer()}, {"Services", services},
 	}
 }

@@ -50,6 +50,17 @@ func Status(t *api.Task) *api.Task {
 	return t
 }
 
+// Output leaves out the output of a task's reload command.
+func Output(t *api.Task) *api.Task {
+	if t.GetStatus().GetReloading().GetCommandOutput() == "" {
+		return t
+	}
+	t = api.Shallow(t)
+	t.Status = api.Clone(t.Status)
+	t.Status.Reloading.CommandOutput = ""
+	return t
+}
+
 // Cluster returns what an operator who sees only some zones may read of the cluster.
 func Cluster(c *api.Cluster) *api.Cluster {
 	out := &api.Cluster{}

@@ -1,0 +1,204 @@
+package authority
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/report"
+	"warden/identity"
+	"warden/internal/clients/finding"
+	"warden/internal/keys/firstfiles"
+	"warden/store"
+)
+
+// ReportFollowers reports the services whose programs do not use their newest files, and those that
+// may trust a stolen CA. Pure.
+func ReportFollowers(r report.Status, v *store.View, now time.Time) {
+	all := followers(v, now)
+	reportExposed(r, v, all)
+	var found finding.List
+	for _, f := range all {
+		unread := slices.Concat(f.unreadSVID(v, now), f.unreadBundle(v, now))
+		if !firstfiles.Restartable(f.service) {
+			for _, one := range unread {
+				delete(one.About, finding.Service) // Clients then offer the advice, and not the remedy.
+			}
+		}
+		found.Join(f.heldRestart(v, now), unread, f.nodeTroubles())
+	}
+	r.Join(found.First(report.ProblemsMax, "and %d more findings about programs that do not use their newest files"))
+}
+
+// reportExposed adds the workload CA to the list of what a thief can still use.
+func reportExposed(r report.Status, v *store.View, all []*follower) {
+	if firstfiles.StillInBundle(v.Cluster().GetWorkloadCa()) && (v.SeesAllZones() || len(all) > 0) {
+		r.Usable("the old workload CA, which is still in the trust bundle",
+			"wait until `wardenctl identity status` shows that the rotation has ended, and then run `wardenctl identity restart`")
+	}
+	var further []string
+	listed := 0
+	for _, f := range all {
+		if len(f.exposed) == 0 {
+			continue
+		}
+		if listed++; listed > report.ProblemsMax {
+			further = append(further, f.name)
+			continue
+		}
+		step := HowToReplace(f.service)
+		if f.service != nil {
+			step += ". If you know that the program has dropped the old CA, run `wardenctl identity vouch " + f.name + "` instead"
+		}
+		r.Usable("the old workload CA against "+report.Some(taskNames(f.exposed))+", which may still trust it", step)
+	}
+	if len(further) > 0 {
+		r.Usable("the old workload CA against the services "+report.Some(further), "run `wardenctl identity restart`")
+	}
+}
+
+// HowToReplace says how to end the tasks of s that may trust a stolen CA. s may be nil.
+func HowToReplace(s *api.Service) string {
+	switch name := s.GetSpec().GetName(); {
+	case firstfiles.Restartable(s):
+		return "run `wardenctl identity restart " + name + "`"
+	case s.GetSpec().GetRun() != nil:
+		return "run `docker restart " + name + "`"
+	case s != nil:
+		return "wait until the job's tasks have ended"
+	}
+	return "wait until the tasks of the removed service have stopped"
+}
+
+// heldRestart finds a restart that is due and does not proceed.
+func (f *follower) heldRestart(v *store.View, now time.Time) (found finding.List) {
+	why := f.obstacle(v, now)
+	if why == "" {
+		return nil
+	}
+	first := slices.MinFunc(f.due, func(a, b *api.Task) int { return cmp.Compare(firstfiles.Expiry(a), firstfiles.Expiry(b)) })
+	expires := time.Unix(0, firstfiles.Expiry(first))
+	risk := "the first of their certificates " + ending(expires, now)
+	switch {
+	case len(f.exposed) > 0:
+		risk = "they may trust an old CA"
+	case f.need >= firstfiles.CutOff && expires.After(now):
+		risk = "their CA has left the bundle"
+	case len(f.awaited) > 0 && f.need == firstfiles.Due:
+		risk = "a change of the workload CA needs their restart"
+	}
+	if f.need >= firstfiles.Late {
+		found.Add(finding.RestartLate, f.name, taskNames(f.due), risk, why)
+	} else {
+		found.Add(finding.RestartHeld, f.name, taskNames(f.due), risk, why)
+	}
+	return found
+}
+
+// unreadSVID finds the tasks that have read an earlier certificate, and not the newest one.
+func (f *follower) unreadSVID(v *store.View, now time.Time) (found finding.List) {
+	// An update can leave tasks of both sorts. Those that were told to reload matter more.
+	tasks := slices.DeleteFunc(slices.Clone(f.svidUnread), func(t *api.Task) bool {
+		return t.Spec.IdentityOnChange() == api.OnChange_ON_CHANGE_UNSPECIFIED
+	})
+	wasTold := len(tasks) > 0
+	if !wasTold {
+		tasks = f.svidUnread
+	}
+	if len(tasks) == 0 {
+		return nil
+	}
+	first := slices.MinFunc(tasks, func(a, b *api.Task) int {
+		return cmp.Compare(a.Status.Reloading.ReadExpiresNs, b.Status.Reloading.ReadExpiresNs)
+	})
+	expires := time.Unix(0, first.Status.Reloading.ReadExpiresNs)
+	fate, isUrgent := ending(expires, now), firstfiles.AboutToExpire(expires.Sub(now), lifetime(v, first))
+	if hasLeft(v.Cluster().GetWorkloadCa(), first.Status.Reloading.ReadIssuer) {
+		fate, isUrgent = "is from a CA that has left the bundle, and "+fate, true
+	}
+	switch names, how := taskNames(tasks), f.howToFollow(wasTold); {
+	case !wasTold:
+		found.Add(finding.SVIDUnread, f.name, names, fate, how)
+	case isUrgent:
+		found.Add(finding.SVIDStale, f.name, names, fate, how)
+	default:
+		found.Add(finding.SVIDIgnored, f.name, names, fate, how)
+	}
+	return found
+}
+
+// hasLeft reports whether the bundle lacks the CA with the key identifier, which may be unknown.
+func hasLeft(w *api.WorkloadCA, keyID []byte) bool {
+	return len(keyID) > 0 && !slices.ContainsFunc(w.Bundle(), func(der []byte) bool {
+		cert, err := x509.ParseCertificate(der)
+		return err == nil && bytes.Equal(cert.SubjectKeyId, keyID)
+	})
+}
+
+// unreadBundle finds the tasks that do not know the newest CA.
+func (f *follower) unreadBundle(v *store.View, now time.Time) (found finding.List) {
+	if len(f.bundleUnread) == 0 {
+		return nil
+	}
+	when := "signs already"
+	if len(v.Cluster().GetWorkloadCa().GetNextCert()) > 0 {
+		when = "is about to sign"
+		if signs, _ := identity.StepTimes(v.Cluster()); signs.After(now) {
+			when = fmt.Sprintf("signs from %s (%s left)", warden.FormatTime(signs), warden.FormatSpan(signs.Sub(now)))
+		}
+	}
+	found.Add(finding.BundleUnread, f.name, taskNames(f.bundleUnread), when, f.howToFollow(len(f.unset) == 0))
+	return found
+}
+
+// outputShown bounds the bytes of a reload command's output in a finding.
+const outputShown = 300
+
+// nodeTroubles finds what nodes could not do for the tasks. The view has a command's output only if
+// the caller may read the service's logs.
+func (f *follower) nodeTroubles() (found finding.List) {
+	if len(f.failed) > 0 {
+		seen, output := f.failed[0].Status.Reloading, ""
+		if text := strings.TrimSpace(seen.CommandOutput); text != "" {
+			output = fmt.Sprintf(". Its output ends with %q", strings.ToValidUTF8(text[max(0, len(text)-outputShown):], ""))
+		}
+		found.Add(finding.ReloadFailed, f.name, taskNames(f.failed), seen.CommandFailure, output)
+	}
+	if len(f.unwatched) > 0 {
+		found.Add(finding.ReadsUnwatched, f.name, taskNames(f.unwatched), f.unwatched[0].Status.Reloading.Unwatched)
+	}
+	return found
+}
+
+// howToFollow names the settings that help a program which leaves its files unread. wasTold says
+// that the program has got a signal or a command.
+func (f *follower) howToFollow(wasTold bool) string {
+	setting := func(value string) string {
+		if stack := f.service.GetSpec().GetLabels()[api.StackLabel]; stack != "" {
+			return "set `x-warden: {identity_files: {on_change: " + value + "}}` for the service in the file of stack " + warden.Clip(stack)
+		}
+		return "run `wardenctl service update --identity-files on-change=" + value + " " + f.name + "`"
+	}
+	how := "If the program cannot reload, " + setting("restart")
+	if !firstfiles.Restartable(f.service) {
+		how = "If the program cannot reload, " + HowToReplace(f.service)
+	}
+	if !wasTold {
+		how += ". If it reloads by itself, " + setting("self")
+	}
+	return how
+}
+
+// ending says when a certificate expires, or has expired.
+func ending(expires, now time.Time) string {
+	if expires.After(now) {
+		return "expires at " + warden.FormatTime(expires)
+	}
+	return "expired at " + warden.FormatTime(expires)
+}
