@@ -160,13 +160,13 @@ func (f *follower) unreadBundle(v *store.View, now time.Time) (found finding.Lis
 // outputShown bounds the bytes of a reload command's output in a finding.
 const outputShown = 300
 
-// nodeTroubles finds what nodes could not do for the tasks. The view has a command's output only if
-// the caller may read the service's logs.
+// nodeTroubles finds what nodes could not do for the tasks. The view hides a command's output from
+// a caller who may not read the service's logs.
 func (f *follower) nodeTroubles() (found finding.List) {
 	if len(f.failed) > 0 {
 		seen, output := f.failed[0].Status.Reloading, ""
 		if text := strings.TrimSpace(seen.CommandOutput); text != "" {
-			output = fmt.Sprintf(". Its output ends with %q", strings.ToValidUTF8(text[max(0, len(text)-outputShown):], ""))
+			output = fmt.Sprintf(". The end of its output: %q", strings.ToValidUTF8(text[max(0, len(text)-outputShown):], ""))
 		}
 		found.Add(finding.ReloadFailed, f.name, taskNames(f.failed), seen.CommandFailure, output)
 	}

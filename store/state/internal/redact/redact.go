@@ -30,34 +30,29 @@ func Failure(st *api.TaskStatus) string {
 	return "the node reported an error"
 }
 
-// Status hides the error of a task, the command that its image supplies, and the output of its
-// reload command.
+// Status hides the error of a task, and the command that its image supplies.
 func Status(t *api.Task) *api.Task {
 	st := t.GetStatus()
-	if st.GetError() == "" && len(st.GetImageCommand()) == 0 && st.GetReloading().GetCommandOutput() == "" {
+	if st.GetError() == "" && len(st.GetImageCommand()) == 0 {
 		return t
 	}
 	t = api.Shallow(t)
 	t.Status = api.Shallow(st)
 	t.Status.ImageCommand = hideAfter(0, st.ImageCommand)
-	if st.Reloading.GetCommandOutput() != "" {
-		t.Status.Reloading = api.Shallow(st.Reloading)
-		t.Status.Reloading.CommandOutput = Value
-	}
 	if st.Error != "" {
 		t.Status.Error = Failure(st) + "; " + Details
 	}
 	return t
 }
 
-// Output leaves out the output of a task's reload command.
+// Output hides the output of a task's reload command.
 func Output(t *api.Task) *api.Task {
 	if t.GetStatus().GetReloading().GetCommandOutput() == "" {
 		return t
 	}
 	t = api.Shallow(t)
 	t.Status = api.Clone(t.Status)
-	t.Status.Reloading.CommandOutput = ""
+	t.Status.Reloading.CommandOutput = Value
 	return t
 }
 
