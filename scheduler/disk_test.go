@@ -57,3 +57,29 @@ func TestShortDisks(t *testing.T) {
 		t.Errorf("Explain() = %q, want %q", got, want)
 	}
 }
+
+// A task returns to its home whatever the strategy says, unless the home is full or short of disk.
+func TestHome(t *testing.T) {
+	nodes := []scheduler.Node{
+		node("busy", func(n *scheduler.Node) { n.Tasks, n.ServiceTasks = 2, map[string]int{"s": 2} }),
+		node("empty", func(*scheduler.Node) {}),
+		node("low", func(n *scheduler.Node) { n.ShortDisk = "it is low" }),
+	}
+	for _, test := range []struct {
+		g    scheduler.Group
+		want string
+	}{
+		{scheduler.Group{Home: "busy"}, "busy"},
+		{scheduler.Group{Home: "busy", Spreads: []string{"node.hostname"}}, "busy"},
+		{scheduler.Group{Home: "empty", Strategy: scheduler.Binpack}, "empty"},
+		{scheduler.Group{Home: "busy", MaxPerNode: 2}, "empty"},
+		{scheduler.Group{Home: "low"}, "empty"},
+		{scheduler.Group{Home: "removed"}, "empty"},
+	} {
+		g := test.g
+		g.ServiceID, g.Zone, g.TaskIDs = "s", "default", []string{"1"}
+		if placed, _ := scheduler.Place(nodes, []scheduler.Group{g}); len(placed) != 1 || placed[0].NodeID != test.want {
+			t.Errorf("Place(%+v) = %v, want %s", test.g, placed, test.want)
+		}
+	}
+}

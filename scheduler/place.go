@@ -14,9 +14,10 @@ import (
 // affinity is not satisfied yet is retried after all other tasks. Place does not modify its
 // arguments.
 //
-// Among the nodes that fit, Place first looks at the labels in Group.Spreads, in order, and prefers
-// the label value with the fewest tasks of the service. The strategy then chooses among the
-// remaining nodes. Binpack takes the node with the most tasks. Spread compares, in this order:
+// Among the nodes that fit, Place takes Group.Home. Otherwise it first looks at the labels in
+// Group.Spreads, in order, and prefers the label value with the fewest tasks of the service. The
+// strategy then chooses among the remaining nodes. Binpack takes the node with the most tasks.
+// Spread compares, in this order:
 //   - the number of tasks of the service,
 //   - the number of recent failures of the service, if there are at least FailuresMax,
 //   - the total number of tasks,
@@ -296,11 +297,22 @@ func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
 // place places the tasks on the nodes that fit, and returns the number of tasks placed. Nodes with
 // a short disk get only the tasks for which the other nodes have no room.
 func (x *batch) place(ids []string) (done int) {
+	if x.g.Home != "" && len(ids) > 0 {
+		home := newSet(len(x.nodes))
+		for _, i := range x.having("node.id")[x.g.Home] {
+			home.add(int(i))
+		}
+		home.keep(x.fit)
+		home.without(x.short)
+		if done = x.prefer(0, home, ids); done == len(ids) {
+			return done
+		}
+	}
 	if x.fit.meets(x.short) {
 		roomy := slices.Clone(x.fit)
 		roomy.without(x.short)
-		if len(ids) > 0 {
-			done = x.prefer(0, roomy, ids)
+		if done < len(ids) {
+			done += x.prefer(0, roomy, ids[done:])
 		}
 		if done == len(ids) {
 			return done

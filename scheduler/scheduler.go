@@ -205,6 +205,9 @@ type Group struct {
 	// precedence over Strategy. Each key must pass CheckSpread.
 	Spreads  []string
 	Strategy Strategy
+	// Home is the ID of a node that comes before Spreads and Strategy, unless its disk is short. It
+	// may be empty.
+	Home string
 	// Unbarred says that the anti-affinities of other tasks keep the group's tasks off no node.
 	Unbarred bool
 	// Is lists the affinities that select the group's own tasks.
