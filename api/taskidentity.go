@@ -1,6 +1,9 @@
 package api
 
 import (
+	"cmp"
+	"time"
+
 	"warden"
 	"warden/taskspec"
 )
@@ -43,6 +46,17 @@ func (s *TaskSpec) IdentityOnChange() OnChange {
 	default:
 		return id.OnChange
 	}
+}
+
+// SVIDLifetime returns the lifetime of new SVIDs in a zone, in whole seconds. zone may be nil. An
+// offline limit shortens the lifetime, so that the two thirds that a task always has left equal the
+// limit.
+func (c *Cluster) SVIDLifetime(zone *Zone) time.Duration {
+	ttl := cmp.Or(time.Duration(c.GetIdentityTtlNs()), warden.IdentityTTL)
+	if limit := time.Duration(zone.GetOfflineLimitNs()); limit > 0 && limit < ttl {
+		ttl = min(ttl, max(limit*3/2, warden.IdentityTTLMin))
+	}
+	return ttl.Truncate(time.Second)
 }
 
 // KnowsIdentities reports whether the node's daemon is new enough to give tasks an identity. An

@@ -49,15 +49,8 @@ func CheckTrustDomain(c *api.Cluster, domain string) error {
 	return nil
 }
 
-// TTL returns the lifetime of new SVIDs in a zone, in whole seconds. zone may be nil. An offline
-// limit shortens the lifetime, so that the two thirds that a task always has left equal the limit.
-func TTL(c *api.Cluster, zone *api.Zone) time.Duration {
-	ttl := cmp.Or(time.Duration(c.GetIdentityTtlNs()), warden.IdentityTTL)
-	if limit := time.Duration(zone.GetOfflineLimitNs()); limit > 0 && limit < ttl {
-		ttl = min(ttl, max(limit*3/2, warden.IdentityTTLMin))
-	}
-	return ttl.Truncate(time.Second)
-}
+// TTL returns c.SVIDLifetime(zone).
+func TTL(c *api.Cluster, zone *api.Zone) time.Duration { return c.SVIDLifetime(zone) }
 
 // Holds reports whether the task asks for an identity, has a node and has not ended.
 func Holds(t *api.Task) bool {

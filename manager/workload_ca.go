@@ -9,6 +9,7 @@ import (
 	"warden/api"
 	"warden/clusterkeys"
 	"warden/identity"
+	"warden/internal/keys/firstfiles"
 	"warden/store"
 )
 
@@ -73,6 +74,9 @@ func (m *Manager) takeStep(ctx context.Context, step *confirmations, over *overt
 		if m.leader.Liveness(nodeID) == api.Liveness_LIVENESS_DOWN && !m.leader.Absence(nodeID).Held() {
 			return c.WorkloadCa.Sequence
 		}
+		if awaitsRestart(v, nodeID) {
+			return 0
+		}
 		claim, _ := m.leader.Claim(nodeID)
 		return claim.Identity.GetSequence()
 	})
@@ -88,6 +92,14 @@ func (m *Manager) takeStep(ctx context.Context, step *confirmations, over *overt
 		m.logger.Info("took a step in the rotation of the workload CA", "step", action, "late_nodes", len(step.late))
 	}
 	return err
+}
+
+// awaitsRestart reports whether the node has a task that gets the present step only through a
+// restart. No step waits for restarts after a compromise.
+func awaitsRestart(v *store.View, nodeID string) bool {
+	w := v.Cluster().GetWorkloadCa()
+	awaited := func(t *api.Task) bool { return firstfiles.Awaited(w, t) }
+	return !w.GetRotation().GetCompromised() && slices.ContainsFunc(v.TasksByNode(nodeID), awaited)
 }
 
 // confirmations tracks which nodes have yet to confirm one step of a rotation. A task that is

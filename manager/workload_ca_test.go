@@ -1,11 +1,14 @@
 package manager
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/identity"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -37,4 +40,55 @@ func TestConfirmations(t *testing.T) {
 	next.WorkloadCa.Sequence++
 	storetest.Propose(t, s, store.Put(next, next.GetMeta().GetVersion()))
 	expect("in the next step", 0)
+}
+
+// The store marks the tasks that each change of the CA leaves behind, and a step waits for those
+// that ask for a restart.
+func TestChangesOfTheCAMarkTasks(t *testing.T) {
+	rotate := func(r *api.IdentityRotation) func(*api.Cluster, *store.View) error {
+		return func(c *api.Cluster, v *store.View) error { return identity.Rotate(c, r, v.Index(), time.Now()) }
+	}
+	removal := func(c *api.Cluster, v *store.View) error {
+		return identity.Start(c, identity.Due(c.WorkloadCa, v.Tombstones(), time.Now()), v.Tombstones(), v.Index(), time.Now())
+	}
+	restore := func(c *api.Cluster, v *store.View) error { return identity.Create(c, 0, time.Now()) }
+	for name, test := range map[string]struct {
+		version uint32
+		begin   func(*api.Cluster, *store.View) error
+		// after each step: whether it waits, and the three marks. The sequence begins at 1.
+		want string
+	}{
+		"ordinary":          {warden.ApplyVersion, rotate(&api.IdentityRotation{}), "true 2 0 0, true 3 0 0, true 3 3 0"},
+		"compromised":       {warden.ApplyVersion, rotate(&api.IdentityRotation{Compromised: true}), "false 0 0 0, false 0 0 0, true 4 4 4"},
+		"slowed":            {warden.ApplyVersion, rotate(&api.IdentityRotation{Slowed: true}), "true 2 0 0, true 3 0 0, true 4 3 4"},
+		"a removed manager": {warden.ApplyVersion, removal, "true 2 0 0, true 3 0 0, true 4 3 4"},
+		"a restore":         {warden.ApplyVersion, restore, "true 2 2 2"},
+		"older managers":    {warden.ReloadVersion - 1, removal, "false 0 0 0, false 0 0 0, false 0 0 0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster, service := storetest.WithWorkloadCA(t, storetest.Cluster(warden.NewID())), storetest.Service("db", warden.DefaultZone)
+			cluster.ApplyVersion, service.Spec.Task.Identity = test.version, &api.TaskIdentity{OnChange: api.OnChange_ON_CHANGE_RESTART}
+			node, gone := storetest.Manager(warden.NewID()), storetest.Manager(warden.NewID())
+			s := storetest.New(t, store.Wrap(cluster), store.Wrap(node), store.Wrap(storetest.Placed(storetest.Task(service, 1), node.Id)),
+				store.Wrap(&api.Tombstone{Id: gone.Id, Meta: &api.Meta{Version: 1, Index: 2}, WasManager: true}))
+			storetest.Propose(t, s, store.Put(storetest.Zone("later"), 0))
+			var got []string
+			for change := test.begin; change != nil; {
+				next := api.Clone(s.View().Cluster())
+				if err := change(next, s.View()); err != nil {
+					t.Fatal(err)
+				}
+				storetest.Propose(t, s, store.Put(next, next.GetMeta().GetVersion()))
+				w := s.View().Cluster().WorkloadCa
+				got = append(got, fmt.Sprint(awaitsRestart(s.View(), node.Id), w.OutdatedBefore, w.DistrustedBefore, w.ExposedBefore))
+				change = func(c *api.Cluster, _ *store.View) error { identity.Step(c.WorkloadCa, time.Now()); return nil }
+				if w.Rotation == nil {
+					change = nil
+				}
+			}
+			if got := strings.Join(got, ", "); got != test.want {
+				t.Errorf("the steps give %q, want %q", got, test.want)
+			}
+		})
+	}
 }

@@ -153,6 +153,9 @@ func ruleTask(x *tx, old, next *api.Task) error {
 	if x.version() >= warden.LostVolumesVersion {
 		next.ExpectedVolumes = old.GetExpectedVolumes()
 	}
+	if x.version() >= warden.ReloadVersion {
+		next.IdentityStart = old.GetIdentityStart()
+	}
 	if x.version() >= warden.RefreshVersion {
 		if err := refreshTask(x, old, next); err != nil {
 			return err

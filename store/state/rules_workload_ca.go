@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"slices"
 
 	"warden"
@@ -33,11 +34,60 @@ func ruleTrustDomain(x *tx, old, next *api.Cluster) error {
 		"remove the services or their identities, and wait until their old tasks have ended")
 }
 
-// noteIdentity sets Node.HadIdentity when a task with an identity is placed. The mark outlives the
-// task, because its SVID does.
+// markOutdatedTasks sets the fields of the workload CA that say which tasks a change of the CA has
+// left behind. Both arguments may be nil.
+func markOutdatedTasks(x *tx, old, next *api.WorkloadCA) {
+	if next == nil || x.version() < warden.ReloadVersion {
+		return
+	}
+	next.OutdatedBefore, next.DistrustedBefore, next.ExposedBefore = old.GetOutdatedBefore(), old.GetDistrustedBefore(), old.GetExposedBefore()
+	was, is := old.GetRotation(), next.GetRotation()
+	if is != nil {
+		is.KeyKnown = was.GetKeyKnown() || managerRemoved(x, old.GetRemovalsIndex(), next.GetRemovalsIndex())
+	}
+	newSigner := !bytes.Equal(old.GetCert(), next.GetCert())
+	// Only a restore and a new trust domain bring a CA that was never announced.
+	replaced := newSigner && !bytes.Equal(old.GetNextCert(), next.GetCert())
+	finished := was != nil && is == nil
+	switch {
+	case old == nil:
+	case replaced, finished && was.GetCompromised():
+		next.OutdatedBefore, next.DistrustedBefore, next.ExposedBefore = next.Sequence, next.Sequence, next.Sequence
+	case finished:
+		next.DistrustedBefore = old.GetOutdatedBefore() // The signer has changed at that sequence.
+		if was.GetKeyKnown() || was.GetSlowed() {
+			next.OutdatedBefore, next.ExposedBefore = next.Sequence, next.Sequence
+		}
+	// After a compromise, one restart at the end replaces those of the steps.
+	case is.GetCompromised():
+	case newSigner, !bytes.Equal(old.GetNextCert(), next.GetNextCert()):
+		next.OutdatedBefore = next.Sequence
+	}
+}
+
+// managerRemoved reports whether a manager was removed after the raft index from, and up to the
+// index to.
+func managerRemoved(x *tx, from, to uint64) bool {
+	if from >= to {
+		return false
+	}
+	for t := range every[*api.Tombstone](x.txn, api.Kind_KIND_TOMBSTONE) {
+		if index := t.GetMeta().GetIndex(); t.GetWasManager() && from < index && index <= to {
+			return true
+		}
+	}
+	return false
+}
+
+// noteIdentity sets Task.IdentityStart and Node.HadIdentity when a task with an identity is placed.
+// The node's mark outlives the task, because its SVID does.
 func noteIdentity(x *tx, t *api.Task) {
 	if t.GetSpec().GetIdentity() == nil || x.version() < warden.IdentityVersion {
 		return
+	}
+	if c := x.cluster(); x.version() >= warden.ReloadVersion {
+		ttl := c.SVIDLifetime(x.zoneNamed(t.GetSpec().GetZone()))
+		t.IdentityStart = &api.IdentityStart{Sequence: c.GetWorkloadCa().GetSequence(), TtlNs: int64(ttl)}
 	}
 	if node := x.node(t.GetNodeId()); !node.GetHadIdentity() {
 		node = api.Clone(node)

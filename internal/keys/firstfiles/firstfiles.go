@@ -39,7 +39,7 @@ func Exposed(w *api.WorkloadCA, s *api.Service, t *api.Task) bool {
 }
 
 // Restarts reports whether Warden replaces tasks of the service because of their first files.
-func Restarts(w *api.WorkloadCA, s *api.Service) bool {
+func Restarts(s *api.Service) bool {
 	return AsksForRestart(s.GetSpec().GetTask()) || AsksForRestart(s.Fallback().GetSpec().GetTask()) || s.GetRestartBefore() > 0
 }
 
@@ -88,8 +88,8 @@ func judgeRequest(w *api.WorkloadCA, s *api.Service, t *api.Task) Need {
 	return Due
 }
 
-// judgeAge judges a task by the age of its first SVID. A lifetime that has become shorter brings the
-// restart forward, but not the expiry.
+// judgeAge judges a task by the age of its first SVID. A lifetime that has become shorter brings
+// the restart forward, but not the expiry.
 func judgeAge(t *api.Task, ttl time.Duration, now int64) (need Need, next int64) {
 	first := t.GetIdentityStart().GetTtlNs()
 	if first == 0 {
