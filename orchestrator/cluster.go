@@ -32,6 +32,8 @@ type cluster struct {
 	// service returns the service with the ID, or nil.
 	service  func(id string) *api.Service
 	services func() []*api.Service
+	// settings is the cluster's record, or nil.
+	settings *api.Cluster
 	// strategy is the default for services that set no placement strategy.
 	strategy api.PlacementStrategy
 	// named returns the service with the name, or nil.
@@ -137,6 +139,7 @@ func newCluster(in Input) *cluster {
 		services: func() []*api.Service { return in.Services }, present: func() []*api.Task { return in.Tasks },
 		secretNamed: lookup(index(slices.DeleteFunc(slices.Clone(in.Secrets), (*api.Secret).GetConfig), (*api.Secret).GetName)),
 		addresses:   in.Addresses, strategy: in.Strategy, opens: in.Opens, exists: in.Versions, version: in.ApplyVersion,
+		settings: in.Cluster,
 	}
 }
 

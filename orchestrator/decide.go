@@ -18,7 +18,7 @@ func (o *Orchestrator) clusterOf(v *store.View) *cluster {
 		strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName,
 		slot:   v.TasksBySlot,
 		volume: v.Volume, named: v.ServiceByName, secretNamed: v.SecretByName, present: sync.OnceValue(v.PresentTasks),
-		addresses: addresses(v), version: v.ApplyVersion()}
+		addresses: addresses(v), version: v.ApplyVersion(), settings: v.Cluster()}
 }
 
 // nodeIDs returns the sorted IDs of all nodes. The caller must not modify the result.

@@ -60,6 +60,8 @@ func fill(m protoreflect.Message, depth int) {
 			m.Set(f, protoreflect.ValueOfUint32(7))
 		case f.Kind() == protoreflect.BoolKind:
 			m.Set(f, protoreflect.ValueOfBool(true))
+		case f.Kind() == protoreflect.BytesKind:
+			m.Set(f, protoreflect.ValueOfBytes([]byte("x")))
 		default:
 			panic("a field of a kind that the test does not know: " + string(f.Name()))
 		}

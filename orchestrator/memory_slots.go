@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keys/firstfiles"
 	"warden/store"
 )
 
@@ -124,8 +125,12 @@ func (m *memory) unsettled(c *cluster, v *store.View, id string, now int64) (tas
 func shouldRun(t *api.Task) bool { return t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN }
 
 // slotBySlot reports whether slots of the service can be settled. They cannot during an update that
-// depends on the nodes of all slots; see rebalance and beside.
+// depends on the nodes of all slots; see rebalance and beside. Nor can they if time or a new CA may
+// call for a restart.
 func slotBySlot(s *api.Service) bool {
+	if firstfiles.Restarts(s) {
+		return false
+	}
 	spec, update := s.GetSpec(), s.GetUpdateStatus()
 	needsRoom := spec.GetPlacement().GetReplicasMaxPerNode() > 0 && s.Policy().GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST
 	return s != nil && spec.GetRun() == nil && s.GetRounds() == nil && (spec.GetMaxConcurrent() == 0 || spec.GetMode().Job()) &&

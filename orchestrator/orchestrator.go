@@ -36,6 +36,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keys/firstfiles"
 	"warden/store"
 )
 
@@ -284,8 +285,16 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 		// A paused update may have lost its way back.
 		case api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_CONFIG_VERSION:
 			versionRemoved = versionRemoved || v.Object(k.Kind, k.ID) == nil
+		// The workload CA or the lifetime of SVIDs may have changed.
+		case api.Kind_KIND_CLUSTER:
+			for _, s := range v.Services() {
+				if firstfiles.Restarts(s) {
+					todo.service(s.GetId())
+				}
+			}
+			fallthrough
 		// More addresses may be available.
-		case api.Kind_KIND_CLUSTER, api.Kind_KIND_NETWORK:
+		case api.Kind_KIND_NETWORK:
 			todo.now = todo.now || len(o.waiting) > 0
 		// Only an edit of a secret or config matters, because a new or removed one has no users.
 		default:
@@ -304,8 +313,9 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 }
 
 // noteTask adds the work that a changed task causes. A task that merely progresses toward running
-// causes work in two cases. A rollout may be waiting for the task. Or, while o.unsure is set, a
-// proposal with an unknown outcome may have created the task, so that its slot may have two tasks.
+// causes work in three cases. A rollout may be waiting for the task. The task's restart may have to
+// be planned. Or, while o.unsure is set, a proposal with an unknown outcome may have created the
+// task, so that its slot may have two tasks.
 func (o *Orchestrator) noteTask(id string, t *api.Task, todo *work) {
 	if !waiting(t) {
 		delete(o.waiting, id)
@@ -322,7 +332,7 @@ func (o *Orchestrator) noteTask(id string, t *api.Task, todo *work) {
 		todo.slot(t.GetServiceId(), t.GetSlot())
 	case o.unsure:
 		todo.service(t.GetServiceId())
-	case state == api.TaskState_TASK_RUNNING && o.rolling[t.GetServiceId()]:
+	case state == api.TaskState_TASK_RUNNING && o.rolling[t.GetServiceId()], firstfiles.AsksForRestart(t.GetSpec()):
 		todo.slot(t.GetServiceId(), t.GetSlot())
 	}
 }

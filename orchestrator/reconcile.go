@@ -36,7 +36,8 @@ type Input struct {
 	Now       int64                           // command time, in Unix nanoseconds
 	NewID     func() string                   // returns the ID for a new task
 
-	ApplyVersion uint32 // the cluster's apply version
+	ApplyVersion uint32       // the cluster's apply version
+	Cluster      *api.Cluster // has the workload CA and the lifetime of SVIDs; may be nil
 }
 
 // Read builds an Input from a view. Input.Now is the given time or the time of the last command,
@@ -44,7 +45,7 @@ type Input struct {
 func Read(v *store.View, liveness func(nodeID string) api.Liveness, now time.Time) Input {
 	in := Input{
 		Services: v.Services(), Tasks: v.Tasks(), Secrets: append(v.Secrets(), v.Configs()...), Versions: versions(v), Zones: v.Zones(), Volumes: v.Volumes(), Opens: opens(v), Liveness: liveness,
-		Now: max(now.UnixNano(), v.Time()), NewID: warden.NewID, ApplyVersion: v.ApplyVersion(),
+		Now: max(now.UnixNano(), v.Time()), NewID: warden.NewID, ApplyVersion: v.ApplyVersion(), Cluster: v.Cluster(),
 	}
 	in.Addresses, in.Strategy = addresses(v), v.Cluster().GetPlacementStrategy()
 	for _, n := range v.Nodes() {
@@ -101,6 +102,8 @@ type Step []*api.Operation
 //     the update is paused, running tasks stay and new tasks get the last spec that worked, unless
 //     they are trials of new secrets (see retries.go). With the order start-first, the old task of
 //     a slot stays until the new one takes connections (see pair).
+//   - A task whose program reads its identity only once is replaced before that identity stops
+//     working (see restartForIdentity).
 //   - Every task gets the current version of the secrets and configs that its node replaces in
 //     place, even a task that is about to be replaced.
 //   - Each slot keeps its newest TaskHistoryPerSlot ended tasks. A removed slot or service keeps
@@ -201,7 +204,9 @@ type want struct {
 	policy  *api.UpdatePolicy
 	// paused is true if the service's update is paused. spec is then the previous spec, if that
 	// spec is still usable.
-	paused      bool
+	paused bool
+	// the update was paused before this pass, and spec is the previous spec
+	fallsBack   bool
 	spec        *api.TaskSpec // with references to secrets resolved to versions
 	version     uint64        // version of spec
 	constraints []scheduler.Constraint
@@ -237,6 +242,7 @@ func (r *reconciler) want(s *api.Service) *want {
 		w.retries, w.trial = r.cluster.retries(s, state)
 		if spec := r.cluster.previous(s); spec != nil && state == api.UpdateState_UPDATE_PAUSED && !s.GetUpdateStatus().GetRebalances() {
 			w.ask(spec, s.Fallback().GetSpecVersion())
+			w.fallsBack = true
 			return w
 		}
 	}
@@ -342,6 +348,7 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	}
 	r.rebalance(w, used)
 	r.roll(w, used, replicas, vacated)
+	r.restartForIdentity(w, used, replicas)
 	for _, x := range used {
 		r.refresh(w, x.current)
 		r.refresh(w, x.older)
@@ -584,10 +591,14 @@ func (r *reconciler) replace(w *want, x *slot, why string) *api.Task {
 }
 
 // waitsFor reports whether the new task of a slot must wait until the old task has stopped. It must
-// if their specs differ, or if they belong to a container or a maker, whose program never runs
-// twice at once. Any other task that only moves to another node starts at once.
+// if their specs differ, if it restarts the old task, or if they belong to a container or a maker,
+// whose program never runs twice at once. Any other task that only moves to another node starts at
+// once.
 func waitsFor(fresh, old *api.Task) bool {
-	return fresh.GetOfRun() || fresh.GetSpec().GetMakes() != nil || api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
+	if fresh.GetOfRun() || fresh.GetSpec().GetMakes() != nil || fresh.GetRestartsOn() != "" {
+		return true
+	}
+	return api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
 }
 
 // tidy cleans up the tasks of a slot that were told to stop. It orphans those whose node is lost,
@@ -677,7 +688,7 @@ func edit(t *api.Task) *api.Task {
 		OnlyNode: t.GetOnlyNode(), Attempts: t.GetAttempts(), AttemptsSinceNs: t.GetAttemptsSinceNs(), MovingSinceNs: t.GetMovingSinceNs(),
 		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(), Node: t.GetNode(),
 		ExpectedVolumes: t.GetExpectedVolumes(), IdentityStart: t.GetIdentityStart(), RestartsOn: t.GetRestartsOn(),
-		AwaitClient:     t.GetAwaitClient(), OfRun: t.GetOfRun(), AbsentSinceNs: t.GetAbsentSinceNs(), Bypassed: t.GetBypassed(),
+		AwaitClient: t.GetAwaitClient(), OfRun: t.GetOfRun(), AbsentSinceNs: t.GetAbsentSinceNs(), Bypassed: t.GetBypassed(),
 		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(),
 			TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(),
 			Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(), MissingVolume: s.GetMissingVolume(),

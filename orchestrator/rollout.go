@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keys/firstfiles"
 	"warden/scheduler"
 )
 
@@ -36,7 +37,7 @@ func (r *reconciler) judge(w *want, slots []slot) {
 			}
 		}
 	}
-	if failed == 0 || float64(failed) <= w.policy.GetMaxFailureRatio()*float64(w.service.Wanted()) || w.policy.GetFailureAction() == api.FailureAction_FAILURE_ACTION_CONTINUE {
+	if w.tolerates(failed) {
 		return
 	}
 	for i := range slots { // the failures are not tolerated, so their slots block the update
@@ -66,6 +67,12 @@ func (r *reconciler) judge(w *want, slots []slot) {
 		w.ask(works, w.service.Fallback().GetSpecVersion())
 	}
 	w.paused = true
+}
+
+// tolerates reports whether the update policy lets tasks be replaced although so many slots fail.
+func (w *want) tolerates(failed int) bool {
+	withinRatio := failed == 0 || float64(failed) <= w.policy.GetMaxFailureRatio()*float64(w.service.Wanted())
+	return withinRatio || w.policy.GetFailureAction() == api.FailureAction_FAILURE_ACTION_CONTINUE
 }
 
 // failure returns a failed task of the slot that the update created, or nil.
@@ -138,12 +145,13 @@ func (r *reconciler) pair(w *want, x *slot) {
 		return
 	}
 	all := append([]*api.Task{x.current}, x.others...)
-	changed := func(t *api.Task) bool { return w.changed(t, r.cluster.host(t.GetNodeId())) || w.gives(t) }
+	outdated := func(t *api.Task) bool { return w.changed(t, r.cluster.host(t.GetNodeId())) || w.gives(t) }
+	changed := func(t *api.Task) bool { return outdated(t) || r.restartNeed(w, t) != firstfiles.None }
 	moves := func(t *api.Task) string { return r.cluster.moves(w, t, r.cluster.host(t.GetNodeId())) }
 	leaves := func(t *api.Task) bool { return t.Serves() && moves(t) != "" && r.cluster.lost(t) == "" }
 	works := func(t *api.Task) bool { return t.Serves() && moves(t) == "" && !changed(t) }
 	slices.SortFunc(all, func(a, b *api.Task) int {
-		return cmp.Or(compareBool(changed(a), changed(b)), compareBool(leaves(a), leaves(b)), compareBool(works(b), works(a)),
+		return cmp.Or(compareBool(outdated(a), outdated(b)), compareBool(changed(a), changed(b)), compareBool(leaves(a), leaves(b)), compareBool(works(b), works(a)),
 			compareBool(a.GetStatus().GetState().Ended(), b.GetStatus().GetState().Ended()), newest(a, b))
 	})
 	x.current, x.others = all[0], nil
@@ -155,7 +163,8 @@ func (r *reconciler) pair(w *want, x *slot) {
 			r.linger(w, x, t, why)
 			continue
 		}
-		if x.older == nil && changed(t) && t.Serves() && w.startsFirst() && !r.takesOver(w, x.current) {
+		mayStay := changed(t) && t.Serves() && r.restartNeed(w, t) < firstfiles.Unsafe
+		if x.older == nil && mayStay && w.startsFirst() && !r.takesOver(w, x.current) {
 			x.older = t
 			continue
 		}
@@ -166,6 +175,8 @@ func (r *reconciler) pair(w *want, x *slot) {
 			continue
 		case !changed(t):
 			why = "the slot has another task"
+		case !outdated(t):
+			why = restartedForIdentity
 		case w.paused:
 			why = paused
 		}
@@ -390,15 +401,8 @@ func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 	for _, x := range older[:min(room, len(older))] {
 		if begin > 0 && x.current.Serves() {
 			begin--
-			// An older task is left over from an earlier update. The current task takes
-			// connections, so it becomes the older task instead.
-			if x.older != nil {
-				r.drop(w, x.older, updated)
-			}
-			x.older, x.current = x.current, r.task(w, x.number)
-			x.current.OnlyNode = x.older.GetOnlyNode()
+			r.startBeside(w, x, updated)
 			x.settle(r.in.Now)
-			r.starts = append(r.starts, Step{put(x.current)})
 		} else {
 			why := updated
 			if x.to != "" {
@@ -413,6 +417,18 @@ func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 		// Check again after the monitor period, as progress does.
 		r.wake(w.service, r.in.Now+int64(w.policy.Monitor()))
 	}
+}
+
+// startBeside gives the slot a new task, and keeps its current task as x.older. The current task
+// must take connections. An older task that is left over from an earlier change stops for the given
+// reason.
+func (r *reconciler) startBeside(w *want, x *slot, why string) {
+	if x.older != nil {
+		r.drop(w, x.older, why)
+	}
+	x.older, x.current = x.current, r.task(w, x.number)
+	x.current.OnlyNode = x.older.GetOnlyNode()
+	r.starts = append(r.starts, Step{put(x.current)})
 }
 
 // hasOlderSecret reports whether the slot's task has an older version of a secret than a new task

@@ -15,9 +15,9 @@ import (
 // reason for waiting has changed. next is the command time at which the next backoff ends or
 // postponed texts of reasons are due, or 0 if nothing is due.
 //
-// A task that replaces a task with a different spec waits until the old task has stopped. The
-// returned placements are consistent with each other. The store checks each one again, because
-// other placements may have been committed in the meantime. Schedule is pure.
+// A task that restarts another, or replaces one with a different spec, waits until the old task has
+// stopped. The returned placements are consistent with each other. The store checks each one again,
+// because other placements may have been committed in the meantime. Schedule is pure.
 func Schedule(in Input) (steps []Step, next int64) {
 	c := newCluster(in)
 	changed, next := schedule(c, in.Tasks, c.placer(in.Tasks), in.Now, nil)
@@ -69,10 +69,12 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 		return nil, next
 	}
 	volumes := c.findVolumes(tasks)
-	// Tasks that have waited for a hold come first, and then those that have waited longest. Among
-	// tasks of equal age, those of one service stay together.
+	// Tasks that have waited for a hold come first. Restarts come next, so that they keep the place
+	// that they have freed. Then come the tasks that have waited longest. Among tasks of equal age,
+	// those of one service stay together.
 	slices.SortFunc(waits, func(a, b *api.Task) int {
-		return cmp.Or(volumes.turn(a)-volumes.turn(b), cmp.Compare(made(a), made(b)),
+		return cmp.Or(volumes.turn(a)-volumes.turn(b), compareBool(a.GetRestartsOn() == "", b.GetRestartsOn() == ""),
+			cmp.Compare(made(a), made(b)),
 			cmp.Compare(a.GetServiceId(), b.GetServiceId()),
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
@@ -99,6 +101,11 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 		}
 		if t.GetOnlyNode() != "" {
 			g = g.bound(t.GetOnlyNode())
+		}
+		if node := t.GetRestartsOn(); node != "" {
+			alone := *g
+			alone.TaskIDs, alone.Home = nil, node
+			g = &alone
 		}
 		// The suitable nodes depend on the task's volumes, so each such task gets a group of its
 		// own.

@@ -66,7 +66,7 @@ func (r *reconciler) findVacancies(w *want, slots []slot) {
 		r.wake(w.service, r.in.Now+int64(warden.UpdateMonitor))
 	}
 	next := older[:min(len(older), max(1, int(w.policy.AtOnce())))]
-	if !r.successorsFit(w, exchange(tasks, gone), next) {
+	if slices.Contains(r.trySuccessors(w, exchange(tasks, gone), next, false), false) {
 		return
 	}
 	placed = r.wouldPlace(exchange(tasks, asBefore))
@@ -113,11 +113,12 @@ func foundNoNode(t *api.Task) bool {
 	return waiting(t) && class != "" && class != scheduler.ClassRefused && !awaitsHold(t)
 }
 
-// successorsFit reports whether a new task would find a node for each of the old ones, once these
-// have stopped. Waiting tasks of other services come first, as they do in Schedule.
-func (r *reconciler) successorsFit(w *want, tasks, old []*api.Task) bool {
+// trySuccessors reports for each of the old tasks whether a new task would find a node, once the
+// old tasks have stopped. As in Schedule, tasks that wait already come first, unless the new tasks
+// restart the old ones.
+func (r *reconciler) trySuccessors(w *want, tasks, old []*api.Task, restarts bool) (fits []bool) {
 	if len(old) == 0 {
-		return true
+		return nil
 	}
 	stopped, successors := make(map[string]*api.Task, len(old)), make([]*api.Task, len(old))
 	for i, t := range old {
@@ -126,9 +127,15 @@ func (r *reconciler) successorsFit(w *want, tasks, old []*api.Task) bool {
 		stopped[t.GetId()] = ended
 		successors[i] = r.task(w, t.GetSlot())
 		successors[i].OnlyNode = t.GetOnlyNode()
+		if restarts {
+			successors[i].RestartsOn = t.GetNodeId()
+		}
 	}
 	placed := r.wouldPlace(append(exchange(tasks, stopped), successors...))
-	return !slices.ContainsFunc(successors, func(t *api.Task) bool { return placed[t.GetId()] == nil })
+	for _, t := range successors {
+		fits = append(fits, placed[t.GetId()] != nil)
+	}
+	return fits
 }
 
 // wouldPlace returns the waiting tasks that would get a node, by task ID and with NodeId set.
