@@ -42,6 +42,7 @@ import (
 	"warden/guard/ledger"
 	"warden/identity/keeper"
 	"warden/internal/chans"
+	"warden/internal/running/reads"
 	"warden/internal/sensitive"
 	"warden/readapi"
 )
@@ -105,6 +106,7 @@ type Agent struct {
 	secrets heldSecrets // the secrets and configs of this node's tasks
 
 	identities keeper.Keeper         // its lock is taken after mu
+	reads      reads.Watcher         // its lock is taken after mu
 	logs       *logforward.Forwarder // its lock is taken after mu
 
 	partOnce sync.Once     // closes parted

@@ -119,7 +119,12 @@ func (t *task) addIdentity(spec *executor.Spec, record *api.Task) (wipe func(), 
 	}
 	var files executor.IdentityFiles
 	spec.Identity = &executor.Identity{UID: asked.Uid, GID: asked.Gid, Mode: cmp.Or(asked.Mode, taskspec.SecretFileMode),
-		Files: func() executor.IdentityFiles { files.Key.Wipe(); files = id.First(); return files },
+		Files: func() executor.IdentityFiles {
+			files.Key.Wipe()
+			files = id.First()
+			files.Watch = t.reads.Watch
+			return files
+		},
 		Serve: func(listener *os.File) { t.a.cfg.WorkloadAPI.Serve(t.id, listener, files) }}
 	if !slices.ContainsFunc(spec.Env, func(e string) bool { return strings.HasPrefix(e, socketVariable) }) {
 		spec.Env = append(slices.Clip(spec.Env), socketVariable+"unix://"+warden.IdentitySocket)
@@ -136,6 +141,7 @@ func (a *Agent) resumeIdentities(ctx context.Context) (adopted []*task) {
 	for _, t := range adopted {
 		t.unresumed = t.resumeIdentity(ctx) != nil // followIdentity tries again, and logs the error
 		t.resumeCommand(ctx)
+		t.resumeReads(ctx)
 	}
 	return adopted
 }
@@ -154,7 +160,10 @@ func (a *Agent) ServeIdentities(ctx context.Context) error {
 		}
 		if t.keptIdentity() != nil {
 			served.Go(func() { // ends with the task or with ctx
-				_, _ = t.exec.Wait(ctx)
+				runs, cancel := context.WithCancel(ctx)
+				go func() { _, _ = t.exec.Wait(ctx); cancel() }() // ends with the task or with ctx
+				t.followReads(runs)
+				<-runs.Done()
 				t.dropIdentity()
 			})
 		}
@@ -238,21 +247,32 @@ func (t *task) renewIdentity(ctx context.Context, holder executor.Identified) er
 // giveFiles puts the files into the task, and tells its program in the way that the spec names.
 func (t *task) giveFiles(ctx context.Context, holder executor.Identified, id *keeper.Task, files executor.IdentityFiles) error {
 	t.a.mu.Lock()
-	spec, wakeCommand := t.record.GetSpec(), t.reload.wake
+	spec := t.record.GetSpec()
 	t.a.mu.Unlock()
 	onChange := spec.IdentityOnChange()
+	files.Watch, files.Again = t.reads.Watch, mustRead(spec) && t.reads.Unsure()
 	if err := holder.RenewIdentity(ctx, files, signalFor(onChange, spec.GetIdentity().GetSignal())); err != nil {
 		return err
 	}
-	if onChange == api.OnChange_ON_CHANGE_COMMAND {
+	switch version := t.reads.Published(); onChange {
+	case api.OnChange_ON_CHANGE_UNSPECIFIED:
+		t.leave(version, files.SVID)
+	case api.OnChange_ON_CHANGE_SIGNAL:
+		t.reads.Prompted(version)
+	case api.OnChange_ON_CHANGE_COMMAND:
+		t.a.mu.Lock()
+		defer t.a.mu.Unlock()
+		t.reload.version = version
 		id.AwaitLoad()
-		wakeCommand()
+		t.reload.wake()
 	}
 	return nil
 }
 
-// dropIdentity wipes this daemon's copies of the task's key, and closes the task's socket.
+// dropIdentity wipes this daemon's copies of the task's key, closes the task's socket, and ends the
+// watch of its files.
 func (t *task) dropIdentity() {
+	t.reads.Close()
 	t.a.mu.Lock()
 	id := t.identity
 	t.identity = nil

@@ -9,13 +9,15 @@ import (
 	"warden/api"
 	"warden/executor"
 	"warden/internal/chans"
+	"warden/internal/running/reads"
 )
 
 // reload is the state of a task's reload command. One goroutine runs the command for the identity,
 // the secrets and the configs, so that two runs never overlap and no run holds up newer files.
 type reload struct {
-	wake    func() // tells that goroutine that a run may be due
-	placed  uint32 // the Refreshes counter of the record whose files are in place
+	wake    func()         // tells that goroutine that a run may be due
+	placed  uint32         // the Refreshes counter of the record whose files are in place
+	version *reads.Version // the identity that is in place, if the command runs for it
 	failure executor.ReloadFailure
 }
 
@@ -51,7 +53,7 @@ func (t *task) followCommand(ctx context.Context, news <-chan struct{}) {
 // runCommand runs the reload command if a run is due, and reports whether none is left.
 func (t *task) runCommand(ctx context.Context) bool {
 	t.a.mu.Lock()
-	command, placed := t.record.GetSpec().GetReloadCommand(), t.reload.placed
+	command, placed, version := t.record.GetSpec().GetReloadCommand(), t.reload.placed, t.reload.version
 	loaded := func() {}
 	if t.identity != nil {
 		loaded = t.identity.Loading()
@@ -64,6 +66,7 @@ func (t *task) runCommand(ctx context.Context) bool {
 			failure = executor.ReloadFailure{Reason: "an error on the node", Output: reportable(err.Error())}
 		}
 	}
+	t.reads.Prompted(version)
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	if failure.Reason == "" {
@@ -113,6 +116,10 @@ func reloadsFiles(spec *api.TaskSpec) bool {
 
 // reloading returns the report for a status in the given state. The caller holds Agent.mu.
 func (t *task) reloading(state api.TaskState) *api.Reloading {
-	r := &api.Reloading{CommandFailure: t.reload.failure.Reason, CommandOutput: t.reload.failure.Output}
+	r := &api.Reloading{}
+	if t.unread != nil && mustRead(t.record.GetSpec()) {
+		r = api.Shallow(t.unread)
+	}
+	r.CommandFailure, r.CommandOutput = t.reload.failure.Reason, t.reload.failure.Output
 	return (&api.TaskStatus{State: state, Reloading: r}).CutReloading()
 }

@@ -414,7 +414,7 @@ func (a *Agent) put(record *api.Task) {
 func newTask(a *Agent, id string, record *api.Task) *task {
 	wanted, unwant := context.WithCancel(context.Background())
 	return &task{a: a, id: id, record: record, wanted: wanted, unwant: unwant, stop: wanted.Done(), drop: make(chan struct{}), ill: make(chan struct{}), news: make(chan struct{}, 1), grace: graceOf(record),
-		begun: make(chan struct{}), exited: make(chan struct{}), callers: make(chan *client), making: newMaking(record)}
+		begun: make(chan struct{}), exited: make(chan struct{}), callers: make(chan *client), making: newMaking(record), reads: a.reads.Add(record == nil)}
 }
 
 // reportsBytesMax is the size at which a message of reports is sent. The last report may exceed it,

@@ -18,6 +18,7 @@ import (
 	"warden/guard/ledger"
 	"warden/identity/keeper"
 	"warden/internal/chans"
+	"warden/internal/running/reads"
 	"warden/taskspec"
 )
 
@@ -51,6 +52,8 @@ type task struct {
 	waitError           error
 	beginOnce, exitOnce sync.Once // close begun and exited
 
+	reads *reads.Task // its lock is taken after Agent.mu
+
 	inputEnded atomic.Bool // a client has ended the program's input; see onlyInput
 	unresumed  bool        // resumeIdentity has failed; followIdentity tries again
 
@@ -80,9 +83,10 @@ type task struct {
 	signals  signals
 	exposed  []*api.HostPort // the ports that the image declares, if the record asks for them
 
-	identity  *keeper.Task // nil if the task has no identity or has ended
-	anonymous bool         // an earlier daemon started the task without an identity
-	unrenewed string       // why the task lacks the newest SVID or bundle
+	identity  *keeper.Task   // nil if the task has no identity or has ended
+	anonymous bool           // an earlier daemon started the task without an identity
+	unread    *api.Reloading // what the watch of the identity's files has found
+	unrenewed string         // why the task lacks the newest SVID or bundle
 
 	limit   *time.Timer // calls timeOut; nil unless limitJob has found a limit
 	failure string      // the task's error, if the node has given the task up
@@ -326,6 +330,7 @@ func (t *task) attend(ctx context.Context, isAdopted bool) {
 	t.a.mu.Unlock()
 	if isAdopted || hasIdentity {
 		beside.Go(func() { t.followIdentity(waitCtx) }) // ends with waitCtx at the latest
+		beside.Go(func() { t.followReads(waitCtx) })    // ends with waitCtx at the latest
 	}
 	if isAdopted || len(spec.ShareServers()) > 0 {
 		beside.Go(func() { t.followNetShares(waitCtx) }) // ends with waitCtx at the latest

@@ -22,6 +22,11 @@ type IdentityFiles struct {
 	// executor calls Derive before it writes a version, and wipes the results. Derive is a function
 	// so that the supervisor of each task, which imports this package, needs no code for PKCS #12.
 	Derive func(IdentityFiles) ([]DerivedFile, error)
+	// Watch is called with each version that the executor writes, before the task can open it. It
+	// may be nil. The executor's own reads of a version cause no IN_ACCESS event of inotify.
+	Watch func(IdentityVersion)
+	// Again makes RenewIdentity treat the files as changed, even if the task has them.
+	Again bool
 }
 
 // IdentityVersion is one version of the files in warden.IdentityDir. Dir is a path to them that is
@@ -62,4 +67,13 @@ type Identified interface {
 	// If the task has these files already, the call only sends a signal that an earlier call still
 	// owes, even a call of an earlier daemon. The call does nothing if the task has ended.
 	RenewIdentity(ctx context.Context, files IdentityFiles, signal string) error
+}
+
+// Visitable is implemented by a Task that lets the daemon into the folder of its Identity.
+type Visitable interface {
+	// VisitIdentity calls f with the current version, and with a path to a directory for notes.
+	// The notes need no disk, last as long as the task, and cannot be written by the task. The
+	// files do not change during the call. f is not called if the task has ended. Errors: that of
+	// f; CodeNotFound if the task has no identity.
+	VisitIdentity(ctx context.Context, f func(current IdentityVersion, notes string) error) error
 }

@@ -3,9 +3,9 @@ package tmpfsmount
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path"
+	"runtime/debug"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -52,7 +52,7 @@ func NewFolder(files []File) (Folder, error) {
 	d := Folder{mount}
 	syscall.ForkLock.RLock() // for the same reason as in write
 	defer syscall.ForkLock.RUnlock()
-	err = errors.Join(mkdir(d.fd(), sideA), mkdir(d.fd(), sideB), d.publish(sideA, files), d.Link(files))
+	err = errors.Join(mkdir(d.fd(), sideA), mkdir(d.fd(), sideB), d.publish(sideA, files, nil), d.Link(files))
 	if err != nil {
 		mount.Close()
 		return Folder{}, fail(op, err)
@@ -107,7 +107,8 @@ func (d Folder) Seal(uid, gid uint32) error {
 	return fail("making a tmpfs read-only", err)
 }
 
-// Read returns the current version of a file. The caller must wipe its Data.
+// Read returns the current version of a file. An inotify watch does not see the read. The caller
+// must wipe its Data.
 func (d Folder) Read(name string) (File, error) {
 	op := "reading " + name
 	// Without O_NONBLOCK, the file's owner could hold the call up with a lease.
@@ -115,32 +116,57 @@ func (d Folder) Read(name string) (File, error) {
 	if err != nil {
 		return File{}, fail(op, err)
 	}
-	file := os.NewFile(uintptr(fd), name)
-	defer file.Close()
+	defer unix.Close(fd)
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return File{}, fail(op, err)
 	}
 	data := make([]byte, min(st.Size, folderBytes))
-	if _, err := io.ReadFull(file, data); err != nil {
+	if err := readQuietly(fd, data); err != nil {
 		clear(data)
 		return File{}, fail(op, err)
 	}
 	return File{Name: name, UID: st.Uid, GID: st.Gid, Mode: st.Mode & 0o777, Data: sensitive.New(data)}, nil
 }
 
+// readQuietly fills data from the start of a file. It maps the file, because a mapping causes no
+// IN_ACCESS event; see inotify(7).
+func readQuietly(fd int, data []byte) (err error) {
+	if len(data) == 0 {
+		return nil
+	}
+	mapped, err := unix.Mmap(fd, 0, len(data), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unix.Munmap(mapped) }()
+	// A privileged task can make its mount writable and truncate the file, which causes SIGBUS.
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if recover() != nil {
+			err = unix.EIO
+		}
+	}()
+	copy(data, mapped)
+	return nil
+}
+
 // Update replaces all files with one rename. Their previous version stays until the next update. A
 // file has a link only if it was passed to NewFolder or Link. After an error, the current files are
 // unchanged.
-func (d Folder) Update(files []File) error {
+func (d Folder) Update(files []File) error { return d.UpdateAfter(files, nil) }
+
+// UpdateAfter is like Update. Before the rename, it calls written with a path to the directory of
+// the new files, unless written is nil.
+func (d Folder) UpdateAfter(files []File, written func(dir string)) error {
 	const op = "replacing the files of a tmpfs"
 	switch side, err := os.Readlink(d.path(current)); {
 	case err != nil:
 		return fail(op, err)
 	case side == sideA:
-		return fail(op, d.publish(sideB, files))
+		return fail(op, d.publish(sideB, files, written))
 	}
-	return fail(op, d.publish(sideA, files))
+	return fail(op, d.publish(sideA, files, written))
 }
 
 // Link creates the links that the files lack. Such a link leads nowhere until an Update brings its
@@ -181,11 +207,14 @@ func (d Folder) Listen(name string) (*os.File, error) {
 }
 
 // publish writes the files to the directory side, and makes that directory the current one.
-func (d Folder) publish(side string, files []File) error {
+func (d Folder) publish(side string, files []File, written func(dir string)) error {
 	for _, f := range files {
 		if err := d.put(side, path.Join(side, f.Name), func(at string) error { return writeFile(d.fd(), at, f) }); err != nil {
 			return err
 		}
+	}
+	if written != nil {
+		written(d.path(side))
 	}
 	return d.put(side, current, func(at string) error { return unix.Symlinkat(side, d.fd(), at) })
 }

@@ -71,7 +71,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"SecretsBesideVarRun", testSecretsBesideVarRun}, {"HostSys", testHostSys},
 		{"SecretPaths", testSecretPaths}, {"SecretPathsRefused", testSecretPathsRefused}, {"FolderOwners", testFolderOwners}, {"Shares", testShares},
 		{"Identity", testIdentity}, {"IdentityRenewals", testIdentityRenewals}, {"IdentityRefusals", testIdentityRefusals},
-		{"Reload", testReload},
+		{"Reload", testReload}, {"Reads", testReads},
 		{"SecretEnv", testSecretEnv}, {"SecretEnvRefusals", testSecretEnvRefusals},
 		{"Next", testNext}, {"NextRefusals", testNextRefusals}, {"NextLost", testNextLost},
 		{"Health", testHealth}, {"HealthFails", testHealthFails}, {"HealthLeavesNothing", testHealthLeavesNothing}, {"HealthAdopt", testHealthAdopt},

@@ -53,6 +53,11 @@ func (t *task) RenewIdentity(ctx context.Context, files executor.IdentityFiles, 
 	return t.identity().Renew(ctx, files, signal)
 }
 
+// VisitIdentity implements executor.Visitable.
+func (t *task) VisitIdentity(ctx context.Context, f func(executor.IdentityVersion, string) error) error {
+	return t.identity().Visit(ctx, f)
+}
+
 func (t *task) identity() refresh.Identity {
 	return refresh.Identity{Dir: t.e.taskDir(t.id), WithInit: t.refresh}
 }

@@ -62,7 +62,8 @@ func CheckIdentity(id *executor.Identity, method string) error {
 func NewIdentity(dir string, id *executor.Identity) (tmpfsmount.Folder, error) {
 	const op = "giving the task its identity"
 	var folder tmpfsmount.Folder
-	err := withFiles(id.Files(), tmpfsmount.File{Mode: id.Mode}, func(files []tmpfsmount.File) (err error) {
+	first := id.Files()
+	err := withFiles(first, tmpfsmount.File{Mode: id.Mode}, func(files []tmpfsmount.File) (err error) {
 		folder, err = tmpfsmount.NewFolder(files)
 		return err
 	})
@@ -81,8 +82,16 @@ func NewIdentity(dir string, id *executor.Identity) (tmpfsmount.Folder, error) {
 		folder.Mount.Close()
 		return tmpfsmount.Folder{}, warden.Recode(warden.CodeInternal, op, err)
 	}
+	watch(first, folder.Current())
 	id.Serve(listener)
 	return folder, nil
+}
+
+// watch calls files.Watch with the version in dir.
+func watch(files executor.IdentityFiles, dir string) {
+	if files.Watch != nil {
+		files.Watch(executor.IdentityVersion{Dir: dir, SVID: files.SVID, Bundle: files.Bundle})
+	}
 }
 
 // withFiles calls write with the files of an identity. All have the owner of key, and those that
@@ -158,7 +167,7 @@ func (i Identity) Renew(ctx context.Context, files executor.IdentityFiles, signa
 	return warden.Wrap("renewing the task's identity", err)
 }
 
-// Visit calls f with the current version and the directory for notes, unless the task has ended.
+// Visit implements VisitIdentity.
 func (i Identity) Visit(ctx context.Context, f func(current executor.IdentityVersion, notes string) error) error {
 	return i.withFolder(ctx, func(_ Init, folder tmpfsmount.Folder) error {
 		svid, svidErr := readPublic(folder, svidFile)
@@ -183,7 +192,7 @@ func update(folder tmpfsmount.Folder, files executor.IdentityFiles, signal strin
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	same := bytes.Equal(has.SVID, files.SVID) && bytes.Equal(has.Bundle, files.Bundle)
+	same := !files.Again && bytes.Equal(has.SVID, files.SVID) && bytes.Equal(has.Bundle, files.Bundle)
 	err = has.Key.Use(func(old []byte) error {
 		return files.Key.Use(func(b []byte) error { same = same && bytes.Equal(old, b); return nil })
 	})
@@ -198,7 +207,8 @@ func update(folder tmpfsmount.Folder, files executor.IdentityFiles, signal strin
 		if err := folder.Link(all); err != nil {
 			return err
 		}
-		return folder.Update(append(all, tmpfsmount.File{Name: owedFile, Mode: 0o444, Data: sensitive.New([]byte(owed))}))
+		all = append(all, tmpfsmount.File{Name: owedFile, Mode: 0o444, Data: sensitive.New([]byte(owed))})
+		return folder.UpdateAfter(all, func(dir string) { watch(files, dir) })
 	})
 }
 

@@ -27,6 +27,7 @@ type Task struct {
 	news chan struct{} // capacity 1
 
 	adopted bool // an earlier daemon gave the task its first files
+	again   bool // the next Deliver must give the files even if the task has them
 	wanted  bool // the task is meant to run, so its SVID is renewed
 	svid    *svid
 	pending *pendingKey
@@ -138,12 +139,14 @@ func (t *Task) Deliver(give func(executor.IdentityFiles) error) error {
 		return nil
 	}
 	next := t.newest()
+	t.again = false
 	contents := next.contents()
 	t.k.mu.Unlock()
 	defer contents.Key.Wipe()
 	err := give(contents)
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
+	t.again = t.again || err != nil
 	if err == nil {
 		t.given, t.failing = next, time.Time{}
 	} else if t.failing.IsZero() {
@@ -152,12 +155,21 @@ func (t *Task) Deliver(give func(executor.IdentityFiles) error) error {
 	return err
 }
 
+// DeliverAgain makes the next Deliver give the files, even if the task has them.
+func (t *Task) DeliverAgain() {
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	t.again = true
+	t.wake()
+}
+
 // AwaitLoad keeps the node unsettled until the program has loaded the files that it has been
 // given, or for deliveryPatience. See Loading.
 func (t *Task) AwaitLoad() {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
-	if t.loads++; t.unloaded.IsZero() {
+	t.loads++
+	if t.unloaded.IsZero() {
 		t.unloaded = time.Now()
 	}
 }
@@ -171,7 +183,8 @@ func (t *Task) Loading() (loaded func()) {
 	return func() {
 		t.k.mu.Lock()
 		defer t.k.mu.Unlock()
-		if t.unloaded = (time.Time{}); t.loads != loads { // Newer files have arrived meanwhile.
+		t.unloaded = time.Time{}
+		if t.loads != loads { // Newer files have arrived meanwhile.
 			t.unloaded = time.Now()
 		}
 	}
@@ -183,7 +196,7 @@ func (t *Task) Loading() (loaded func()) {
 func (t *Task) deliverable() bool {
 	has := t.given
 	return t.svid != nil && t.k.bundle != nil && t.pending == nil && !t.tokens.asked &&
-		(has.svid != t.svid || !bytes.Equal(has.bundle, t.k.bundle) || has.tokens != t.tokens.set || has.documents != t.k.documents)
+		(t.again || has.svid != t.svid || !bytes.Equal(has.bundle, t.k.bundle) || has.tokens != t.tokens.set || has.documents != t.k.documents)
 }
 
 // awaited reports whether the node must deliver files to the task before the node is settled. A

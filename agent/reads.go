@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+
+	"warden"
+	"warden/api"
+	"warden/executor"
+	"warden/internal/running/reads"
+)
+
+// followReads keeps the report on unread files up to date until ctx ends. It returns early for a
+// task without an identity.
+func (t *task) followReads(ctx context.Context) {
+	if visitable, able := t.exec.(executor.Visitable); able {
+		t.reads.Follow(ctx, visitable, t.tellReads, t.offerAgain)
+	}
+}
+
+// resumeReads takes over the findings of an earlier daemon, before the task's first report.
+func (t *task) resumeReads(ctx context.Context) {
+	if visitable, able := t.exec.(executor.Visitable); able {
+		_, _ = t.reads.Look(ctx, visitable, t.tellReads, t.offerAgain) // followReads tries again
+	}
+}
+
+func (t *task) tellReads(r reads.Report) {
+	unread := &api.Reloading{BundleUnread: r.Bundle, Unwatched: r.Unwatched}
+	if cert := parseSVID(r.SVID); cert != nil {
+		unread.ReadExpiresNs, unread.ReadIssuer = cert.NotAfter.UnixNano(), cert.AuthorityKeyId
+	}
+	t.a.mu.Lock()
+	defer t.a.mu.Unlock()
+	t.unread = unread
+	t.retell()
+}
+
+func (t *task) offerAgain() {
+	if id := t.keptIdentity(); id != nil {
+		id.DeliverAgain()
+	}
+}
+
+// mustRead reports whether the node judges the reads of a task with this spec.
+func mustRead(spec *api.TaskSpec) bool {
+	onChange := spec.IdentityOnChange()
+	return onChange != api.OnChange_ON_CHANGE_NONE && onChange != api.OnChange_ON_CHANGE_RESTART
+}
+
+// leave starts the grace of files that the program must find by itself.
+func (t *task) leave(version *reads.Version, svid []byte) {
+	if cert := parseSVID(svid); cert != nil {
+		t.reads.Left(version, cert.NotAfter.Sub(cert.NotBefore)-warden.LeafBackdate)
+	}
+}
+
+// parseSVID returns the certificate in a PEM text, or nil.
+func parseSVID(text []byte) *x509.Certificate {
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return nil
+	}
+	cert, _ := x509.ParseCertificate(block.Bytes)
+	return cert
+}

@@ -1,0 +1,195 @@
+// Package reads finds the tasks that have read an earlier version of their identity's files, and
+// have left a newer one unread. It watches the files with inotify, and speaks no protocol with a
+// task. A read by any process of the task counts. The caller publishes the versions, tells the
+// program about them, and reports the findings.
+//
+// Invariants:
+//   - A version is watched before a task can open it, and each file costs at most one event.
+//   - A finding rests only on a version that was watched all the time. After a gap in the watch,
+//     the caller offers the present version again.
+//   - A finding ends only with a read, or while the node cannot watch. What the task has read is
+//     kept in its tmpfs, for the next daemon.
+//
+// References: inotify(7).
+package reads
+
+import (
+	"bytes"
+	"time"
+
+	"warden/executor"
+	"warden/internal/chans"
+)
+
+const (
+	// promptGrace is the time in which a program must read its files after a signal or a command.
+	// A bundle always has this grace, because a change of the CA can be quick.
+	promptGrace = 5 * time.Second
+	// graceMax limits the time in which a program that is not told must find a new SVID.
+	graceMax = time.Minute
+)
+
+// kind says what a file holds.
+type kind int
+
+const (
+	svid kind = iota
+	bundle
+	kinds
+)
+
+// Version is one version of a task's files. It never changes.
+type Version struct {
+	number  uint64 // rises with each version of the task, from 1
+	content [kinds][]byte
+}
+
+// Task holds what one task has read. Safe for concurrent use.
+type Task struct {
+	w    *Watcher
+	news chan struct{} // wakes Follow; capacity 1
+
+	// The fields below are guarded by Watcher.mu.
+	note
+	newest, current *Version // the last version that was watched, and the last that was published
+	offered         *Version // the last version that the program could have found, or nil
+	grace           time.Duration
+	prompted        bool // whether the program got a signal or a command for offered
+
+	adopted bool   // the note of an earlier daemon has yet to be loaded
+	blind   bool   // reads can go unseen until the current version is watched again
+	gap     uint64 // the number of the last version whose reads may have gone unseen
+	trouble error  // why a watch could not be added
+	saved   []byte // the note as it is in the tmpfs
+}
+
+// note is the part of a Task that outlasts the daemon.
+type note struct {
+	Read [kinds]read
+	// Guessed is true if no read was seen, but the first one may have fallen into a gap. Read then
+	// has the SVID that the task had at the end of the gap.
+	Guessed bool
+}
+
+// read describes the newest version of one kind that a task has read.
+type read struct {
+	Content []byte // nil if the task has read none
+	Overdue bool   // whether the task has left a newer version unread for its grace
+
+	number uint64    // 0 if an earlier daemon has seen the read
+	due    time.Time // when the grace ends; zero if no newer version was offered
+}
+
+// Watch starts to watch a version that the task cannot open yet. It is the function for
+// executor.IdentityFiles.Watch.
+func (t *Task) Watch(v executor.IdentityVersion) {
+	t.w.mu.Lock()
+	defer t.w.mu.Unlock()
+	if err := t.watch(v); err != nil {
+		t.blind, t.trouble = true, err
+		chans.Notify(t.news)
+	}
+}
+
+func (t *Task) watch(v executor.IdentityVersion) error {
+	number := uint64(1)
+	if t.newest != nil {
+		number += t.newest.number
+	}
+	t.newest = &Version{number, [kinds][]byte{v.SVID, v.Bundle}}
+	return t.w.add(t, t.newest, v.Dir)
+}
+
+// Published records that the version which Watch got last is in place, and returns that version.
+func (t *Task) Published() *Version {
+	t.w.mu.Lock()
+	defer t.w.mu.Unlock()
+	if t.current != nil && t.current != t.newest {
+		t.w.remove(t, t.current.number) // A slow reader may still have the previous version open.
+	}
+	t.current = t.newest
+	return t.current
+}
+
+// Prompted starts the grace of a version for which the program has got its signal or its command.
+func (t *Task) Prompted(v *Version) { t.offer(v, promptGrace, true) }
+
+// Left starts the grace of a version that the program must find by itself. lifetime is that of the
+// SVID.
+func (t *Task) Left(v *Version, lifetime time.Duration) {
+	t.offer(v, min(graceMax, lifetime/10), false)
+}
+
+func (t *Task) offer(v *Version, grace time.Duration, prompted bool) {
+	t.w.mu.Lock()
+	defer t.w.mu.Unlock()
+	if v == nil || v.number <= t.gap {
+		return
+	}
+	t.offered, t.grace, t.prompted = v, grace, prompted
+	t.startGraces()
+}
+
+// startGraces starts the grace of each kind that the task has yet to read. A further version does
+// not prolong a grace.
+func (t *Task) startGraces() {
+	defer chans.Notify(t.news)
+	// A task that is never told about its files may not use them at all.
+	if t.offered == nil || (t.Guessed && !t.prompted) {
+		return
+	}
+	for k, grace := range [kinds]time.Duration{t.grace, promptGrace} {
+		switch r := &t.Read[k]; {
+		case !t.lacks(kind(k), t.offered):
+			r.Overdue, r.due = false, time.Time{}
+		case r.due.IsZero():
+			r.due = time.Now().Add(grace)
+		}
+	}
+}
+
+// lacks reports whether the task has read an earlier version than v, which does not serve as well
+// as v. An earlier bundle serves if it has all CAs of v.
+func (t *Task) lacks(k kind, v *Version) bool {
+	r := t.Read[k]
+	if r.Content == nil || r.number >= v.number {
+		return false
+	}
+	for cert := range bytes.SplitAfterSeq(v.content[k], []byte("-----END CERTIFICATE-----\n")) {
+		if !bytes.Contains(r.Content, cert) {
+			return true
+		}
+	}
+	return false
+}
+
+// saw records a read.
+func (t *Task) saw(k kind, v *Version) {
+	if t.Guessed {
+		t.note = note{}
+	}
+	if r := &t.Read[k]; v.number > r.number {
+		if !bytes.Equal(r.Content, v.content[k]) {
+			*r = read{Content: v.content[k]}
+		}
+		r.number = v.number
+		t.startGraces()
+	}
+}
+
+// Unsure reports whether the task may have read its present files unseen. The caller must then
+// publish them again, so that a program which has loaded them reads them once more.
+func (t *Task) Unsure() bool {
+	t.w.mu.Lock()
+	defer t.w.mu.Unlock()
+	v := t.current
+	return v != nil && v.number == t.gap && !t.Guessed && (t.lacks(svid, v) || t.lacks(bundle, v))
+}
+
+// Close ends the watch of the task. A later Follow resumes it.
+func (t *Task) Close() {
+	t.w.mu.Lock()
+	defer t.w.mu.Unlock()
+	t.blind = true
+	t.w.forget(t)
+}
