@@ -188,8 +188,8 @@ func TestWhoSeesOutsideHosts(t *testing.T) {
 			w.must(t, root, "IssueIdentity", soon)
 			got := fmt.Sprint(w.must(t, w.alice, "IdentityStatus", &api.IdentityStatusRequest{}), w.must(t, w.alice, "Status", &api.StatusRequest{}))
 			for text, want := range map[string]bool{
-				"externals": sees, "requested by uid 0": sees, "compromised:true": sees, "7 days: billing": sees, "old workload CA: host-x": sees,
-				"next_cert": true, "is being replaced": true, "sealed_": false,
+				"externals": sees, "requested by uid 0": sees, "7 days: billing": sees, "old workload CA: host-x": sees,
+				"compromised:true": true, "next_cert": true, "is being replaced": true, "sealed_": false,
 			} {
 				if strings.Contains(got, text) != want {
 					t.Errorf("the answers for %s contain %q = %v, want %v", grants, text, !want, want)

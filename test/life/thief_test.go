@@ -158,6 +158,13 @@ func (s *story) takeStep(r *rand.Rand, command string) error {
 	case "secret rotate --generate " + name:
 		_, err := s.as(deployer, args...)
 		return err
+	case "identity status": // A stolen CA is still in the bundle.
+		if out, err := s.as(admin, args...); err != nil || !strings.Contains(out, "signs from") {
+			return err
+		}
+		return s.command(strings.Fields(workloadCA.command)...)()
+	case "identity restart", "identity restart " + name:
+		return nil // The story's programs keep no bundle, so the operator vouches for them.
 	case "secret revoked " + name:
 		s.thief.revoked[name] = s.newest[name]
 	}

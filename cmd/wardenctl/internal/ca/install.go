@@ -20,8 +20,10 @@ func caCSRCommand(c *cli.Run) *cobra.Command {
 		Use:   "csr",
 		Short: "Print the request for an issuing CA under the CA of your organisation",
 		Long: `Print the certificate signing request (CSR) of the cluster's next issuing CA in PEM format. Its key stays in the
-cluster. Have your CA sign it with the extensions that it asks for: they constrain the issuing CA to the names of this cluster.
-Then run "wardenctl swarm ca install".
+cluster. Have your CA sign it with the extensions that it asks for, and then run "wardenctl swarm ca install".
+
+The extensions constrain the DNS names, addresses and URIs that the issuing CA can certify, but not common names. So use a CA that
+no program trusts for logins by common name. The issuing CA signs the certificates of nodes, and never those of tasks.
 
 Nothing changes until then. The command prints the same request until its certificate is installed or a manager is removed.`,
 		Example: "  wardenctl swarm ca csr > issuing.csr",
