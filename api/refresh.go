@@ -20,6 +20,9 @@ func (r *SecretReference) InPlace() bool {
 	return false
 }
 
+// RunsCommand reports whether the task's reload command runs after the file has changed.
+func (r *SecretReference) RunsCommand() bool { return r.GetOnChange() == OnChange_ON_CHANGE_COMMAND }
+
 // Refreshed returns the spec of a running task after an in-place refresh. The result is a copy of
 // the task's spec (has) in which each secret and config reference takes its version, on_change and
 // signal from the wanted spec (want). If nothing differs, Refreshed returns the task's spec itself.

@@ -137,6 +137,14 @@ func (c OnChange) Word() string {
 	return c.String()
 }
 
+// IdentityWord is Word for the on_change of an identity, where users write "self" instead of "none".
+func (c OnChange) IdentityWord() string {
+	if c == OnChange_ON_CHANGE_NONE {
+		return "self"
+	}
+	return c.Word()
+}
+
 // Word returns the name of the mount type in package taskspec. For an unknown type, it returns a
 // name that taskspec rejects.
 func (t MountType) Word() string {

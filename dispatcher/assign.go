@@ -189,6 +189,11 @@ func tooNew(node *api.Node, zone *api.Zone, task *api.Task) string {
 		return "the node's /sys at /sys"
 	case !node.GetDescription().KnowsIdentities() && spec.GetIdentity() != nil && task.GetDesiredState() == api.TaskState_TASK_RUNNING:
 		return "--identity"
+	case version < warden.ReloadVersion && slices.ContainsFunc(spec.Files(), (*api.SecretReference).RunsCommand):
+		return "on-change=command"
+	case version < warden.ReloadVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
+		(len(spec.GetReloadCommand()) > 0 || spec.GetIdentity().GetOnChange() != api.OnChange_ON_CHANGE_UNSPECIFIED):
+		return "--reload-cmd, or on-change of --identity-files"
 	case version < warden.JobLimitsVersion && spec.GetTimeoutNs() != 0 && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
 		task.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED:
 		return "--job-timeout"

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/network/servicehost"
 	"warden/taskspec"
 )
 
@@ -54,6 +55,15 @@ func Task(t *api.Task) Object {
 	view = append(view, ifAny("ExposedPorts", portTexts(st.GetExposed()))...)
 	if len(t.GetExpectedVolumes()) > 0 || st.GetMissingVolume() != "" {
 		view = append(view, Member{"Volumes", Object{{"Expected", List(t.GetExpectedVolumes())}, {"Missing", st.GetMissingVolume()}}})
+	}
+	if t.GetSpec().GetIdentity() != nil {
+		view = append(view, Member{"SlotName", servicehost.OfTask(t)})
+	}
+	if r := st.GetReloading(); r != nil {
+		view = append(view, Member{"Reloading", Object{
+			{"ReadCertificateExpires", Stamp(r.GetReadExpiresNs())}, {"BundleUnread", r.GetBundleUnread()},
+			{"CommandFailure", r.GetCommandFailure()}, {"CommandOutput", r.GetCommandOutput()}, {"Unwatched", r.GetUnwatched()},
+		}})
 	}
 	if at := t.GetAbsentSinceNs(); at != 0 {
 		view = append(view, Member{"AbsentSince", Stamp(at)})
@@ -119,8 +129,9 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 		view = append(view, Member{"LogDriver", logDriver(t.GetLogs(), t.GetLogForward())})
 	}
 	if t.GetIdentity() != nil {
-		view = append(view, Member{"Identity", taskIdentity(t.GetIdentity())})
+		view = append(view, Member{"Identity", taskIdentity(t)})
 	}
+	view = append(view, ifAny("ReloadCommand", t.GetReloadCommand())...)
 	if m := t.GetMakes(); m != nil {
 		makes := Object{{"Secrets", List(m.GetSecrets())}, {"Seed", m.GetSeed()}, {"Timeout", m.Timeout().String()}}
 		if len(m.GetFiles()) > 0 {
@@ -145,8 +156,8 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 
 // taskIdentity shows the settings of a task's identity. UID and GID are absent if the files belong
 // to the user with which the program starts.
-func taskIdentity(id *api.TaskIdentity) Object {
-	view := Object{{"Dir", warden.IdentityDir}}
+func taskIdentity(t *api.TaskSpec) Object {
+	id, view := t.GetIdentity(), Object{{"Dir", warden.IdentityDir}}
 	if id.Uid != nil {
 		view = append(view, Member{"UID", id.GetUid()})
 	}
@@ -154,6 +165,9 @@ func taskIdentity(id *api.TaskIdentity) Object {
 		view = append(view, Member{"GID", id.GetGid()})
 	}
 	view = append(view, Member{"Mode", cmp.Or(id.GetMode(), taskspec.SecretFileMode)}, Member{"Signal", id.GetSignal()}, Member{"DNSNames", List(id.GetDnsNames())})
+	if way := t.IdentityOnChange(); way != api.OnChange_ON_CHANGE_UNSPECIFIED {
+		view = append(view, Member{"OnChange", way.IdentityWord()})
+	}
 	if len(id.GetAudiences()) == 0 {
 		return view
 	}

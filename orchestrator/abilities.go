@@ -17,7 +17,7 @@ import (
 // versionNeeds has the ability to apply the fields that an apply version has added to a task.
 var versionNeeds = map[uint32]scheduler.Needs{
 	warden.NoNewPrivilegesVersion: scheduler.ForbidSetuid, warden.RunVersion: scheduler.Attach, warden.IdentityVersion: scheduler.Identify,
-	warden.RoundsVersion: scheduler.Renew, warden.JobLimitsVersion: scheduler.LimitTime,
+	warden.RoundsVersion: scheduler.Renew, warden.JobLimitsVersion: scheduler.LimitTime, warden.ReloadVersion: scheduler.Reload,
 }
 
 // needsOf returns the abilities that a node needs to run the spec.

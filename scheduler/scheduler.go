@@ -78,6 +78,8 @@ const (
 	LimitTime Needs = 1 << (iota - 1)
 	// NewOptions is the ability to apply the options that api.TaskSpec.NewOption names.
 	NewOptions Needs = 1 << (iota - 1)
+	// Reload is the ability to run a reload command, and to honour the on-change of an identity.
+	Reload Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -111,6 +113,7 @@ var needs = []struct {
 	{ReadEarlyPeers, "read the signed order of the service: its warden is older", ClassAbility},
 	{LimitTime, "honour --job-timeout: its warden is older", ClassAbility},
 	{NewOptions, "honour +lf in syslog-address, or all options of the service's shares: its warden is older", ClassAbility},
+	{Reload, "honour --reload-cmd, or on-change of --identity-files: its warden is older", ClassAbility},
 	{DetachMounts, "give tasks an identity or /run/next: its kernel does not support detached mounts", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }

@@ -75,6 +75,7 @@ const (
 	WarnVarRun       = "var-run"       // With most images, a mount below /var/run stops the tasks.
 	WarnOneChannel   = "one-channel"   // A share asks for more connections than it gets.
 	WarnSchedule     = "schedule"      // The schedule may not mean what its author intends.
+	WarnIdleReload   = "idle-reload"   // Nothing makes the reload command run.
 )
 
 // Complete returns a copy of spec with all defaults filled in, and warnings for the user.
@@ -137,7 +138,18 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 	if err := taskspec.CheckVarRun(t.Values(opt.ApplyVersion)); err != nil {
 		more = append(more, warden.Reason{Class: WarnVarRun, Text: "nodes will probably reject the tasks: " + err.Error() + "; " + warden.HintOf(err)})
 	}
-	return spec, slices.Concat(warnings, more, channelWarnings(t)), nil
+	return spec, slices.Concat(warnings, more, channelWarnings(t), reloadWarnings(t)), nil
+}
+
+// reloadWarnings reports a reload command that never runs. That is no error, because Docker's API
+// can remove the last secret that needs the command, but not the command.
+func reloadWarnings(t *api.TaskSpec) []warden.Reason {
+	runs := t.IdentityOnChange() == api.OnChange_ON_CHANGE_COMMAND || slices.ContainsFunc(t.Files(), (*api.SecretReference).RunsCommand)
+	if runs || len(t.ReloadCommand) == 0 {
+		return nil
+	}
+	return []warden.Reason{{Class: WarnIdleReload,
+		Text: "the reload command never runs, because neither the identity nor a secret or config has on-change=command"}}
 }
 
 // channelWarnings names the shares whose options for several connections have no effect.

@@ -156,6 +156,9 @@ func valueText(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 		if v.Enum() == 0 {
 			return "default"
 		}
+		if f.FullName() == "warden.v1.TaskIdentity.on_change" {
+			return api.OnChange(v.Enum()).IdentityWord()
+		}
 		if w, ok := enumOf(f, v).(interface{ Word() string }); ok && w.Word() != "" {
 			return w.Word()
 		}

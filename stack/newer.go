@@ -25,6 +25,10 @@ func (p *planner) refuseNewer(s *serviceChange) bool {
 			what, at = "the log driver", "task.log_forward"
 		case "timeout_ns":
 			what, at = "the job's time limit", "task.timeout_ns"
+		case "reload_command":
+			what, at = "the reload command", "task.reload_command"
+		case "on_change":
+			what, at = "on_change of the identity", "task.identity"
 		case "audiences":
 			what, at = "the audiences of the identity", "task.identity"
 		case "driver_options":

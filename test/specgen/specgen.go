@@ -47,6 +47,13 @@ func Spec(t *rapid.T, version uint32) *api.ServiceSpec {
 	if version >= warden.IdentityVersion {
 		task.Identity = oneOf(t, "identity", nil, &api.TaskIdentity{}, &api.TaskIdentity{Uid: new(uint32(0)), Mode: 0o440, Signal: "hup"})
 	}
+	if version >= warden.ReloadVersion && rapid.Bool().Draw(t, "reloads") {
+		task.ReloadCommand = []string{"CMD-SHELL", "nginx -s reload"}
+		task.Identity = &api.TaskIdentity{OnChange: oneOf(t, "way", 0, api.OnChange_ON_CHANGE_COMMAND, api.OnChange_ON_CHANGE_NONE)}
+		if len(task.Configs) > 0 {
+			task.Configs[0].OnChange = api.OnChange_ON_CHANGE_COMMAND
+		}
+	}
 	task.Env = oneOf(t, "env", nil, []string{"FORMAT={{.Name}}"}, []string{"NODE={{.Node.Hostname}}", `TIER={{ index .Service.Labels "tier" }}`})
 	spec.Labels = oneOf(t, "labels", nil, map[string]string{"tier": "gold", "team": "web"})
 	return spec

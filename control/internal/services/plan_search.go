@@ -116,6 +116,9 @@ func partsOf(spec *api.ServiceSpec) (parts []part) {
 	if spec.Task.Identity != nil {
 		parts = append(parts, part{field: "task.identity"})
 	}
+	if len(spec.Task.ReloadCommand) > 0 {
+		parts = append(parts, part{field: "task.reload_command"})
+	}
 	if spec.Task.TimeoutNs != 0 {
 		parts = append(parts, part{field: "task.timeout_ns"})
 	}

@@ -41,7 +41,7 @@ With --zone only nodes in these zones can receive the config. Without it, nodes 
 			Long: fmt.Sprintf(`Give a config new content from a file, or from standard input ("-"). The content becomes a new version,
 which is the current one.
 
-Services that follow the config replace their tasks, each by its own update settings; with on-change=signal:HUP or on-change=none in
+Services that follow the config replace their tasks, each by its own update settings; with on-change=signal:HUP, command or none in
 --config, running tasks get the new value in place instead. Services that pin a version (--config NAME@3) keep it. A config keeps %d
 versions; after that, each new version removes the oldest one that nothing uses. `+
 				`"config rm NAME@3" removes a version sooner.`, warden.SecretVersionsMax),

@@ -63,7 +63,7 @@ With --generate the leader makes the value. A generated secret keeps its length 
 
 With --job the command starts a round of the job that makes the secret (see "service create --makes"), and waits for the result.
 
-Services that follow the secret replace their tasks, each by its own update settings; with on-change=signal:HUP or on-change=none in
+Services that follow the secret replace their tasks, each by its own update settings; with on-change=signal:HUP, command or none in
 --secret, running tasks get the new value in place instead. Services that pin a version (--secret NAME@3) keep it. `+
 			`A secret keeps %d versions; after that, each new version removes the oldest one that nothing uses. "secret rm NAME@3"
 removes a version sooner.`,

@@ -95,6 +95,10 @@ func (u *serviceChange) refuseNewer(spec, current *api.ServiceSpec, version uint
 			return cli.NotUpgraded("--" + u.adds("mount") + " with volume-opt")
 		case f.FullName() == "warden.v1.TaskSpec.timeout_ns":
 			return cli.NotUpgraded("--job-timeout")
+		case f.FullName() == "warden.v1.TaskSpec.reload_command":
+			return cli.NotUpgraded("--reload-cmd")
+		case f.FullName() == "warden.v1.TaskIdentity.on_change":
+			return cli.NotUpgraded("--identity-files with on-change")
 		case f.FullName() == "warden.v1.TaskSpec.log_forward":
 			return cli.NotUpgraded("--log-driver " + u.logs.driver)
 		default:

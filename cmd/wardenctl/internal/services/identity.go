@@ -21,7 +21,8 @@ const taskIdentityHelp = `
 # Identity
 With --identity, each task gets a certificate for its service's name and host name, such as shop_api and api.shop.svc.warden.internal.
 Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem, combined.pem, keystore.p12, truststore.p12
-and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `.
+and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `. The certificate also has the name of the task's slot, such as
+x--2.api.shop.svc.warden.internal. The task finds that name in WARDEN_SLOT_NAME, and a health check over TLS can call it.
 
 Many programs read these files only once. --identity-files on-change=WAY says how the program comes to use new files: signal:HUP sends a
 signal, command runs --reload-cmd in the task, restart replaces the tasks before their first files stop working, and self says that the
@@ -131,7 +132,7 @@ func setIdentityField(id *api.TaskIdentity, key, value string) (err error) {
 	case key == "on-change":
 		err = specrule.SetIdentityOnChange(id, value)
 	default:
-		err = fmt.Errorf("%q is not one of uid, gid, mode, on-change, signal", key)
+		err = fmt.Errorf("%q is not one of uid, gid, mode, signal, on-change", key)
 	}
 	return err
 }

@@ -75,6 +75,7 @@ func Cluster(c *api.Cluster) *api.Cluster {
 func Task(spec *api.TaskSpec) *api.TaskSpec {
 	out := api.Shallow(spec)
 	out.Command, out.Env = hideAfter(0, spec.Command), nil
+	out.ReloadCommand = hideAfter(1, spec.ReloadCommand) // The first word is the form of the command.
 	for _, variable := range spec.Env {
 		name, _, _ := strings.Cut(variable, "=")
 		out.Env = append(out.Env, name+"="+Value)
@@ -104,6 +105,8 @@ func HiddenPart(spec *api.TaskSpec) string {
 		return "the entrypoint"
 	case slices.Contains(spec.GetHealth().GetTest(), Value):
 		return "the health check"
+	case slices.Contains(spec.GetReloadCommand(), Value):
+		return "the reload command"
 	}
 	return ""
 }
