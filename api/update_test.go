@@ -78,6 +78,7 @@ func TestChanged(t *testing.T) {
 		{"service_labels", "one that no placeholder uses", func(s *api.TaskSpec) { s.ServiceLabels = map[string]string{"a": "b"} }, false},
 		{"identity", "one without settings", func(s *api.TaskSpec) { s.Identity = &api.TaskIdentity{} }, true},
 		{"makes", "a secret", func(s *api.TaskSpec) { s.Makes = &api.Making{Secrets: []string{"pw"}} }, true},
+		{"reload_command", "a command", func(s *api.TaskSpec) { s.ReloadCommand = []string{"CMD", "true"} }, true},
 		{"timeout_ns", "a limit", func(s *api.TaskSpec) { s.TimeoutNs = 9 }, true},
 		{"health", "one", func(s *api.TaskSpec) { s.Health = &api.HealthCheck{Retries: 9} }, true},
 		{"network", "none", func(s *api.TaskSpec) { s.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE} }, true},

@@ -37,3 +37,27 @@ func TestNewSettingsAreKeptFromOlderNodes(t *testing.T) {
 		}
 	}
 }
+
+// An older node would ignore how a task reloads. For on-change=command it would refuse its whole
+// assignment, even if the task must stop.
+func TestReloadsAreKeptFromOlderNodes(t *testing.T) {
+	const running, shutdown = api.TaskState_TASK_RUNNING, api.TaskState_TASK_SHUTDOWN
+	command := &api.TaskSpec{ReloadCommand: []string{"CMD", "true"}}
+	file := &api.TaskSpec{Configs: []*api.SecretReference{{OnChange: api.OnChange_ON_CHANGE_COMMAND}}}
+	for _, c := range []struct {
+		spec    *api.TaskSpec
+		desired api.TaskState
+		refused bool // by an older node
+	}{
+		{command, running, true}, {command, shutdown, false}, {file, shutdown, true},
+		{&api.TaskSpec{Identity: &api.TaskIdentity{OnChange: api.OnChange_ON_CHANGE_RESTART}}, running, true},
+		{&api.TaskSpec{Identity: &api.TaskIdentity{Signal: "SIGHUP"}}, running, false},
+	} {
+		for version, want := range map[uint32]bool{warden.ReloadVersion - 1: c.refused, warden.ReloadVersion: false} {
+			node := &api.Node{Description: &api.NodeDescription{ApplyVersion: version}}
+			if got := tooNew(node, nil, &api.Task{Spec: c.spec, DesiredState: c.desired}); (got != "") != want {
+				t.Errorf("tooNew(%v, %s) for a node with version %d = %q, want a setting: %t", c.spec, c.desired, version, got, want)
+			}
+		}
+	}
+}

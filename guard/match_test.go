@@ -39,6 +39,7 @@ func TestMatchTakesOnlyListedChoices(t *testing.T) {
 		"another secret":           {func(s *api.TaskSpec) { s.Secrets[0].SecretName = "other" }, warden.CodeDenied},
 		"a secret as a config":     {func(s *api.TaskSpec) { s.Secrets, s.Configs = s.Configs, s.Secrets }, warden.CodeDenied},
 		"another network":          {func(s *api.TaskSpec) { s.Network.Networks[0].NetworkName = "front" }, warden.CodeDenied},
+		"a reload command":         {func(s *api.TaskSpec) { s.ReloadCommand = []string{"CMD", "sh"} }, warden.CodeDenied},
 		"another command":          {func(s *api.TaskSpec) { s.Command = []string{"sh"} }, warden.CodeDenied},
 	} {
 		claimed := api.Clone(honest)
@@ -50,6 +51,24 @@ func TestMatchTakesOnlyListedChoices(t *testing.T) {
 	signed, _, err := z.Charter.Match("web", honest)
 	if err != nil || signed.Secrets[0].Templated || signed.Secrets[0].Signal != "" || len(signed.Network.Networks[0].Aliases) > 0 {
 		t.Errorf("Match(settings that replace no task) = %v, %v, want the signed settings", signed, err)
+	}
+}
+
+func TestManagersCannotChangeHowATaskReloads(t *testing.T) {
+	z := guardtest.New(t, "pci")
+	spec := z.Spec("web", "true")
+	spec.Task.Identity, spec.Task.ReloadCommand = &api.TaskIdentity{}, []string{"CMD", "reload"}
+	z.Order(spec)
+	_, _, err := z.Charter.Match("web", spec.Task)
+	wantCode(t, "Match(the signed spec)", err, "")
+	for name, change := range map[string]func(*api.TaskSpec){
+		"no command":  func(s *api.TaskSpec) { s.ReloadCommand = nil },
+		"another way": func(s *api.TaskSpec) { s.Identity.OnChange = api.OnChange_ON_CHANGE_NONE },
+	} {
+		claimed := api.Clone(spec.Task)
+		change(claimed)
+		_, _, err := z.Charter.Match("web", claimed)
+		wantCode(t, "Match("+name+")", err, warden.CodeDenied)
 	}
 }
 
@@ -86,6 +105,7 @@ func TestAnOrderLeavesNothingToManagers(t *testing.T) {
 		"a port in another zone": {port(80, "edge"), warden.CodeInvalid},
 		"the node's ID":          {func(s *api.ServiceSpec) { s.Task.Templates, s.Task.Env = true, []string{"A={{ .Node.ID }}"} }, warden.CodeInvalid},
 		"a tag":                  {func(s *api.ServiceSpec) { s.Task.Image = "nginx:1" }, warden.CodeInvalid},
+		"a missing command":      {func(s *api.ServiceSpec) { s.Task.Secrets[0].OnChange = api.OnChange_ON_CHANGE_COMMAND }, warden.CodeInvalid},
 		"another zone":           {func(s *api.ServiceSpec) { s.Task.Zone = "edge" }, warden.CodeInvalid},
 		"an unknown field":       {func(s *api.ServiceSpec) { s.Task.Secrets[0].ProtoReflect().SetUnknown(unknownField) }, warden.CodeUnsupported},
 		"an unknown enum value":  {func(s *api.ServiceSpec) { s.Mode = 99 }, warden.CodeUnsupported},

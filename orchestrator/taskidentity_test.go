@@ -28,3 +28,21 @@ func TestIdentityWaitsForAFitNode(t *testing.T) {
 	b.settle()
 	b.want(web, "1:assigned@a")
 }
+
+func TestReloadsWaitForANewerNode(t *testing.T) {
+	for name, change := range map[string]func(*api.TaskSpec){
+		"command": func(s *api.TaskSpec) { s.ReloadCommand = []string{"CMD", "true"} },
+		"self":    func(s *api.TaskSpec) { s.Identity = &api.TaskIdentity{OnChange: api.OnChange_ON_CHANGE_NONE} },
+	} {
+		b := newBed(t)
+		n := b.node("a", b.token, func(n *api.Node) { n.Description.ApplyVersion = warden.ReloadVersion - 1 })
+		web := b.service("web", 1, func(s *api.Service) { change(s.Spec.Task) })
+		b.settle()
+		if got := b.wanted(web)[0].Status.Message; !strings.Contains(got, "--reload-cmd") {
+			t.Errorf("%s: the message of the task = %q, want one that names the setting", name, got)
+		}
+		b.changeNode(n.Id, func(n *api.Node) { n.Description.ApplyVersion = warden.ReloadVersion })
+		b.settle()
+		b.want(web, "1:assigned@a")
+	}
+}

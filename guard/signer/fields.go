@@ -76,6 +76,8 @@ func valueText(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 		return quote(v.String())
 	case kind == protoreflect.BytesKind:
 		return quote(string(v.Bytes()))
+	case f.FullName() == "warden.v1.TaskIdentity.on_change":
+		return api.OnChange(v.Enum()).IdentityWord()
 	case kind == protoreflect.EnumKind && f.Enum().Values().ByNumber(v.Enum()) != nil:
 		values := f.Enum().Values()
 		common, _ := strings.CutSuffix(string(values.Get(0).Name()), "UNSPECIFIED")
