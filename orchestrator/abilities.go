@@ -53,8 +53,11 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if container.NamesNode() {
 		all |= scheduler.NameNode
 	}
-	for _, f := range fieldrule.Newer(spec, 0) {
-		all |= versionNeeds[fieldrule.Of(f).Since]
+	// Newer does not look inside a new field, which may hold a newer one, so each version asks.
+	for version := range versionNeeds {
+		for _, f := range fieldrule.Newer(spec, version-1) {
+			all |= versionNeeds[fieldrule.Of(f).Since]
+		}
 	}
 	if values.HighestID() > lowIDsMax {
 		all |= scheduler.HighIDs

@@ -409,7 +409,8 @@ func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 		return lost
 	}
 	// The node has gone back to an older release, so managers will never send it the task.
-	lacks := (scheduler.Renew | scheduler.LimitEgress | scheduler.MountHost | scheduler.LimitTime | scheduler.NewOptions) &^ n.Can
+	lacks := (scheduler.Renew | scheduler.LimitEgress | scheduler.MountHost | scheduler.LimitTime | scheduler.NewOptions |
+		scheduler.Reload) &^ n.Can
 	if t.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && lacks != 0 && c.group(t).Needs&lacks != 0 {
 		return "the daemon of its node is too old for it"
 	}
