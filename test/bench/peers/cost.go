@@ -30,15 +30,20 @@ const (
 type costConfig struct {
 	Programs     string // the folder with the copies of the contestant's programs
 	Settle, Idle time.Duration
+	Identities   bool
 }
 
 // cost returns costWork. It has the same five rows for each of Warden's rivals.
 func (s sizes) cost(k *kit) work {
+	tasks := fmt.Sprintf("%d tasks", s.tasks)
+	if s.identities {
+		tasks += " that have identities"
+	}
 	rows := []row{
 		{what: "memory without tasks", unit: "MiB"},
-		{what: fmt.Sprintf("memory with %d tasks", s.tasks), unit: "MiB"},
-		{what: fmt.Sprintf("idle CPU with %d tasks", s.tasks), unit: "% of a core"},
-		{what: fmt.Sprintf("%d tasks start", s.tasks), unit: "s"},
+		{what: "memory with " + tasks, unit: "MiB"},
+		{what: "idle CPU with " + tasks, unit: "% of a core"},
+		{what: tasks + " start", unit: "s"},
 		{what: "a short list from the command line", unit: "ms"},
 	}
 	w := work{name: costWork, by: []string{first, "swarm"}}
@@ -92,7 +97,7 @@ func (s sizes) costOf(ctx context.Context, k *kit, by, dir string) ([]float64, e
 	unix.Sync()
 	cfg := k.config(by, s.tasks)
 	cfg.Warden, cfg.Dockerd = "warden", "dockerd"
-	cfg.Cost = &costConfig{Programs: copies, Settle: s.settle / 2, Idle: s.idle}
+	cfg.Cost = &costConfig{Programs: copies, Settle: s.settle / 2, Idle: s.idle, Identities: s.identities}
 	return runLab(ctx, cfg, dir)
 }
 

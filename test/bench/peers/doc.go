@@ -6,6 +6,7 @@
 //	make peers PEERS='-runs 9 -only failover,write3'
 //	make peers PEERS='-against COMMIT'              # beside another version of Warden
 //	make peers PEERS='-only cost -before /usr/bin'  # beside Docker and the installed Warden
+//	make peers PEERS='-only cost -identities'       # Warden's tasks have identities
 //
 // To publish a run, copy bin/peers.md into docs/reference/comparison.md, and bin/peers.svg beside
 // that page. Run cost by itself, because its rows belong in docs/reference/measurements.md. Do not

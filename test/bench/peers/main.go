@@ -75,6 +75,7 @@ func run(ctx context.Context) error {
 	commit := flag.String("against", "", "compare with Warden at this commit instead of SwarmKit and Docker")
 	idle := flag.Duration("idle", 0, "for how long cost counts idle CPU time (default: 30s, with -quick 1s)")
 	programs := flag.String("before", "", "`folder` with an earlier warden and wardenctl, as a third contestant of cost")
+	identities := flag.Bool("identities", false, "in cost, give each of Warden's tasks an identity")
 	flag.Func("profile", "existing `folder` for profiles of managers and nodes; Warden's managers then also print warnings", func(dir string) error { return os.Setenv(profileEnv, dir) })
 	flag.Parse()
 	if o.runs == 0 {
@@ -97,7 +98,7 @@ func run(ctx context.Context) error {
 	if *programs != "" && (*alone || *commit != "") {
 		return errors.New("-before excludes -alone and -against")
 	}
-	s.idle, s.before = cmp.Or(*idle, s.idle), *programs
+	s.idle, s.before, s.identities = cmp.Or(*idle, s.idle), *programs, *identities
 	var k kit
 	all := works(s, &k)
 	switch {

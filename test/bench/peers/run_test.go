@@ -141,7 +141,7 @@ func TestQuick(t *testing.T) {
 	}
 	out := t.TempDir()
 	svg, md := filepath.Join(out, "c.svg"), filepath.Join(out, "t.md")
-	p := newProgram(t, "-only", strings.Join(works, ","), "-svg", svg, "-md", md)
+	p := newProgram(t, "-only", strings.Join(works, ","), "-identities", "-svg", svg, "-md", md)
 	if err := p.Run(); err != nil {
 		t.Fatalf("%v\n%s", err, p.stderr.String())
 	}

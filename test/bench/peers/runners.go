@@ -171,7 +171,11 @@ func (l *lab) startWarden(ctx context.Context, executor string) (runner, error) 
 }
 
 func (r wardenRunner) create(ctx context.Context, name string, containers int) error {
-	_, err := r.op.createService(ctx, name, containers, &api.TaskSpec{Image: r.lab.image, Env: r.lab.env()})
+	spec := &api.TaskSpec{Image: r.lab.image, Env: r.lab.env()}
+	if cost := r.lab.Cost; cost != nil && cost.Identities {
+		spec.Identity, spec.Env = &api.TaskIdentity{}, append(spec.Env, "READ=/run/identity/svid.pem /run/identity/bundle.pem")
+	}
+	_, err := r.op.createService(ctx, name, containers, spec)
 	return err
 }
 

@@ -33,13 +33,14 @@ const first = "warden" // the contestant that all others are compared with
 type sizes struct {
 	warm, nodes, agents, small, large, secrets, containers, records, repeats int
 	// nodes, by one client, by some, by many
-	joins  [3]int
-	writes [3]int // by one client, by many, and by one again
-	settle time.Duration
-	tasks  int           // of costWork
-	idle   time.Duration // for how long costWork counts CPU time
-	before string        // the folder of -before, or empty
-	skip   []string      // the steps that a fleet leaves out
+	joins      [3]int
+	writes     [3]int // by one client, by many, and by one again
+	settle     time.Duration
+	tasks      int           // of costWork
+	idle       time.Duration // for how long costWork counts CPU time
+	before     string        // the folder of -before, or empty
+	identities bool          // whether Warden's tasks in costWork have identities
+	skip       []string      // the steps that a fleet leaves out
 }
 
 var (
