@@ -83,3 +83,17 @@ func endOfNumbers(end string) string {
 	all.WriteString(end)
 	return all.String()[all.Len()-400:]
 }
+
+// OwnShell is the shell that ReloadInOwnShell expects in h.Image.
+var OwnShell = []string{"/usr/bin/env", "KIND=own", "/bin/sh", "-c"}
+
+// ReloadInOwnShell checks that a reload command uses the image's shell, also after a restart of the
+// daemon. It calls started when the task runs, so that the caller can fill the node's disk.
+func ReloadInOwnShell(t *testing.T, e executor.Executor, h Host, started func()) {
+	s := suite{Host: h, e: e}
+	task := s.readopt(t, s.start(t, identify(t, s.spec(Idle))))
+	started()
+	renew(t, as[executor.Identified](t, task), 1, executor.SignalReload)
+	reloads(t, task, []string{taskspec.HealthShell, "echo $KIND; exit 1"}, executor.ReloadFailure{Reason: "exit code 1", Output: "own"})
+	reloads(t, task, []string{taskspec.HealthCommand, "true"}, executor.ReloadFailure{})
+}

@@ -1,6 +1,7 @@
 package docker_test
 
 import (
+	"strings"
 	"testing"
 
 	"warden/executor/conformance"
@@ -18,6 +19,14 @@ func TestIdentityInOddImages(t *testing.T) {
 		h.Image = l.image(t, "RUN mkdir -p /run && "+add+" /run/identity")
 		conformance.IdentityBlocked(t, e, h)
 	}
+}
+
+func TestReloadInOwnShell(t *testing.T) {
+	t.Parallel()
+	l := engineLab(t)
+	h := l.conforms(t)
+	h.Image = l.image(t, `SHELL ["`+strings.Join(conformance.OwnShell, `","`)+`"]`)
+	conformance.ReloadInOwnShell(t, l.executor(t, tasksDir(t)), h, func() {})
 }
 
 // BenchmarkStartIdentity measures what an identity adds to a start; see

@@ -26,7 +26,7 @@ func openSmallDisk(t *testing.T, size string) smallDisk {
 	return openSmallDiskWith(t, self, size)
 }
 
-func openSmallDiskWith(t *testing.T, helper, size string) smallDisk {
+func openSmallDiskWith(t *testing.T, helper, size string, options ...process.Option) smallDisk {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("the process executor needs root")
@@ -36,7 +36,8 @@ func openSmallDiskWith(t *testing.T, helper, size string) smallDisk {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
-	return smallDisk{openWith(t, helper, dir, process.WithImages(sharedImages(t)), process.WithLayerBytes(1<<30))}
+	options = append([]process.Option{process.WithImages(sharedImages(t)), process.WithLayerBytes(1 << 30)}, options...)
+	return smallDisk{openWith(t, helper, dir, options...)}
 }
 
 // run starts a shell script in an image, with little memory for the cache of its files.

@@ -1,6 +1,7 @@
 package process_test
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"os"
@@ -31,6 +32,21 @@ func TestIdentityInOddImages(t *testing.T) {
 	conformance.IdentityBlocked(t, with(func(run string) error {
 		return errors.Join(os.Mkdir(run, 0o755), os.WriteFile(run+"/identity", nil, 0o644))
 	}), imageHost())
+}
+
+// shelled gives each image a shell of its own.
+type shelled struct{ images }
+
+func (s shelled) Get(ctx context.Context, spec executor.Spec) (process.Unpacked, error) {
+	img, err := s.images.Get(ctx, spec)
+	img.Shell = conformance.OwnShell
+	return img, err
+}
+
+func TestReloadInOwnShellOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	d := openSmallDiskWith(t, self, "64m", process.WithImages(shelled{sharedImages(t)}))
+	conformance.ReloadInOwnShell(t, d.opened, imageHost(), func() { d.fill(t) })
 }
 
 // BenchmarkStartIdentity measures what an identity adds to a start; see
