@@ -52,12 +52,13 @@ func TestRotationWarnsOfAChainWithPSS(t *testing.T) {
 	}
 }
 
-// stuckRotation is a cluster whose rotation waits for a node that is down.
+// stuckRotation is a cluster whose rotation waits for a node that is down, and for a restart.
 type stuckRotation struct{ api.ControlClient }
 
 func (stuckRotation) IdentityStatus(context.Context, *api.IdentityStatusRequest, ...grpc.CallOption) (*api.IdentityStatusReply, error) {
 	return &api.IdentityStatusReply{Ca: &api.WorkloadCA{Rotation: &api.IdentityRotation{}},
-		LateNodes: []*api.LateNode{{Hostname: "w1", Down: true}}}, nil
+		LateNodes: []*api.LateNode{{Hostname: "w1", Down: true}},
+		Services:  []*api.ServiceIdentity{{Name: "etcd", Awaited: 2, Exposed: 2, Obstacle: "etcd.1 is unhealthy"}, {Name: "cache", BundleUnread: 1}}}, nil
 }
 
 func TestRotateNamesTheLateNodes(t *testing.T) {
@@ -66,10 +67,26 @@ func TestRotateNamesTheLateNodes(t *testing.T) {
 		c := cli.New(nil, io.Discard, &notes)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		err := followIdentityRotation(ctx, c, &cli.Daemon{Control: stuckRotation{}}, false)
+		_, err := followIdentityRotation(ctx, c, &cli.Daemon{Control: stuckRotation{}}, false)
 		if warden.CodeOf(err) != warden.CodeTimeout || !strings.Contains(err.Error(), "w1 (down)") ||
 			strings.Count(notes.String(), "w1 (down)") != 1 {
 			t.Errorf("followIdentityRotation = %v after %q, want a timeout and one note that name the node", err, &notes)
 		}
+		for _, want := range []string{"restarts of etcd (held up: etcd.1 is unhealthy)", "have not read the new bundle: cache"} {
+			if !strings.Contains(notes.String(), want) {
+				t.Errorf("followIdentityRotation says %q, want %q", &notes, want)
+			}
+		}
 	})
+}
+
+func TestRestartStopsWaitingWhenItIsHeldUpOrOvertaken(t *testing.T) {
+	for asked, want := range map[uint64]warden.Code{0: warden.CodeUnavailable, 1: warden.CodeConflict} {
+		synctest.Test(t, func(t *testing.T) {
+			err := awaitOldTasks(t.Context(), &cli.Daemon{Control: stuckRotation{}}, map[string]string{"": "etcd"}, asked)
+			if warden.CodeOf(err) != want {
+				t.Errorf("awaitOldTasks(%d) = %v, want %s", asked, err, want)
+			}
+		})
+	}
 }
