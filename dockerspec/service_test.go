@@ -245,14 +245,16 @@ func TestZone(t *testing.T) {
 // A spec from a file says nothing about the settings that only Warden has.
 func TestUpdateKeepsWhatOnlyWardenHas(t *testing.T) {
 	const own = `zone:"pci" force:3 platforms:{image:"nginx:1" names:"linux/amd64/v3"} resources:{} restart:RESTART_ANY stop_grace_ns:10000000000 restart_delay_ns:5000000000
-		network:{mode:NETWORK_MODE_OWN} container:{confinement:CONFINEMENT_STRICT init:INIT_NEVER}`
+		network:{mode:NETWORK_MODE_OWN} container:{confinement:CONFINEMENT_STRICT init:INIT_NEVER}
+		identity:{on_change:ON_CHANGE_RESTART} reload_command:"CMD" reload_command:"reload"`
 	spec := func(target string, port int) *api.ServiceSpec {
 		return fromText(t, fmt.Sprintf(`name:"web" replicas:1 placement:{anti_affinities:"service==db" strategy:PLACEMENT_STRATEGY_BINPACK}
 			ports:{protocol:PROTOCOL_TCP mode:PUBLISH_INGRESS target:%d published:80 zones:"dmz"} task:{image:"nginx:1" %s
 			secrets:{secret_id:%q secret_name:"db" target:%q mode:0444 version:2}
-			configs:{secret_id:%q secret_name:"conf" target:"/conf" mode:0444 on_change:ON_CHANGE_SIGNAL signal:"SIGHUP" templated:true}}`, port, own, idOf("db"), target, idOf("conf")))
+			secrets:{secret_id:%q secret_name:"tls" target:"tls" mode:0444 on_change:ON_CHANGE_COMMAND}
+			configs:{secret_id:%q secret_name:"conf" target:"/conf" mode:0444 on_change:ON_CHANGE_SIGNAL signal:"SIGHUP" templated:true}}`, port, own, idOf("db"), target, idOf("tls"), idOf("conf")))
 	}
-	got := accept(t, webJSON(`"Secrets":[{"SecretName":"db","File":{"Name":"key","Mode":292}}],"Configs":[{"ConfigID":"`+idOf("conf")+`"}]`, "",
+	got := accept(t, webJSON(`"Secrets":[{"SecretName":"db","File":{"Name":"key","Mode":292}},{"SecretName":"tls"}],"Configs":[{"ConfigID":"`+idOf("conf")+`"}]`, "",
 		`"EndpointSpec":{"Ports":[{"TargetPort":8081,"PublishedPort":80}]}`), spec("db", 8080))
 	if want := spec("key", 8081); !proto.Equal(got, want) {
 		t.Errorf("the updated spec = %v, want %v", got, want)

@@ -55,21 +55,21 @@ func checkOverTLS(t *testing.T, m *bed.Host, image string) {
 	if err := os.WriteFile(conf, []byte(namingServer), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m.Ctl("swarm", "init")
+	m.Ctl("swarm", "init", "--availability", "active")
 	m.Ctl("config", "create", "nginx.conf", conf)
 	m.Ctl("network", "create", "back")
 	m.Ctl("zone", "update", "--host-network", "allow", "default")
 	// A task ends at the first check that fails or reaches another task, once nginx listens.
 	check := `[ "$(` + curl + `"https://$WARDEN_SLOT_NAME:8443")" = "$HOSTNAME" ]`
 	create := func(name string, flags ...string) {
-		args := append([]string{"service", "create", "--name", name, "--identity", "--config", "nginx.conf", "--hostname", "{{.Task.ID}}",
-			"--health-cmd", check, "--health-interval", "200ms", "--health-start-interval", "200ms", "--health-start-period", "5m",
-			"--health-retries", "1", "--update-order", "start-first", "--update-monitor", "1s"}, flags...)
+		args := append([]string{"service", "create", "--detach=false", "--name", name, "--identity", "--config", "nginx.conf",
+			"--hostname", "{{.Task.ID}}", "--health-cmd", check, "--health-interval", "200ms", "--health-start-interval", "200ms",
+			"--health-start-period", "5m", "--health-retries", "1", "--update-order", "start-first", "--update-monitor", "1s"}, flags...)
 		m.CtlFor(5*limit, append(args, image, "nginx", "-c", "/nginx.conf")...)
 	}
 	create("shop_web", "--network", "back")
 	create("shop_edge", "--network", "host", "--mode", "global")
-	m.CtlFor(5*limit, "service", "update", "--force", "shop_web")
+	m.CtlFor(5*limit, "service", "update", "--detach=false", "--force", "shop_web")
 	testcluster.NoFailedTask(t, m.Ctl("service", "ps", "shop_web", "shop_edge"))
 
 	_, said, _ := m.Try("service", "exec", "shop_web", "sh", "-c", curl+"https://localhost:8443")
