@@ -96,7 +96,8 @@ func (t *task) refresh(ctx context.Context) error {
 		t.stale = reportable(t.stale)
 	} else {
 		t.reload.placed = record.GetRefreshes()
-		if !reloadsFiles(record.GetSpec()) { // Otherwise the refresh counts when the command has succeeded.
+		// Otherwise the refresh counts when the command has succeeded.
+		if !reloadsFiles(record.GetSpec()) {
 			t.refreshes = t.reload.placed
 		}
 		if len(record.GetSpec().GetReloadCommand()) > 0 {

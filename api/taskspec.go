@@ -137,7 +137,8 @@ func (c OnChange) Word() string {
 	return c.String()
 }
 
-// IdentityWord is Word for the on_change of an identity, where users write "self" instead of "none".
+// IdentityWord is Word for the on_change of an identity, where users write "self" instead of
+// "none".
 func (c OnChange) IdentityWord() string {
 	if c == OnChange_ON_CHANGE_NONE {
 		return "self"

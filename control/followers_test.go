@@ -79,7 +79,8 @@ func (w identified) answer(who string, a *api.AnswerExposure) error {
 func (w identified) exposedBefore() uint64 { return w.store.View().Cluster().WorkloadCa.ExposedBefore }
 
 func TestFindingsOnUnreadFiles(t *testing.T) {
-	later, soon := time.Now().Add(13*time.Hour), time.Now().Add(11*time.Hour) // A sixth of the lifetime is 12 hours.
+	// A sixth of the lifetime is 12 hours.
+	later, soon := time.Now().Add(13*time.Hour), time.Now().Add(11*time.Hour)
 	hup := &api.TaskIdentity{Signal: "SIGHUP"}
 	all := &api.Reloading{ReadExpiresNs: soon.UnixNano(), BundleUnread: true, Unwatched: "no inotify"}
 	for name, c := range map[string]struct {

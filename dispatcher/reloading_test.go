@@ -15,7 +15,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A node's report on reloading is cut, and reaches the leader only when all managers know the field.
+// A node's report on reloading is cut, and reaches the leader only when all managers know the
+// field.
 func TestReloadingIsBoundedAndWaitsForTheManagers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mine := task('a', strings.Repeat("n", warden.IDLength))

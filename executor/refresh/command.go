@@ -70,7 +70,8 @@ func (c Command) Reload(ctx context.Context, command []string) (failure executor
 	err = c.inNotes(ctx, func(dir string) error {
 		failed := filepath.Join(dir, failedNote)
 		if failure.Reason != "" {
-			_ = os.WriteFile(failed, []byte(failure.Reason), 0o600) // The next run finds the failure again.
+			// The next run finds the failure again.
+			_ = os.WriteFile(failed, []byte(failure.Reason), 0o600)
 			return nil
 		}
 		return cmp.Or(unlessMissing(os.Remove(failed)), unlessMissing(os.Remove(filepath.Join(dir, triedNote))))

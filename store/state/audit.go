@@ -8,8 +8,8 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/internal/keys/firstfiles"
 	"warden/audit"
+	"warden/internal/keys/firstfiles"
 	"warden/policy"
 	"warden/store/state/internal/describe"
 )

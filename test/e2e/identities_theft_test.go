@@ -15,7 +15,9 @@ func TestTasksThatMayTrustAStolenCAStayListed(t *testing.T) {
 		w.Ctl(strings.Fields(createInPCI + "--name " + name +
 			" --identity-files " + files + " host sleep 1000")...)
 	}
-	tasks := func(service string) string { return m.Ctl("service", "ps", "-q", "--filter", "desired-state=running", service) }
+	tasks := func(service string) string {
+		return m.Ctl("service", "ps", "-q", "--filter", "desired-state=running", service)
+	}
 	cache, proxy := tasks("cache"), tasks("proxy")
 
 	_, stderr, _ := m.Try("identity", "rotate", "--overlap", "1h")
@@ -35,7 +37,8 @@ func TestTasksThatMayTrustAStolenCAStayListed(t *testing.T) {
 	}
 	wantWords(t, "the audit log", m.Ctl("audit", "ls", "--operator", "dana"), "vouch for service", "restart exposed tasks")
 
-	// After the next theft, the command waits for the rotation, and the earlier word counts no more.
+	// After the next theft, the command waits for the rotation, and the earlier word counts no
+	// more.
 	wantWords(t, "a detached rotation", m.Ctl("identity", "rotate", "--compromised", "--detach"), "A thief can use the old CA")
 	w.signs(0, "cache\nproxy", "identity restart")
 	testcluster.NoFailedTask(t, m.Ctl("service", "ps", "cache", "proxy"))

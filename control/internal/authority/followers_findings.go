@@ -28,7 +28,8 @@ func ReportFollowers(r report.Status, v *store.View, now time.Time) {
 		unread := slices.Concat(f.unreadSVID(v, now), f.unreadBundle(v, now))
 		if !firstfiles.Restartable(f.service) {
 			for _, one := range unread {
-				delete(one.About, finding.Service) // Clients then offer the advice, and not the remedy.
+				// Clients then offer the advice, and not the remedy.
+				delete(one.About, finding.Service)
 			}
 		}
 		found.Join(f.heldRestart(v, now), unread, f.nodeTroubles())

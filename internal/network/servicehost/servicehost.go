@@ -48,8 +48,8 @@ func Of(service string) string {
 	return strings.Join(parts, ".") + "." + Domain
 }
 
-// OfTask returns the name of the task's slot, such as x--2.api.shop.svc.warden.internal. Without the
-// mark, that would be the host name of the service shop_api_2.
+// OfTask returns the name of the task's slot, such as x--2.api.shop.svc.warden.internal. Without
+// the mark, that would be the host name of the service shop_api_2.
 func OfTask(t *api.Task) string { return mark + Slot(t) + "." + Of(t.GetServiceName()) }
 
 // Slot returns the task's slot as names have it. As in Docker, the node's ID takes the place of the

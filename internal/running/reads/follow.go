@@ -26,7 +26,8 @@ type Report struct {
 }
 
 // Follow calls tell with the task's report, at once and whenever the report may have changed. It
-// calls again when Unsure has become true. It returns when ctx ends, or if the task has no identity.
+// calls again when Unsure has become true. It returns when ctx ends, or if the task has no
+// identity.
 func (t *Task) Follow(ctx context.Context, task executor.Visitable, tell func(Report), again func()) {
 	for {
 		next, err := t.Look(ctx, task, tell, again)
@@ -75,7 +76,8 @@ func (t *Task) resume(current executor.IdentityVersion, notes string) error {
 		t.adopted = false
 		t.saved, _ = os.ReadFile(filepath.Join(notes, noteFile))
 		if json.Unmarshal(t.saved, &t.note) != nil {
-			t.note = note{} // The daemon that started the task has seen no read, or was too old to watch.
+			// The daemon that started the task has seen no read, or was too old to watch.
+			t.note = note{}
 		}
 	}
 	t.trouble = t.watch(current)

@@ -83,7 +83,8 @@ func (w *Watcher) remove(t *Task, number uint64) {
 			return false
 		}
 		if lives {
-			_, _ = unix.InotifyRmWatch(w.fd, uint32(wd)) // The kernel may just have removed the watch.
+			// The kernel may just have removed the watch.
+			_, _ = unix.InotifyRmWatch(w.fd, uint32(wd))
 			delete(w.watches, wd)
 		}
 		return true

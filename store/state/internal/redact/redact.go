@@ -75,7 +75,8 @@ func Cluster(c *api.Cluster) *api.Cluster {
 func Task(spec *api.TaskSpec) *api.TaskSpec {
 	out := api.Shallow(spec)
 	out.Command, out.Env = hideAfter(0, spec.Command), nil
-	out.ReloadCommand = hideAfter(1, spec.ReloadCommand) // The first word is the form of the command.
+	// The first word is the form of the command.
+	out.ReloadCommand = hideAfter(1, spec.ReloadCommand)
 	for _, variable := range spec.Env {
 		name, _, _ := strings.Cut(variable, "=")
 		out.Env = append(out.Env, name+"="+Value)
