@@ -95,7 +95,7 @@ func laterSteps(v *store.View, e *eviction, compromised bool, now time.Time) (st
 	}
 	if v.Cluster().GetWorkloadCa() != nil && identity.Exposes(e.tombstone) {
 		if v.ApplyVersion() >= warden.ReloadVersion {
-			steps = append(steps, "Replace the tasks that trust the old CA: `wardenctl identity restart`")
+			steps = append(steps, "Once the workload CA is replaced, run `wardenctl identity restart`.")
 		}
 		steps = append(steps, "Give outside programs the new `wardenctl identity bundle`.")
 	}
