@@ -57,7 +57,7 @@ func TestSensitiveFieldsAreHidden(t *testing.T) {
 		}
 		for role, want := range map[string]bool{"viewer": false, "deployer": true} {
 			v := *New().View()
-			v.sight = &sight{view: extent{all: true}, read: extent{all: want}}
+			v.sight = &sight{view: extent{all: true}, logs: extent{all: want}, read: extent{all: want}}
 			data, err := proto.Marshal(v.Shown(Wrap(v.sight.redacted(v.db, record).(Record))))
 			if err != nil {
 				t.Fatal(err)

@@ -43,15 +43,16 @@ func identityRotateCommand(c *cli.Run) *cobra.Command {
 Tasks trust each other throughout if their programs load the new files. Steps 2 and 3 wait for the restarts of services with
 "--identity-files on-change=restart". Any other program that reads its files only once refuses the new CA.
 
-The overlap gives programs outside the cluster time to fetch the new bundle, and outside hosts time to get a new certificate. It
-gives you time to mend the services that "identity status" names because they have not read the bundle. During step 1, running the
-command again only changes the overlap.
-
 Use --compromised if an attacker may have the key of the CA or of a certificate. There is no overlap then, and each step waits
 only a minute for late nodes, and not for restarts. Running programs may still trust the old CA afterwards, so follow with
 "wardenctl identity restart".
 
-With an overlap of up to a minute, the command waits until the old CA has left the bundle. Ctrl-C ends only the wait.`,
+With an overlap of up to a minute, the command waits until the old CA has left the bundle. Ctrl-C ends only the wait.
+
+# The overlap
+The overlap gives programs outside the cluster time to fetch the new bundle, and outside hosts time to get a new certificate. It
+gives you time to mend the services that "identity status" names because they have not read the bundle. During step 1, running the
+command again only changes the overlap.`,
 		Example: "  wardenctl identity rotate\n  wardenctl identity rotate --overlap 1h\n" +
 			"  wardenctl identity rotate --compromised && wardenctl identity restart",
 		Args: opt.Takes(0, 0),
