@@ -96,7 +96,7 @@ func (t *task) refresh(ctx context.Context) error {
 		t.stale = reportable(t.stale)
 	} else {
 		t.reload.placed = record.GetRefreshes()
-		// Otherwise the refresh counts when the command has succeeded.
+		// If a file asks for the reload command, the refresh counts when the command has succeeded.
 		if !reloadsFiles(record.GetSpec()) {
 			t.refreshes = t.reload.placed
 		}

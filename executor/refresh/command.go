@@ -70,7 +70,7 @@ func (c Command) Reload(ctx context.Context, command []string) (failure executor
 	err = c.inNotes(ctx, func(dir string) error {
 		failed := filepath.Join(dir, failedNote)
 		if failure.Reason != "" {
-			// The next run finds the failure again.
+			// If the write fails, a restarted daemon learns of the failure from its next run.
 			_ = os.WriteFile(failed, []byte(failure.Reason), 0o600)
 			return nil
 		}
