@@ -16,7 +16,10 @@ import (
 )
 
 // files lists the watched files. A program that reads key.pem also reads svid.pem.
-var files = map[string]kind{"svid.pem": svid, "combined.pem": svid, "keystore.p12": svid, "bundle.pem": bundle, "truststore.p12": bundle}
+var files = map[string]kind{
+	"svid.pem": svid, "combined.pem": svid, "keystore.p12": svid, "pgjdbc.p12": svid,
+	"bundle.pem": bundle, "truststore.p12": bundle,
+}
 
 // Watcher watches the tasks of one node. It has an inotify instance and a goroutine while it
 // watches any task. The zero value is ready. Safe for concurrent use.

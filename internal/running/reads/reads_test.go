@@ -106,6 +106,20 @@ func (f *folder) restart() {
 	f.look()
 }
 
+// TestEachFormatCounts wants a read of any file with the certificate to count as a read of the
+// SVID.
+func TestEachFormatCounts(t *testing.T) {
+	for _, name := range []string{"svid.pem", "combined.pem", "keystore.p12", "pgjdbc.p12"} {
+		t.Run(name, func(t *testing.T) {
+			f := start(t)
+			f.Prompted(f.publish("s1", "a"))
+			f.reads(name)
+			f.Prompted(f.publish("s2", "a"))
+			f.finds(time.Hour, "s1")
+		})
+	}
+}
+
 func TestFindings(t *testing.T) {
 	f := start(t)
 	f.Prompted(f.publish("s1", "ab"))

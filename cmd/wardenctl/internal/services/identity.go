@@ -20,8 +20,8 @@ const taskIdentityHelp = `
 
 # Identity
 With --identity, each task gets a certificate for its service's name and host name, such as shop_api and api.shop.svc.warden.internal.
-Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem, combined.pem, keystore.p12, truststore.p12
-and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `. The certificate also has the name of the task's slot, such as
+Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem, combined.pem, keystore.p12, pgjdbc.p12,
+truststore.p12 and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `. The certificate also has the name of the task's slot, such as
 x--2.api.shop.svc.warden.internal. The task finds that name in WARDEN_SLOT_NAME, and a health check over TLS can call it.
 
 Many programs read these files only once. --identity-files on-change=WAY says how the program comes to use new files: signal:HUP sends a

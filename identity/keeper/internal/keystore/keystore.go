@@ -17,12 +17,12 @@ import (
 	"warden/internal/sensitive"
 )
 
-// password opens keystore.p12. Java reads no key that lacks a password. The password is public, and
-// only the mode of the file protects the key.
+// password opens the key stores. Java reads no key that lacks a password. The password is public,
+// and only the mode of a file protects the key.
 const password = "changeit"
 
-// Derive returns combined.pem, keystore.p12 and truststore.p12. The caller wipes their data.
-// Errors: CodeInvalid. No error quotes the key.
+// Derive returns combined.pem, keystore.p12, pgjdbc.p12 and truststore.p12. The caller wipes their
+// data. Errors: CodeInvalid. No error quotes the key.
 func Derive(id executor.IdentityFiles) (files []executor.DerivedFile, err error) {
 	err = id.Key.Use(func(key []byte) error {
 		trust, err := trustStore(id.Bundle)
@@ -33,9 +33,14 @@ func Derive(id executor.IdentityFiles) (files []executor.DerivedFile, err error)
 		if err != nil {
 			return err
 		}
+		named, err := withUserAlias(keys)
+		if err != nil {
+			return err
+		}
 		files = []executor.DerivedFile{
 			{Name: "combined.pem", Data: sensitive.New(slices.Concat(id.SVID, key))},
 			{Name: "keystore.p12", Data: sensitive.New(keys)},
+			{Name: "pgjdbc.p12", Data: sensitive.New(named)},
 			{Name: "truststore.p12", Data: sensitive.New(trust), Public: true},
 		}
 		return nil

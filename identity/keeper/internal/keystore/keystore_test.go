@@ -57,8 +57,10 @@ func TestDerive(t *testing.T) {
 	if out := run(list + "truststore.p12"); strings.Count(string(out), "trustedCertEntry") != 2 {
 		t.Errorf("keytool lists\n%s\nwant two trusted CAs", out)
 	}
-	if out := run(list + "keystore.p12 -alias 1"); !strings.Contains(string(out), "PrivateKeyEntry") {
-		t.Errorf("keytool lists\n%s\nwant a key", out)
+	for _, entry := range []string{"keystore.p12 -alias 1", "pgjdbc.p12 -alias user"} {
+		if out := run(list + entry); !strings.Contains(string(out), "PrivateKeyEntry") {
+			t.Errorf("keytool lists %s as\n%s\nwant a key", entry, out)
+		}
 	}
 
 	id.Key = sensitive.New(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte("damaged")}))
