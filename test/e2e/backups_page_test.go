@@ -40,7 +40,7 @@ func awaitPasswords(t *testing.T, n int, value string, hosts ...*bed.Host) (got 
 }
 
 // shell runs a command line on the host, and ends the test if the command fails.
-func shell(t *testing.T, h *bed.Host, dir, line string) string {
+func shell(t testing.TB, h *bed.Host, dir, line string) string {
 	t.Helper()
 	out, err := h.Shell(dir, line)
 	if err != nil {

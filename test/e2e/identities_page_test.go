@@ -47,7 +47,7 @@ func TestIdentitiesPage(t *testing.T) {
 }
 
 // initProdServer starts a cluster on m, which then runs the tasks of the hardened zone prod.
-func initProdServer(t *testing.T, m *bed.Host) {
+func initProdServer(t testing.TB, m *bed.Host) {
 	t.Helper()
 	m.Ctl("swarm", "init", "--production", "--availability", "active", "--keep", filepath.Join(t.TempDir(), "keep"))
 }
@@ -76,6 +76,9 @@ func runIdentitiesExample(t *testing.T, m *bed.Host, image, create string) {
 		return nil
 	}
 	testcluster.Await(t, 5*limit, calls)
+	if image != exampleImage {
+		return // Without an engine, TestProgramsFollow takes these servers through rotations.
+	}
 
 	// Once the clients have only the new CA, a call succeeds only if the server has reloaded both
 	// its certificate and its bundle.
@@ -96,7 +99,7 @@ func runIdentitiesExample(t *testing.T, m *bed.Host, image, create string) {
 
 // identitiesBlock returns the code block of docs/run/identities.md that follows the words and a
 // colon.
-func identitiesBlock(t *testing.T, words string) string {
+func identitiesBlock(t testing.TB, words string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/run/identities.md")
 	block := regexp.MustCompile(regexp.QuoteMeta(words) + ":\n\n```\\w*\n([^`]+)```").FindSubmatch(page)
@@ -108,7 +111,7 @@ func identitiesBlock(t *testing.T, words string) string {
 
 // exampleArchive writes an image of package conformance as `docker save` does, under the name
 // exampleImage. It returns the path of the file.
-func exampleArchive(t *testing.T, recipe string) string {
+func exampleArchive(t testing.TB, recipe string) string {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()

@@ -17,7 +17,7 @@ import (
 
 // pageCommands returns the arguments of the wardenctl commands in the first code block after a
 // heading of docs/run/networks.md.
-func pageCommands(t *testing.T, heading string) (commands [][]string) {
+func pageCommands(t testing.TB, heading string) (commands [][]string) {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/run/networks.md")
 	if err != nil {
@@ -135,9 +135,11 @@ func TestEtcdFindsItsPeers(t *testing.T) {
 	m.Ctl("secret", "create", "Last_Word", value)
 	m.Ctl("config", "create", "Notes", value)
 	m.Ctl("network", "create", "--zone", "prod", "Extra")
-	const prelude = `export ETCDCTL_ENDPOINTS=etcd:2379; retry() { until "$@"; do sleep 0.5; done; }; `
+	const prelude = `cd /run/identity/current
+		export ETCDCTL_ENDPOINTS=https://etcd:2379 ETCDCTL_CERT=svid.pem ETCDCTL_KEY=key.pem ETCDCTL_CACERT=bundle.pem
+		retry() { until "$@"; do sleep 0.5; done; }; `
 	m.Ctl("service", "create", "--zone", "prod", "--name", "Client", "--network", "kv", "--network", "name=Extra,alias=Me",
-		"--secret", "Last_Word", "--config", "source=Notes,target=/etc/notes",
+		"--identity", "--secret", "Last_Word", "--config", "source=Notes,target=/etc/notes",
 		"--constraint", "node.hostname=="+workers[0].Name, "--stop-grace-period", "5m", "host", "sh", "-c", prelude+`
 		stop() {
 			retry sh -c 'etcdctl get removed | grep -q yes'
@@ -146,8 +148,10 @@ func TestEtcdFindsItsPeers(t *testing.T) {
 			exit
 		}
 		trap stop TERM
-		member=$(getent hosts $(getent hosts etcd-2 | cut -d' ' -f1) | awk '{print $2}')
-		retry env ETCDCTL_ENDPOINTS=${member%.kv}:2379 etcdctl put greeting hello
+		slot=x--2.etcd.svc.warden.internal
+		retry env ETCDCTL_ENDPOINTS=https://$slot:2379 etcdctl put greeting hello
+		member=$(getent hosts $(getent hosts $slot | cut -d' ' -f1) | awk '{print $2}')
+		retry getent hosts ${member%.kv} >/dev/null
 		retry getent hosts me.extra >/dev/null
 		echo "$member is one of $(getent hosts tasks.all.etcd | wc -l)"
 		while :; do sleep 60 & wait; done`)
@@ -158,7 +162,7 @@ func TestEtcdFindsItsPeers(t *testing.T) {
 	m.Ctl("config", "rm", "Notes")
 	m.Ctl("network", "rm", "Extra")
 	m.Ctl("service", "create", "--detach", "--zone", "prod", "--name", "reader", "--network", "kv", "--mode", "replicated-job",
-		"host", "sh", "-c", prelude+`retry etcdctl put removed yes; retry sh -c 'etcdctl get last | grep farewell'`)
+		"--identity", "host", "sh", "-c", prelude+`retry etcdctl put removed yes; retry sh -c 'etcdctl get last | grep farewell'`)
 	testcluster.AwaitOutput(t, m, "farewell farewell\n", "service", "logs", "--raw", "reader")
 	if out := m.Ctl("node", "rm", "--force", "--compromised", workers[0].Name); !strings.Contains(out, "Last_Word") {
 		t.Errorf("node rm --compromised = %q, want the removed secret among those that the node had", out)
