@@ -92,3 +92,21 @@ func TestChangesOfTheCAMarkTasks(t *testing.T) {
 		})
 	}
 }
+
+// Older managers did not record that a removed manager knows the key of the CA that is leaving.
+func TestUpgradeDuringARotationKeepsTheExposure(t *testing.T) {
+	cluster := storetest.WithWorkloadCA(t, storetest.Cluster(warden.NewID()))
+	cluster.ApplyVersion = warden.ReloadVersion - 1
+	gone := &api.Tombstone{Id: warden.NewID(), Meta: &api.Meta{Version: 1, Index: 2}, WasManager: true}
+	removed := []*api.Tombstone{gone}
+	if err := identity.Start(cluster, identity.Due(cluster.WorkloadCa, removed, time.Now()), removed, 2, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	s := storetest.New(t, store.Wrap(cluster), store.Wrap(gone))
+	next := api.Clone(s.View().Cluster())
+	next.ApplyVersion = warden.ReloadVersion
+	storetest.Propose(t, s, store.Put(next, next.GetMeta().GetVersion()))
+	if r := s.View().Cluster().WorkloadCa.Rotation; !r.KeyKnown {
+		t.Errorf("the rotation after the upgrade = %v, want one whose key is known", r)
+	}
+}

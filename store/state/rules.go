@@ -206,7 +206,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 			return err
 		}
 	}
-	markOutdatedTasks(x, old.GetWorkloadCa(), next.GetWorkloadCa())
+	markOutdatedTasks(x, old, next)
 	next.DekChangedNs = old.GetDekChangedNs()
 	if next.GetDekGeneration() != old.GetDekGeneration() {
 		next.DekChangedNs = x.now

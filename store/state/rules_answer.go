@@ -18,6 +18,7 @@ func keepAnswers(x *tx, old, next *api.Service) {
 
 // answerExposure applies the operation. The service keeps its version, its update and its previous
 // spec. A restart takes an earlier vouching back, so that the tasks are listed until they are gone.
+// Vouching ends an earlier restart.
 func answerExposure(x *tx, a *api.AnswerExposure) error {
 	op := "answering the theft of a workload CA for service " + warden.Clip(a.GetServiceId())
 	old := x.service(a.GetServiceId())
@@ -38,6 +39,9 @@ func answerExposure(x *tx, a *api.AnswerExposure) error {
 	next.VouchedBefore = max(old.GetVouchedBefore(), a.GetVouchedBefore())
 	if a.GetRestartBefore() >= next.VouchedBefore {
 		next.VouchedBefore = 0
+	}
+	if a.GetVouchedBefore() >= next.RestartBefore {
+		next.RestartBefore = 0
 	}
 	x.amend(api.Kind_KIND_SERVICE, next)
 	return nil

@@ -35,15 +35,20 @@ func ruleTrustDomain(x *tx, old, next *api.Cluster) error {
 }
 
 // markOutdatedTasks sets the fields of the workload CA that say which tasks a change of the CA has
-// left behind. Both arguments may be nil.
-func markOutdatedTasks(x *tx, old, next *api.WorkloadCA) {
-	if next == nil || x.version() < warden.ReloadVersion {
+// left behind.
+func markOutdatedTasks(x *tx, before, after *api.Cluster) {
+	old, next := before.GetWorkloadCa(), after.GetWorkloadCa()
+	if next == nil || after.GetApplyVersion() < warden.ReloadVersion {
 		return
+	}
+	handled := old.GetRemovalsIndex()
+	if before.GetApplyVersion() < warden.ReloadVersion { // Any removal may have started the rotation.
+		handled = 0
 	}
 	next.OutdatedBefore, next.DistrustedBefore, next.ExposedBefore = old.GetOutdatedBefore(), old.GetDistrustedBefore(), old.GetExposedBefore()
 	was, is := old.GetRotation(), next.GetRotation()
 	if is != nil {
-		is.KeyKnown = was.GetKeyKnown() || managerRemoved(x, old.GetRemovalsIndex(), next.GetRemovalsIndex())
+		is.KeyKnown = was.GetKeyKnown() || managerRemoved(x, handled, next.GetRemovalsIndex())
 	}
 	newSigner := !bytes.Equal(old.GetCert(), next.GetCert())
 	// Only a restore and a new trust domain bring a CA that was never announced.
