@@ -60,6 +60,7 @@ func (r *roster) holdsFor(w *want) bool {
 	was, is := r.want.service.GetUpdateStatus(), w.service.GetUpdateStatus()
 	return was.GetState() == is.GetState() && was.GetStartedNs() == is.GetStartedNs() &&
 		r.want.service.GetSpec().GetMode() == w.service.GetSpec().GetMode() &&
+		r.want.service.GetRestartBefore() == w.service.GetRestartBefore() &&
 		proto.Equal(r.want.spec, w.spec) && proto.Equal(r.want.policy, w.policy)
 }
 
@@ -128,7 +129,7 @@ func shouldRun(t *api.Task) bool { return t.GetDesiredState() < api.TaskState_TA
 // depends on the nodes of all slots; see rebalance and beside. Nor can they if time or a new CA may
 // call for a restart.
 func slotBySlot(s *api.Service) bool {
-	if firstfiles.Restarts(s) {
+	if firstfiles.ServiceAsks(s) {
 		return false
 	}
 	spec, update := s.GetSpec(), s.GetUpdateStatus()
@@ -138,11 +139,11 @@ func slotBySlot(s *api.Service) bool {
 }
 
 // concernsAll reports whether the task requires a pass over all slots. It does if its node has
-// another slot of a global service, if it fails an update, or if it is outdated without an update.
+// another slot of a global service, if it needs a restart, if it fails an update, or if it is outdated without an update.
 // So does an absent task during an update, because roll then searches all slots for older secrets.
 func (r *roster) concernsAll(judge *reconciler, w *want, t *api.Task) bool {
 	switch {
-	case shouldRun(t) && r.covered[t.GetOnlyNode()]:
+	case shouldRun(t) && r.covered[t.GetOnlyNode()], judge.restartNeed(w, t) != firstfiles.None:
 		return true
 	case w.service.GetUpdateStatus().GetState().Ongoing():
 		return !w.service.GetSpec().GetMode().Job() && judge.failsUpdate(w, t) ||

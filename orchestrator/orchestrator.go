@@ -288,7 +288,7 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 		// The workload CA or the lifetime of SVIDs may have changed.
 		case api.Kind_KIND_CLUSTER:
 			for _, s := range v.Services() {
-				if firstfiles.Restarts(s) {
+				if firstfiles.ServiceAsks(s) {
 					todo.service(s.GetId())
 				}
 			}

@@ -331,9 +331,15 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 		r.pair(w, &slots[i])
 	}
 	used, vacated := r.inUse(w, slots), 0
+	away := 0 // for a global service, the slots whose node is down
 	if s.GetSpec().GetMode().Global() {
 		used, nodes = r.perNode(w, slots, used)
 		replicas = len(used) + len(nodes)
+		for i := range slots {
+			if slots[i].vacated() {
+				away++
+			}
+		}
 	} else {
 		used = r.scaleDown(w, used, replicas)
 		used, vacated = r.reserve(w, slots, used, replicas-len(used))
@@ -348,7 +354,7 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	}
 	r.rebalance(w, used)
 	r.roll(w, used, replicas, vacated)
-	r.restartForIdentity(w, used, replicas)
+	r.restartForIdentity(w, used, replicas+away)
 	for _, x := range used {
 		r.refresh(w, x.current)
 		r.refresh(w, x.older)
@@ -492,6 +498,9 @@ func (r *reconciler) keep(w *want, x *slot) {
 			r.rolling[w.service.GetId()] = true
 		}
 		fresh.StartAfterNs, fresh.Restarts, fresh.Attempts, fresh.AttemptsSinceNs = again.after, again.row, again.attempts, again.since
+		if again.row > 0 && w.failsRestart(old) {
+			fresh.RestartsOn = old.GetRestartsOn()
+		}
 		next := "the next run"
 		if again.row > 0 {
 			next = fmt.Sprintf("restart %d", again.row)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"warden"
 	"warden/api"
 	"warden/internal/keys/firstfiles"
 )
@@ -19,6 +20,10 @@ const restartedForIdentity = "restarted to load a new identity"
 
 // fitRetry is how long a restart waits before it looks again for nodes for its successors.
 const fitRetry = 30 * time.Second
+
+// spareCandidates is how many slots a pass tries beyond those that it may restart, in case some
+// successors find no node.
+const spareCandidates = 16
 
 // restartNeed returns how urgently the task must be restarted, and reconciles the service again
 // when that need rises.
@@ -41,42 +46,47 @@ type dueSlot struct {
 	need firstfiles.Need
 }
 
-// restartForIdentity replaces the tasks whose first identity is outdated. replicas is the number of
-// slots that the service should have.
+// restartForIdentity replaces the tasks whose first identity is outdated. members is the number of
+// slots that the service should have, including those on nodes that are down.
 //
 // It follows the service's update policy, but takes only a minority of the slots down, so that a
 // quorum stays. Tasks that are cut off go all at once, because a successor could not join them.
-// Failing slots pause the restart of all tasks but those that trust a stolen CA. No task is stopped
-// whose successor would find no node.
-func (r *reconciler) restartForIdentity(w *want, used []*slot, replicas int) {
-	if !firstfiles.Restarts(w.service) {
+// Failing successors pause the restart of all tasks but those whose stolen CA has left. No task is
+// stopped whose successor would find no node.
+func (r *reconciler) restartForIdentity(w *want, used []*slot, members int) {
+	if !firstfiles.ServiceAsks(w.service) && w.service.GetRestartBefore() == 0 {
 		return
 	}
 	due := r.dueSlots(w, used)
 	if len(due) == 0 {
 		return
 	}
-	down := r.countDown(w, used, replicas)
-	pauses := !w.tolerates(down.failing)
-	var allowed []dueSlot
+	room, pauses := r.restartRoom(w, used, members, due[0].need >= firstfiles.Late)
+	var free, costly []dueSlot // The restart of a free slot takes nothing away that works.
 	for _, x := range due {
-		isFree := x.need >= firstfiles.CutOff || !x.current.Serves()
-		if x.need == firstfiles.Unsafe || (!pauses && (isFree || down.room(w, replicas, x.need) > 0)) {
-			allowed = append(allowed, x)
+		// The successors may be failing because they cannot join such a task.
+		if pauses && firstfiles.Withdrawn(r.cluster.settings.GetWorkloadCa(), x.current) {
+			x.need = firstfiles.Unsafe
+		}
+		switch {
+		case pauses && x.need < firstfiles.Unsafe:
+		case x.need >= firstfiles.CutOff || !x.current.Serves():
+			free = append(free, x)
+		case room > 0 && len(costly) < room+spareCandidates:
+			costly = append(costly, x)
 		}
 	}
-	for _, x := range r.withSuccessors(w, allowed) {
-		if x.need < firstfiles.CutOff && x.current.Serves() {
-			if down.room(w, replicas, x.need) <= 0 {
-				continue
-			}
-			down.starting++
-		}
-		r.restartSlot(w, used, x)
+	// Free slots go first. The next pass counts their successors before it stops a working task.
+	if free = r.withSuccessors(w, free); len(free) > 0 {
+		r.restartSlots(w, free)
+		return
 	}
+	costly = r.withSuccessors(w, costly)
+	r.restartSlots(w, costly[:min(len(costly), max(room, 0))])
 }
 
-// dueSlots returns the slots that need a restart and can have one, the most urgent first.
+// dueSlots returns the slots that need a restart and can have one. The most urgent come first, and
+// among them those whose successor can return to the same node.
 func (r *reconciler) dueSlots(w *want, used []*slot) (due []dueSlot) {
 	for _, x := range used {
 		need := r.restartNeed(w, x.current)
@@ -89,13 +99,34 @@ func (r *reconciler) dueSlots(w *want, used []*slot) (due []dueSlot) {
 			due = append(due, dueSlot{x, need})
 		}
 	}
-	slices.SortStableFunc(due, func(a, b dueSlot) int { return cmp.Compare(b.need, a.need) })
+	mustLeave := func(x dueSlot) bool { return !r.cluster.welcomes(x.current.GetNodeId()) }
+	slices.SortStableFunc(due, func(a, b dueSlot) int {
+		return cmp.Or(cmp.Compare(b.need, a.need), compareBool(mustLeave(a), mustLeave(b)))
+	})
 	return due
 }
 
 func (r *reconciler) isReachable(t *api.Task) bool {
 	n := r.cluster.host(t.GetNodeId())
 	return n != nil && n.Ready
+}
+
+// welcomes reports whether a restarted task should return to the node.
+func (c *cluster) welcomes(nodeID string) bool {
+	n := c.host(nodeID)
+	return n != nil && n.Active && !n.Moving && n.ShortDisk == ""
+}
+
+// goesHome reports whether a waiting task restarts another task, and should get that task's node.
+// A task that follows a failed successor has no such preference.
+func (c *cluster) goesHome(t *api.Task) bool {
+	return t.GetRestartsOn() != "" && t.GetRestarts() == 0 && c.welcomes(t.GetRestartsOn())
+}
+
+// failsRestart reports whether an ended task is the successor in a restart, and has not run long
+// enough to prove itself.
+func (w *want) failsRestart(t *api.Task) bool {
+	return t.GetRestartsOn() != "" && ran(t) <= max(w.policy.Monitor(), warden.RestartDelayMax)
 }
 
 // mayRestart reports whether the slot's task may be replaced by one with the wanted spec. A task
@@ -111,46 +142,43 @@ func (w *want) mayRestart(x *slot, need firstfiles.Need) bool {
 	return need >= firstfiles.CutOff
 }
 
-// downSlots counts the slots of a service that a restart cannot rely on.
-type downSlots struct {
-	starting int // the task is starting, or has yet to outlast the monitor period and the delay
-	failing  int // the task has failed, or replaces failed tasks and has not proven itself
-	lacking  int // the slot has no reachable node, for a reason other than a restart
-}
-
-func (r *reconciler) countDown(w *want, used []*slot, replicas int) downSlots {
-	down := downSlots{lacking: replicas - len(used)}
+// restartRoom returns how many more working tasks may stop, and whether failing successors pause
+// the restart. isLate says that a certificate is about to expire. The restart then ignores the
+// policy's parallelism and delay, and the slots that are down for other reasons.
+func (r *reconciler) restartRoom(w *want, used []*slot, members int, isLate bool) (room int, pauses bool) {
+	rest := max(int64(w.policy.Monitor()), w.policy.GetDelayNs())
+	if isLate {
+		rest = int64(w.policy.Monitor())
+	}
+	starting, failing, lacking := 0, 0, members-len(used)
 	for _, x := range used {
 		t := x.current
-		provenAt := max(w.monitoredUntil(t), t.GetRunningNs()+w.policy.GetDelayNs(), steadyAt(w.spec, t))
+		provenAt := max(t.GetRunningNs()+rest, steadyAt(w.spec, t))
 		if t.Serves() && provenAt > r.in.Now {
 			r.wake(w.service, provenAt)
 		}
+		isSuccessor, hasEnded := t.GetRestartsOn() != "", t.GetStatus().GetState().Ended()
 		switch {
 		case x.up && !t.Serves(): // The task has done its work.
-		case (t.Holds() && !r.isReachable(t)) || (foundNoNode(t) && t.GetRestartsOn() == ""):
-			down.lacking++
+		case t.Holds() && !r.isReachable(t):
+			lacking++
 		case t.Serves() && provenAt <= r.in.Now:
-		case t.GetRestarts() > 0 || t.GetStatus().GetState().Ended():
-			down.failing++
+		case hasEnded && w.failsRestart(t), !hasEnded && isSuccessor && (t.GetRestarts() > 0 || r.late(w, t)):
+			failing++
+		case hasEnded, t.GetRestarts() > 0, !isSuccessor && (foundNoNode(t) || r.late(w, t)):
+			lacking++
 		default:
-			down.starting++
+			starting++
 		}
 	}
-	return down
-}
-
-// room returns how many more working tasks may stop. Shortly before its certificate expires, a task
-// is restarted even if the missing slots then cost the quorum for a moment.
-func (d downSlots) room(w *want, replicas int, need firstfiles.Need) int {
-	room := max(1, (replicas-1)/2) - d.starting
-	if need < firstfiles.Late {
-		room -= d.failing + d.lacking
+	room = max(1, (members-1)/2) - starting
+	if !isLate {
+		room -= failing + lacking
 	}
-	if atOnce := int(w.policy.AtOnce()); atOnce > 0 {
-		room = min(room, atOnce-d.starting)
+	if atOnce := int(w.policy.AtOnce()); atOnce > 0 && !isLate {
+		room = min(room, atOnce-starting)
 	}
-	return room
+	return room, !w.tolerates(failing)
 }
 
 // withSuccessors returns those of the slots for which a new task would find a node.
@@ -158,11 +186,7 @@ func (r *reconciler) withSuccessors(w *want, due []dueSlot) (fit []dueSlot) {
 	if len(due) == 0 || r.cluster.forbidden(w.service.GetSpec().GetName(), w.spec) != "" {
 		return nil
 	}
-	old := make([]*api.Task, len(due))
-	for i, x := range due {
-		old[i] = x.current
-	}
-	for i, fits := range r.trySuccessors(w, r.cluster.present(), old, true) {
+	for i, fits := range r.findNodes(stopped(r.cluster.present(), currentTasks(due)), r.restarters(w, due)) {
 		if fits {
 			fit = append(fit, due[i])
 		}
@@ -173,14 +197,36 @@ func (r *reconciler) withSuccessors(w *want, due []dueSlot) (fit []dueSlot) {
 	return fit
 }
 
-// restartSlot gives the slot a new task that prefers the node of the old one. A task that trusts a
-// stolen CA stops at once, whatever the update order says.
-func (r *reconciler) restartSlot(w *want, used []*slot, x dueSlot) {
-	old := x.current
-	if x.need < firstfiles.Unsafe && old.Serves() && r.beside(w, used, 1) > 0 {
-		r.startBeside(w, x.slot, restartedForIdentity)
-	} else {
-		r.replace(w, x.slot, restartedForIdentity).Status.Message = waitForStop
+// restartSlots gives each slot a new task that prefers the node of the old one. With the order
+// start-first, the old task stays meanwhile, unless it trusts a stolen CA or has the only room.
+func (r *reconciler) restartSlots(w *want, due []dueSlot) {
+	fitsBeside := make([]bool, len(due))
+	if w.startsFirst() && len(due) > 0 {
+		fitsBeside = r.findNodes(r.cluster.present(), r.restarters(w, due))
 	}
-	x.current.RestartsOn = old.GetNodeId()
+	for i, x := range due {
+		old := x.current
+		if fitsBeside[i] && old.Serves() && x.need < firstfiles.Unsafe {
+			r.startBeside(w, x.slot, restartedForIdentity)
+		} else {
+			r.replace(w, x.slot, restartedForIdentity).Status.Message = waitForStop
+		}
+		x.current.RestartsOn = old.GetNodeId()
+	}
+}
+
+// restarters returns the tasks that would restart those of the slots.
+func (r *reconciler) restarters(w *want, due []dueSlot) []*api.Task {
+	fresh := r.successors(w, currentTasks(due))
+	for i, x := range due {
+		fresh[i].RestartsOn = x.current.GetNodeId()
+	}
+	return fresh
+}
+
+func currentTasks(due []dueSlot) (tasks []*api.Task) {
+	for _, x := range due {
+		tasks = append(tasks, x.current)
+	}
+	return tasks
 }

@@ -307,18 +307,88 @@ func TestRestartDuringAPausedUpdate(t *testing.T) {
 
 // An operator asks to replace the tasks that may trust a stolen CA.
 func TestRequestedRestart(t *testing.T) {
-	for unread, mostDown := range map[bool]int{false: 1, true: 3} {
-		m := newMembers(t, 3, func(s *api.ServiceSpec) { s.Task.Identity = &api.TaskIdentity{Signal: "SIGHUP"} })
-		m.compromise()
-		for _, task := range m.wanted(m.id) {
-			op := storetest.Report(task, api.TaskState_TASK_RUNNING)
-			op.GetReportTask().Status.Reloading = &api.Reloading{BundleUnread: unread}
-			m.apply(op)
-		}
-		m.run(time.Minute)
-		m.expect("without a request", 0, 0)
-		m.changeService(m.id, func(s *api.Service) { s.RestartBefore = m.s.View().Cluster().WorkloadCa.ExposedBefore })
-		m.run(lifetime)
-		m.expect("after the request", 3, mostDown)
+	for name, c := range map[string]struct {
+		unread, mustJoin bool
+		mostDown         int
+	}{
+		"the bundle was read":                   {false, false, 1},
+		"the bundle is unread":                  {true, false, 3},
+		"a read hides that members cannot join": {false, true, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMembers(t, 3, func(s *api.ServiceSpec) { s.Task.Identity = &api.TaskIdentity{Signal: "SIGHUP"} })
+			m.compromise()
+			for _, task := range m.wanted(m.id) {
+				op := storetest.Report(task, api.TaskState_TASK_RUNNING)
+				op.GetReportTask().Status.Reloading = &api.Reloading{BundleUnread: c.unread}
+				m.apply(op)
+			}
+			m.run(time.Minute)
+			m.expect("without a request", 0, 0)
+			w := m.s.View().Cluster().WorkloadCa
+			answer := &api.AnswerExposure{ServiceId: m.id, RestartBefore: w.ExposedBefore}
+			m.apply(&api.Operation{Of: &api.Operation_AnswerExposure{AnswerExposure: answer}})
+			m.runBrokenWhile(time.Minute, func(t *api.Task) bool { return c.mustJoin && firstfiles.Exposed(w, nil, t) })
+			m.expect("after the request", 3, c.mostDown)
+		})
 	}
+}
+
+func TestVouchingEndsARequestedRestart(t *testing.T) {
+	m := newMembers(t, 3, func(s *api.ServiceSpec) { s.Task.Identity = &api.TaskIdentity{} })
+	m.compromise()
+	exposed := m.s.View().Cluster().WorkloadCa.ExposedBefore
+	for _, a := range []*api.AnswerExposure{{ServiceId: m.id, RestartBefore: exposed}, {ServiceId: m.id, VouchedBefore: exposed}} {
+		m.apply(&api.Operation{Of: &api.Operation_AnswerExposure{AnswerExposure: a}})
+		m.run(3 * time.Second)
+	}
+	m.run(time.Minute)
+	m.expect("after the first successor", 1, 1)
+}
+
+// runBrokenWhile is like run, but new tasks fail while a task of the service is an obstacle.
+func (m *members) runBrokenWhile(d time.Duration, isObstacle func(*api.Task) bool) {
+	for range d / time.Second {
+		m.broken = slices.ContainsFunc(m.s.View().PresentByService(m.id), isObstacle)
+		m.run(time.Second)
+	}
+}
+
+// A member has crashed while the cluster had no leader, and cannot join its expired peers.
+func TestOtherFailuresDoNotPauseTheRestart(t *testing.T) {
+	m := newMembers(t, 3, nil)
+	m.report(m.wanted(m.id)[0], api.TaskState_TASK_FAILED)
+	m.now = m.now.Add(lifetime)
+	m.runBrokenWhile(time.Minute, func(t *api.Task) bool { return t.Serves() && firstfiles.Expiry(t) < m.now.UnixNano() })
+	m.expect("after the outage", 3, 3)
+}
+
+// The successor of the task on the paused node must not count on the room of another task.
+func TestRestartLeavesTheTaskOfAPausedNode(t *testing.T) {
+	m := newMembers(t, 4, func(s *api.ServiceSpec) { s.Placement = &api.Placement{ReplicasMaxPerNode: 1} })
+	m.changeNode(m.nodes()[0], func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_PAUSE })
+	m.run(lifetime + time.Minute)
+	m.expect("past the expiry", 3, 1)
+}
+
+func TestRestartStopsFirstWithoutSpareRoom(t *testing.T) {
+	m := newMembers(t, 4, func(s *api.ServiceSpec) {
+		newBeforeOld(s)
+		s.Task.Resources = &api.Resources{ReserveMemoryBytes: 5 << 30} // of 8 GiB
+	})
+	m.run(9 * time.Minute)
+	m.expect("after two thirds of the lifetime", 4, 1)
+}
+
+func TestRestartKeepsTheQuorumOfAGlobalService(t *testing.T) {
+	m := newMembers(t, 0, func(s *api.ServiceSpec) { s.Mode = api.ServiceMode_SERVICE_MODE_GLOBAL })
+	m.live[m.nodes()[0]] = api.Liveness_LIVENESS_DOWN
+	m.run(9 * time.Minute)
+	m.expect("while one of four nodes is down", 0, 0)
+}
+
+func TestSlowRestartHurriesBeforeTheExpiry(t *testing.T) {
+	m := newMembers(t, 9, func(s *api.ServiceSpec) { s.Update.DelayNs = int64(time.Minute) })
+	m.run(11 * time.Minute)
+	m.expect("before the expiry", 9, 4)
 }

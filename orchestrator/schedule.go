@@ -73,7 +73,7 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 	// that they have freed. Then come the tasks that have waited longest. Among tasks of equal age,
 	// those of one service stay together.
 	slices.SortFunc(waits, func(a, b *api.Task) int {
-		return cmp.Or(volumes.turn(a)-volumes.turn(b), compareBool(a.GetRestartsOn() == "", b.GetRestartsOn() == ""),
+		return cmp.Or(volumes.turn(a)-volumes.turn(b), compareBool(c.goesHome(b), c.goesHome(a)),
 			cmp.Compare(made(a), made(b)),
 			cmp.Compare(a.GetServiceId(), b.GetServiceId()),
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
@@ -102,9 +102,9 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 		if t.GetOnlyNode() != "" {
 			g = g.bound(t.GetOnlyNode())
 		}
-		if node := t.GetRestartsOn(); node != "" {
+		if c.goesHome(t) {
 			alone := *g
-			alone.TaskIDs, alone.Home = nil, node
+			alone.TaskIDs, alone.Home = nil, t.GetRestartsOn()
 			g = &alone
 		}
 		// The suitable nodes depend on the task's volumes, so each such task gets a group of its

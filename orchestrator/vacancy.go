@@ -66,7 +66,7 @@ func (r *reconciler) findVacancies(w *want, slots []slot) {
 		r.wake(w.service, r.in.Now+int64(warden.UpdateMonitor))
 	}
 	next := older[:min(len(older), max(1, int(w.policy.AtOnce())))]
-	if slices.Contains(r.trySuccessors(w, exchange(tasks, gone), next, false), false) {
+	if slices.Contains(r.findNodes(stopped(exchange(tasks, gone), next), r.successors(w, next)), false) {
 		return
 	}
 	placed = r.wouldPlace(exchange(tasks, asBefore))
@@ -113,26 +113,35 @@ func foundNoNode(t *api.Task) bool {
 	return waiting(t) && class != "" && class != scheduler.ClassRefused && !awaitsHold(t)
 }
 
-// trySuccessors reports for each of the old tasks whether a new task would find a node, once the
-// old tasks have stopped. As in Schedule, tasks that wait already come first, unless the new tasks
-// restart the old ones.
-func (r *reconciler) trySuccessors(w *want, tasks, old []*api.Task, restarts bool) (fits []bool) {
-	if len(old) == 0 {
+// successors returns a new task for the slot of each old one.
+func (r *reconciler) successors(w *want, old []*api.Task) []*api.Task {
+	fresh := make([]*api.Task, len(old))
+	for i, t := range old {
+		fresh[i] = r.task(w, t.GetSlot())
+		fresh[i].OnlyNode = t.GetOnlyNode()
+	}
+	return fresh
+}
+
+// stopped returns a copy of tasks in which the old ones have stopped.
+func stopped(tasks, old []*api.Task) []*api.Task {
+	ended := make(map[string]*api.Task, len(old))
+	for _, t := range old {
+		t = edit(t)
+		t.DesiredState, t.Status.State = api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_SHUTDOWN
+		ended[t.GetId()] = t
+	}
+	return exchange(tasks, ended)
+}
+
+// findNodes reports for each fresh task whether it would find a node beside the tasks. Waiting
+// tasks take their turns as in Schedule.
+func (r *reconciler) findNodes(tasks, fresh []*api.Task) (fits []bool) {
+	if len(fresh) == 0 {
 		return nil
 	}
-	stopped, successors := make(map[string]*api.Task, len(old)), make([]*api.Task, len(old))
-	for i, t := range old {
-		ended := edit(t)
-		ended.DesiredState, ended.Status.State = api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_SHUTDOWN
-		stopped[t.GetId()] = ended
-		successors[i] = r.task(w, t.GetSlot())
-		successors[i].OnlyNode = t.GetOnlyNode()
-		if restarts {
-			successors[i].RestartsOn = t.GetNodeId()
-		}
-	}
-	placed := r.wouldPlace(append(exchange(tasks, stopped), successors...))
-	for _, t := range successors {
+	placed := r.wouldPlace(slices.Concat(tasks, fresh))
+	for _, t := range fresh {
 		fits = append(fits, placed[t.GetId()] != nil)
 	}
 	return fits

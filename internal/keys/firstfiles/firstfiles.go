@@ -38,9 +38,16 @@ func Exposed(w *api.WorkloadCA, s *api.Service, t *api.Task) bool {
 	return startedBefore(t, w.GetExposedBefore()) && s.GetVouchedBefore() < w.GetExposedBefore()
 }
 
-// Restarts reports whether Warden replaces tasks of the service because of their first files.
-func Restarts(s *api.Service) bool {
-	return AsksForRestart(s.GetSpec().GetTask()) || AsksForRestart(s.Fallback().GetSpec().GetTask()) || s.GetRestartBefore() > 0
+// ServiceAsks reports whether new tasks of the service can get a spec that asks for restarts.
+// During a paused update, they get the previous spec.
+func ServiceAsks(s *api.Service) bool {
+	return AsksForRestart(s.GetSpec().GetTask()) || AsksForRestart(s.Fallback().GetSpec().GetTask())
+}
+
+// Withdrawn reports whether the task's first SVID is from a CA that has left the bundle, and its
+// first bundle has a CA that a thief can use.
+func Withdrawn(w *api.WorkloadCA, t *api.Task) bool {
+	return startedBefore(t, min(w.GetDistrustedBefore(), w.GetExposedBefore()))
 }
 
 // AsksForRestart reports whether the spec says that its program follows a new identity only through
@@ -65,10 +72,10 @@ func Judge(w *api.WorkloadCA, s *api.Service, t *api.Task, ttl time.Duration, no
 		return None, 0
 	}
 	need, next = judgeAge(t, ttl, now)
-	switch distrusted := startedBefore(t, w.GetDistrustedBefore()); {
-	case distrusted && startedBefore(t, w.GetExposedBefore()):
+	switch {
+	case Withdrawn(w, t):
 		return Unsafe, 0
-	case distrusted:
+	case startedBefore(t, w.GetDistrustedBefore()):
 		return CutOff, 0
 	case Awaited(w, t):
 		return max(need, Due), next
@@ -82,7 +89,7 @@ func judgeRequest(w *api.WorkloadCA, s *api.Service, t *api.Task) Need {
 	switch {
 	case !startedBefore(t, s.GetRestartBefore()):
 		return None
-	case t.GetStatus().GetReloading().GetBundleUnread() && startedBefore(t, w.GetDistrustedBefore()):
+	case t.GetStatus().GetReloading().GetBundleUnread() && Withdrawn(w, t):
 		return Unsafe
 	}
 	return Due
