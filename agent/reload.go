@@ -109,9 +109,7 @@ func signalFor(onChange api.OnChange, signal string) string {
 
 // reloadsFiles reports whether a secret or a config of the spec asks for the reload command.
 func reloadsFiles(spec *api.TaskSpec) bool {
-	return slices.ContainsFunc(slices.Concat(spec.GetSecrets(), spec.GetConfigs()), func(ref *api.SecretReference) bool {
-		return ref.GetOnChange() == api.OnChange_ON_CHANGE_COMMAND
-	})
+	return slices.ContainsFunc(spec.Files(), (*api.SecretReference).RunsCommand)
 }
 
 // reloading returns the report for a status in the given state. The caller holds Agent.mu.

@@ -143,17 +143,20 @@ func TestWhoSeesTheOutputOfAReloadCommand(t *testing.T) {
 func TestFindingsOnRestartsThatAreHeldUp(t *testing.T) {
 	const hour = int64(time.Hour)
 	starting := func(_ *api.Service, t *api.Task) { t.Status = &api.TaskStatus{State: api.TaskState_TASK_STARTING} }
-	failing := func(s *api.Service, t *api.Task) { starting(s, t); t.Restarts = 1 }
+	failing := func(s *api.Service, t *api.Task) { starting(s, t); t.Restarts, t.RestartsOn = 1, t.NodeId }
+	crashing := func(s *api.Service, t *api.Task) { starting(s, t); t.Restarts = 1 }
 	for name, c := range map[string]struct {
 		age    int64 // of cache.1, whose SVID lives 72 hours
 		second func(*api.Service, *api.Task)
 		want   []string
 	}{
-		"not due":    {47 * hour, failing, nil},
-		"proceeding": {61 * hour, starting, nil},
-		"failing":    {49 * hour, failing, []string{"restart-held", "restart of cache.1 is", "cache.2 has failed"}},
-		"late":       {61 * hour, failing, []string{"restart-late", "expires at"}},
+		"not due":              {47 * hour, failing, nil},
+		"proceeding":           {61 * hour, starting, nil},
+		"another slot crashes": {49 * hour, crashing, nil},
+		"failing":              {49 * hour, failing, []string{"restart-held", "restart of cache.1 is", "cache.2 has failed"}},
+		"late":                 {61 * hour, failing, []string{"restart-late", "expires at"}},
 		"no node": {49 * hour, func(_ *api.Service, t *api.Task) {
+			t.RestartsOn = t.NodeId
 			t.NodeId, t.Status = "", &api.TaskStatus{State: api.TaskState_TASK_PENDING, ReasonClass: "memory", Message: "no suitable node"}
 		}, []string{"restart-held", "cache.2 waits for a node (no suitable node)"}},
 		"paused": {49 * hour, func(s *api.Service, _ *api.Task) {

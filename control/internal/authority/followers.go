@@ -94,13 +94,17 @@ func (f *follower) obstacle(v *store.View, now time.Time) string {
 		return ""
 	}
 	moved := v.Cluster().GetMeta().GetUpdatedNs() // A change of the CA may have made them due.
+	cause := "no node would take a successor of " + f.due[0].Name()
 	for _, t := range v.PresentByService(f.id) {
+		shouldRun, why := t.DesiredState == api.TaskState_TASK_RUNNING, whyNotWorking(t, now)
 		switch {
-		case t.Serves() && t.DesiredState == api.TaskState_TASK_RUNNING:
+		case shouldRun && t.Serves():
 			moved = max(moved, t.RunningNs)
 		case t.GetStatus().GetState() == api.TaskState_TASK_COMPLETE:
-		case t.DesiredState == api.TaskState_TASK_RUNNING && whyNotWorking(t, now) != "":
-			return t.Name() + " " + whyNotWorking(t, now)
+		case shouldRun && why != "" && t.RestartsOn != "":
+			return t.Name() + " " + why
+		case shouldRun && why != "": // A slot that is down for another reason matters only for the majority.
+			cause = t.Name() + " " + why
 		default: // The task starts or stops.
 			moved = now.UnixNano()
 		}
@@ -111,7 +115,7 @@ func (f *follower) obstacle(v *store.View, now time.Time) string {
 	case f.service.GetUpdateStatus().GetState().Paused() && slices.ContainsFunc(f.due, isKept):
 		return "the update is paused, and keeps the tasks as they are"
 	case now.Sub(time.Unix(0, moved)) > policy.Monitor()+time.Duration(policy.GetDelayNs())+idleFor:
-		return "no node would take a successor of " + f.due[0].Name()
+		return cause
 	}
 	return ""
 }

@@ -182,7 +182,11 @@ func (f *follower) nodeTroubles() (found finding.List) {
 func (f *follower) howToFollow(wasTold bool) string {
 	setting := func(value string) string {
 		if stack := f.service.GetSpec().GetLabels()[api.StackLabel]; stack != "" {
-			return "set `x-warden: {identity_files: {on_change: " + value + "}}` for the service in the file of stack " + warden.Clip(stack)
+			instead := ""
+			if f.service.GetSpec().GetTask().GetIdentity().GetSignal() != "" {
+				instead = " in place of the signal"
+			}
+			return "set `x-warden: {identity_files: {on_change: " + value + "}}`" + instead + " in the file of stack " + warden.Clip(stack)
 		}
 		return "run `wardenctl service update --identity-files on-change=" + value + " " + f.name + "`"
 	}
