@@ -33,8 +33,8 @@ func (s *scene) theftOf(n *api.Node) theft {
 		t.Summary = "This node has joined as a manager, but has never connected. Until the node is removed, a thief can connect with its key and get the whole state."
 	}
 	if !t.Everything && n.GetHadIdentity() {
-		t.Summary += " With the SVIDs of its tasks, the thief can pass as their services until the SVIDs expire or the workload CA is replaced " +
-			"and no program trusts the old one."
+		t.Summary += " With the SVIDs of its tasks, the thief can pass as their services until the SVIDs expire, " +
+			"or until the workload CA is replaced and no program trusts the old one."
 	}
 	if !t.Everything {
 		t.Summary += " With a join token from the host, the thief can join as a new node. A removal with --compromised revokes the tokens of the zone."

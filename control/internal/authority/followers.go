@@ -13,7 +13,7 @@ import (
 	"warden/store"
 )
 
-// A follower is a service with tasks whose program may lag behind its files. Each list of tasks is
+// A follower is a service whose program may not be using its newest files. Each list of tasks is
 // sorted by slot.
 type follower struct {
 	id, name string
@@ -84,7 +84,8 @@ func lifetime(v *store.View, t *api.Task) time.Duration {
 const (
 	// slowStart is how long a task may take to begin working before it counts as an obstacle.
 	slowStart = 10 * time.Minute
-	// idleFor is how long a restart may rest beyond the pauses of its update policy.
+	// idleFor is how long a restart may make no progress before it counts as held up. The monitor
+	// period and the delay of its update policy come on top.
 	idleFor = 30 * time.Second
 )
 
@@ -103,7 +104,8 @@ func (f *follower) obstacle(v *store.View, now time.Time) string {
 		case t.GetStatus().GetState() == api.TaskState_TASK_COMPLETE:
 		case shouldRun && why != "" && t.RestartsOn != "":
 			return t.Name() + " " + why
-		case shouldRun && why != "": // A slot that is down for another reason matters only for the majority.
+		// A slot that is down for another reason holds a restart up only if the majority needs it.
+		case shouldRun && why != "":
 			cause = t.Name() + " " + why
 		default: // The task starts or stops.
 			moved = now.UnixNano()
@@ -136,7 +138,7 @@ func whyNotWorking(t *api.Task, now time.Time) string {
 	case st.GetHealth() == api.Health_HEALTH_UNHEALTHY:
 		return "is unhealthy"
 	case t.Restarts > 0:
-		return "has failed, and is started again"
+		return "has failed, and is being started again"
 	case now.Sub(time.Unix(0, t.GetMeta().GetCreatedNs())) > slowStart:
 		return "does not accept connections" + because
 	}

@@ -78,7 +78,8 @@ func (c *credentials) addTaskData(e *eviction) {
 		return ". The node's last tasks belonged to " + report.Some(slices.Compact(names))
 	}
 	if e.tombstone.HadIdentity {
-		c.add("identities of tasks", "valid until they expire, or the workload CA is replaced and no program trusts the old one"+lately(identified))
+		c.add("identities of tasks", "valid until they expire, or until the workload CA is replaced and no program trusts the old one"+
+			lately(identified))
 	}
 	// The tasks of a removed node are soon forgotten.
 	if len(services) > 0 || markedLate(e.tombstone) {
@@ -135,7 +136,7 @@ func (c *credentials) addManagerKeys(cluster *api.Cluster, had *api.ManagerKeys,
 	}
 	if cluster.GetWorkloadCa() != nil {
 		c.add("workload CA key", "valid for any identity until `wardenctl identity status` shows that the rotation has ended, "+
-			"and afterwards for each task that `wardenctl status` lists")
+			"and afterwards against each task that `wardenctl status` lists")
 	}
 	if len(cluster.GetWorkloadCa().TokenKeys()) > 0 {
 		c.add("key for the tokens of tasks", "valid for any token until the verifiers have the keys that remain after that rotation. "+

@@ -28,7 +28,8 @@ func afterIdentities(ctx context.Context, s *core.Call, reply *api.RemoveNodeRep
 	} else if overlap := time.Duration(w.GetRotation().GetOverlapNs()); overlap > 0 {
 		reply.Done = append(reply.Done,
 			"began to replace the workload CA, whose key the node knows. The old CA stays trusted for "+warden.FormatSpan(overlap)+
-				"; `wardenctl identity rotate --overlap 0` removes the old CA sooner, but leaves no time to mend a program that ignores the new bundle")
+				"; `wardenctl identity rotate --overlap 0` removes the old CA sooner, "+
+				"but leaves no time to find the programs that ignore the new bundle")
 	} else {
 		reply.Done = append(reply.Done,
 			"began to replace the workload CA without an overlap. "+

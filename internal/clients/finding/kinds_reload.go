@@ -11,7 +11,7 @@ var (
 
 	// This is only a note, because an idle client may read its files at its next call.
 	SVIDUnread = declare(Note, "svid-unread", Kind{
-		Text:     "service $Service: the new certificate is unread in $Tasks, and the one that was read $Expires",
+		Text:     "service $Service: the program in $Tasks has not read the new certificate. Its old certificate $Expires",
 		Advice:   ". $How",
 		Means:    "A task has read an earlier certificate and not the new one, and its service does not say how the program reloads.",
 		Remedies: []Remedy{restartOnChange, reloadsItself}})
@@ -27,36 +27,38 @@ var (
 			"The certificate that it has read has less than a sixth of its lifetime left, or its CA has left the bundle.",
 		Remedies: []Remedy{restartOnChange}})
 	BundleUnread = declare(Warning, "bundle-unread", Kind{
-		Text:     "service $Service: the new trust bundle is unread in $Tasks, so the program may refuse the new workload CA, which $When",
+		Text: "service $Service: the program in $Tasks has not read the new trust bundle, " +
+			"so it may refuse the new workload CA, which $When",
 		Advice:   ". $How",
-		Means:    "A task has not read the bundle since a new workload CA has entered it.",
+		Means:    "A task has not read the bundle since a new workload CA entered it.",
 		Remedies: []Remedy{restartOnChange, reloadsItself}})
 	ReadsUnwatched = declare(Note, "reads-unwatched", Kind{
-		Text:     "service $Service: Warden cannot see whether new certificates are read in $Tasks: $Why",
+		Text:     "service $Service: Warden cannot see whether the program in $Tasks reads new certificates: $Why",
 		Means:    "A node cannot watch which files a task reads, so a program that keeps an old certificate goes unnoticed.",
 		Remedies: []Remedy{SeeTasks}})
 
 	// The advice of these kinds may quote a task, and the dashboard leaves it out.
 	ReloadFailed = declare(Warning, "reload-failed", Kind{
 		Text:     "service $Service: the reload command has failed in $Tasks: $Why",
-		Advice:   "$Output. Correct it with `wardenctl service update --reload-cmd COMMAND $Service`",
+		Advice:   "$Output. Correct the command with `wardenctl service update --reload-cmd COMMAND $Service`",
 		Means:    "The last run of a reload command has failed. The finding has the end of its output if you may read the service's logs.",
 		Remedies: []Remedy{SeeTasks, ReadLogs}})
 	RestartHeld = declare(Warning, "restart-held", Kind{
-		Text:     heldText,
-		Advice:   heldAdvice,
-		Means:    "Tasks must be replaced because of their identity, but a slot has no working task, or the update is paused.",
+		Text:   heldText,
+		Advice: heldAdvice,
+		Means: "Tasks must be replaced because of their identity, " +
+			"but a slot is down, no node would take a successor, or the update is paused.",
 		Remedies: []Remedy{SeeTasks, Explain, ReadLogs}})
 	RestartLate = declare(Problem, "restart-late", Kind{
 		Text:     heldText,
 		Advice:   heldAdvice,
-		Means:    "A restart is held up, and a task's certificate has less than a sixth of its lifetime left, or its CA has left the bundle.",
+		Means:    "A restart is held up. A task's certificate has less than a sixth of its lifetime left, or its CA has left the bundle.",
 		Remedies: []Remedy{SeeTasks, Explain, ReadLogs}})
 )
 
 const (
-	ignoredText = "service $Service: the new certificate is unread in $Tasks after the signal or the reload command, " +
-		"and the one that was read $Expires"
+	ignoredText = "service $Service: the program in $Tasks has not read the new certificate after the signal or the reload command. " +
+		"Its old certificate $Expires"
 	heldText   = "service $Service: the restart of $Tasks is held up, and $Risk"
 	heldAdvice = ". The cause: $Why. See `wardenctl service ps $Service`"
 )

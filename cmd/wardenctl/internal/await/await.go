@@ -116,7 +116,7 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 		return cli.Ongoing(warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%s", why), hint))
 	}
 	shown := ui.Display{Out: w.Screen}
-	// Neither ends a paused update.
+	// Neither scaling nor a restart ends a paused update.
 	watch := convergence.Watch{Scaling: was == "scaled" || was == "restarted"}
 	now := convergence.Progress{LastProgress: time.Now()}
 	for {

@@ -44,7 +44,7 @@ func identityStatusCommand(c *cli.Run) *cobra.Command {
 		Short: "Show the workload CA, its rotation and the outside hosts",
 		Long: `Show the trust domain, the CAs of the trust bundle, the step of a rotation, and the earliest expiry of a task's
 certificate (SVID). A node is late while its tasks lack the present bundle or an SVID of the signing CA. The command also
-names the services for whose restart a rotation waits, those that have not read the new bundle, and those that may trust a stolen CA.
+names the services that a rotation needs to restart, those that have not read the new bundle, and those that may trust a stolen CA.
 
 The command counts only the tasks and nodes of your zones. Auditors and admins also see the reason for a rotation, and the hosts
 that have a certificate from "wardenctl identity issue".`,
@@ -107,7 +107,7 @@ func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Ti
 	line("Late nodes", lateText(st.GetLateNodes()))
 	line("Restarts", around("", where(st, isAwaited), "; the next step waits for them until "+ui.Moment(st.GetStepLatestNs())))
 	line("Bundle unread", around("", where(st, hasNotRead), "; "+timeLeft(st, now)))
-	line("Exposed", around("", where(st, isExposed), "; they may trust a stolen CA until `wardenctl identity restart`"))
+	line("Exposed", around("", where(st, isExposed), "; they may trust a stolen CA: run `wardenctl identity restart`"))
 	var rows []ui.Row
 	for e, state := range clusterhealth.Externals(w, now) {
 		rows = append(rows, ui.Row{"OutsideHost": e.GetName(), "Status": string(state), "Expires": ui.Moment(e.GetNotAfterNs()),

@@ -23,13 +23,14 @@ func identityRestartCommand(c *cli.Run) *cobra.Command {
 		Use:   "restart [SERVICE...]",
 		Short: "Replace the tasks that may still trust a stolen CA",
 		Long: `Replace the tasks that may still trust a stolen workload CA. Many programs read the trust bundle only once, so "status"
-lists each task that was started before the stolen CA left the bundle. Without names, the command takes all listed services that
+lists each task that was started before the stolen CA left the bundle. Without names, the command restarts all listed services that
 you may deploy.
 
-The tasks are replaced under the service's update settings. Those that have not read the new bundle stop all at once. This is no
-update, so the service keeps its rollback. Jobs and containers of "docker run" are not restarted.
+The tasks are replaced under the service's update settings. Tasks that "status" names for an unread bundle stop all at once. A
+restart is not an update, so the service keeps its rollback. Jobs and containers of "docker run" are not restarted.
 
-The command waits for the end of a rotation without an overlap, and then until the new tasks run. Ctrl-C ends only the wait.`,
+If a rotation with an overlap of up to a minute is still removing the stolen CA, the command first waits for its end. It then waits
+until the new tasks run. Ctrl-C ends only the wait.`,
 		Example:           "  wardenctl identity restart\n  wardenctl identity restart shop_cache",
 		Args:              opt.Takes(0, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
@@ -77,7 +78,7 @@ func identityVouchCommand(c *cli.Run) *cobra.Command {
 the audit log. Vouch only if you know that the program has dropped the old workload CA, for example because it refuses a
 certificate of that CA.
 
-Your word holds for the present theft only. "wardenctl identity restart SERVICE" takes it back.`,
+Your word does not cover a later theft. "wardenctl identity restart SERVICE" takes it back.`,
 		Example:           "  wardenctl identity vouch shop_proxy",
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
@@ -100,7 +101,7 @@ func exposure(ctx context.Context, d *cli.Daemon) (*api.IdentityStatusReply, err
 }
 
 // listedServices returns the exposed services that the caller can restart, and warns of the others.
-// Errors: CodeInUse if only the end of a rotation can list services.
+// Errors: CodeInUse if there is none to restart, and the stolen CA is still in the bundle.
 func listedServices(c *cli.Run, st *api.IdentityStatusReply) (names []string, err error) {
 	listed := where(st, isExposed)
 	for _, s := range listed {
@@ -119,13 +120,13 @@ func listedServices(c *cli.Run, st *api.IdentityStatusReply) (names []string, er
 			"the stolen CA is still in the bundle, so even a new task trusts it"),
 			"run the command again when `wardenctl identity status` shows that the rotation has ended")
 	case len(listed) == 0:
-		c.Note("no task that you can see may trust a stolen CA")
+		c.Note("no task in your zones is listed as trusting a stolen CA")
 	}
 	return names, nil
 }
 
-// sendAnswer records the answer for each service. It returns the names of those that have taken it,
-// by ID.
+// sendAnswer records the answer for each service. It returns the names of the services for which
+// that has succeeded, by ID.
 func sendAnswer(ctx context.Context, c *cli.Run, d *cli.Daemon, names []string, answer *api.AnswerExposure) (map[string]string, error) {
 	taken := map[string]string{}
 	err := c.Each(names, func(name string) (string, error) {
@@ -138,12 +139,13 @@ func sendAnswer(ctx context.Context, c *cli.Run, d *cli.Daemon, names []string, 
 	return taken, err
 }
 
-// heldFor is long enough for the successor of a failed task to start.
+// heldFor is how long the command waits for restarts that are held up. It is long enough for the
+// successor of a failed task to start.
 const heldFor = 30 * time.Second
 
-// awaitOldTasks waits until the services have no task that was exposed at the sequence asked. It
-// gives up when all restarts that are left have been held up for heldFor. Errors: CodeTimeout,
-// CodeUnavailable, and CodeConflict after another theft.
+// awaitOldTasks waits until the services have no exposed task. asked is WorkloadCA.ExposedBefore at
+// the time of the request. The wait ends early when all remaining restarts have been held up for
+// heldFor. Errors: CodeTimeout, CodeUnavailable, and CodeConflict after another theft.
 func awaitOldTasks(ctx context.Context, d *cli.Daemon, services map[string]string, asked uint64) error {
 	const op, goesOn = "waiting for the restarts", "Warden keeps trying to replace the tasks: see `wardenctl status`"
 	w := await.Wait{Ctx: ctx}

@@ -51,8 +51,8 @@ With an overlap of up to a minute, the command waits until the old CA has left t
 
 # The overlap
 The overlap gives programs outside the cluster time to fetch the new bundle, and outside hosts time to get a new certificate. It
-gives you time to mend the services that "identity status" names because they have not read the bundle. During step 1, running the
-command again only changes the overlap.`,
+also gives you time to correct the services that have not read the new bundle, which "identity status" names. During step 1, running
+the command again only changes the overlap.`,
 		Example: "  wardenctl identity rotate\n  wardenctl identity rotate --overlap 1h\n" +
 			"  wardenctl identity rotate --compromised && wardenctl identity restart",
 		Args: opt.Takes(0, 0),
@@ -84,7 +84,7 @@ command again only changes the overlap.`,
 		case w.GetRotation() == nil:
 			sayWhatIsLeft(c, st, request.Compromised || firstfiles.StillInBundle(before.GetCa()))
 		case firstfiles.StillInBundle(w):
-			c.Println("A thief can use the old CA until then, and afterwards until you run `wardenctl identity restart`.")
+			c.Println("A thief can use the old CA until it has left the bundle and you have run `wardenctl identity restart`.")
 		}
 		return nil
 	})
@@ -106,7 +106,8 @@ func endsSoon(w *api.WorkloadCA) bool {
 	return time.Duration(w.GetRotation().GetOverlapNs()) <= overlapFollowed
 }
 
-// waitsFor says what holds the present step up, and who is not ready for it. Pure.
+// waitsFor names the nodes and the restarts that hold the present step up, and the services that
+// have not read the new bundle. Pure.
 func waitsFor(st *api.IdentityStatusReply) string {
 	parts := []string{around("the step waits for the restarts of ", where(st, isAwaited), ""),
 		around("these services have not read the new bundle: ", where(st, hasNotRead), "")}

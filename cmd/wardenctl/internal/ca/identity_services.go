@@ -10,7 +10,7 @@ import (
 	"warden/internal/namelist"
 )
 
-// This file words what a change of the workload CA means for services.
+// This file has the texts that say what a change of the workload CA means for services.
 
 func isExposed(s *api.ServiceIdentity) bool  { return s.GetExposed() > 0 }
 func isAwaited(s *api.ServiceIdentity) bool  { return s.GetAwaited() > 0 }
@@ -34,7 +34,7 @@ func servicesText(services []*api.ServiceIdentity) string {
 	return ui.Clean(namelist.Some(names, 10))
 }
 
-// around returns the services between two texts, or "" if there are none.
+// around returns the names of the services between two texts, or "" if there are no services.
 func around(before string, services []*api.ServiceIdentity, after string) string {
 	if len(services) == 0 {
 		return ""

@@ -168,8 +168,8 @@ func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 		"refuse the service if there is no login for its registry; nodes always use the one of \"registry login\"")
 	flags.BoolVar(&u.asIs, "no-resolve-image", false, "store the image as it is, without the digest of what its tag names at present")
 	flags.StringVar(&u.reloadCommand, "reload-cmd", "",
-		"`COMMAND` for the shell in each task that makes the program load a new identity, or a secret or config with on-change=command; "+
-			"an empty string: none")
+		"shell `COMMAND` that makes the program reload; it runs in the task when the identity, "+
+			"or a secret or config with on-change=command, has changed; an empty string: none")
 	flags.Uint64Var(&u.replicas, "replicas", preset.GetReplicas(), "run `N` tasks")
 	flags.Uint64Var(&u.maxConcurrent, "max-concurrent", 0, "run at most `N` tasks of a replicated job at the same time (0: all)")
 	flags.StringVar(&u.zone, "zone", "", "`ZONE` to run in"+u.byDefault(`"`+warden.DefaultZone+`"`))

@@ -24,9 +24,9 @@ Warden renews the certificate while the task runs. The task finds svid.pem, key.
 truststore.p12 and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `. The certificate also has the name of the task's slot, such as
 x--2.api.shop.svc.warden.internal. The task finds that name in WARDEN_SLOT_NAME, and a health check over TLS can call it.
 
-Many programs read these files only once. --identity-files on-change=WAY says how the program comes to use new files: signal:HUP sends a
-signal, command runs --reload-cmd in the task, restart replaces the tasks before their first files stop working, and self says that the
-program reloads by itself. The default is command if the service has --reload-cmd.
+Many programs read these files only once. --identity-files on-change=WAY says how the program gets to load new files. "signal:HUP"
+sends a signal. "command" runs --reload-cmd in the task, and is the default if the service has that flag. "restart" replaces the tasks
+before their first files stop working. "self" says that the program reloads by itself.
 
 With --audience, each task also gets a token (JWT-SVID) with which it logs in to a cloud or Vault. The token is in the file AUDIENCE.jwt
 of the same folder, where _ stands for each character other than a letter, a digit, "." and "-". Warden renews the token without a
