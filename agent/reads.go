@@ -49,7 +49,7 @@ func mustRead(spec *api.TaskSpec) bool {
 	return onChange != api.OnChange_ON_CHANGE_NONE && onChange != api.OnChange_ON_CHANGE_RESTART
 }
 
-// leave starts the grace of files that the program must find by itself.
+// leave starts the grace period for new files of which the program is not told.
 func (t *task) leave(version *reads.Version, svid []byte) {
 	if cert := parseSVID(svid); cert != nil {
 		t.reads.Left(version, cert.NotAfter.Sub(cert.NotBefore)-warden.LeafBackdate)

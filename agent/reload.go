@@ -21,8 +21,8 @@ type reload struct {
 	failure executor.ReloadFailure
 }
 
-// reloadLater prepares followCommand, which runs in wg from the first call of reload.wake on. Most
-// tasks have no reload command, and so need no goroutine for it.
+// reloadLater sets reload.wake, whose first call starts followCommand in wg. Most tasks have no
+// reload command, and so need no goroutine for it.
 func (t *task) reloadLater(ctx context.Context, wg *sync.WaitGroup) {
 	news := make(chan struct{}, 1)
 	start := sync.OnceFunc(func() { wg.Go(func() { t.followCommand(ctx, news) }) }) // ends with ctx
@@ -50,7 +50,7 @@ func (t *task) followCommand(ctx context.Context, news <-chan struct{}) {
 	}
 }
 
-// runCommand runs the reload command if a run is due, and reports whether none is left.
+// runCommand runs the reload command if a run is due. It returns false if that run has failed.
 func (t *task) runCommand(ctx context.Context) bool {
 	t.a.mu.Lock()
 	command, placed, version := t.record.GetSpec().GetReloadCommand(), t.reload.placed, t.reload.version
@@ -75,7 +75,8 @@ func (t *task) runCommand(ctx context.Context) bool {
 	} else if ctx.Err() != nil || t.stopping {
 		return false
 	}
-	// Each change of the status goes into the log, so output that varies is reported only once.
+	// Each change of the status goes into the raft log. A retry that fails for the same reason
+	// therefore keeps the earlier output.
 	if was := t.reload.failure; failure.Reason != was.Reason || was.Output == "" {
 		t.reload.failure = failure
 	}
@@ -112,7 +113,7 @@ func reloadsFiles(spec *api.TaskSpec) bool {
 	return slices.ContainsFunc(spec.Files(), (*api.SecretReference).RunsCommand)
 }
 
-// reloading returns the report for a status in the given state. The caller holds Agent.mu.
+// reloading returns TaskStatus.Reloading for a task in the given state. The caller holds Agent.mu.
 func (t *task) reloading(state api.TaskState) *api.Reloading {
 	r := &api.Reloading{}
 	if t.unread != nil && mustRead(t.record.GetSpec()) {

@@ -15,8 +15,8 @@ import (
 const slotVariable = "WARDEN_SLOT_NAME="
 
 // addSlotName tells a task with an identity its slot name, and makes that name lead to the task
-// itself, so that a health check can verify the task's certificate. In a network of the task's own,
-// the node's DNS server does the latter.
+// itself, so that a health check can verify the task's certificate. If the task has a network of
+// its own, the node's DNS server resolves the name instead of /etc/hosts.
 func addSlotName(p *taskspec.Program, record *api.Task) {
 	s := record.GetSpec()
 	if s.GetIdentity() == nil {

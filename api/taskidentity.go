@@ -33,7 +33,7 @@ func (s *ServiceSpec) CheckReload() error {
 	return taskspec.CheckReload(s.GetTask().Values(0), s.GetMode().Job() || s.GetRun() != nil)
 }
 
-// IdentityOnChange returns how the program comes to use a new identity. The result is
+// IdentityOnChange returns how the program is made to load a new identity. The result is
 // OnChange_ON_CHANGE_UNSPECIFIED if the spec does not say, or has no identity.
 func (s *TaskSpec) IdentityOnChange() OnChange {
 	switch id := s.GetIdentity(); {

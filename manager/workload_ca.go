@@ -94,8 +94,8 @@ func (m *Manager) takeStep(ctx context.Context, step *confirmations, over *overt
 	return err
 }
 
-// awaitsRestart reports whether the node has a task that gets the present step only through a
-// restart. No step waits for restarts after a compromise.
+// awaitsRestart reports whether the node has a task that must restart before the next step. No step
+// waits for restarts after a compromise.
 func awaitsRestart(v *store.View, nodeID string) bool {
 	w := v.Cluster().GetWorkloadCa()
 	awaited := func(t *api.Task) bool { return firstfiles.Awaited(w, t) }

@@ -53,7 +53,8 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if container.NamesNode() {
 		all |= scheduler.NameNode
 	}
-	// Newer does not look inside a new field, which may hold a newer one, so each version asks.
+	// Newer does not look inside a field that it returns, and that field may hold a still newer
+	// one. Newer is therefore called once for each version.
 	for version := range versionNeeds {
 		for _, f := range fieldrule.Newer(spec, version-1) {
 			all |= versionNeeds[fieldrule.Of(f).Since]

@@ -205,7 +205,7 @@ type want struct {
 	// paused is true if the service's update is paused. spec is then the previous spec, if that
 	// spec is still usable.
 	paused bool
-	// the update was paused before this pass, and spec is the previous spec
+	// fallsBack is true if the update was paused before this pass, and spec is the previous spec.
 	fallsBack   bool
 	spec        *api.TaskSpec // with references to secrets resolved to versions
 	version     uint64        // version of spec

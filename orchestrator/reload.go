@@ -11,9 +11,9 @@ import (
 )
 
 // A program that reads its identity only once gets a new one through a restart: its task is
-// replaced by a task with the same spec. Package firstfiles says when. A restart is no update. It
-// follows from the tasks alone, so it leaves the status of the last update and the rollback as they
-// are, and its pause ends as soon as the failing slots work again.
+// replaced by a task with the same spec. Package firstfiles says when. A restart is not an update.
+// It follows from the tasks alone, so it leaves the status of the last update and the rollback as
+// they are. Its pause ends as soon as the failing slots work again.
 
 // restartedForIdentity is the status message of a task that a restart stops.
 const restartedForIdentity = "restarted to load a new identity"
@@ -51,8 +51,8 @@ type dueSlot struct {
 //
 // It follows the service's update policy, but takes only a minority of the slots down, so that a
 // quorum stays. Tasks that are cut off go all at once, because a successor could not join them.
-// Failing successors pause the restart of all tasks but those whose stolen CA has left. No task is
-// stopped whose successor would find no node.
+// Failing successors pause the restart, except for tasks whose CA was stolen and has left the
+// bundle. A task is stopped only if its successor would find a node.
 func (r *reconciler) restartForIdentity(w *want, used []*slot, members int) {
 	if !firstfiles.ServiceAsks(w.service) && w.service.GetRestartBefore() == 0 {
 		return
@@ -64,7 +64,7 @@ func (r *reconciler) restartForIdentity(w *want, used []*slot, members int) {
 	room, pauses := r.restartRoom(w, used, members, due[0].need >= firstfiles.Late)
 	var free, costly []dueSlot // The restart of a free slot takes nothing away that works.
 	for _, x := range due {
-		// The successors may be failing because they cannot join such a task.
+		// The successors may be failing because they cannot join a task whose CA is withdrawn.
 		if pauses && firstfiles.Withdrawn(r.cluster.settings.GetWorkloadCa(), x.current) {
 			x.need = firstfiles.Unsafe
 		}
@@ -93,7 +93,7 @@ func (r *reconciler) dueSlots(w *want, used []*slot) (due []dueSlot) {
 		if need != firstfiles.None || x.older != nil {
 			r.rolling[w.service.GetId()] = true
 		}
-		// A task that is still starting keeps its chance, unless it cannot reach its peers.
+		// A task that is still starting may finish its start, unless it cannot reach its peers.
 		hasBegun := x.current.GetStatus().GetState() == api.TaskState_TASK_RUNNING || need >= firstfiles.CutOff
 		if need != firstfiles.None && hasBegun && r.isReachable(x.current) && w.mayRestart(x, need) {
 			due = append(due, dueSlot{x, need})
@@ -198,7 +198,8 @@ func (r *reconciler) withSuccessors(w *want, due []dueSlot) (fit []dueSlot) {
 }
 
 // restartSlots gives each slot a new task that prefers the node of the old one. With the order
-// start-first, the old task stays meanwhile, unless it trusts a stolen CA or has the only room.
+// start-first, the old task stays meanwhile, unless it trusts a stolen CA or the new task needs
+// its room.
 func (r *reconciler) restartSlots(w *want, due []dueSlot) {
 	fitsBeside := make([]bool, len(due))
 	if w.startsFirst() && len(due) > 0 {
@@ -215,7 +216,7 @@ func (r *reconciler) restartSlots(w *want, due []dueSlot) {
 	}
 }
 
-// restarters returns the tasks that would restart those of the slots.
+// restarters returns the successor that a restart would create for each slot.
 func (r *reconciler) restarters(w *want, due []dueSlot) []*api.Task {
 	fresh := r.successors(w, currentTasks(due))
 	for i, x := range due {

@@ -16,7 +16,7 @@ import (
 )
 
 // lifetime is that of the SVIDs in these tests. A restart is due after 8 minutes, and late after
-// 10.
+// 10 minutes.
 const lifetime = 12 * time.Minute
 
 // members is a service whose program reads its identity only once. Two loops decide each pass, and
@@ -346,7 +346,7 @@ func TestVouchingEndsARequestedRestart(t *testing.T) {
 	m.expect("after the first successor", 1, 1)
 }
 
-// runBrokenWhile is like run, but new tasks fail while a task of the service is an obstacle.
+// runBrokenWhile is like run, but new tasks fail while isObstacle holds for a task of the service.
 func (m *members) runBrokenWhile(d time.Duration, isObstacle func(*api.Task) bool) {
 	for range d / time.Second {
 		m.broken = slices.ContainsFunc(m.s.View().PresentByService(m.id), isObstacle)

@@ -134,8 +134,8 @@ func stopped(tasks, old []*api.Task) []*api.Task {
 	return exchange(tasks, ended)
 }
 
-// findNodes reports for each fresh task whether it would find a node beside the tasks. Waiting
-// tasks take their turns as in Schedule.
+// findNodes reports for each fresh task whether it would find a node if it were added to tasks.
+// Waiting tasks take their turns as in Schedule.
 func (r *reconciler) findNodes(tasks, fresh []*api.Task) (fits []bool) {
 	if len(fresh) == 0 {
 		return nil

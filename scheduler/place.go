@@ -14,10 +14,10 @@ import (
 // affinity is not satisfied yet is retried after all other tasks. Place does not modify its
 // arguments.
 //
-// Among the nodes that fit, Place takes Group.Home. Otherwise it first looks at the labels in
-// Group.Spreads, in order, and prefers the label value with the fewest tasks of the service. The
-// strategy then chooses among the remaining nodes. Binpack takes the node with the most tasks.
-// Spread compares, in this order:
+// Place takes the node Group.Home if the task fits there. Among the other nodes that fit, it first
+// looks at the labels in Group.Spreads, in order, and prefers the label value with the fewest tasks
+// of the service. The strategy then chooses among the remaining nodes. Binpack takes the node with
+// the most tasks. Spread compares, in this order:
 //   - the number of tasks of the service,
 //   - the number of recent failures of the service, if there are at least FailuresMax,
 //   - the total number of tasks,

@@ -208,8 +208,8 @@ type Group struct {
 	// precedence over Strategy. Each key must pass CheckSpread.
 	Spreads  []string
 	Strategy Strategy
-	// Home is the ID of a node that comes before Spreads and Strategy, unless its disk is short. It
-	// may be empty.
+	// Home is the ID of the preferred node, or empty. It takes precedence over Spreads and
+	// Strategy, unless that node's disk is short.
 	Home string
 	// Unbarred says that the anti-affinities of other tasks keep the group's tasks off no node.
 	Unbarred bool

@@ -142,7 +142,7 @@ func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.Ser
 }
 
 // reloadWarnings reports a reload command that never runs. That is no error, because Docker's API
-// can remove the last secret that needs the command, but not the command.
+// can remove the last secret that needs the command, but cannot remove the command itself.
 func reloadWarnings(t *api.TaskSpec) []warden.Reason {
 	runs := t.IdentityOnChange() == api.OnChange_ON_CHANGE_COMMAND || slices.ContainsFunc(t.Files(), (*api.SecretReference).RunsCommand)
 	if runs || len(t.ReloadCommand) == 0 {

@@ -17,7 +17,8 @@ const (
 // unhandled are signals that no program can handle.
 var unhandled = []string{"SIGKILL", "SIGSTOP"}
 
-// checkOnChange judges by the rules of p, which is nil on a node.
+// checkOnChange applies the rules of p's apply version. p is nil on a node, which accepts every
+// value that it knows.
 func (f File) checkOnChange(p *Placement) error {
 	known := []string{"", OnChangeRestart, OnChangeSignal, OnChangeNone}
 	if p == nil || p.ApplyVersion >= warden.ReloadVersion {

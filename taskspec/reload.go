@@ -6,9 +6,8 @@ import (
 	"warden"
 )
 
-// CheckReload refuses a reload command that no node can run, and a way to follow new files that
-// cannot work. once is true for a job and for a container of `docker run`. Errors: CodeInvalid,
-// CodeTooLarge.
+// CheckReload refuses a reload command that no node can run, and an on-change that cannot work.
+// once is true for a job and for a container of `docker run`. Errors: CodeInvalid, CodeTooLarge.
 //
 // Check does not include this check. Managers before warden.ReloadVersion store these settings
 // unchecked, and such a spec must not make a node refuse its whole assignment.

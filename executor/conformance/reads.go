@@ -8,8 +8,8 @@ import (
 	"warden/internal/running/reads"
 )
 
-// testReads checks that a watch of the identity sees the reads of the task from its first
-// instruction on, and none of the daemon, and that its findings outlast the daemon.
+// testReads checks that a watch of the identity sees the task's reads from its first instruction
+// on, and does not see the daemon's reads. The findings must outlast the daemon.
 func testReads(t *testing.T, s suite) {
 	s.needsIdentities(t)
 	watched := new(reads.Watcher).Add(false)
@@ -59,6 +59,6 @@ func testReads(t *testing.T, s suite) {
 	says(t, task, "cat /run/identity/svid.pem; touch /run/identity/.notes/x 2>/dev/null || echo refused", "s5 refused")
 	task, watched = s.readopt(t, task), new(reads.Watcher).Add(true)
 	finds("s3\n")
-	offer(5, "SIGHUP", "s5") // The same files bring a signal, because the read went unseen.
+	offer(5, "SIGHUP", "s5") // The read went unseen, so the same files bring another signal.
 	finds("")
 }

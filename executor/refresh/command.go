@@ -20,12 +20,13 @@ import (
 // commandTimeout is the time limit of a reload command.
 const commandTimeout = 30 * time.Second
 
-// The notes about the reload command. Those for secrets and configs are in the task's directory.
-// Those for the identity are in its tmpfs, so that a full disk cannot stop the command.
+// Notes are files that record the state of the reload command. The notes for secrets and configs
+// are in the task's directory. Those for the identity are in the identity's tmpfs, so that a full
+// disk cannot stop the command.
 const (
 	dueNote = "reload.due" // new files are in place
-	// triedNote replaces dueNote before a run, and goes when a run has succeeded. Files that change
-	// during the run therefore leave a new dueNote.
+	// dueNote is renamed to triedNote before a run, so files that change during the run leave a
+	// new dueNote. triedNote is removed when a run has succeeded.
 	triedNote  = "reload.tried"
 	failedNote = "reload.failed" // holds ReloadFailure.Reason
 )

@@ -5,7 +5,8 @@
 //   - Each SVID has a key of its own, which is made here. Only the public half goes to a manager.
 //   - A task's files always have a key and an SVID that belong together.
 //   - The node is settled only when the caller has delivered the newest files to every task, or has
-//     failed to do so for deliveryPatience. The same holds for a task's reload command.
+//     failed to do so for deliveryPatience. A task's reload command must likewise have succeeded,
+//     or have had deliveryPatience to do so.
 package keeper
 
 import (

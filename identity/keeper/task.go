@@ -39,7 +39,7 @@ type Task struct {
 	retry   time.Time // no key is sent before this time
 
 	loads    uint64    // counts the calls of AwaitLoad
-	unloaded time.Time // since when the program has had files that it has yet to load, or zero
+	unloaded time.Time // when the program got files that it has yet to load, or zero
 }
 
 // files is one version of a task's files.
@@ -174,8 +174,8 @@ func (t *Task) AwaitLoad() {
 	}
 }
 
-// Loading is called before the program is told to load its files. The caller calls loaded if the
-// program has done so.
+// Loading must be called before the program is told to load its files. Call loaded when the program
+// has loaded them, to end the wait of AwaitLoad.
 func (t *Task) Loading() (loaded func()) {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()

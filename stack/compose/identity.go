@@ -32,8 +32,8 @@ func mergeIdentityFiles(l *loader, s *shape, base, over *node) *node {
 	return merged
 }
 
-// identityOnChange reads on_change into id, which has the value of the key signal. As for a secret,
-// "on_change: signal" may stand beside that key.
+// identityOnChange reads on_change into id. id.Signal already has the value of the key signal. As
+// for a secret, "on_change: signal" may stand beside that key.
 func (b *builder) identityOnChange(id *api.TaskIdentity, n *node) {
 	switch {
 	case n.str() == "", n.str() == "signal" && id.Signal != "":

@@ -9,7 +9,7 @@ import (
 // This file keeps the answers of operators to the theft of a workload CA. Package
 // internal/keys/firstfiles says what an answer means for the tasks of a service.
 
-// keepAnswers makes the answers outlast a put of the service, and keeps a put from setting them.
+// keepAnswers copies the answers from the stored service, so that a put cannot change them.
 func keepAnswers(x *tx, old, next *api.Service) {
 	if x.version() >= warden.ReloadVersion {
 		next.RestartBefore, next.VouchedBefore = old.GetRestartBefore(), old.GetVouchedBefore()
@@ -17,8 +17,8 @@ func keepAnswers(x *tx, old, next *api.Service) {
 }
 
 // answerExposure applies the operation. The service keeps its version, its update and its previous
-// spec. A restart takes an earlier vouching back, so that the tasks are listed until they are gone.
-// Vouching ends an earlier restart.
+// spec. Each kind of answer cancels the other. After a request for a restart, the tasks are thus
+// listed until they are gone, even if an operator has vouched for them.
 func answerExposure(x *tx, a *api.AnswerExposure) error {
 	op := "answering the theft of a workload CA for service " + warden.Clip(a.GetServiceId())
 	old := x.service(a.GetServiceId())

@@ -42,7 +42,8 @@ func markOutdatedTasks(x *tx, before, after *api.Cluster) {
 		return
 	}
 	handled := old.GetRemovalsIndex()
-	if before.GetApplyVersion() < warden.ReloadVersion { // Any removal may have started the rotation.
+	// Older managers did not set KeyKnown, so any earlier removal may have started the rotation.
+	if before.GetApplyVersion() < warden.ReloadVersion {
 		handled = 0
 	}
 	next.OutdatedBefore, next.DistrustedBefore, next.ExposedBefore = old.GetOutdatedBefore(), old.GetDistrustedBefore(), old.GetExposedBefore()
@@ -63,7 +64,7 @@ func markOutdatedTasks(x *tx, before, after *api.Cluster) {
 		if was.GetKeyKnown() || was.GetSlowed() {
 			next.OutdatedBefore, next.ExposedBefore = next.Sequence, next.Sequence
 		}
-	// After a compromise, one restart at the end replaces those of the steps.
+	// After a compromise, tasks restart once at the end of the rotation, and not after each step.
 	case is.GetCompromised():
 	case newSigner, !bytes.Equal(old.GetNextCert(), next.GetNextCert()):
 		next.OutdatedBefore = next.Sequence

@@ -176,7 +176,7 @@ func (s *shop) callTasks(mode, want string, services []string) (served map[strin
 }
 
 // awaitServed waits until each task of the services accepts the client's present certificate, and
-// serves a wanted one that the client's present bundle verifies.
+// serves a wanted certificate that the client's present bundle verifies.
 func (s *shop) awaitServed(services []string, isWanted func(service string, c *x509.Certificate) bool) {
 	s.t.Helper()
 	s.await(func() error {

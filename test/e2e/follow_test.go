@@ -45,7 +45,7 @@ func TestProgramsFollow(t *testing.T) {
 	t.Log("a restart by age")
 	s.w.Skew(0)
 	s.m.Skew(0)
-	// Timers do not notice the jump, but this wakes them.
+	// Timers do not notice the jump of the clocks, but this update wakes them.
 	s.m.Ctl("swarm", "update", "--identity-ttl", "72h")
 	s.awaitServed(all, func(_ string, c *x509.Certificate) bool { return c.NotBefore.After(began.Add(-time.Hour)) })
 	s.awaitReplaced(first, "etcd", "shop_java")

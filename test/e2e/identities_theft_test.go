@@ -37,8 +37,8 @@ func TestTasksThatMayTrustAStolenCAStayListed(t *testing.T) {
 	}
 	wantWords(t, "the audit log", m.Ctl("audit", "ls", "--operator", "dana"), "vouch for service", "restart exposed tasks")
 
-	// After the next theft, the command waits for the rotation, and the earlier word counts no
-	// more.
+	// After the next theft, `identity restart` waits for the rotation. It also restarts proxy,
+	// because vouching does not cover a later theft.
 	wantWords(t, "a detached rotation", m.Ctl("identity", "rotate", "--compromised", "--detach"), "A thief can use the old CA")
 	w.signs(0, "cache\nproxy", "identity restart")
 	testcluster.NoFailedTask(t, m.Ctl("service", "ps", "cache", "proxy"))

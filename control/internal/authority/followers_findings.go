@@ -28,7 +28,8 @@ func ReportFollowers(r report.Status, v *store.View, now time.Time) {
 		unread := slices.Concat(f.unreadSVID(v, now), f.unreadBundle(v, now))
 		if !firstfiles.Restartable(f.service) {
 			for _, one := range unread {
-				// Clients then offer the advice, and not the remedy.
+				// The remedy is on-change=restart, which such a service cannot have. Without the
+				// service's name, clients offer the advice instead.
 				delete(one.About, finding.Service)
 			}
 		}
@@ -104,7 +105,7 @@ func (f *follower) heldRestart(v *store.View, now time.Time) (found finding.List
 
 // unreadSVID finds the tasks that have read an earlier certificate, and not the newest one.
 func (f *follower) unreadSVID(v *store.View, now time.Time) (found finding.List) {
-	// An update can leave tasks of both sorts. Those that were told to reload matter more.
+	// During an update, only some tasks may have a signal or a command. Those matter more.
 	tasks := slices.DeleteFunc(slices.Clone(f.svidUnread), func(t *api.Task) bool {
 		return t.Spec.IdentityOnChange() == api.OnChange_ON_CHANGE_UNSPECIFIED
 	})
@@ -134,7 +135,8 @@ func (f *follower) unreadSVID(v *store.View, now time.Time) (found finding.List)
 	return found
 }
 
-// hasLeft reports whether the bundle lacks the CA with the key identifier, which may be unknown.
+// hasLeft reports whether the bundle lacks the CA with the key identifier. It returns false for an
+// empty identifier.
 func hasLeft(w *api.WorkloadCA, keyID []byte) bool {
 	return len(keyID) > 0 && !slices.ContainsFunc(w.Bundle(), func(der []byte) bool {
 		cert, err := x509.ParseCertificate(der)
@@ -161,8 +163,8 @@ func (f *follower) unreadBundle(v *store.View, now time.Time) (found finding.Lis
 // outputShown bounds the bytes of a reload command's output in a finding.
 const outputShown = 300
 
-// nodeTroubles finds what nodes could not do for the tasks. The view hides a command's output from
-// a caller who may not read the service's logs.
+// nodeTroubles finds failed reload commands, and tasks that their node cannot watch. The view hides
+// a command's output from a caller who may not read the service's logs.
 func (f *follower) nodeTroubles() (found finding.List) {
 	if len(f.failed) > 0 {
 		seen, output := f.failed[0].Status.Reloading, ""

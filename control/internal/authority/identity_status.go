@@ -73,8 +73,9 @@ func serviceIdentities(s *core.Call, v *store.View, now time.Time) (all []*api.S
 }
 
 // shownWorkloadCA returns the workload CA without its keys, or nil. An operator who is limited to
-// zones gets the bundle, the times of a rotation, and what says whether tasks may trust a stolen
-// CA. Outside hosts belong to no zone, and the reason for a rotation may name a node of any zone.
+// zones gets only the bundle, the times of a rotation, and the fields that say whether tasks may
+// trust a stolen CA. Outside hosts belong to no zone, and the reason for a rotation may name a node
+// of any zone.
 func shownWorkloadCA(v *store.View) *api.WorkloadCA {
 	w := lookup.Redact(store.Wrap(v.Cluster())).GetCluster().GetWorkloadCa()
 	if w == nil || v.SeesAllZones() {

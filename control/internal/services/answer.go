@@ -32,7 +32,8 @@ func answerExposure(ctx context.Context, s *core.Call, r *api.UpdateServiceReque
 		answer := &api.AnswerExposure{ServiceId: c.ID, RestartBefore: r.Answer.RestartBefore, VouchedBefore: r.Answer.VouchedBefore}
 		c.Ops, c.Audited = []*api.Operation{{Of: &api.Operation_AnswerExposure{AnswerExposure: answer}}}, firstfiles.AuditAction(answer)
 		w := v.Cluster().GetWorkloadCa()
-		// An earlier vouching does not count here, because a restart takes it back.
+		// Tasks that an operator has vouched for count as exposed here, because a restart takes
+		// that word back.
 		isExposed := slices.ContainsFunc(v.PresentByService(c.ID), func(t *api.Task) bool { return firstfiles.Exposed(w, nil, t) })
 		switch {
 		case !isExposed && firstfiles.StillInBundle(w):

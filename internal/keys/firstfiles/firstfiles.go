@@ -38,8 +38,8 @@ func Exposed(w *api.WorkloadCA, s *api.Service, t *api.Task) bool {
 	return startedBefore(t, w.GetExposedBefore()) && s.GetVouchedBefore() < w.GetExposedBefore()
 }
 
-// ServiceAsks reports whether new tasks of the service can get a spec that asks for restarts.
-// During a paused update, they get the previous spec.
+// ServiceAsks reports whether the service's spec or its previous spec asks for restarts. The
+// previous spec counts because new tasks get it during a paused update.
 func ServiceAsks(s *api.Service) bool {
 	return AsksForRestart(s.GetSpec().GetTask()) || AsksForRestart(s.Fallback().GetSpec().GetTask())
 }
@@ -62,7 +62,7 @@ func Awaited(w *api.WorkloadCA, t *api.Task) bool {
 }
 
 // Judge returns how urgently a task of the service s must be replaced. ttl is the present lifetime
-// of SVIDs in the task's zone. next is when the need rises without any change, or 0. Times are
+// of SVIDs in the task's zone. next is when the need rises through age alone, or 0. Times are
 // command times in Unix nanoseconds.
 func Judge(w *api.WorkloadCA, s *api.Service, t *api.Task, ttl time.Duration, now int64) (need Need, next int64) {
 	if !AsksForRestart(t.GetSpec()) {
@@ -84,7 +84,7 @@ func Judge(w *api.WorkloadCA, s *api.Service, t *api.Task, ttl time.Duration, no
 }
 
 // judgeRequest judges a task that is replaced only at an operator's request. Such a task may well
-// have loaded its new files, so it counts as cut off only if its node has seen otherwise.
+// have loaded its new files, so it counts as cut off only if its node reports an unread bundle.
 func judgeRequest(w *api.WorkloadCA, s *api.Service, t *api.Task) Need {
 	switch {
 	case !startedBefore(t, s.GetRestartBefore()):

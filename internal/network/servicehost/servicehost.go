@@ -52,8 +52,8 @@ func Of(service string) string {
 // the mark, that would be the host name of the service shop_api_2.
 func OfTask(t *api.Task) string { return mark + Slot(t) + "." + Of(t.GetServiceName()) }
 
-// Slot returns the task's slot as names have it. As in Docker, the node's ID takes the place of the
-// number in a global service.
+// Slot returns the task's slot as it is written in names. As in Docker, the node's ID takes the
+// place of the number in a global service.
 func Slot(t *api.Task) string { return cmp.Or(t.GetOnlyNode(), strconv.FormatUint(t.GetSlot(), 10)) }
 
 // CutSlot splits a lower-case slot name into the slot and the service's host name. ok is false if

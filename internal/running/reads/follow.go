@@ -92,7 +92,8 @@ func (t *Task) resume(current executor.IdentityVersion, notes string) error {
 	return t.trouble
 }
 
-// review returns the report, the note if it has changed, and when either can change by itself.
+// review returns the report, the encoded note if it differs from the saved one, and the time at
+// which the next review is due.
 func (t *Task) review(now time.Time) (report Report, unsaved []byte, next time.Time) {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()

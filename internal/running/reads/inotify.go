@@ -26,7 +26,7 @@ var files = map[string]kind{
 type Watcher struct {
 	mu      sync.Mutex // guards all fields, and those of each Task
 	events  *os.File   // the instance, or nil
-	fd      int        // of events, whose method Fd would make reads block
+	fd      int        // the descriptor of events; calling events.Fd would make reads block
 	tasks   map[*Task][]int32
 	watches map[int32]watch // by descriptor; tasks lists the descriptors of each task
 }
@@ -74,7 +74,7 @@ func (w *Watcher) add(t *Task, v *Version, dir string) error {
 	return nil
 }
 
-// remove ends the task's watches of the versions before number.
+// remove ends the task's watches of the versions whose number is lower than the given one.
 func (w *Watcher) remove(t *Task, number uint64) {
 	all, known := w.tasks[t]
 	if !known {
@@ -122,7 +122,7 @@ func (w *Watcher) listen(events *os.File) {
 	}
 }
 
-// take handles one event. Each event of a watch is its last one.
+// take handles one event. Any event ends its watch, because all watches have IN_ONESHOT.
 func (w *Watcher) take(wd int32, mask uint32) {
 	if mask&unix.IN_Q_OVERFLOW != 0 {
 		for t := range w.tasks {

@@ -1,7 +1,8 @@
 // Package reads finds the tasks that have read an earlier version of their identity's files, and
 // have left a newer one unread. It watches the files with inotify, and speaks no protocol with a
 // task. A read by any process of the task counts. The caller publishes the versions, tells the
-// program about them, and reports the findings.
+// program about them, and reports the findings. A grace is the time that a task has to read a new
+// version before that version counts as unread.
 //
 // Invariants:
 //   - A version is watched before a task can open it, and each file costs at most one event.
@@ -25,7 +26,7 @@ const (
 	// promptGrace is the time in which a program must read its files after a signal or a command.
 	// A bundle always has this grace, because a change of the CA can be quick.
 	promptGrace = 5 * time.Second
-	// graceMax limits the time in which a program that is not told must find a new SVID.
+	// graceMax limits the grace of an SVID for a program that gets no signal and no command.
 	graceMax = time.Minute
 )
 
@@ -100,7 +101,7 @@ func (t *Task) watch(v executor.IdentityVersion) error {
 	return t.w.add(t, t.newest, v.Dir)
 }
 
-// Published records that the version which Watch got last is in place, and returns that version.
+// Published records that the version last passed to Watch is in place, and returns that version.
 func (t *Task) Published() *Version {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
@@ -148,8 +149,8 @@ func (t *Task) startGraces() {
 	}
 }
 
-// lacks reports whether the task has read an earlier version than v, which does not serve as well
-// as v. An earlier bundle serves if it has all CAs of v.
+// lacks reports whether the task's last read was of a version before v, and that version lacks a
+// certificate of v. An earlier bundle that has all CAs of v is thus as good as v.
 func (t *Task) lacks(k kind, v *Version) bool {
 	r := t.Read[k]
 	if r.Content == nil || r.number >= v.number {

@@ -81,7 +81,8 @@ func (f *folder) look() (r Report) {
 	return r
 }
 
-// finds compares the report after a time with want, which lists the SVID, "bundle" and "unwatched".
+// finds compares want with the report as it will be after a time. want lists the report's SVID and
+// the words "bundle" and "unwatched", as far as they apply.
 func (f *folder) finds(after time.Duration, want string) {
 	f.t.Helper()
 	f.look()

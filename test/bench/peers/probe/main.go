@@ -1,5 +1,5 @@
 // Command probe is what the containers of a measurement run: it says that it runs, by a connection,
-// and ends with it or with SIGTERM. It first reads the files that READ lists.
+// and ends with it or with SIGTERM. It first reads the files that the variable READ lists.
 package main
 
 import (
