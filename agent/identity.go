@@ -14,6 +14,7 @@ import (
 	"warden/api"
 	"warden/executor"
 	"warden/identity/keeper"
+	"warden/internal/keys/firstfiles"
 	"warden/taskspec"
 )
 
@@ -250,7 +251,7 @@ func (t *task) giveFiles(ctx context.Context, holder executor.Identified, id *ke
 	spec := t.record.GetSpec()
 	t.a.mu.Unlock()
 	onChange := spec.IdentityOnChange()
-	files.Watch, files.Again = t.reads.Watch, mustRead(spec) && t.reads.Unsure()
+	files.Watch, files.Again = t.reads.Watch, firstfiles.MustRead(spec) && t.reads.Unsure()
 	if err := holder.RenewIdentity(ctx, files, signalFor(onChange, spec.GetIdentity().GetSignal())); err != nil {
 		return err
 	}

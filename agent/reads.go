@@ -43,12 +43,6 @@ func (t *task) offerAgain() {
 	}
 }
 
-// mustRead reports whether the node judges the reads of a task with this spec.
-func mustRead(spec *api.TaskSpec) bool {
-	onChange := spec.IdentityOnChange()
-	return onChange != api.OnChange_ON_CHANGE_NONE && onChange != api.OnChange_ON_CHANGE_RESTART
-}
-
 // leave starts the grace period for new files of which the program is not told.
 func (t *task) leave(version *reads.Version, svid []byte) {
 	if cert := parseSVID(svid); cert != nil {

@@ -9,6 +9,7 @@ import (
 	"warden/api"
 	"warden/executor"
 	"warden/internal/chans"
+	"warden/internal/keys/firstfiles"
 	"warden/internal/running/reads"
 )
 
@@ -116,7 +117,7 @@ func reloadsFiles(spec *api.TaskSpec) bool {
 // reloading returns TaskStatus.Reloading for a task in the given state. The caller holds Agent.mu.
 func (t *task) reloading(state api.TaskState) *api.Reloading {
 	r := &api.Reloading{}
-	if t.unread != nil && mustRead(t.record.GetSpec()) {
+	if t.unread != nil && firstfiles.MustRead(t.record.GetSpec()) {
 		r = api.Shallow(t.unread)
 	}
 	r.CommandFailure, r.CommandOutput = t.reload.failure.Reason, t.reload.failure.Output

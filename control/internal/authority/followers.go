@@ -66,10 +66,8 @@ func (f *follower) add(v *store.View, t *api.Task, now time.Time) {
 	list(&f.due, need > firstfiles.None)
 	f.need = max(f.need, need)
 
-	seen, onChange := t.GetStatus().GetReloading(), t.Spec.IdentityOnChange()
-	// A program that reloads by itself, or that is restarted, may leave its files unread.
-	mustRead := onChange != api.OnChange_ON_CHANGE_NONE && onChange != api.OnChange_ON_CHANGE_RESTART
-	list(&f.unset, t.Spec.Identity != nil && onChange == api.OnChange_ON_CHANGE_UNSPECIFIED)
+	seen, mustRead := t.GetStatus().GetReloading(), firstfiles.MustRead(t.Spec)
+	list(&f.unset, t.Spec.Identity != nil && t.Spec.IdentityOnChange() == api.OnChange_ON_CHANGE_UNSPECIFIED)
 	list(&f.svidUnread, mustRead && seen.GetReadExpiresNs() != 0)
 	list(&f.bundleUnread, mustRead && seen.GetBundleUnread())
 	list(&f.unwatched, mustRead && seen.GetUnwatched() != "")

@@ -56,6 +56,12 @@ func AsksForRestart(spec *api.TaskSpec) bool {
 	return spec.IdentityOnChange() == api.OnChange_ON_CHANGE_RESTART
 }
 
+// MustRead reports whether a task with this spec is expected to read its new files. A program that
+// reloads by itself, or that is restarted, may leave them unread.
+func MustRead(spec *api.TaskSpec) bool {
+	return spec.IdentityOnChange() != api.OnChange_ON_CHANGE_NONE && !AsksForRestart(spec)
+}
+
 // Awaited reports whether a change of the CA waits for the replacement of the task.
 func Awaited(w *api.WorkloadCA, t *api.Task) bool {
 	return AsksForRestart(t.GetSpec()) && startedBefore(t, w.GetOutdatedBefore())
