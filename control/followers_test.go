@@ -140,6 +140,24 @@ func TestWhoSeesTheOutputOfAReloadCommand(t *testing.T) {
 	wantText(t, "a viewer's tasks", w.must("vic", "List", &api.ListRequest{Kind: api.Kind_KIND_TASK}), "exit code 1", "!NOAUTH")
 }
 
+func TestAFailedCommandIsCorrectedWhereItIsSet(t *testing.T) {
+	for stack, want := range map[string]string{
+		"":     "`wardenctl service update --reload-cmd COMMAND cache`",
+		"shop": "`reload_command` in the file of stack shop",
+	} {
+		w := newIdentified(t, func(s *api.Service, tasks []*api.Task) {
+			s.Spec.Labels = map[string]string{api.StackLabel: stack}
+			s.Spec.Task.ReloadCommand = []string{"CMD", "false"}
+			tasks[0].Status.Reloading = &api.Reloading{CommandFailure: "exit code 1", BundleUnread: true}
+		})
+		lines := w.aboutCache("ada")
+		wantText(t, "the findings", lines, "bundle-unread", "reload-failed")
+		for _, line := range lines {
+			wantText(t, "a finding", line, want, "!restart")
+		}
+	}
+}
+
 func TestFindingsOnRestartsThatAreHeldUp(t *testing.T) {
 	const hour = int64(time.Hour)
 	starting := func(_ *api.Service, t *api.Task) { t.Status = &api.TaskStatus{State: api.TaskState_TASK_STARTING} }
@@ -216,9 +234,9 @@ func TestAnAnswerChangesNothingElseAndOutlastsPuts(t *testing.T) {
 	})
 	w.expose()
 	want := api.Clone(w.store.View().Service(w.cache.Id))
-	want.RestartBefore, want.VouchedBefore = w.exposedBefore(), w.exposedBefore()
+	want.RestartBefore = w.exposedBefore() // The restart takes the vouching back.
+	wantError(t, "vouching", w.answer("dana", &api.AnswerExposure{VouchedBefore: w.exposedBefore()}), "")
 	wantError(t, "a restart", w.answer("dana", &api.AnswerExposure{RestartBefore: want.RestartBefore}), "")
-	wantError(t, "vouching", w.answer("dana", &api.AnswerExposure{VouchedBefore: want.VouchedBefore}), "")
 	if got := w.store.View().Service(w.cache.Id); !proto.Equal(got, want) {
 		t.Fatalf("the answers made %v, want %v", got, want)
 	}
@@ -227,7 +245,7 @@ func TestAnAnswerChangesNothingElseAndOutlastsPuts(t *testing.T) {
 	storetest.Propose(t, w.store, store.Put(forged, want.Meta.Version))
 	w.must("ada", "RollBackService", &api.ReferenceRequest{Reference: "cache"})
 	if got := w.store.View().Service(w.cache.Id); got.RestartBefore != want.RestartBefore || got.VouchedBefore != want.VouchedBefore {
-		t.Errorf("after a put and a rollback, the answers are %d and %d, want %d", got.RestartBefore, got.VouchedBefore, want.RestartBefore)
+		t.Errorf("after a put and a rollback, the answers are %d and %d, want %d and 0", got.RestartBefore, got.VouchedBefore, want.RestartBefore)
 	}
 }
 

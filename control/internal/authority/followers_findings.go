@@ -171,7 +171,7 @@ func (f *follower) nodeTroubles() (found finding.List) {
 		if text := strings.TrimSpace(seen.CommandOutput); text != "" {
 			output = fmt.Sprintf(". The end of its output: %q", strings.ToValidUTF8(text[max(0, len(text)-outputShown):], ""))
 		}
-		found.Add(finding.ReloadFailed, f.name, taskNames(f.failed), seen.CommandFailure, output)
+		found.Add(finding.ReloadFailed, f.name, taskNames(f.failed), seen.CommandFailure, output, f.howToCorrectCommand())
 	}
 	if len(f.unwatched) > 0 {
 		found.Add(finding.ReadsUnwatched, f.name, taskNames(f.unwatched), f.unwatched[0].Status.Reloading.Unwatched)
@@ -182,13 +182,16 @@ func (f *follower) nodeTroubles() (found finding.List) {
 // howToFollow names the settings that help a program which leaves its files unread. wasTold says
 // that the program has got a signal or a command.
 func (f *follower) howToFollow(wasTold bool) string {
+	if len(f.failed) > 0 && f.failed[0].Spec.IdentityOnChange() == api.OnChange_ON_CHANGE_COMMAND {
+		return f.howToCorrectCommand()
+	}
 	setting := func(value string) string {
-		if stack := f.service.GetSpec().GetLabels()[api.StackLabel]; stack != "" {
+		if stack := f.stack(); stack != "" {
 			instead := ""
 			if f.service.GetSpec().GetTask().GetIdentity().GetSignal() != "" {
 				instead = " in place of the signal"
 			}
-			return "set `x-warden: {identity_files: {on_change: " + value + "}}`" + instead + " in the file of stack " + warden.Clip(stack)
+			return "set `x-warden: {identity_files: {on_change: " + value + "}}`" + instead + " in the file of stack " + stack
 		}
 		return "run `wardenctl service update --identity-files on-change=" + value + " " + f.name + "`"
 	}
@@ -200,6 +203,20 @@ func (f *follower) howToFollow(wasTold bool) string {
 		how += ". If it reloads by itself, " + setting("self")
 	}
 	return how
+}
+
+// howToCorrectCommand says where the reload command is set. For a stack, that is its file, because
+// the next deploy would undo an update.
+func (f *follower) howToCorrectCommand() string {
+	if stack := f.stack(); stack != "" {
+		return "Correct `reload_command` in the file of stack " + stack
+	}
+	return "Correct the reload command with `wardenctl service update --reload-cmd COMMAND " + f.name + "`"
+}
+
+// stack returns the name of the service's stack for a message, or "" if it has none.
+func (f *follower) stack() string {
+	return warden.Clip(f.service.GetSpec().GetLabels()[api.StackLabel])
 }
 
 // ending says when a certificate expires, or has expired.

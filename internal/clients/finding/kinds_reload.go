@@ -40,7 +40,7 @@ var (
 	// The advice of these kinds may quote a task, and the dashboard leaves it out.
 	ReloadFailed = declare(Warning, "reload-failed", Kind{
 		Text:     "service $Service: the reload command has failed in $Tasks: $Why",
-		Advice:   "$Output. Correct the command with `wardenctl service update --reload-cmd COMMAND $Service`",
+		Advice:   "$Output. $How",
 		Means:    "The last run of a reload command has failed. The finding has the end of its output if you may read the service's logs.",
 		Remedies: []Remedy{SeeTasks, ReadLogs}})
 	RestartHeld = declare(Warning, "restart-held", Kind{
