@@ -8143,7 +8143,8 @@ type Task struct {
 	// Requires apply version 15.
 	IdentityStart *IdentityStart `protobuf:"bytes,41,opt,name=identity_start,json=identityStart,proto3" json:"identity_start,omitempty"`
 	// If this task replaces a task whose first identity is outdated: the ID of that task's node,
-	// which this task prefers. A task that replaces a failed successor inherits the field.
+	// which this task prefers. If this task fails early, its replacement inherits the field, but does
+	// not prefer the node.
 	// Requires apply version 15.
 	RestartsOn    string `protobuf:"bytes,42,opt,name=restarts_on,json=restartsOn,proto3" json:"restarts_on,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -143,7 +143,7 @@ func TestWhoSeesTheOutputOfAReloadCommand(t *testing.T) {
 func TestAFailedCommandIsCorrectedWhereItIsSet(t *testing.T) {
 	for stack, want := range map[string]string{
 		"":     "`wardenctl service update --reload-cmd COMMAND cache`",
-		"shop": "`reload_command` in the file of stack shop",
+		"shop": "`x-warden.reload_command` in the file of stack shop",
 	} {
 		w := newIdentified(t, func(s *api.Service, tasks []*api.Task) {
 			s.Spec.Labels = map[string]string{api.StackLabel: stack}
@@ -234,7 +234,8 @@ func TestAnAnswerChangesNothingElseAndOutlastsPuts(t *testing.T) {
 	})
 	w.expose()
 	want := api.Clone(w.store.View().Service(w.cache.Id))
-	want.RestartBefore = w.exposedBefore() // The restart takes the vouching back.
+	// VouchedBefore stays 0, because the request for a restart cancels the earlier vouching.
+	want.RestartBefore = w.exposedBefore()
 	wantError(t, "vouching", w.answer("dana", &api.AnswerExposure{VouchedBefore: w.exposedBefore()}), "")
 	wantError(t, "a restart", w.answer("dana", &api.AnswerExposure{RestartBefore: want.RestartBefore}), "")
 	if got := w.store.View().Service(w.cache.Id); !proto.Equal(got, want) {

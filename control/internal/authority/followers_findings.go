@@ -180,7 +180,8 @@ func (f *follower) nodeTroubles() (found finding.List) {
 }
 
 // howToFollow names the settings that help a program which leaves its files unread. wasTold says
-// that the program has got a signal or a command.
+// that the program has got a signal or a command. If that command has failed, the advice is to
+// correct it.
 func (f *follower) howToFollow(wasTold bool) string {
 	if len(f.failed) > 0 && f.failed[0].Spec.IdentityOnChange() == api.OnChange_ON_CHANGE_COMMAND {
 		return f.howToCorrectCommand()
@@ -205,11 +206,11 @@ func (f *follower) howToFollow(wasTold bool) string {
 	return how
 }
 
-// howToCorrectCommand says where the reload command is set. For a stack, that is its file, because
-// the next deploy would undo an update.
+// howToCorrectCommand says how to change the reload command. For a service of a stack, it names the
+// stack file, because the next deploy would undo a `service update`.
 func (f *follower) howToCorrectCommand() string {
 	if stack := f.stack(); stack != "" {
-		return "Correct `reload_command` in the file of stack " + stack
+		return "Correct `x-warden.reload_command` in the file of stack " + stack
 	}
 	return "Correct the reload command with `wardenctl service update --reload-cmd COMMAND " + f.name + "`"
 }
