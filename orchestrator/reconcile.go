@@ -607,7 +607,8 @@ func waitsFor(fresh, old *api.Task) bool {
 	if fresh.GetOfRun() || fresh.GetSpec().GetMakes() != nil || fresh.GetRestartsOn() != "" {
 		return true
 	}
-	return api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
+	is, was := fresh.GetSpec(), old.GetSpec()
+	return api.Changed(is, was) || api.Behind(is, was) || !slices.Equal(is.GetConstraints(), was.GetConstraints())
 }
 
 // tidy cleans up the tasks of a slot that were told to stop. It orphans those whose node is lost,

@@ -151,7 +151,8 @@ func (r *reconciler) pair(w *want, x *slot) {
 	leaves := func(t *api.Task) bool { return t.Serves() && moves(t) != "" && r.cluster.lost(t) == "" }
 	works := func(t *api.Task) bool { return t.Serves() && moves(t) == "" && !changed(t) }
 	slices.SortFunc(all, func(a, b *api.Task) int {
-		return cmp.Or(compareBool(outdated(a), outdated(b)), compareBool(changed(a), changed(b)), compareBool(leaves(a), leaves(b)), compareBool(works(b), works(a)),
+		return cmp.Or(compareBool(outdated(a), outdated(b)), compareBool(changed(a), changed(b)),
+			compareBool(leaves(a), leaves(b)), compareBool(works(b), works(a)),
 			compareBool(a.GetStatus().GetState().Ended(), b.GetStatus().GetState().Ended()), newest(a, b))
 	})
 	x.current, x.others = all[0], nil

@@ -37,8 +37,7 @@ func answerExposure(ctx context.Context, s *core.Call, r *api.UpdateServiceReque
 		isExposed := slices.ContainsFunc(v.PresentByService(c.ID), func(t *api.Task) bool { return firstfiles.Exposed(w, nil, t) })
 		switch {
 		case !isExposed && firstfiles.StillInBundle(w):
-			return c, warden.Hint(warden.Errorf(warden.CodeInUse, op, "the stolen CA is still in the bundle, so even a new task trusts it"),
-				"run the command again when `wardenctl identity status` shows that the rotation has ended")
+			return c, firstfiles.TooEarly(op)
 		case !isExposed:
 			c.Already, c.Warnings = now.Meta, []string{"service " + c.Name + " has no task that may trust a stolen CA"}
 		case answer.RestartBefore > 0 && !firstfiles.Restartable(now):

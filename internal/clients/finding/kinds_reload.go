@@ -37,7 +37,8 @@ var (
 		Means:    "A node cannot watch which files a task reads, so a program that keeps an old certificate goes unnoticed.",
 		Remedies: []Remedy{SeeTasks}})
 
-	// The advice of these kinds may quote a task, and the dashboard leaves it out.
+	// These kinds can quote the output or the error of a task. The quote stands in Advice, which
+	// the dashboard does not show.
 	ReloadFailed = declare(Warning, "reload-failed", Kind{
 		Text:     "service $Service: the reload command has failed in $Tasks: $Why",
 		Advice:   "$Output. $How",

@@ -1,6 +1,9 @@
 package firstfiles
 
-import "warden/api"
+import (
+	"warden"
+	"warden/api"
+)
 
 // Restartable reports whether Warden can replace the tasks of s because of their first files. It
 // restarts neither jobs nor the containers of `docker run`. s is nil for a removed service.
@@ -13,6 +16,13 @@ func Restartable(s *api.Service) bool {
 func StillInBundle(w *api.WorkloadCA) bool {
 	r := w.GetRotation()
 	return r.GetCompromised() || r.GetSlowed() || r.GetKeyKnown()
+}
+
+// TooEarly returns the error for an operator who restarts or vouches for tasks while StillInBundle
+// holds. Its code is CodeInUse.
+func TooEarly(op string) error {
+	err := warden.Errorf(warden.CodeInUse, op, "the stolen CA is still in the bundle, so even a new task trusts it")
+	return warden.Hint(err, "run the command again when `wardenctl identity status` shows that the rotation has ended")
 }
 
 // AuditAction returns the action under which the audit log records the answer.

@@ -116,9 +116,7 @@ func listedServices(c *cli.Run, st *api.IdentityStatusReply) (names []string, er
 	}
 	switch {
 	case len(names) == 0 && firstfiles.StillInBundle(st.GetCa()):
-		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "restarting tasks",
-			"the stolen CA is still in the bundle, so even a new task trusts it"),
-			"run the command again when `wardenctl identity status` shows that the rotation has ended")
+		return nil, firstfiles.TooEarly("restarting tasks")
 	case len(listed) == 0:
 		c.Note("no task in your zones is listed as trusting a stolen CA")
 	}
