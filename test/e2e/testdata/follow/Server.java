@@ -1,15 +1,35 @@
 import java.io.*;
+import java.net.SocketException;
+import java.util.concurrent.*;
 import javax.net.ssl.*;
 
 // Server greets each client by its subject. Like most Java programs, it uses the default
-// SSLContext, which reads the stores once.
+// SSLContext, which reads the stores once. At the stop signal, it finishes its open requests.
 class Server {
-    public static void main(String[] args) throws IOException {
+    public static void main(String[] args) throws IOException, InterruptedException {
         var listener = (SSLServerSocket) SSLServerSocketFactory.getDefault().createServerSocket(8444);
         listener.setNeedClientAuth(true);
-        while (true) {
-            var client = (SSLSocket) listener.accept();
-            new Thread(() -> greet(client)).start();
+        var main = Thread.currentThread();
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> stop(listener, main)));
+        var requests = Executors.newCachedThreadPool();
+        try {
+            while (true) {
+                var client = (SSLSocket) listener.accept();
+                requests.execute(() -> greet(client));
+            }
+        } catch (SocketException listenerClosed) {
+            requests.shutdown();
+            requests.awaitTermination(1, TimeUnit.MINUTES);
+        }
+    }
+
+    // The JVM exits when stop returns.
+    static void stop(SSLServerSocket listener, Thread main) {
+        try {
+            listener.close();
+            main.join();
+        } catch (IOException | InterruptedException e) {
+            System.err.println(e);
         }
     }
 
