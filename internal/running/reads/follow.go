@@ -58,10 +58,10 @@ func (t *Task) Look(ctx context.Context, task executor.Visitable, tell func(Repo
 		}
 	}
 	report, unsaved, next := t.review(time.Now())
-	tell(report)
 	if err == nil && unsaved != nil {
 		err = task.VisitIdentity(ctx, func(_ executor.IdentityVersion, notes string) error { return t.save(notes, unsaved) })
 	}
+	tell(report) // after the save, so that a restarted daemon does not take a finding back
 	if err != nil {
 		next = earlier(next, time.Now().Add(retryPause))
 	}

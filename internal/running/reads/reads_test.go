@@ -184,6 +184,23 @@ func TestAGapMakesNoFindingAndEndsNone(t *testing.T) {
 	}
 }
 
+// A daemon can crash right after it has reported a finding.
+func TestAFindingIsSavedBeforeItIsReported(t *testing.T) {
+	f := start(t)
+	f.reads("svid.pem")
+	f.Prompted(f.publish("s1", "a"))
+	f.look()
+	f.review(time.Now().Add(time.Hour))
+	next := &folder{Task: new(Watcher).Add(true), t: t, current: f.current, notes: f.notes}
+	defer next.Close()
+	var afterCrash Report
+	_, err := f.Look(t.Context(), f, func(Report) { afterCrash = next.look() }, func() {})
+	f.must(err)
+	if got := string(afterCrash.SVID); got != "s0" {
+		t.Errorf("the next daemon reports the SVID %q, want s0", got)
+	}
+}
+
 // The first read of a task can fall into a gap. Older daemons have seen no read either.
 func TestAnUnseenFirstRead(t *testing.T) {
 	f := start(t)
