@@ -39,7 +39,8 @@ func TestTasksThatMayTrustAStolenCAStayListed(t *testing.T) {
 
 	// After the next theft, `identity restart` waits for the rotation. It also restarts proxy,
 	// because vouching does not cover a later theft.
-	wantWords(t, "a detached rotation", m.Ctl("identity", "rotate", "--compromised", "--detach"), "A thief can use the old CA")
+	// The wording differs if the rotation has already ended when the command asks for its state.
+	wantWords(t, "a detached rotation", m.Ctl("identity", "rotate", "--compromised", "--detach"), "A thief can", "use the old CA")
 	w.signs(0, "cache\nproxy", "identity restart")
 	testcluster.NoFailedTask(t, m.Ctl("service", "ps", "cache", "proxy"))
 }

@@ -20,16 +20,18 @@ func TestReloadAcrossARestart(t *testing.T) {
 	m.Ctl("zone", "update", "--exec", "forbid", "default")
 	m.CtlIn("good1", "secret", "create", "word", "-")
 	const load = "cat /run/identity/svid.pem >/dev/null; "
+	const noteRenewal = "cmp -s /run/identity/svid.pem /tmp/last || { cat /run/identity/svid.pem >/tmp/last; echo renewed >>/tmp/runs; }; "
 	m.Ctl("service", "create", "--name", "follows", "--identity", "--secret", "source=word,on-change=command",
-		"--reload-cmd", load+`word=$(cat /run/secrets/word); echo "took $word"; echo $word | grep good >>/tmp/runs`,
+		"--reload-cmd", load+noteRenewal+`word=$(cat /run/secrets/word); echo "took $word"; echo $word | grep good >>/tmp/runs`,
 		"host", "sh", "-c", load+"echo started >/tmp/runs; exec tail -f /tmp/runs")
 	m.Ctl("service", "create", "--name", "deaf", "--identity", "--identity-files", "on-change=signal:HUP",
 		"host", "sh", "-c", load+"trap 'echo hup; n=$((n+1)); if [ $n = 3 ]; then "+load+"fi' HUP; echo started; while :; do sleep 1000 & wait $!; done")
-	logs := func(service, want string) {
+	logs := func(service, pattern string) {
 		t.Helper()
+		want := regexp.MustCompile("^" + pattern + "$")
 		testcluster.Await(t, limit, func() error {
 			out, _, _ := m.Try("service", "logs", "--raw", service)
-			if got := strings.Join(strings.Fields(out), " "); got != want {
+			if got := strings.Join(strings.Fields(out), " "); !want.MatchString(got) {
 				return fmt.Errorf("service %s has said %q, want %q", service, got, want)
 			}
 			return nil
@@ -52,7 +54,7 @@ func TestReloadAcrossARestart(t *testing.T) {
 
 	t.Log("Another lifetime renews each SVID once.")
 	m.Ctl("swarm", "update", "--identity-ttl", "2h")
-	logs("follows", "started good1")
+	logs("follows", "started renewed good1")
 	logs("deaf", "started hup")
 	finds("service deaf", true)
 
@@ -70,10 +72,12 @@ func TestReloadAcrossARestart(t *testing.T) {
 	finds(`"took bad"`, true)
 	m.CtlIn("good2", "secret", "rotate", "word", "-")
 	finds("command has failed", false)
-	logs("follows", "started good1 good2")
+	// A retry for the bad value may already read the new one, which then gets a run of its own.
+	const untilNow = "started renewed good1 good2( good2)?"
+	logs("follows", untilNow)
 
 	t.Log("The program reads its files at the third signal, which ends the finding.")
 	m.Ctl("swarm", "update", "--identity-ttl", "3h")
-	logs("follows", "started good1 good2 good2")
+	logs("follows", untilNow+" renewed good2")
 	finds("service deaf", false)
 }
