@@ -116,7 +116,8 @@ func (s *shop) deploy() {
 	image := "docker-archive:" + exampleArchive(s.t, "tls")
 	s.create("shop_web", "nginx", "--config nginx.conf "+image+" nginx -c /nginx.conf")
 	s.create("shop_db", "PostgreSQL", "--config db.sh --user postgres "+image+" sh -e /db.sh")
-	s.create("shop_java", "Java", shortMonitor+` --config Server.class --publish 8444:8444 host java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC \
+	s.create("shop_java", "Java", shortMonitor+` --config Server.class --publish 8444:8444 --stop-grace-period 1m \
+		host java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC \
 		-Djavax.net.ssl.keyStore=/run/identity/keystore.p12 -Djavax.net.ssl.keyStorePassword=changeit \
 		-Djavax.net.ssl.trustStore=/run/identity/truststore.p12 -cp / Server`)
 }

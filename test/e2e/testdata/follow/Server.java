@@ -4,7 +4,8 @@ import java.util.concurrent.*;
 import javax.net.ssl.*;
 
 // Server greets each client by its subject. Like most Java programs, it uses the default
-// SSLContext, which reads the stores once. At the stop signal, it finishes its open requests.
+// SSLContext, which reads the stores once. It stops as docs/reference/tasks.md advises: it keeps
+// listening for a while, and then finishes its open requests.
 class Server {
     public static void main(String[] args) throws IOException, InterruptedException {
         var listener = (SSLServerSocket) SSLServerSocketFactory.getDefault().createServerSocket(8444);
@@ -26,6 +27,7 @@ class Server {
     // The JVM exits when stop returns.
     static void stop(SSLServerSocket listener, Thread main) {
         try {
+            Thread.sleep(3000);
             listener.close();
             main.join();
         } catch (IOException | InterruptedException e) {
