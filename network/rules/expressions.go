@@ -60,6 +60,9 @@ func daddr(register uint32) expr.Any { return ipHeader(register, 16, 4) }
 func dport(register uint32) expr.Any { return transport(register, 2, 2) }
 func proto(register uint32) expr.Any { return &expr.Meta{Key: expr.MetaKeyL4PROTO, Register: register} }
 
+// ipProtocol loads the same value as proto, but from the packet's header.
+func ipProtocol(register uint32) expr.Any { return ipHeader(register, 9, 1) }
+
 // called loads the protocol into r0 and the destination port into r1.
 func called() exprs { return exprs{proto(r0), dport(r1)} }
 

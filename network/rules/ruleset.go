@@ -295,8 +295,12 @@ func accessChains() []chain {
 			//
 			// nft: ip daddr @outside_hosts return
 			rule(to(setOutsideHosts), back()),
-			// nft: ip daddr . meta l4proto . th dport @outside_ports return
-			rule(target(), in(setOutsidePorts), back()),
+			// This rule reads the protocol from the header. With `meta l4proto` before an interval
+			// set, nft 1.0.6 adds a byte swap that newer kernels refuse, and a saved ruleset would
+			// not load.
+			//
+			// nft: ip daddr . ip protocol . th dport @outside_ports return
+			rule(exprs{daddr(r0), ipProtocol(r1), dport(r2)}, in(setOutsidePorts), back()),
 			goTo("refuse"),
 		}},
 		// The chain receiver decides which sources may connect to a local task.
