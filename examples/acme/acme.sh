@@ -108,6 +108,9 @@ if [ -f /run/secrets/account ]; then
     printf '{"email": "%s"}' "$EMAIL" >"$folder/$account/account.json"
 fi
 
+# For up to 2 seconds, nginx still passes challenges to the task of the previous round.
+sleep 2
+
 # A CA remembers for weeks that an account has passed a challenge. The flag makes it forget, so that
 # a stolen account key gets no certificate.
 order() { lego_order new --always-deactivate-authorizations=true 2>&1 | tee answer; }

@@ -342,7 +342,9 @@ func (s *outsideStory) acme(t *testing.T) {
 	// A value that somebody stores by hand lacks the job's list, and this CA cannot revoke it.
 	deploy("updated service site_acme")
 	shell(t, s.m, s.dir, "cat cert.pem key.pem | wardenctl secret rotate site_tls -")
-	s.ctl(t, "secret", "rotate", "--job", "site_tls")
+	for range 3 { // Each round begins while nginx still knows the task of the round before.
+		s.ctl(t, "secret", "rotate", "--job", "site_tls")
+	}
 	evict(1, "the order for a second attempt has failed too: "+limited, "MAYBE NOT REVOKED")
 	s.ctl(t, "stack", "rm", "site")
 	if left := s.secret(t, "site_", "Name"); left != "" {
