@@ -27,7 +27,8 @@ func (d *rotatingDatabase) recoverAdmin() {
 		d.wantLogin(when, d.login, now[len(now)-1], true)
 	}
 
-	d.sql("SELECT 1")
+	// The backup has restarted the database. Its name leads to it later than its socket answers.
+	testcluster.AwaitSuccess(d.t, d.m, "service", "exec", "in-place", "sh", "-c", d.adminLogin, "sh", "SELECT 1", stolen)
 	d.openSession("in-place", d.adminLogin, d.sleep, stolen)
 	before := d.version(d.made)
 	d.m.Ctl("secret", "rotate", "--generate", "shop_admin")

@@ -41,6 +41,7 @@ func TestSlipsWithVolumes(t *testing.T) {
 	m.Ctl(countsRuns("db", "--constraint", "node.role==worker", "--mount", "source=logs,target=/srv")...)
 	awaitRuns(t, w1, 1)
 	w2.Join(m.Token("worker"), m)
+	testcluster.AwaitSuccess(t, m, "status") // The cluster is unwell until w2 is ready.
 	dora := signerDesk{m.Invite("dora", "--role", "deployer", "--zone", "default"), t}
 	recipient, key := ageKey(t)
 	logs := filepath.Join(t.TempDir(), "logs.age")
