@@ -142,6 +142,16 @@ const (
 	UpdateDelayMax = 24 * time.Hour
 )
 
+// Leases of exclusive tasks.
+const (
+	// TaskLeaseMin leaves room for three heartbeats.
+	TaskLeaseMin = 10 * time.Second
+	TaskLeaseMax = time.Hour
+	// TaskLeaseMargin is how much longer than a lease the leader waits. The node needs that time to
+	// kill the task and to cancel its writes, and its clock may be slow.
+	TaskLeaseMargin = 5 * time.Second
+)
+
 // Ports and names.
 const (
 	DefaultPort     = 2377

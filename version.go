@@ -267,4 +267,6 @@ const (
 	// ReloadVersion adds reload commands and restarts for new identities, and tracks the tasks that
 	// may not be using their newest identity.
 	ReloadVersion = 15
+	// ExclusiveVersion adds exclusive services and their leases.
+	ExclusiveVersion = 15
 )

@@ -246,6 +246,7 @@ type Operation struct {
 	//	*Operation_SetFingerprint
 	//	*Operation_RepeatTheft
 	//	*Operation_AnswerExposure
+	//	*Operation_ClearNode
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -540,6 +541,15 @@ func (x *Operation) GetAnswerExposure() *AnswerExposure {
 	return nil
 }
 
+func (x *Operation) GetClearNode() *ClearNode {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_ClearNode); ok {
+			return x.ClearNode
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -665,6 +675,10 @@ type Operation_AnswerExposure struct {
 	AnswerExposure *AnswerExposure `protobuf:"bytes,153,opt,name=answer_exposure,json=answerExposure,proto3,oneof"`
 }
 
+type Operation_ClearNode struct {
+	ClearNode *ClearNode `protobuf:"bytes,154,opt,name=clear_node,json=clearNode,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -720,6 +734,8 @@ func (*Operation_SetFingerprint) isOperation_Of() {}
 func (*Operation_RepeatTheft) isOperation_Of() {}
 
 func (*Operation_AnswerExposure) isOperation_Of() {}
+
+func (*Operation_ClearNode) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -2306,6 +2322,63 @@ func (x *StoredResult) GetResult() *Result {
 	return nil
 }
 
+// ClearNode records that a node, which may have been removed, runs no task that an exclusive
+// service would have to wait for.
+type ClearNode struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// If true, an admin confirms that the host is off. That ends the node's tasks of exclusive
+	// services, and any value of Node.strays. If false, the node has reported that it runs only its
+	// assigned tasks, which ends STRAYS_ON_NODE.
+	Off           bool `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClearNode) Reset() {
+	*x = ClearNode{}
+	mi := &file_command_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClearNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClearNode) ProtoMessage() {}
+
+func (x *ClearNode) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClearNode.ProtoReflect.Descriptor instead.
+func (*ClearNode) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ClearNode) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ClearNode) GetOff() bool {
+	if x != nil {
+		return x.Off
+	}
+	return false
+}
+
 var File_command_proto protoreflect.FileDescriptor
 
 const file_command_proto_rawDesc = "" +
@@ -2329,7 +2402,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xf4\f\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xac\r\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -2366,7 +2439,9 @@ const file_command_proto_rawDesc = "" +
 	"\tend_theft\x18\x96\x01 \x01(\v2\x13.warden.v1.EndTheftH\x00R\bendTheft\x12E\n" +
 	"\x0fset_fingerprint\x18\x97\x01 \x01(\v2\x19.warden.v1.SetFingerprintH\x00R\x0esetFingerprint\x12<\n" +
 	"\frepeat_theft\x18\x98\x01 \x01(\v2\x16.warden.v1.RepeatTheftH\x00R\vrepeatTheft\x12E\n" +
-	"\x0fanswer_exposure\x18\x99\x01 \x01(\v2\x19.warden.v1.AnswerExposureH\x00R\x0eanswerExposureB\x04\n" +
+	"\x0fanswer_exposure\x18\x99\x01 \x01(\v2\x19.warden.v1.AnswerExposureH\x00R\x0eanswerExposure\x126\n" +
+	"\n" +
+	"clear_node\x18\x9a\x01 \x01(\v2\x14.warden.v1.ClearNodeH\x00R\tclearNodeB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2484,7 +2559,10 @@ const file_command_proto_rawDesc = "" +
 	"\fStoredResult\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12)\n" +
-	"\x06result\x18\x02 \x01(\v2\x11.warden.v1.ResultR\x06resultB\fZ\n" +
+	"\x06result\x18\x02 \x01(\v2\x11.warden.v1.ResultR\x06result\"6\n" +
+	"\tClearNode\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x10\n" +
+	"\x03off\x18\x02 \x01(\bR\x03offB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -2499,7 +2577,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
@@ -2529,22 +2607,23 @@ var file_command_proto_goTypes = []any{
 	(*Result)(nil),           // 25: warden.v1.Result
 	(*SnapshotHeader)(nil),   // 26: warden.v1.SnapshotHeader
 	(*StoredResult)(nil),     // 27: warden.v1.StoredResult
-	(*AcceptIDToken)(nil),    // 28: warden.v1.AcceptIDToken
-	(*RequestRound)(nil),     // 29: warden.v1.RequestRound
-	(*BeginRound)(nil),       // 30: warden.v1.BeginRound
-	(*EndRound)(nil),         // 31: warden.v1.EndRound
-	(*HoldVolume)(nil),       // 32: warden.v1.HoldVolume
-	(*AnswerExposure)(nil),   // 33: warden.v1.AnswerExposure
-	(*AuditObject)(nil),      // 34: warden.v1.AuditObject
-	(*Object)(nil),           // 35: warden.v1.Object
-	(Kind)(0),                // 36: warden.v1.Kind
-	(*TaskStatus)(nil),       // 37: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 38: warden.v1.NodeDescription
-	(UpdateState)(0),         // 39: warden.v1.UpdateState
-	(*Retries)(nil),          // 40: warden.v1.Retries
-	(*Fingerprint)(nil),      // 41: warden.v1.Fingerprint
-	(*AuditTree)(nil),        // 42: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 43: warden.v1.AuditAge
+	(*ClearNode)(nil),        // 28: warden.v1.ClearNode
+	(*AcceptIDToken)(nil),    // 29: warden.v1.AcceptIDToken
+	(*RequestRound)(nil),     // 30: warden.v1.RequestRound
+	(*BeginRound)(nil),       // 31: warden.v1.BeginRound
+	(*EndRound)(nil),         // 32: warden.v1.EndRound
+	(*HoldVolume)(nil),       // 33: warden.v1.HoldVolume
+	(*AnswerExposure)(nil),   // 34: warden.v1.AnswerExposure
+	(*AuditObject)(nil),      // 35: warden.v1.AuditObject
+	(*Object)(nil),           // 36: warden.v1.Object
+	(Kind)(0),                // 37: warden.v1.Kind
+	(*TaskStatus)(nil),       // 38: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 39: warden.v1.NodeDescription
+	(UpdateState)(0),         // 40: warden.v1.UpdateState
+	(*Retries)(nil),          // 41: warden.v1.Retries
+	(*Fingerprint)(nil),      // 42: warden.v1.Fingerprint
+	(*AuditTree)(nil),        // 43: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 44: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2566,35 +2645,36 @@ var file_command_proto_depIdxs = []int32{
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
-	28, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
+	29, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
 	16, // 20: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
-	29, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
-	30, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
-	31, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
-	32, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
+	30, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
+	31, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
+	32, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
+	33, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
 	21, // 25: warden.v1.Operation.note_repost:type_name -> warden.v1.NoteRepost
 	18, // 26: warden.v1.Operation.end_theft:type_name -> warden.v1.EndTheft
 	19, // 27: warden.v1.Operation.set_fingerprint:type_name -> warden.v1.SetFingerprint
 	20, // 28: warden.v1.Operation.repeat_theft:type_name -> warden.v1.RepeatTheft
-	33, // 29: warden.v1.Operation.answer_exposure:type_name -> warden.v1.AnswerExposure
-	34, // 30: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 31: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	35, // 32: warden.v1.Put.object:type_name -> warden.v1.Object
-	36, // 33: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	37, // 34: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	38, // 35: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	39, // 36: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	40, // 37: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
-	36, // 38: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
-	41, // 39: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
-	42, // 40: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	43, // 41: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	25, // 42: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	34, // 29: warden.v1.Operation.answer_exposure:type_name -> warden.v1.AnswerExposure
+	28, // 30: warden.v1.Operation.clear_node:type_name -> warden.v1.ClearNode
+	35, // 31: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 32: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	36, // 33: warden.v1.Put.object:type_name -> warden.v1.Object
+	37, // 34: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	38, // 35: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	39, // 36: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	40, // 37: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	41, // 38: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
+	37, // 39: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
+	42, // 40: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
+	43, // 41: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	44, // 42: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	25, // 43: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2637,6 +2717,7 @@ func file_command_proto_init() {
 		(*Operation_SetFingerprint)(nil),
 		(*Operation_RepeatTheft)(nil),
 		(*Operation_AnswerExposure)(nil),
+		(*Operation_ClearNode)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2644,7 +2725,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

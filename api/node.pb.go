@@ -598,7 +598,7 @@ func (x *AssignmentAck) GetSequence() uint64 {
 	return 0
 }
 
-// WatchRequest is a heartbeat. The first heartbeat opens the stream.
+// WatchRequest is a heartbeat or a renewal of leases. An empty request opens the stream.
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The time on the manager's clock.
@@ -607,8 +607,10 @@ type WatchRequest struct {
 	// A manager with many sessions sets it, so that its nodes do not all arrive at the other managers
 	// at once. Nodes limit the time.
 	RedialSpreadNs int64 `protobuf:"varint,2,opt,name=redial_spread_ns,json=redialSpreadNs,proto3" json:"redial_spread_ns,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Requires apply version 15.
+	Renewal       *LeaseRenewal `protobuf:"bytes,3,opt,name=renewal,proto3" json:"renewal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchRequest) Reset() {
@@ -655,6 +657,72 @@ func (x *WatchRequest) GetRedialSpreadNs() int64 {
 	return 0
 }
 
+func (x *WatchRequest) GetRenewal() *LeaseRenewal {
+	if x != nil {
+		return x.Renewal
+	}
+	return nil
+}
+
+// LeaseRenewal returns a nonce that a leader with a quorum has noted. The leases of the node's
+// running tasks then count from the making of the nonce.
+type LeaseRenewal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A WatchReply.lease_nonce of this stream.
+	// Requires apply version 15.
+	Nonce int64 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The IDs of the tasks that may start on this nonce. They were still wanted after the leader had
+	// noted it.
+	// Requires apply version 15.
+	MayStart      []string `protobuf:"bytes,2,rep,name=may_start,json=mayStart,proto3" json:"may_start,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaseRenewal) Reset() {
+	*x = LeaseRenewal{}
+	mi := &file_node_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaseRenewal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaseRenewal) ProtoMessage() {}
+
+func (x *LeaseRenewal) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaseRenewal.ProtoReflect.Descriptor instead.
+func (*LeaseRenewal) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *LeaseRenewal) GetNonce() int64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *LeaseRenewal) GetMayStart() []string {
+	if x != nil {
+		return x.MayStart
+	}
+	return nil
+}
+
 // WatchReply answers a heartbeat, reports the states of tasks, or does both.
 type WatchReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -667,14 +735,19 @@ type WatchReply struct {
 	Leaving bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	// True in the last message of a leaving node, which has stopped all its tasks. The manager ends
 	// the stream once the leader knows that the node has left.
-	Left          bool `protobuf:"varint,5,opt,name=left,proto3" json:"left,omitempty"`
+	Left bool `protobuf:"varint,5,opt,name=left,proto3" json:"left,omitempty"`
+	// Asks for a LeaseRenewal. 0 if no task of the node has a lease.
+	LeaseNonce int64 `protobuf:"varint,6,opt,name=lease_nonce,json=leaseNonce,proto3" json:"lease_nonce,omitempty"`
+	// True in the answer to a heartbeat if this session has named all tasks of the node, and every
+	// other task has ended.
+	NoStrays      bool `protobuf:"varint,7,opt,name=no_strays,json=noStrays,proto3" json:"no_strays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_node_proto_msgTypes[8]
+	mi := &file_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +759,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[8]
+	mi := &file_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +772,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{8}
+	return file_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WatchReply) GetTimeNs() int64 {
@@ -737,6 +810,20 @@ func (x *WatchReply) GetLeft() bool {
 	return false
 }
 
+func (x *WatchReply) GetLeaseNonce() int64 {
+	if x != nil {
+		return x.LeaseNonce
+	}
+	return 0
+}
+
+func (x *WatchReply) GetNoStrays() bool {
+	if x != nil {
+		return x.NoStrays
+	}
+	return false
+}
+
 type TaskReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -747,7 +834,7 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
-	mi := &file_node_proto_msgTypes[9]
+	mi := &file_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +846,7 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[9]
+	mi := &file_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +859,7 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{9}
+	return file_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TaskReport) GetTaskId() string {
@@ -797,7 +884,7 @@ type WipeRequest struct {
 
 func (x *WipeRequest) Reset() {
 	*x = WipeRequest{}
-	mi := &file_node_proto_msgTypes[10]
+	mi := &file_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +896,7 @@ func (x *WipeRequest) String() string {
 func (*WipeRequest) ProtoMessage() {}
 
 func (x *WipeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[10]
+	mi := &file_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +909,7 @@ func (x *WipeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WipeRequest.ProtoReflect.Descriptor instead.
 func (*WipeRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{10}
+	return file_node_proto_rawDescGZIP(), []int{11}
 }
 
 type WipeReply struct {
@@ -833,7 +920,7 @@ type WipeReply struct {
 
 func (x *WipeReply) Reset() {
 	*x = WipeReply{}
-	mi := &file_node_proto_msgTypes[11]
+	mi := &file_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -845,7 +932,7 @@ func (x *WipeReply) String() string {
 func (*WipeReply) ProtoMessage() {}
 
 func (x *WipeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[11]
+	mi := &file_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -858,7 +945,7 @@ func (x *WipeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WipeReply.ProtoReflect.Descriptor instead.
 func (*WipeReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{11}
+	return file_node_proto_rawDescGZIP(), []int{12}
 }
 
 type RenewRequest struct {
@@ -870,7 +957,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_node_proto_msgTypes[12]
+	mi := &file_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +969,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[12]
+	mi := &file_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +982,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{12}
+	return file_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RenewRequest) GetReason() string {
@@ -914,7 +1001,7 @@ type RenewReply struct {
 
 func (x *RenewReply) Reset() {
 	*x = RenewReply{}
-	mi := &file_node_proto_msgTypes[13]
+	mi := &file_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +1013,7 @@ func (x *RenewReply) String() string {
 func (*RenewReply) ProtoMessage() {}
 
 func (x *RenewReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[13]
+	mi := &file_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +1026,7 @@ func (x *RenewReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewReply.ProtoReflect.Descriptor instead.
 func (*RenewReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{13}
+	return file_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RenewReply) GetCsr() []byte {
@@ -964,7 +1051,7 @@ type LockState struct {
 
 func (x *LockState) Reset() {
 	*x = LockState{}
-	mi := &file_node_proto_msgTypes[14]
+	mi := &file_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1063,7 @@ func (x *LockState) String() string {
 func (*LockState) ProtoMessage() {}
 
 func (x *LockState) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[14]
+	mi := &file_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1076,7 @@ func (x *LockState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockState.ProtoReflect.Descriptor instead.
 func (*LockState) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{14}
+	return file_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LockState) GetAutolock() bool {
@@ -1049,7 +1136,7 @@ type KeyProtection struct {
 
 func (x *KeyProtection) Reset() {
 	*x = KeyProtection{}
-	mi := &file_node_proto_msgTypes[15]
+	mi := &file_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1148,7 @@ func (x *KeyProtection) String() string {
 func (*KeyProtection) ProtoMessage() {}
 
 func (x *KeyProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[15]
+	mi := &file_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1161,7 @@ func (x *KeyProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyProtection.ProtoReflect.Descriptor instead.
 func (*KeyProtection) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{15}
+	return file_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *KeyProtection) GetAutoUnlock() bool {
@@ -1112,7 +1199,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_node_proto_msgTypes[16]
+	mi := &file_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1124,7 +1211,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[16]
+	mi := &file_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1137,7 +1224,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{16}
+	return file_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *InstallRequest) GetChain() [][]byte {
@@ -1183,7 +1270,7 @@ type InstallReply struct {
 
 func (x *InstallReply) Reset() {
 	*x = InstallReply{}
-	mi := &file_node_proto_msgTypes[17]
+	mi := &file_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1282,7 @@ func (x *InstallReply) String() string {
 func (*InstallReply) ProtoMessage() {}
 
 func (x *InstallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[17]
+	mi := &file_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1295,7 @@ func (x *InstallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallReply.ProtoReflect.Descriptor instead.
 func (*InstallReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{17}
+	return file_node_proto_rawDescGZIP(), []int{18}
 }
 
 type LogsRequest struct {
@@ -1228,7 +1315,7 @@ type LogsRequest struct {
 
 func (x *LogsRequest) Reset() {
 	*x = LogsRequest{}
-	mi := &file_node_proto_msgTypes[18]
+	mi := &file_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1327,7 @@ func (x *LogsRequest) String() string {
 func (*LogsRequest) ProtoMessage() {}
 
 func (x *LogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[18]
+	mi := &file_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1340,7 @@ func (x *LogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsRequest.ProtoReflect.Descriptor instead.
 func (*LogsRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{18}
+	return file_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LogsRequest) GetTaskId() string {
@@ -1308,7 +1395,7 @@ type LogChunk struct {
 
 func (x *LogChunk) Reset() {
 	*x = LogChunk{}
-	mi := &file_node_proto_msgTypes[19]
+	mi := &file_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1407,7 @@ func (x *LogChunk) String() string {
 func (*LogChunk) ProtoMessage() {}
 
 func (x *LogChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[19]
+	mi := &file_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1420,7 @@ func (x *LogChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogChunk.ProtoReflect.Descriptor instead.
 func (*LogChunk) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{19}
+	return file_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LogChunk) GetTaskId() string {
@@ -1396,7 +1483,7 @@ type DeleteVolumeRequest struct {
 
 func (x *DeleteVolumeRequest) Reset() {
 	*x = DeleteVolumeRequest{}
-	mi := &file_node_proto_msgTypes[20]
+	mi := &file_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1495,7 @@ func (x *DeleteVolumeRequest) String() string {
 func (*DeleteVolumeRequest) ProtoMessage() {}
 
 func (x *DeleteVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[20]
+	mi := &file_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1508,7 @@ func (x *DeleteVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVolumeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{20}
+	return file_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteVolumeRequest) GetName() string {
@@ -1446,7 +1533,7 @@ type DeleteVolumeReply struct {
 
 func (x *DeleteVolumeReply) Reset() {
 	*x = DeleteVolumeReply{}
-	mi := &file_node_proto_msgTypes[21]
+	mi := &file_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1458,7 +1545,7 @@ func (x *DeleteVolumeReply) String() string {
 func (*DeleteVolumeReply) ProtoMessage() {}
 
 func (x *DeleteVolumeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[21]
+	mi := &file_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1471,7 +1558,7 @@ func (x *DeleteVolumeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVolumeReply.ProtoReflect.Descriptor instead.
 func (*DeleteVolumeReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{21}
+	return file_node_proto_rawDescGZIP(), []int{22}
 }
 
 type EvictRequest struct {
@@ -1485,7 +1572,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_node_proto_msgTypes[22]
+	mi := &file_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1584,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[22]
+	mi := &file_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1597,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{22}
+	return file_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EvictRequest) GetNodeId() string {
@@ -1542,7 +1629,7 @@ type EvictReply struct {
 
 func (x *EvictReply) Reset() {
 	*x = EvictReply{}
-	mi := &file_node_proto_msgTypes[23]
+	mi := &file_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1641,7 @@ func (x *EvictReply) String() string {
 func (*EvictReply) ProtoMessage() {}
 
 func (x *EvictReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[23]
+	mi := &file_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1654,7 @@ func (x *EvictReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictReply.ProtoReflect.Descriptor instead.
 func (*EvictReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{23}
+	return file_node_proto_rawDescGZIP(), []int{24}
 }
 
 // NetworkSet carries part of a node's network state. Package network merges the sets. On a guarded
@@ -1586,7 +1673,7 @@ type NetworkSet struct {
 
 func (x *NetworkSet) Reset() {
 	*x = NetworkSet{}
-	mi := &file_node_proto_msgTypes[24]
+	mi := &file_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1598,7 +1685,7 @@ func (x *NetworkSet) String() string {
 func (*NetworkSet) ProtoMessage() {}
 
 func (x *NetworkSet) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[24]
+	mi := &file_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1611,7 +1698,7 @@ func (x *NetworkSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkSet.ProtoReflect.Descriptor instead.
 func (*NetworkSet) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{24}
+	return file_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NetworkSet) GetIndex() uint64 {
@@ -1661,7 +1748,7 @@ type NetworkSettings struct {
 
 func (x *NetworkSettings) Reset() {
 	*x = NetworkSettings{}
-	mi := &file_node_proto_msgTypes[25]
+	mi := &file_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1760,7 @@ func (x *NetworkSettings) String() string {
 func (*NetworkSettings) ProtoMessage() {}
 
 func (x *NetworkSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[25]
+	mi := &file_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1773,7 @@ func (x *NetworkSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkSettings.ProtoReflect.Descriptor instead.
 func (*NetworkSettings) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{25}
+	return file_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NetworkSettings) GetZone() string {
@@ -1789,7 +1876,7 @@ type NetworkScope struct {
 
 func (x *NetworkScope) Reset() {
 	*x = NetworkScope{}
-	mi := &file_node_proto_msgTypes[26]
+	mi := &file_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1888,7 @@ func (x *NetworkScope) String() string {
 func (*NetworkScope) ProtoMessage() {}
 
 func (x *NetworkScope) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[26]
+	mi := &file_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1901,7 @@ func (x *NetworkScope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkScope.ProtoReflect.Descriptor instead.
 func (*NetworkScope) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{26}
+	return file_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NetworkScope) GetId() string {
@@ -1919,7 +2006,7 @@ type NetworkPeer struct {
 
 func (x *NetworkPeer) Reset() {
 	*x = NetworkPeer{}
-	mi := &file_node_proto_msgTypes[27]
+	mi := &file_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2018,7 @@ func (x *NetworkPeer) String() string {
 func (*NetworkPeer) ProtoMessage() {}
 
 func (x *NetworkPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[27]
+	mi := &file_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2031,7 @@ func (x *NetworkPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkPeer.ProtoReflect.Descriptor instead.
 func (*NetworkPeer) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{27}
+	return file_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NetworkPeer) GetNodeId() string {
@@ -2027,7 +2114,7 @@ type ServiceEndpoint struct {
 
 func (x *ServiceEndpoint) Reset() {
 	*x = ServiceEndpoint{}
-	mi := &file_node_proto_msgTypes[28]
+	mi := &file_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2126,7 @@ func (x *ServiceEndpoint) String() string {
 func (*ServiceEndpoint) ProtoMessage() {}
 
 func (x *ServiceEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[28]
+	mi := &file_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2139,7 @@ func (x *ServiceEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEndpoint.ProtoReflect.Descriptor instead.
 func (*ServiceEndpoint) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{28}
+	return file_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ServiceEndpoint) GetServiceId() string {
@@ -2139,7 +2226,7 @@ type TaskEndpoint struct {
 
 func (x *TaskEndpoint) Reset() {
 	*x = TaskEndpoint{}
-	mi := &file_node_proto_msgTypes[29]
+	mi := &file_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2151,7 +2238,7 @@ func (x *TaskEndpoint) String() string {
 func (*TaskEndpoint) ProtoMessage() {}
 
 func (x *TaskEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[29]
+	mi := &file_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2164,7 +2251,7 @@ func (x *TaskEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskEndpoint.ProtoReflect.Descriptor instead.
 func (*TaskEndpoint) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{29}
+	return file_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TaskEndpoint) GetTaskId() string {
@@ -2268,7 +2355,7 @@ type NetworkAck struct {
 
 func (x *NetworkAck) Reset() {
 	*x = NetworkAck{}
-	mi := &file_node_proto_msgTypes[30]
+	mi := &file_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2280,7 +2367,7 @@ func (x *NetworkAck) String() string {
 func (*NetworkAck) ProtoMessage() {}
 
 func (x *NetworkAck) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[30]
+	mi := &file_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2293,7 +2380,7 @@ func (x *NetworkAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAck.ProtoReflect.Descriptor instead.
 func (*NetworkAck) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{30}
+	return file_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NetworkAck) GetIndex() uint64 {
@@ -2336,7 +2423,7 @@ type CheckNetworkRequest struct {
 
 func (x *CheckNetworkRequest) Reset() {
 	*x = CheckNetworkRequest{}
-	mi := &file_node_proto_msgTypes[31]
+	mi := &file_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2435,7 @@ func (x *CheckNetworkRequest) String() string {
 func (*CheckNetworkRequest) ProtoMessage() {}
 
 func (x *CheckNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[31]
+	mi := &file_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2448,7 @@ func (x *CheckNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckNetworkRequest.ProtoReflect.Descriptor instead.
 func (*CheckNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{31}
+	return file_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckNetworkRequest) GetTaskId() string {
@@ -2389,7 +2476,7 @@ type CheckNetworkReply struct {
 
 func (x *CheckNetworkReply) Reset() {
 	*x = CheckNetworkReply{}
-	mi := &file_node_proto_msgTypes[32]
+	mi := &file_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2488,7 @@ func (x *CheckNetworkReply) String() string {
 func (*CheckNetworkReply) ProtoMessage() {}
 
 func (x *CheckNetworkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[32]
+	mi := &file_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2501,7 @@ func (x *CheckNetworkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckNetworkReply.ProtoReflect.Descriptor instead.
 func (*CheckNetworkReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{32}
+	return file_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckNetworkReply) GetFindings() []*NetworkFinding {
@@ -2443,7 +2530,7 @@ type ImagesRequest struct {
 
 func (x *ImagesRequest) Reset() {
 	*x = ImagesRequest{}
-	mi := &file_node_proto_msgTypes[33]
+	mi := &file_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2542,7 @@ func (x *ImagesRequest) String() string {
 func (*ImagesRequest) ProtoMessage() {}
 
 func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[33]
+	mi := &file_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2555,7 @@ func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagesRequest.ProtoReflect.Descriptor instead.
 func (*ImagesRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{33}
+	return file_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ImagesRequest) GetPrune() bool {
@@ -2496,7 +2583,7 @@ type ImagesReply struct {
 
 func (x *ImagesReply) Reset() {
 	*x = ImagesReply{}
-	mi := &file_node_proto_msgTypes[34]
+	mi := &file_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2595,7 @@ func (x *ImagesReply) String() string {
 func (*ImagesReply) ProtoMessage() {}
 
 func (x *ImagesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[34]
+	mi := &file_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2608,7 @@ func (x *ImagesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagesReply.ProtoReflect.Descriptor instead.
 func (*ImagesReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{34}
+	return file_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ImagesReply) GetImages() []*NodeImage {
@@ -2554,7 +2641,7 @@ type NodeImage struct {
 
 func (x *NodeImage) Reset() {
 	*x = NodeImage{}
-	mi := &file_node_proto_msgTypes[35]
+	mi := &file_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2653,7 @@ func (x *NodeImage) String() string {
 func (*NodeImage) ProtoMessage() {}
 
 func (x *NodeImage) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[35]
+	mi := &file_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2666,7 @@ func (x *NodeImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeImage.ProtoReflect.Descriptor instead.
 func (*NodeImage) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{35}
+	return file_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *NodeImage) GetId() string {
@@ -2665,17 +2752,24 @@ const file_node_proto_rawDesc = "" +
 	"\x10offline_limit_ns\x18\v \x01(\x03R\x0eofflineLimitNs\x12!\n" +
 	"\fnode_address\x18\f \x01(\tR\vnodeAddress\"+\n" +
 	"\rAssignmentAck\x12\x1a\n" +
-	"\bsequence\x18\x01 \x01(\x04R\bsequence\"Q\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\"\x84\x01\n" +
 	"\fWatchRequest\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12(\n" +
-	"\x10redial_spread_ns\x18\x02 \x01(\x03R\x0eredialSpreadNs\"\xc2\x01\n" +
+	"\x10redial_spread_ns\x18\x02 \x01(\x03R\x0eredialSpreadNs\x121\n" +
+	"\arenewal\x18\x03 \x01(\v2\x17.warden.v1.LeaseRenewalR\arenewal\"A\n" +
+	"\fLeaseRenewal\x12\x14\n" +
+	"\x05nonce\x18\x01 \x01(\x03R\x05nonce\x12\x1b\n" +
+	"\tmay_start\x18\x02 \x03(\tR\bmayStart\"\x80\x02\n" +
 	"\n" +
 	"WatchReply\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12<\n" +
 	"\vdescription\x18\x02 \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\x12/\n" +
 	"\areports\x18\x03 \x03(\v2\x15.warden.v1.TaskReportR\areports\x12\x18\n" +
 	"\aleaving\x18\x04 \x01(\bR\aleaving\x12\x12\n" +
-	"\x04left\x18\x05 \x01(\bR\x04left\"T\n" +
+	"\x04left\x18\x05 \x01(\bR\x04left\x12\x1f\n" +
+	"\vlease_nonce\x18\x06 \x01(\x03R\n" +
+	"leaseNonce\x12\x1b\n" +
+	"\tno_strays\x18\a \x01(\bR\bnoStrays\"T\n" +
 	"\n" +
 	"TaskReport\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12-\n" +
@@ -2875,7 +2969,7 @@ func file_node_proto_rawDescGZIP() []byte {
 }
 
 var file_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_node_proto_goTypes = []any{
 	(LineEnd)(0),                // 0: warden.v1.LineEnd
 	(*ManagerInfo)(nil),         // 1: warden.v1.ManagerInfo
@@ -2886,146 +2980,148 @@ var file_node_proto_goTypes = []any{
 	(*AssignmentSet)(nil),       // 6: warden.v1.AssignmentSet
 	(*AssignmentAck)(nil),       // 7: warden.v1.AssignmentAck
 	(*WatchRequest)(nil),        // 8: warden.v1.WatchRequest
-	(*WatchReply)(nil),          // 9: warden.v1.WatchReply
-	(*TaskReport)(nil),          // 10: warden.v1.TaskReport
-	(*WipeRequest)(nil),         // 11: warden.v1.WipeRequest
-	(*WipeReply)(nil),           // 12: warden.v1.WipeReply
-	(*RenewRequest)(nil),        // 13: warden.v1.RenewRequest
-	(*RenewReply)(nil),          // 14: warden.v1.RenewReply
-	(*LockState)(nil),           // 15: warden.v1.LockState
-	(*KeyProtection)(nil),       // 16: warden.v1.KeyProtection
-	(*InstallRequest)(nil),      // 17: warden.v1.InstallRequest
-	(*InstallReply)(nil),        // 18: warden.v1.InstallReply
-	(*LogsRequest)(nil),         // 19: warden.v1.LogsRequest
-	(*LogChunk)(nil),            // 20: warden.v1.LogChunk
-	(*DeleteVolumeRequest)(nil), // 21: warden.v1.DeleteVolumeRequest
-	(*DeleteVolumeReply)(nil),   // 22: warden.v1.DeleteVolumeReply
-	(*EvictRequest)(nil),        // 23: warden.v1.EvictRequest
-	(*EvictReply)(nil),          // 24: warden.v1.EvictReply
-	(*NetworkSet)(nil),          // 25: warden.v1.NetworkSet
-	(*NetworkSettings)(nil),     // 26: warden.v1.NetworkSettings
-	(*NetworkScope)(nil),        // 27: warden.v1.NetworkScope
-	(*NetworkPeer)(nil),         // 28: warden.v1.NetworkPeer
-	(*ServiceEndpoint)(nil),     // 29: warden.v1.ServiceEndpoint
-	(*TaskEndpoint)(nil),        // 30: warden.v1.TaskEndpoint
-	(*NetworkAck)(nil),          // 31: warden.v1.NetworkAck
-	(*CheckNetworkRequest)(nil), // 32: warden.v1.CheckNetworkRequest
-	(*CheckNetworkReply)(nil),   // 33: warden.v1.CheckNetworkReply
-	(*ImagesRequest)(nil),       // 34: warden.v1.ImagesRequest
-	(*ImagesReply)(nil),         // 35: warden.v1.ImagesReply
-	(*NodeImage)(nil),           // 36: warden.v1.NodeImage
-	nil,                         // 37: warden.v1.NetworkAck.HaveEntry
-	nil,                         // 38: warden.v1.NetworkAck.SumsEntry
-	nil,                         // 39: warden.v1.NetworkAck.DigestsEntry
-	(*OldRoot)(nil),             // 40: warden.v1.OldRoot
-	(*NodeDescription)(nil),     // 41: warden.v1.NodeDescription
-	(*Task)(nil),                // 42: warden.v1.Task
-	(*TaskPolicy)(nil),          // 43: warden.v1.TaskPolicy
-	(*TaskStatus)(nil),          // 44: warden.v1.TaskStatus
-	(Role)(0),                   // 45: warden.v1.Role
-	(*HostPort)(nil),            // 46: warden.v1.HostPort
-	(*Network)(nil),             // 47: warden.v1.Network
-	(*TunnelKey)(nil),           // 48: warden.v1.TunnelKey
-	(*PortConfig)(nil),          // 49: warden.v1.PortConfig
-	(*NetworkFinding)(nil),      // 50: warden.v1.NetworkFinding
-	(*IdentifyRequest)(nil),     // 51: warden.v1.IdentifyRequest
-	(*CollectRequest)(nil),      // 52: warden.v1.CollectRequest
-	(*NodeUsageRequest)(nil),    // 53: warden.v1.NodeUsageRequest
-	(*ListTasksRequest)(nil),    // 54: warden.v1.ListTasksRequest
-	(*ExecInput)(nil),           // 55: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 56: warden.v1.SignalRequest
-	(*TransferInput)(nil),       // 57: warden.v1.TransferInput
-	(*CharterPart)(nil),         // 58: warden.v1.CharterPart
-	(*AttestRequest)(nil),       // 59: warden.v1.AttestRequest
-	(*IdentifyReply)(nil),       // 60: warden.v1.IdentifyReply
-	(*CollectReply)(nil),        // 61: warden.v1.CollectReply
-	(*NodeUsage)(nil),           // 62: warden.v1.NodeUsage
-	(*ListTasksReply)(nil),      // 63: warden.v1.ListTasksReply
-	(*ExecOutput)(nil),          // 64: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 65: warden.v1.SignalReply
-	(*TransferOutput)(nil),      // 66: warden.v1.TransferOutput
-	(*CharterProgress)(nil),     // 67: warden.v1.CharterProgress
-	(*SignedStatement)(nil),     // 68: warden.v1.SignedStatement
+	(*LeaseRenewal)(nil),        // 9: warden.v1.LeaseRenewal
+	(*WatchReply)(nil),          // 10: warden.v1.WatchReply
+	(*TaskReport)(nil),          // 11: warden.v1.TaskReport
+	(*WipeRequest)(nil),         // 12: warden.v1.WipeRequest
+	(*WipeReply)(nil),           // 13: warden.v1.WipeReply
+	(*RenewRequest)(nil),        // 14: warden.v1.RenewRequest
+	(*RenewReply)(nil),          // 15: warden.v1.RenewReply
+	(*LockState)(nil),           // 16: warden.v1.LockState
+	(*KeyProtection)(nil),       // 17: warden.v1.KeyProtection
+	(*InstallRequest)(nil),      // 18: warden.v1.InstallRequest
+	(*InstallReply)(nil),        // 19: warden.v1.InstallReply
+	(*LogsRequest)(nil),         // 20: warden.v1.LogsRequest
+	(*LogChunk)(nil),            // 21: warden.v1.LogChunk
+	(*DeleteVolumeRequest)(nil), // 22: warden.v1.DeleteVolumeRequest
+	(*DeleteVolumeReply)(nil),   // 23: warden.v1.DeleteVolumeReply
+	(*EvictRequest)(nil),        // 24: warden.v1.EvictRequest
+	(*EvictReply)(nil),          // 25: warden.v1.EvictReply
+	(*NetworkSet)(nil),          // 26: warden.v1.NetworkSet
+	(*NetworkSettings)(nil),     // 27: warden.v1.NetworkSettings
+	(*NetworkScope)(nil),        // 28: warden.v1.NetworkScope
+	(*NetworkPeer)(nil),         // 29: warden.v1.NetworkPeer
+	(*ServiceEndpoint)(nil),     // 30: warden.v1.ServiceEndpoint
+	(*TaskEndpoint)(nil),        // 31: warden.v1.TaskEndpoint
+	(*NetworkAck)(nil),          // 32: warden.v1.NetworkAck
+	(*CheckNetworkRequest)(nil), // 33: warden.v1.CheckNetworkRequest
+	(*CheckNetworkReply)(nil),   // 34: warden.v1.CheckNetworkReply
+	(*ImagesRequest)(nil),       // 35: warden.v1.ImagesRequest
+	(*ImagesReply)(nil),         // 36: warden.v1.ImagesReply
+	(*NodeImage)(nil),           // 37: warden.v1.NodeImage
+	nil,                         // 38: warden.v1.NetworkAck.HaveEntry
+	nil,                         // 39: warden.v1.NetworkAck.SumsEntry
+	nil,                         // 40: warden.v1.NetworkAck.DigestsEntry
+	(*OldRoot)(nil),             // 41: warden.v1.OldRoot
+	(*NodeDescription)(nil),     // 42: warden.v1.NodeDescription
+	(*Task)(nil),                // 43: warden.v1.Task
+	(*TaskPolicy)(nil),          // 44: warden.v1.TaskPolicy
+	(*TaskStatus)(nil),          // 45: warden.v1.TaskStatus
+	(Role)(0),                   // 46: warden.v1.Role
+	(*HostPort)(nil),            // 47: warden.v1.HostPort
+	(*Network)(nil),             // 48: warden.v1.Network
+	(*TunnelKey)(nil),           // 49: warden.v1.TunnelKey
+	(*PortConfig)(nil),          // 50: warden.v1.PortConfig
+	(*NetworkFinding)(nil),      // 51: warden.v1.NetworkFinding
+	(*IdentifyRequest)(nil),     // 52: warden.v1.IdentifyRequest
+	(*CollectRequest)(nil),      // 53: warden.v1.CollectRequest
+	(*NodeUsageRequest)(nil),    // 54: warden.v1.NodeUsageRequest
+	(*ListTasksRequest)(nil),    // 55: warden.v1.ListTasksRequest
+	(*ExecInput)(nil),           // 56: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 57: warden.v1.SignalRequest
+	(*TransferInput)(nil),       // 58: warden.v1.TransferInput
+	(*CharterPart)(nil),         // 59: warden.v1.CharterPart
+	(*AttestRequest)(nil),       // 60: warden.v1.AttestRequest
+	(*IdentifyReply)(nil),       // 61: warden.v1.IdentifyReply
+	(*CollectReply)(nil),        // 62: warden.v1.CollectReply
+	(*NodeUsage)(nil),           // 63: warden.v1.NodeUsage
+	(*ListTasksReply)(nil),      // 64: warden.v1.ListTasksReply
+	(*ExecOutput)(nil),          // 65: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 66: warden.v1.SignalReply
+	(*TransferOutput)(nil),      // 67: warden.v1.TransferOutput
+	(*CharterProgress)(nil),     // 68: warden.v1.CharterProgress
+	(*SignedStatement)(nil),     // 69: warden.v1.SignedStatement
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
-	40, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
-	41, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
-	42, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
+	41, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
+	42, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
+	43, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
 	5,  // 4: warden.v1.AssignmentSet.put_secrets:type_name -> warden.v1.SecretMaterial
 	2,  // 5: warden.v1.AssignmentSet.managers:type_name -> warden.v1.ManagerList
-	43, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
-	41, // 7: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
-	10, // 8: warden.v1.WatchReply.reports:type_name -> warden.v1.TaskReport
-	44, // 9: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
-	45, // 10: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
-	15, // 11: warden.v1.InstallRequest.lock:type_name -> warden.v1.LockState
-	2,  // 12: warden.v1.InstallRequest.managers:type_name -> warden.v1.ManagerList
-	0,  // 13: warden.v1.LogChunk.end:type_name -> warden.v1.LineEnd
-	26, // 14: warden.v1.NetworkSet.settings:type_name -> warden.v1.NetworkSettings
-	27, // 15: warden.v1.NetworkSet.scopes:type_name -> warden.v1.NetworkScope
-	46, // 16: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
-	47, // 17: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
-	28, // 18: warden.v1.NetworkScope.put_peers:type_name -> warden.v1.NetworkPeer
-	29, // 19: warden.v1.NetworkScope.put_services:type_name -> warden.v1.ServiceEndpoint
-	30, // 20: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
-	48, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
-	49, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
-	46, // 23: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
-	46, // 24: warden.v1.TaskEndpoint.excluded_ports:type_name -> warden.v1.HostPort
-	37, // 25: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
-	38, // 26: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
-	39, // 27: warden.v1.NetworkAck.digests:type_name -> warden.v1.NetworkAck.DigestsEntry
-	50, // 28: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
-	50, // 29: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
-	36, // 30: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
-	3,  // 31: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
-	6,  // 32: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
-	8,  // 33: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
-	13, // 34: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
-	17, // 35: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
-	25, // 36: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
-	51, // 37: warden.v1.Session.Identify:input_type -> warden.v1.IdentifyRequest
-	52, // 38: warden.v1.Session.Collect:input_type -> warden.v1.CollectRequest
-	32, // 39: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
-	34, // 40: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
-	53, // 41: warden.v1.Session.Usage:input_type -> warden.v1.NodeUsageRequest
-	54, // 42: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
-	19, // 43: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	55, // 44: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
-	56, // 45: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
-	21, // 46: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	57, // 47: warden.v1.Session.TransferVolume:input_type -> warden.v1.TransferInput
-	11, // 48: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	23, // 49: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	58, // 50: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
-	59, // 51: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
-	4,  // 52: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 53: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 54: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 55: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	18, // 56: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	31, // 57: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	60, // 58: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
-	61, // 59: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
-	33, // 60: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	35, // 61: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	62, // 62: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
-	63, // 63: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
-	20, // 64: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	64, // 65: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	65, // 66: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
-	22, // 67: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	66, // 68: warden.v1.Session.TransferVolume:output_type -> warden.v1.TransferOutput
-	12, // 69: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	24, // 70: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	67, // 71: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
-	68, // 72: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
-	52, // [52:73] is the sub-list for method output_type
-	31, // [31:52] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	44, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
+	9,  // 7: warden.v1.WatchRequest.renewal:type_name -> warden.v1.LeaseRenewal
+	42, // 8: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
+	11, // 9: warden.v1.WatchReply.reports:type_name -> warden.v1.TaskReport
+	45, // 10: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
+	46, // 11: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
+	16, // 12: warden.v1.InstallRequest.lock:type_name -> warden.v1.LockState
+	2,  // 13: warden.v1.InstallRequest.managers:type_name -> warden.v1.ManagerList
+	0,  // 14: warden.v1.LogChunk.end:type_name -> warden.v1.LineEnd
+	27, // 15: warden.v1.NetworkSet.settings:type_name -> warden.v1.NetworkSettings
+	28, // 16: warden.v1.NetworkSet.scopes:type_name -> warden.v1.NetworkScope
+	47, // 17: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
+	48, // 18: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
+	29, // 19: warden.v1.NetworkScope.put_peers:type_name -> warden.v1.NetworkPeer
+	30, // 20: warden.v1.NetworkScope.put_services:type_name -> warden.v1.ServiceEndpoint
+	31, // 21: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
+	49, // 22: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
+	50, // 23: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
+	47, // 24: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
+	47, // 25: warden.v1.TaskEndpoint.excluded_ports:type_name -> warden.v1.HostPort
+	38, // 26: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
+	39, // 27: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
+	40, // 28: warden.v1.NetworkAck.digests:type_name -> warden.v1.NetworkAck.DigestsEntry
+	51, // 29: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
+	51, // 30: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
+	37, // 31: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
+	3,  // 32: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
+	6,  // 33: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
+	8,  // 34: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
+	14, // 35: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
+	18, // 36: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
+	26, // 37: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
+	52, // 38: warden.v1.Session.Identify:input_type -> warden.v1.IdentifyRequest
+	53, // 39: warden.v1.Session.Collect:input_type -> warden.v1.CollectRequest
+	33, // 40: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
+	35, // 41: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
+	54, // 42: warden.v1.Session.Usage:input_type -> warden.v1.NodeUsageRequest
+	55, // 43: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
+	20, // 44: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	56, // 45: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
+	57, // 46: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
+	22, // 47: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	58, // 48: warden.v1.Session.TransferVolume:input_type -> warden.v1.TransferInput
+	12, // 49: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	24, // 50: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	59, // 51: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
+	60, // 52: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
+	4,  // 53: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 54: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	10, // 55: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	15, // 56: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	19, // 57: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	32, // 58: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	61, // 59: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
+	62, // 60: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
+	34, // 61: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	36, // 62: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	63, // 63: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
+	64, // 64: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
+	21, // 65: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	65, // 66: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	66, // 67: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	23, // 68: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	67, // 69: warden.v1.Session.TransferVolume:output_type -> warden.v1.TransferOutput
+	13, // 70: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	25, // 71: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	68, // 72: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
+	69, // 73: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
+	53, // [53:74] is the sub-list for method output_type
+	32, // [32:53] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_node_proto_init() }
@@ -3047,7 +3143,7 @@ func file_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_proto_rawDesc), len(file_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -393,6 +393,59 @@ func (PortHolder) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{5}
 }
 
+// Strays says whether a host may still run tasks that a restored cluster does not know, because
+// they were started after the backup. Such a task may write to the folder of an exclusive service.
+type Strays int32
+
+const (
+	Strays_STRAYS_NONE Strays = 0
+	// The doubt ends when the node reports that it runs only its assigned tasks.
+	Strays_STRAYS_ON_NODE Strays = 1
+	// The node has a new state directory, maybe on another host, so its report proves nothing.
+	Strays_STRAYS_ON_FORMER_HOST Strays = 2
+)
+
+// Enum value maps for Strays.
+var (
+	Strays_name = map[int32]string{
+		0: "STRAYS_NONE",
+		1: "STRAYS_ON_NODE",
+		2: "STRAYS_ON_FORMER_HOST",
+	}
+	Strays_value = map[string]int32{
+		"STRAYS_NONE":           0,
+		"STRAYS_ON_NODE":        1,
+		"STRAYS_ON_FORMER_HOST": 2,
+	}
+)
+
+func (x Strays) Enum() *Strays {
+	p := new(Strays)
+	*p = x
+	return p
+}
+
+func (x Strays) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Strays) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[6].Descriptor()
+}
+
+func (Strays) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[6]
+}
+
+func (x Strays) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Strays.Descriptor instead.
+func (Strays) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{6}
+}
+
 type Protocol int32
 
 const (
@@ -426,11 +479,11 @@ func (x Protocol) String() string {
 }
 
 func (Protocol) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[6].Descriptor()
+	return file_objects_proto_enumTypes[7].Descriptor()
 }
 
 func (Protocol) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[6]
+	return &file_objects_proto_enumTypes[7]
 }
 
 func (x Protocol) Number() protoreflect.EnumNumber {
@@ -439,7 +492,7 @@ func (x Protocol) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Protocol.Descriptor instead.
 func (Protocol) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{7}
 }
 
 type RestartCondition int32
@@ -478,11 +531,11 @@ func (x RestartCondition) String() string {
 }
 
 func (RestartCondition) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[7].Descriptor()
+	return file_objects_proto_enumTypes[8].Descriptor()
 }
 
 func (RestartCondition) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[7]
+	return &file_objects_proto_enumTypes[8]
 }
 
 func (x RestartCondition) Number() protoreflect.EnumNumber {
@@ -491,7 +544,7 @@ func (x RestartCondition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RestartCondition.Descriptor instead.
 func (RestartCondition) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
 type MountType int32
@@ -533,11 +586,11 @@ func (x MountType) String() string {
 }
 
 func (MountType) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[8].Descriptor()
+	return file_objects_proto_enumTypes[9].Descriptor()
 }
 
 func (MountType) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[8]
+	return &file_objects_proto_enumTypes[9]
 }
 
 func (x MountType) Number() protoreflect.EnumNumber {
@@ -546,7 +599,7 @@ func (x MountType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MountType.Descriptor instead.
 func (MountType) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 // Confinement says how tightly a task's program is restricted.
@@ -587,11 +640,11 @@ func (x Confinement) String() string {
 }
 
 func (Confinement) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[9].Descriptor()
+	return file_objects_proto_enumTypes[10].Descriptor()
 }
 
 func (Confinement) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[9]
+	return &file_objects_proto_enumTypes[10]
 }
 
 func (x Confinement) Number() protoreflect.EnumNumber {
@@ -600,7 +653,7 @@ func (x Confinement) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Confinement.Descriptor instead.
 func (Confinement) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 // Stdin says whether attached clients can write to the standard input of a task's program.
@@ -640,11 +693,11 @@ func (x Stdin) String() string {
 }
 
 func (Stdin) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[10].Descriptor()
+	return file_objects_proto_enumTypes[11].Descriptor()
 }
 
 func (Stdin) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[10]
+	return &file_objects_proto_enumTypes[11]
 }
 
 func (x Stdin) Number() protoreflect.EnumNumber {
@@ -653,7 +706,7 @@ func (x Stdin) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Stdin.Descriptor instead.
 func (Stdin) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 // Init says which program is process 1 of a task.
@@ -694,11 +747,11 @@ func (x Init) String() string {
 }
 
 func (Init) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[11].Descriptor()
+	return file_objects_proto_enumTypes[12].Descriptor()
 }
 
 func (Init) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[11]
+	return &file_objects_proto_enumTypes[12]
 }
 
 func (x Init) Number() protoreflect.EnumNumber {
@@ -707,7 +760,7 @@ func (x Init) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Init.Descriptor instead.
 func (Init) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 type NetworkMode int32
@@ -749,11 +802,11 @@ func (x NetworkMode) String() string {
 }
 
 func (NetworkMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[12].Descriptor()
+	return file_objects_proto_enumTypes[13].Descriptor()
 }
 
 func (NetworkMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[12]
+	return &file_objects_proto_enumTypes[13]
 }
 
 func (x NetworkMode) Number() protoreflect.EnumNumber {
@@ -762,7 +815,7 @@ func (x NetworkMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NetworkMode.Descriptor instead.
 func (NetworkMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 type PublishMode int32
@@ -801,11 +854,11 @@ func (x PublishMode) String() string {
 }
 
 func (PublishMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[13].Descriptor()
+	return file_objects_proto_enumTypes[14].Descriptor()
 }
 
 func (PublishMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[13]
+	return &file_objects_proto_enumTypes[14]
 }
 
 func (x PublishMode) Number() protoreflect.EnumNumber {
@@ -814,7 +867,7 @@ func (x PublishMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PublishMode.Descriptor instead.
 func (PublishMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 type EndpointMode int32
@@ -853,11 +906,11 @@ func (x EndpointMode) String() string {
 }
 
 func (EndpointMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[14].Descriptor()
+	return file_objects_proto_enumTypes[15].Descriptor()
 }
 
 func (EndpointMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[14]
+	return &file_objects_proto_enumTypes[15]
 }
 
 func (x EndpointMode) Number() protoreflect.EnumNumber {
@@ -866,7 +919,7 @@ func (x EndpointMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EndpointMode.Descriptor instead.
 func (EndpointMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 // FailureAction says what happens to an update when too many new tasks fail.
@@ -908,11 +961,11 @@ func (x FailureAction) String() string {
 }
 
 func (FailureAction) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[15].Descriptor()
+	return file_objects_proto_enumTypes[16].Descriptor()
 }
 
 func (FailureAction) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[15]
+	return &file_objects_proto_enumTypes[16]
 }
 
 func (x FailureAction) Number() protoreflect.EnumNumber {
@@ -921,7 +974,7 @@ func (x FailureAction) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FailureAction.Descriptor instead.
 func (FailureAction) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 type UpdateOrder int32
@@ -959,11 +1012,11 @@ func (x UpdateOrder) String() string {
 }
 
 func (UpdateOrder) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[16].Descriptor()
+	return file_objects_proto_enumTypes[17].Descriptor()
 }
 
 func (UpdateOrder) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[16]
+	return &file_objects_proto_enumTypes[17]
 }
 
 func (x UpdateOrder) Number() protoreflect.EnumNumber {
@@ -972,7 +1025,7 @@ func (x UpdateOrder) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateOrder.Descriptor instead.
 func (UpdateOrder) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 type PlacementStrategy int32
@@ -1015,11 +1068,11 @@ func (x PlacementStrategy) String() string {
 }
 
 func (PlacementStrategy) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[17].Descriptor()
+	return file_objects_proto_enumTypes[18].Descriptor()
 }
 
 func (PlacementStrategy) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[17]
+	return &file_objects_proto_enumTypes[18]
 }
 
 func (x PlacementStrategy) Number() protoreflect.EnumNumber {
@@ -1028,7 +1081,7 @@ func (x PlacementStrategy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementStrategy.Descriptor instead.
 func (PlacementStrategy) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 // ServiceMode determines how many tasks a service has. The mode and the fields that depend on it
@@ -1076,11 +1129,11 @@ func (x ServiceMode) String() string {
 }
 
 func (ServiceMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[18].Descriptor()
+	return file_objects_proto_enumTypes[19].Descriptor()
 }
 
 func (ServiceMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[18]
+	return &file_objects_proto_enumTypes[19]
 }
 
 func (x ServiceMode) Number() protoreflect.EnumNumber {
@@ -1089,7 +1142,7 @@ func (x ServiceMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ServiceMode.Descriptor instead.
 func (ServiceMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 type UpdateState int32
@@ -1141,11 +1194,11 @@ func (x UpdateState) String() string {
 }
 
 func (UpdateState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[19].Descriptor()
+	return file_objects_proto_enumTypes[20].Descriptor()
 }
 
 func (UpdateState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[19]
+	return &file_objects_proto_enumTypes[20]
 }
 
 func (x UpdateState) Number() protoreflect.EnumNumber {
@@ -1154,7 +1207,7 @@ func (x UpdateState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateState.Descriptor instead.
 func (UpdateState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 type TaskState int32
@@ -1220,11 +1273,11 @@ func (x TaskState) String() string {
 }
 
 func (TaskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[20].Descriptor()
+	return file_objects_proto_enumTypes[21].Descriptor()
 }
 
 func (TaskState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[20]
+	return &file_objects_proto_enumTypes[21]
 }
 
 func (x TaskState) Number() protoreflect.EnumNumber {
@@ -1233,7 +1286,7 @@ func (x TaskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskState.Descriptor instead.
 func (TaskState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 // Health is the result of a task's health checks. A task with a health check stays in the state
@@ -1276,11 +1329,11 @@ func (x Health) String() string {
 }
 
 func (Health) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[21].Descriptor()
+	return file_objects_proto_enumTypes[22].Descriptor()
 }
 
 func (Health) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[21]
+	return &file_objects_proto_enumTypes[22]
 }
 
 func (x Health) Number() protoreflect.EnumNumber {
@@ -1289,7 +1342,7 @@ func (x Health) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Health.Descriptor instead.
 func (Health) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 type LossCause int32
@@ -1332,11 +1385,11 @@ func (x LossCause) String() string {
 }
 
 func (LossCause) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[22].Descriptor()
+	return file_objects_proto_enumTypes[23].Descriptor()
 }
 
 func (LossCause) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[22]
+	return &file_objects_proto_enumTypes[23]
 }
 
 func (x LossCause) Number() protoreflect.EnumNumber {
@@ -1345,7 +1398,7 @@ func (x LossCause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LossCause.Descriptor instead.
 func (LossCause) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 // Meta holds the version and the timestamps of a record. The store sets Meta when it applies a
@@ -3700,7 +3753,10 @@ type Node struct {
 	// True if a task with an identity was ever placed on the node. The store sets this field and
 	// never clears it.
 	// Requires apply version 11.
-	HadIdentity   bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
+	HadIdentity bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
+	// Set by a restore of the cluster. Only the operation ClearNode resets the field.
+	// Requires apply version 15.
+	Strays        Strays `protobuf:"varint,141,opt,name=strays,proto3,enum=warden.v1.Strays" json:"strays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3945,6 +4001,13 @@ func (x *Node) GetHadIdentity() bool {
 	return false
 }
 
+func (x *Node) GetStrays() Strays {
+	if x != nil {
+		return x.Strays
+	}
+	return Strays_STRAYS_NONE
+}
+
 // IssuedCertificate holds the data that is needed to revoke a certificate.
 type IssuedCertificate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4051,7 +4114,10 @@ type Tombstone struct {
 	Theft *HostTheft `protobuf:"bytes,11,opt,name=theft,proto3" json:"theft,omitempty"`
 	// The keys that the host may have had, if it was a manager. Set by the store at the removal.
 	// Requires apply version 15.
-	ManagerKeys   *ManagerKeys `protobuf:"bytes,12,opt,name=manager_keys,json=managerKeys,proto3" json:"manager_keys,omitempty"`
+	ManagerKeys *ManagerKeys `protobuf:"bytes,12,opt,name=manager_keys,json=managerKeys,proto3" json:"manager_keys,omitempty"`
+	// A copy of Node.strays. Set by the store.
+	// Requires apply version 15.
+	Strays        Strays `protobuf:"varint,141,opt,name=strays,proto3,enum=warden.v1.Strays" json:"strays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4189,6 +4255,13 @@ func (x *Tombstone) GetManagerKeys() *ManagerKeys {
 		return x.ManagerKeys
 	}
 	return nil
+}
+
+func (x *Tombstone) GetStrays() Strays {
+	if x != nil {
+		return x.Strays
+	}
+	return Strays_STRAYS_NONE
 }
 
 // ManagerKeys names the keys of managers that only an operator can replace. It holds no key.
@@ -5634,6 +5707,13 @@ type TaskSpec struct {
 	// by a command, or "CMD-SHELL" followed by a shell command line.
 	// Requires apply version 15.
 	ReloadCommand []string `protobuf:"bytes,38,rep,name=reload_command,json=reloadCommand,proto3" json:"reload_command,omitempty"`
+	// If true, at most one task of the service writes to each volume, share and bind mount.
+	// Requires apply version 15.
+	Exclusive bool `protobuf:"varint,39,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	// If not 0, the node ends the exclusive task this long after a leader has last heard of the node.
+	// The leader can then replace the task without a report of its end.
+	// Requires apply version 15.
+	LeaseNs       int64 `protobuf:"varint,40,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5869,6 +5949,20 @@ func (x *TaskSpec) GetReloadCommand() []string {
 		return x.ReloadCommand
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return false
+}
+
+func (x *TaskSpec) GetLeaseNs() int64 {
+	if x != nil {
+		return x.LeaseNs
+	}
+	return 0
 }
 
 // LogLimits says how much of a task's output its node keeps. A field that is 0 has its default.
@@ -6937,7 +7031,11 @@ type ServiceSpec struct {
 	// they have a health check. New services from Docker's API and from stack files have it. An older
 	// node answers with the ready tasks only.
 	// Requires apply version 13.
-	EarlyPeers    bool `protobuf:"varint,150,opt,name=early_peers,json=earlyPeers,proto3" json:"early_peers,omitempty"`
+	EarlyPeers bool `protobuf:"varint,150,opt,name=early_peers,json=earlyPeers,proto3" json:"early_peers,omitempty"`
+	// If true, the service's tasks write to the same folders on purpose. The field only ends the
+	// warnings about two writers.
+	// Requires apply version 15.
+	SharedWrites  bool `protobuf:"varint,151,opt,name=shared_writes,json=sharedWrites,proto3" json:"shared_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7073,6 +7171,13 @@ func (x *ServiceSpec) GetSchedule() *Schedule {
 func (x *ServiceSpec) GetEarlyPeers() bool {
 	if x != nil {
 		return x.EarlyPeers
+	}
+	return false
+}
+
+func (x *ServiceSpec) GetSharedWrites() bool {
+	if x != nil {
+		return x.SharedWrites
 	}
 	return false
 }
@@ -10285,7 +10390,7 @@ const file_objects_proto_rawDesc = "" +
 	"lacksFiles\x12*\n" +
 	"\x11unused_log_driver\x18A \x01(\tR\x0funusedLogDriver\x12!\n" +
 	"\flacks_bridge\x18\n" +
-	" \x01(\bR\vlacksBridge\"\x8c\t\n" +
+	" \x01(\bR\vlacksBridge\"\xb8\t\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -10319,7 +10424,8 @@ const file_objects_proto_rawDesc = "" +
 	"approvedNs\x12\x1b\n" +
 	"\tnext_zone\x18\x1e \x01(\tR\bnextZone\x12\x1b\n" +
 	"\brestored\x18\x82\x01 \x01(\bR\brestored\x12\"\n" +
-	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\x1a9\n" +
+	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\x12*\n" +
+	"\x06strays\x18\x8d\x01 \x01(\x0e2\x11.warden.v1.StraysR\x06strays\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8c\x01\n" +
@@ -10331,7 +10437,7 @@ const file_objects_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
 	"\n" +
-	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\x98\x04\n" +
+	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xc4\x04\n" +
 	"\tTombstone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -10354,7 +10460,8 @@ const file_objects_proto_rawDesc = "" +
 	"leftBehind\x12\"\n" +
 	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\x12*\n" +
 	"\x05theft\x18\v \x01(\v2\x14.warden.v1.HostTheftR\x05theft\x129\n" +
-	"\fmanager_keys\x18\f \x01(\v2\x16.warden.v1.ManagerKeysR\vmanagerKeys\"d\n" +
+	"\fmanager_keys\x18\f \x01(\v2\x16.warden.v1.ManagerKeysR\vmanagerKeys\x12*\n" +
+	"\x06strays\x18\x8d\x01 \x01(\x0e2\x11.warden.v1.StraysR\x06strays\"d\n" +
 	"\vManagerKeys\x12\x14\n" +
 	"\x05roots\x18\x01 \x03(\fR\x05roots\x12\x1b\n" +
 	"\thsm_roots\x18\x02 \x03(\fR\bhsmRoots\x12\"\n" +
@@ -10497,8 +10604,7 @@ const file_objects_proto_rawDesc = "" +
 	"\ageneric\x18\x06 \x03(\v2!.warden.v1.Resources.GenericEntryR\ageneric\x1a:\n" +
 	"\fGenericEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd7\n" +
-	"\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x90\v\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -10531,7 +10637,9 @@ const file_objects_proto_rawDesc = "" +
 	"\x05makes\x18$ \x01(\v2\x11.warden.v1.MakingR\x05makes\x12\x1d\n" +
 	"\n" +
 	"timeout_ns\x18% \x01(\x03R\ttimeoutNs\x12%\n" +
-	"\x0ereload_command\x18& \x03(\tR\rreloadCommand\x1a9\n" +
+	"\x0ereload_command\x18& \x03(\tR\rreloadCommand\x12\x1c\n" +
+	"\texclusive\x18' \x01(\bR\texclusive\x12\x19\n" +
+	"\blease_ns\x18( \x01(\x03R\aleaseNs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
@@ -10641,7 +10749,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"monitor_ns\x18\x04 \x01(\x03R\tmonitorNs\x12*\n" +
 	"\x11max_failure_ratio\x18\x05 \x01(\x01R\x0fmaxFailureRatio\x12,\n" +
-	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xba\x06\n" +
+	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xe0\x06\n" +
 	"\vServiceSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x06labels\x18\x02 \x03(\v2\".warden.v1.ServiceSpec.LabelsEntryR\x06labels\x12\x1a\n" +
@@ -10659,7 +10767,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x03run\x18\r \x01(\v2\x0e.warden.v1.RunR\x03run\x12/\n" +
 	"\bschedule\x18\x0e \x01(\v2\x13.warden.v1.ScheduleR\bschedule\x12 \n" +
 	"\vearly_peers\x18\x96\x01 \x01(\bR\n" +
-	"earlyPeers\x1a9\n" +
+	"earlyPeers\x12$\n" +
+	"\rshared_writes\x18\x97\x01 \x01(\bR\fsharedWrites\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -10985,6 +11094,10 @@ const file_objects_proto_rawDesc = "" +
 	"\x12PORT_HOLDER_WARDEN\x10\x01\x12\x17\n" +
 	"\x13PORT_HOLDER_PROGRAM\x10\x02\x12\x1e\n" +
 	"\x1aPORT_HOLDER_ABSENT_PROGRAM\x10\x03*H\n" +
+	"\x06Strays\x12\x0f\n" +
+	"\vSTRAYS_NONE\x10\x00\x12\x12\n" +
+	"\x0eSTRAYS_ON_NODE\x10\x01\x12\x19\n" +
+	"\x15STRAYS_ON_FORMER_HOST\x10\x02*H\n" +
 	"\bProtocol\x12\x18\n" +
 	"\x14PROTOCOL_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPROTOCOL_TCP\x10\x01\x12\x10\n" +
@@ -11095,7 +11208,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 23)
+var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
 var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
@@ -11104,312 +11217,315 @@ var file_objects_proto_goTypes = []any{
 	(RootPlace)(0),            // 3: warden.v1.RootPlace
 	(OnDeadline)(0),           // 4: warden.v1.OnDeadline
 	(PortHolder)(0),           // 5: warden.v1.PortHolder
-	(Protocol)(0),             // 6: warden.v1.Protocol
-	(RestartCondition)(0),     // 7: warden.v1.RestartCondition
-	(MountType)(0),            // 8: warden.v1.MountType
-	(Confinement)(0),          // 9: warden.v1.Confinement
-	(Stdin)(0),                // 10: warden.v1.Stdin
-	(Init)(0),                 // 11: warden.v1.Init
-	(NetworkMode)(0),          // 12: warden.v1.NetworkMode
-	(PublishMode)(0),          // 13: warden.v1.PublishMode
-	(EndpointMode)(0),         // 14: warden.v1.EndpointMode
-	(FailureAction)(0),        // 15: warden.v1.FailureAction
-	(UpdateOrder)(0),          // 16: warden.v1.UpdateOrder
-	(PlacementStrategy)(0),    // 17: warden.v1.PlacementStrategy
-	(ServiceMode)(0),          // 18: warden.v1.ServiceMode
-	(UpdateState)(0),          // 19: warden.v1.UpdateState
-	(TaskState)(0),            // 20: warden.v1.TaskState
-	(Health)(0),               // 21: warden.v1.Health
-	(LossCause)(0),            // 22: warden.v1.LossCause
-	(*Meta)(nil),              // 23: warden.v1.Meta
-	(*Cluster)(nil),           // 24: warden.v1.Cluster
-	(*KeyShares)(nil),         // 25: warden.v1.KeyShares
-	(*AuditKey)(nil),          // 26: warden.v1.AuditKey
-	(*Operator)(nil),          // 27: warden.v1.Operator
-	(*Grant)(nil),             // 28: warden.v1.Grant
-	(*OperatorKey)(nil),       // 29: warden.v1.OperatorKey
-	(*RootChain)(nil),         // 30: warden.v1.RootChain
-	(*OldRoot)(nil),           // 31: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 32: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 33: warden.v1.NodeDescription
-	(*DroppedProtection)(nil), // 34: warden.v1.DroppedProtection
-	(*ShortDisk)(nil),         // 35: warden.v1.ShortDisk
-	(*NetworkReport)(nil),     // 36: warden.v1.NetworkReport
-	(*NetworkFinding)(nil),    // 37: warden.v1.NetworkFinding
-	(*WithheldPort)(nil),      // 38: warden.v1.WithheldPort
-	(*TunnelKey)(nil),         // 39: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 40: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 41: warden.v1.Ability
-	(*Node)(nil),              // 42: warden.v1.Node
-	(*IssuedCertificate)(nil), // 43: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 44: warden.v1.Tombstone
-	(*ManagerKeys)(nil),       // 45: warden.v1.ManagerKeys
-	(*Zone)(nil),              // 46: warden.v1.Zone
-	(*ZoneGuard)(nil),         // 47: warden.v1.ZoneGuard
-	(*CharterItem)(nil),       // 48: warden.v1.CharterItem
-	(*GuardReport)(nil),       // 49: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 50: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 51: warden.v1.HostPort
-	(*Network)(nil),           // 52: warden.v1.Network
-	(*AddressBlock)(nil),      // 53: warden.v1.AddressBlock
-	(*Token)(nil),             // 54: warden.v1.Token
-	(*SecretReference)(nil),   // 55: warden.v1.SecretReference
-	(*Resources)(nil),         // 56: warden.v1.Resources
-	(*TaskSpec)(nil),          // 57: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 58: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 59: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 60: warden.v1.HealthCheck
-	(*Mount)(nil),             // 61: warden.v1.Mount
-	(*Container)(nil),         // 62: warden.v1.Container
-	(*Ulimit)(nil),            // 63: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 64: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 65: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 66: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 67: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 68: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 69: warden.v1.ServiceSpec
-	(*Run)(nil),               // 70: warden.v1.Run
-	(*Placement)(nil),         // 71: warden.v1.Placement
-	(*Service)(nil),           // 72: warden.v1.Service
-	(*VirtualIP)(nil),         // 73: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 74: warden.v1.UpdateStatus
-	(*Retries)(nil),           // 75: warden.v1.Retries
-	(*RollbackPin)(nil),       // 76: warden.v1.RollbackPin
-	(*PreviousSpec)(nil),      // 77: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 78: warden.v1.TaskStatus
-	(*Task)(nil),              // 79: warden.v1.Task
-	(*TaskNode)(nil),          // 80: warden.v1.TaskNode
-	(*StateTime)(nil),         // 81: warden.v1.StateTime
-	(*Secret)(nil),            // 82: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 83: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 84: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 85: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 86: warden.v1.Exposure
-	(*Fingerprint)(nil),       // 87: warden.v1.Fingerprint
-	(*Theft)(nil),             // 88: warden.v1.Theft
-	(*HostTheft)(nil),         // 89: warden.v1.HostTheft
-	(*LostVolume)(nil),        // 90: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 91: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 92: warden.v1.Volume
-	(*Object)(nil),            // 93: warden.v1.Object
-	nil,                       // 94: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 95: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 96: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 97: warden.v1.Node.LabelsEntry
-	nil,                       // 98: warden.v1.Zone.QuotasEntry
-	nil,                       // 99: warden.v1.Network.LabelsEntry
-	nil,                       // 100: warden.v1.Network.OptionsEntry
-	nil,                       // 101: warden.v1.Resources.GenericEntry
-	nil,                       // 102: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 103: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 104: warden.v1.Mount.LabelsEntry
-	nil,                       // 105: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 106: warden.v1.Container.SysctlsEntry
-	nil,                       // 107: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 108: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 109: warden.v1.Secret.LabelsEntry
-	nil,                       // 110: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 111: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 112: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 113: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 114: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 115: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 116: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 117: warden.v1.LogTrouble
-	(*Owned)(nil),             // 118: warden.v1.Owned
-	(*ProtectedService)(nil),  // 119: warden.v1.ProtectedService
-	(OnChange)(0),             // 120: warden.v1.OnChange
-	(*LogForward)(nil),        // 121: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 122: warden.v1.TaskIdentity
-	(*Making)(nil),            // 123: warden.v1.Making
-	(*Schedule)(nil),          // 124: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 125: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 126: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 127: warden.v1.ServiceCounts
-	(*Reloading)(nil),         // 128: warden.v1.Reloading
-	(*IdentityStart)(nil),     // 129: warden.v1.IdentityStart
-	(*VolumeHold)(nil),        // 130: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 131: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 132: warden.v1.VolumeStop
+	(Strays)(0),               // 6: warden.v1.Strays
+	(Protocol)(0),             // 7: warden.v1.Protocol
+	(RestartCondition)(0),     // 8: warden.v1.RestartCondition
+	(MountType)(0),            // 9: warden.v1.MountType
+	(Confinement)(0),          // 10: warden.v1.Confinement
+	(Stdin)(0),                // 11: warden.v1.Stdin
+	(Init)(0),                 // 12: warden.v1.Init
+	(NetworkMode)(0),          // 13: warden.v1.NetworkMode
+	(PublishMode)(0),          // 14: warden.v1.PublishMode
+	(EndpointMode)(0),         // 15: warden.v1.EndpointMode
+	(FailureAction)(0),        // 16: warden.v1.FailureAction
+	(UpdateOrder)(0),          // 17: warden.v1.UpdateOrder
+	(PlacementStrategy)(0),    // 18: warden.v1.PlacementStrategy
+	(ServiceMode)(0),          // 19: warden.v1.ServiceMode
+	(UpdateState)(0),          // 20: warden.v1.UpdateState
+	(TaskState)(0),            // 21: warden.v1.TaskState
+	(Health)(0),               // 22: warden.v1.Health
+	(LossCause)(0),            // 23: warden.v1.LossCause
+	(*Meta)(nil),              // 24: warden.v1.Meta
+	(*Cluster)(nil),           // 25: warden.v1.Cluster
+	(*KeyShares)(nil),         // 26: warden.v1.KeyShares
+	(*AuditKey)(nil),          // 27: warden.v1.AuditKey
+	(*Operator)(nil),          // 28: warden.v1.Operator
+	(*Grant)(nil),             // 29: warden.v1.Grant
+	(*OperatorKey)(nil),       // 30: warden.v1.OperatorKey
+	(*RootChain)(nil),         // 31: warden.v1.RootChain
+	(*OldRoot)(nil),           // 32: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 33: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 34: warden.v1.NodeDescription
+	(*DroppedProtection)(nil), // 35: warden.v1.DroppedProtection
+	(*ShortDisk)(nil),         // 36: warden.v1.ShortDisk
+	(*NetworkReport)(nil),     // 37: warden.v1.NetworkReport
+	(*NetworkFinding)(nil),    // 38: warden.v1.NetworkFinding
+	(*WithheldPort)(nil),      // 39: warden.v1.WithheldPort
+	(*TunnelKey)(nil),         // 40: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 41: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 42: warden.v1.Ability
+	(*Node)(nil),              // 43: warden.v1.Node
+	(*IssuedCertificate)(nil), // 44: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 45: warden.v1.Tombstone
+	(*ManagerKeys)(nil),       // 46: warden.v1.ManagerKeys
+	(*Zone)(nil),              // 47: warden.v1.Zone
+	(*ZoneGuard)(nil),         // 48: warden.v1.ZoneGuard
+	(*CharterItem)(nil),       // 49: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 50: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 51: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 52: warden.v1.HostPort
+	(*Network)(nil),           // 53: warden.v1.Network
+	(*AddressBlock)(nil),      // 54: warden.v1.AddressBlock
+	(*Token)(nil),             // 55: warden.v1.Token
+	(*SecretReference)(nil),   // 56: warden.v1.SecretReference
+	(*Resources)(nil),         // 57: warden.v1.Resources
+	(*TaskSpec)(nil),          // 58: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 59: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 60: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 61: warden.v1.HealthCheck
+	(*Mount)(nil),             // 62: warden.v1.Mount
+	(*Container)(nil),         // 63: warden.v1.Container
+	(*Ulimit)(nil),            // 64: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 65: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 66: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 67: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 68: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 69: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 70: warden.v1.ServiceSpec
+	(*Run)(nil),               // 71: warden.v1.Run
+	(*Placement)(nil),         // 72: warden.v1.Placement
+	(*Service)(nil),           // 73: warden.v1.Service
+	(*VirtualIP)(nil),         // 74: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 75: warden.v1.UpdateStatus
+	(*Retries)(nil),           // 76: warden.v1.Retries
+	(*RollbackPin)(nil),       // 77: warden.v1.RollbackPin
+	(*PreviousSpec)(nil),      // 78: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 79: warden.v1.TaskStatus
+	(*Task)(nil),              // 80: warden.v1.Task
+	(*TaskNode)(nil),          // 81: warden.v1.TaskNode
+	(*StateTime)(nil),         // 82: warden.v1.StateTime
+	(*Secret)(nil),            // 83: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 84: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 85: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 86: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 87: warden.v1.Exposure
+	(*Fingerprint)(nil),       // 88: warden.v1.Fingerprint
+	(*Theft)(nil),             // 89: warden.v1.Theft
+	(*HostTheft)(nil),         // 90: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 91: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 92: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 93: warden.v1.Volume
+	(*Object)(nil),            // 94: warden.v1.Object
+	nil,                       // 95: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 96: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 97: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 98: warden.v1.Node.LabelsEntry
+	nil,                       // 99: warden.v1.Zone.QuotasEntry
+	nil,                       // 100: warden.v1.Network.LabelsEntry
+	nil,                       // 101: warden.v1.Network.OptionsEntry
+	nil,                       // 102: warden.v1.Resources.GenericEntry
+	nil,                       // 103: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 104: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 105: warden.v1.Mount.LabelsEntry
+	nil,                       // 106: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 107: warden.v1.Container.SysctlsEntry
+	nil,                       // 108: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 109: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 110: warden.v1.Secret.LabelsEntry
+	nil,                       // 111: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 112: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 113: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 114: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 115: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 116: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 117: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 118: warden.v1.LogTrouble
+	(*Owned)(nil),             // 119: warden.v1.Owned
+	(*ProtectedService)(nil),  // 120: warden.v1.ProtectedService
+	(OnChange)(0),             // 121: warden.v1.OnChange
+	(*LogForward)(nil),        // 122: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 123: warden.v1.TaskIdentity
+	(*Making)(nil),            // 124: warden.v1.Making
+	(*Schedule)(nil),          // 125: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 126: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 127: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 128: warden.v1.ServiceCounts
+	(*Reloading)(nil),         // 129: warden.v1.Reloading
+	(*IdentityStart)(nil),     // 130: warden.v1.IdentityStart
+	(*VolumeHold)(nil),        // 131: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 132: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 133: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
-	23,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	25,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
-	17,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	43,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
+	26,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
+	18,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	44,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 4: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	31,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	32,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	30,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
-	26,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	111, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	112, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	113, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	114, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	115, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	94,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
-	45,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
-	23,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	28,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	29,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	113, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	116, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	32,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
+	112, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	113, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	114, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	115, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	116, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	95,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	46,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
+	24,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	29,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	30,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	114, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	117, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
 	4,   // 21: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	95,  // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	41,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	36,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	96,  // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	49,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	35,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	117, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	91,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	34,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
-	39,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	38,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	37,  // 33: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
-	51,  // 34: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	96,  // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	42,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	37,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	97,  // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	50,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	36,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	118, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	92,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	35,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
+	40,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	39,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	38,  // 33: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
+	52,  // 34: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
 	5,   // 35: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	39,  // 36: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	23,  // 37: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	40,  // 36: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	24,  // 37: warden.v1.Node.meta:type_name -> warden.v1.Meta
 	1,   // 38: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 39: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 40: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	97,  // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	33,  // 42: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	98,  // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	34,  // 42: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 43: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	40,  // 44: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	43,  // 45: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	23,  // 46: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 47: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	43,  // 48: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	89,  // 49: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
-	45,  // 50: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
-	23,  // 51: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	51,  // 52: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	50,  // 53: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	47,  // 54: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	98,  // 55: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	118, // 56: warden.v1.Zone.owned:type_name -> warden.v1.Owned
-	23,  // 57: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	9,   // 58: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	119, // 59: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
-	6,   // 60: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	23,  // 61: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	99,  // 62: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	100, // 63: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	23,  // 64: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	23,  // 65: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 66: warden.v1.Token.role:type_name -> warden.v1.Role
-	120, // 67: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	101, // 68: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	102, // 69: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	55,  // 70: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	56,  // 71: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 72: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	65,  // 73: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	62,  // 74: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	55,  // 75: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	61,  // 76: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	60,  // 77: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	59,  // 78: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	58,  // 79: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	121, // 80: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	103, // 81: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	122, // 82: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	123, // 83: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	8,   // 84: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	104, // 85: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	105, // 86: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	9,   // 87: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	106, // 88: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	63,  // 89: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	64,  // 90: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 91: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 92: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 93: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	66,  // 94: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 95: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 96: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 97: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 98: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	107, // 99: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	57,  // 100: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	68,  // 101: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	67,  // 102: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 103: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	68,  // 104: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 105: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	71,  // 106: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	108, // 107: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	70,  // 108: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	124, // 109: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	17,  // 110: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	23,  // 111: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	69,  // 112: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	74,  // 113: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	77,  // 114: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	73,  // 115: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	67,  // 116: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	125, // 117: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	90,  // 118: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	126, // 119: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	127, // 120: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	76,  // 121: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
-	19,  // 122: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	75,  // 123: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
-	69,  // 124: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 125: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 126: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	51,  // 127: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	51,  // 128: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	128, // 129: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
-	23,  // 130: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 131: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	78,  // 132: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	57,  // 133: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	55,  // 134: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	81,  // 135: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	80,  // 136: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	129, // 137: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
-	20,  // 138: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	23,  // 139: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	109, // 140: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	84,  // 141: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	83,  // 142: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	23,  // 143: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	43,  // 144: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
-	23,  // 145: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	88,  // 146: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	87,  // 147: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
-	43,  // 148: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	22,  // 149: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	23,  // 150: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	110, // 151: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	130, // 152: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	131, // 153: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	132, // 154: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	24,  // 155: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	42,  // 156: warden.v1.Object.node:type_name -> warden.v1.Node
-	44,  // 157: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	46,  // 158: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	54,  // 159: warden.v1.Object.token:type_name -> warden.v1.Token
-	72,  // 160: warden.v1.Object.service:type_name -> warden.v1.Service
-	79,  // 161: warden.v1.Object.task:type_name -> warden.v1.Task
-	82,  // 162: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	85,  // 163: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	86,  // 164: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	52,  // 165: warden.v1.Object.network:type_name -> warden.v1.Network
-	53,  // 166: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	82,  // 167: warden.v1.Object.config:type_name -> warden.v1.Secret
-	85,  // 168: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	92,  // 169: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	27,  // 170: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	48,  // 171: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	172, // [172:172] is the sub-list for method output_type
-	172, // [172:172] is the sub-list for method input_type
-	172, // [172:172] is the sub-list for extension type_name
-	172, // [172:172] is the sub-list for extension extendee
-	0,   // [0:172] is the sub-list for field type_name
+	41,  // 44: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	44,  // 45: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	6,   // 46: warden.v1.Node.strays:type_name -> warden.v1.Strays
+	24,  // 47: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 48: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	44,  // 49: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	90,  // 50: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	46,  // 51: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
+	6,   // 52: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
+	24,  // 53: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	52,  // 54: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	51,  // 55: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	48,  // 56: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	99,  // 57: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	119, // 58: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	24,  // 59: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	10,  // 60: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	120, // 61: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	7,   // 62: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	24,  // 63: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	100, // 64: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	101, // 65: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	24,  // 66: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	24,  // 67: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 68: warden.v1.Token.role:type_name -> warden.v1.Role
+	121, // 69: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	102, // 70: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	103, // 71: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	56,  // 72: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	57,  // 73: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	8,   // 74: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	66,  // 75: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	63,  // 76: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	56,  // 77: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	62,  // 78: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	61,  // 79: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	60,  // 80: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	59,  // 81: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	122, // 82: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	104, // 83: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	123, // 84: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	124, // 85: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	9,   // 86: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	105, // 87: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	106, // 88: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	10,  // 89: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	107, // 90: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	64,  // 91: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	65,  // 92: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 93: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 94: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 95: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	67,  // 96: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	7,   // 97: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 98: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 99: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 100: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	108, // 101: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	58,  // 102: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	69,  // 103: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	68,  // 104: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 105: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	69,  // 106: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 107: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	72,  // 108: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	109, // 109: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	71,  // 110: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	125, // 111: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 112: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 113: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	70,  // 114: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	75,  // 115: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	78,  // 116: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	74,  // 117: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	68,  // 118: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	126, // 119: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	91,  // 120: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	127, // 121: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	128, // 122: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	77,  // 123: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
+	20,  // 124: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	76,  // 125: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
+	70,  // 126: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 127: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 128: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	52,  // 129: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	52,  // 130: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	129, // 131: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
+	24,  // 132: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 133: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	79,  // 134: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	58,  // 135: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	56,  // 136: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	82,  // 137: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	81,  // 138: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	130, // 139: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
+	21,  // 140: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 141: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	110, // 142: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	85,  // 143: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	84,  // 144: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 145: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	44,  // 146: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	24,  // 147: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	89,  // 148: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	88,  // 149: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
+	44,  // 150: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	23,  // 151: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 152: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	111, // 153: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	131, // 154: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	132, // 155: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	133, // 156: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	25,  // 157: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	43,  // 158: warden.v1.Object.node:type_name -> warden.v1.Node
+	45,  // 159: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	47,  // 160: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	55,  // 161: warden.v1.Object.token:type_name -> warden.v1.Token
+	73,  // 162: warden.v1.Object.service:type_name -> warden.v1.Service
+	80,  // 163: warden.v1.Object.task:type_name -> warden.v1.Task
+	83,  // 164: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	86,  // 165: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	87,  // 166: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	53,  // 167: warden.v1.Object.network:type_name -> warden.v1.Network
+	54,  // 168: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	83,  // 169: warden.v1.Object.config:type_name -> warden.v1.Secret
+	86,  // 170: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	93,  // 171: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 172: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	49,  // 173: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	174, // [174:174] is the sub-list for method output_type
+	174, // [174:174] is the sub-list for method input_type
+	174, // [174:174] is the sub-list for extension type_name
+	174, // [174:174] is the sub-list for extension extendee
+	0,   // [0:174] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -11452,7 +11568,7 @@ func file_objects_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
-			NumEnums:      23,
+			NumEnums:      24,
 			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   0,

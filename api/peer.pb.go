@@ -566,7 +566,9 @@ type SessionClaim struct {
 	// The reason why the last certificate renewal in this session failed.
 	RenewError string `protobuf:"bytes,8,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`
 	// Absent unless the node has reported on the identities of its tasks.
-	Identity      *IdentityState `protobuf:"bytes,140,opt,name=identity,proto3" json:"identity,omitempty"`
+	Identity *IdentityState `protobuf:"bytes,140,opt,name=identity,proto3" json:"identity,omitempty"`
+	// True if the node's record has STRAYS_ON_NODE, and the node has reported that it has none.
+	NoStrays      bool `protobuf:"varint,141,opt,name=no_strays,json=noStrays,proto3" json:"no_strays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -664,6 +666,13 @@ func (x *SessionClaim) GetIdentity() *IdentityState {
 	return nil
 }
 
+func (x *SessionClaim) GetNoStrays() bool {
+	if x != nil {
+		return x.NoStrays
+	}
+	return false
+}
+
 type NodeTaskReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -750,6 +759,9 @@ type ReportRequest struct {
 	// Why this manager fails to write its scheduled backups, or empty.
 	BackupTrouble string         `protobuf:"bytes,120,opt,name=backup_trouble,json=backupTrouble,proto3" json:"backup_trouble,omitempty"`
 	Duties        *ManagerDuties `protobuf:"bytes,250,opt,name=duties,proto3" json:"duties,omitempty"`
+	// The IDs of the nodes that ask for a LeaseRenewal. The manager renews their leases only if this
+	// report succeeds.
+	RenewLeases   []string `protobuf:"bytes,251,rep,name=renew_leases,json=renewLeases,proto3" json:"renew_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -913,6 +925,13 @@ func (x *ReportRequest) GetBackupTrouble() string {
 func (x *ReportRequest) GetDuties() *ManagerDuties {
 	if x != nil {
 		return x.Duties
+	}
+	return nil
+}
+
+func (x *ReportRequest) GetRenewLeases() []string {
+	if x != nil {
+		return x.RenewLeases
 	}
 	return nil
 }
@@ -1087,7 +1106,7 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\"$\n" +
 	"\fForwardReply\x12\x14\n" +
-	"\x05reply\x18\x01 \x01(\fR\x05reply\"\xb8\x02\n" +
+	"\x05reply\x18\x01 \x01(\fR\x05reply\"\xd6\x02\n" +
 	"\fSessionClaim\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -1099,10 +1118,11 @@ const file_peer_proto_rawDesc = "" +
 	"\aleaving\x18\a \x01(\bR\aleaving\x12\x1f\n" +
 	"\vrenew_error\x18\b \x01(\tR\n" +
 	"renewError\x125\n" +
-	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\"X\n" +
+	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\x12\x1c\n" +
+	"\tno_strays\x18\x8d\x01 \x01(\bR\bnoStrays\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
-	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\x90\b\n" +
+	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xb4\b\n" +
 	"\rReportRequest\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12/\n" +
 	"\x06claims\x18\x02 \x03(\v2\x17.warden.v1.SessionClaimR\x06claims\x12/\n" +
@@ -1127,7 +1147,8 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"audit_held\x18\x16 \x03(\v2\x14.warden.v1.AuditSpanR\tauditHeld\x12%\n" +
 	"\x0ebackup_trouble\x18x \x01(\tR\rbackupTrouble\x121\n" +
-	"\x06duties\x18\xfa\x01 \x01(\v2\x18.warden.v1.ManagerDutiesR\x06duties\x1a:\n" +
+	"\x06duties\x18\xfa\x01 \x01(\v2\x18.warden.v1.ManagerDutiesR\x06duties\x12\"\n" +
+	"\frenew_leases\x18\xfb\x01 \x03(\tR\vrenewLeases\x1a:\n" +
 	"\fOriginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +

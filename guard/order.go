@@ -99,7 +99,8 @@ func parseSpec(zone, service string, encoded []byte) (*api.ServiceSpec, error) {
 		return nil, err
 	}
 	values := spec.Task.Values(0)
-	if err := cmp.Or(taskspec.Check(values), taskspec.CheckSecretEnv(values), taskspec.CheckShares(values), spec.CheckReload()); err != nil {
+	if err := cmp.Or(taskspec.Check(values), taskspec.CheckSecretEnv(values), taskspec.CheckShares(values),
+		spec.CheckReload(), spec.CheckExclusive()); err != nil {
 		return nil, err
 	}
 	return spec, nil

@@ -89,3 +89,6 @@ func CharterSpecID(zone string, hash []byte) string { return state.CharterSpecID
 
 // RemovedNode returns those fields of a removed node's record that its tombstone keeps.
 func RemovedNode(t *api.Tombstone) *api.Node { return state.RemovedNode(t) }
+
+// Fenced is state.Fenced.
+func Fenced(s *api.Service, t *api.Task) bool { return state.Fenced(s, t) }

@@ -143,6 +143,8 @@ func (x *tx) run() error {
 			err = noteRepost(x, of.NoteRepost)
 		case *api.Operation_AnswerExposure:
 			err = answerExposure(x, of.AnswerExposure)
+		case *api.Operation_ClearNode:
+			err = clearNode(x, of.ClearNode)
 		case *api.Operation_EndTheft:
 			err = endTheft(x, of.EndTheft)
 		case *api.Operation_SetFingerprint:

@@ -215,6 +215,10 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 		if x.version() >= warden.ReloadVersion {
 			return Key{api.Kind_KIND_SERVICE, of.AnswerExposure.GetServiceId()}, firstfiles.AuditAction(of.AnswerExposure)
 		}
+	case *api.Operation_ClearNode:
+		if x.version() >= warden.ExclusiveVersion {
+			return clearedTarget(x, of.ClearNode)
+		}
 	case *api.Operation_WithdrawJoin:
 		return Key{api.Kind_KIND_NODE, of.WithdrawJoin.GetNodeId()}, "withdraw join"
 	case *api.Operation_AcceptInvitation:

@@ -49,6 +49,9 @@ func ruleNode(x *tx, old, next *api.Node) error {
 	if x.version() >= warden.IdentityVersion {
 		next.HadIdentity = old.GetHadIdentity()
 	}
+	if x.version() >= warden.ExclusiveVersion && !x.restores() {
+		next.Strays = old.GetStrays()
+	}
 	if x.version() >= warden.NetworksVersion {
 		next.Network = old.GetNetwork()
 		connectNode(x, next)
@@ -231,6 +234,9 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 	next.RemovedNs, next.WasManager = x.now, mayHaveManagerData(x, node) || node.GetWasManager() || promoted
 	if x.version() >= warden.IdentityVersion {
 		next.HadIdentity = node.GetHadIdentity()
+	}
+	if x.version() >= warden.ExclusiveVersion {
+		next.Strays = node.GetStrays()
 	}
 	revokeTokensOfHost(x, node, next)
 	if node.EffectiveRole() == api.Role_ROLE_MANAGER {

@@ -41,6 +41,11 @@ func ruleService(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
+	if x.version() >= warden.ExclusiveVersion {
+		if err := spec.CheckExclusive(); err != nil {
+			return err
+		}
+	}
 	if x.version() >= warden.ContainersVersion {
 		var had *api.TaskSpec
 		if !starts(x, old, next) {
@@ -106,9 +111,9 @@ func (x *tx) changes(want *api.TaskSpec) func(has *api.TaskSpec) bool {
 		return api.Changes(want)
 	}
 	known := func(s *api.TaskSpec) *api.TaskSpec {
-		if len(s.GetReloadCommand()) > 0 {
+		if len(s.GetReloadCommand()) > 0 || s.GetExclusive() || s.GetLeaseNs() != 0 {
 			s = api.Shallow(s)
-			s.ReloadCommand = nil
+			s.ReloadCommand, s.Exclusive, s.LeaseNs = nil, false, 0
 		}
 		if x.version() < warden.JobLimitsVersion && s.GetTimeoutNs() != 0 {
 			s = api.Shallow(s)
@@ -270,7 +275,7 @@ func placeTask(x *tx, next *api.Task) error {
 	if err := noteNodeFacts(x, node, next); err != nil {
 		return err
 	}
-	if err := filesMayEnter(x, next.GetSpec(), node.GetZone()); err != nil {
+	if err := cmp.Or(filesMayEnter(x, next.GetSpec(), node.GetZone()), checkOneWriter(x, next)); err != nil {
 		return err
 	}
 	if x.version() >= warden.NetworksVersion {
@@ -410,7 +415,8 @@ func checkReplicasPerNode(x *tx, node *api.Node, t *api.Task) error {
 
 // ruleDeleteTask refuses to remove a task that may still be running on its node.
 func ruleDeleteTask(x *tx, old *api.Task) error {
-	if old.Holds() && x.find(api.Kind_KIND_NODE, old.GetNodeId()) != nil {
+	fenced := x.version() >= warden.ExclusiveVersion && old.GetSpec().NeedsFence()
+	if old.Holds() && (fenced || x.find(api.Kind_KIND_NODE, old.GetNodeId()) != nil) {
 		return warden.Errorf(warden.CodeInUse, "", "the task may still be running on its node: its state is %s", old.GetStatus().GetState().Word())
 	}
 	return nil

@@ -40,6 +40,7 @@ const (
 	byPort    = "port"   // services by published port; see portKey
 	byBars    = "bars"   // services with anti-affinities, all under the key yes
 	byVolume  = "volume" // tasks by the IDs of the volumes that they hold
+	byWriter  = "writer" // exclusive tasks that may write to shared storage; see writerKey
 
 	byRounds    = "rounds"   // jobs with rounds, all under the key yes
 	byStolen    = "stolen"   // exposures with a theft, all under the key yes
@@ -168,7 +169,13 @@ func newSchema() [][]*index {
 			return slotKey(o.(*api.Task).GetServiceId(), o.(*api.Task).GetSlot())
 		}),
 		many(bySecret, func(o any) []string { return secretIDs(o.(*api.Task).GetSpec()) }),
-		many(byVolume, func(o any) []string { return volumeIDs(o.(*api.Task)) }))
+		many(byVolume, func(o any) []string { return volumeIDs(o.(*api.Task)) }),
+		one(byWriter, func(o any) string {
+			if t := o.(*api.Task); t.Holds() && t.GetSpec().NeedsFence() {
+				return writerKey(t)
+			}
+			return ""
+		}))
 	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
 		add(kind, id(),
 			unique(byName, func(o any) string { return o.(*api.Secret).GetName() }),

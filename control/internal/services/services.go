@@ -353,7 +353,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now, whole *a
 	if newer := fieldrule.Newer(spec, rules); len(newer) > 0 {
 		return needs.Upgrade(op, "older managers would ignore %s", strings.ReplaceAll(string(newer[0].Name()), "_", "-"))
 	}
-	if err := cmp.Or(warden.Wrap(op, spec.CheckReload()), specrule.CheckNames(op, spec, now)); err != nil {
+	if err := cmp.Or(warden.Wrap(op, cmp.Or(spec.CheckReload(), spec.CheckExclusive())), specrule.CheckNames(op, spec, now)); err != nil {
 		return err
 	}
 	if rules < warden.GatewayVersion && t.Values(rules).Container.NamesNode() {

@@ -30,7 +30,7 @@ func Check(spec *api.ServiceSpec, values Values, now time.Time) error {
 	t, endpoint := spec.Task, spec.Endpoint()
 	endpoint.Replicas, endpoint.ApplyVersion = spec.Replicas, version
 	if err := cmp.Or(taskspec.CheckService(spec.Orders(), version), spec.Placement.Check(),
-		taskspec.Check(t.Values(version)), t.CheckIdentity(spec.Name), spec.CheckReload()); err != nil {
+		taskspec.Check(t.Values(version)), t.CheckIdentity(spec.Name), spec.CheckReload(), spec.CheckExclusive()); err != nil {
 		return err
 	}
 	if err := cmp.Or(checkFiles(api.Kind_KIND_SECRET, t.Secrets, values), checkFiles(api.Kind_KIND_CONFIG, t.Configs, values)); err != nil {

@@ -202,6 +202,12 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.WatchRequest.redial_spread_ns":
 		return Rule{words: Obeyed}
+	case "warden.v1.WatchRequest.renewal":
+		return Rule{words: Obeyed, Since: 15}
+	case "warden.v1.LeaseRenewal.nonce":
+		return Rule{words: Obeyed, Since: 15}
+	case "warden.v1.LeaseRenewal.may_start":
+		return Rule{words: Obeyed, Since: 15}
 	case "warden.v1.RenewRequest.reason":
 		return Rule{words: Obeyed}
 	case "warden.v1.InstallRequest.chain":
@@ -620,6 +626,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Unaudited, Since: 10}
 	case "warden.v1.Node.had_identity":
 		return Rule{words: Private | Unaudited, Since: 11}
+	case "warden.v1.Node.strays":
+		return Rule{words: Private | Unaudited, Since: 15}
 	case "warden.v1.IssuedCertificate.revoked_ns":
 		return Rule{words: Uninspected}
 	case "warden.v1.Tombstone.maintainer":
@@ -627,6 +635,8 @@ func ruleOf(field string) Rule {
 	case "warden.v1.Tombstone.theft":
 		return Rule{Since: 14}
 	case "warden.v1.Tombstone.manager_keys":
+		return Rule{Since: 15}
+	case "warden.v1.Tombstone.strays":
 		return Rule{Since: 15}
 	case "warden.v1.Zone.task_policy":
 		return Rule{Since: 4}
@@ -812,6 +822,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed | Audited | Replaces, Since: 14}
 	case "warden.v1.TaskSpec.reload_command":
 		return Rule{words: Sensitive | Signed | Audited | Replaces, Since: 15}
+	case "warden.v1.TaskSpec.exclusive":
+		return Rule{words: Private | Signed | Audited | Replaces, Since: 15}
+	case "warden.v1.TaskSpec.lease_ns":
+		return Rule{words: Private | Signed | Audited | Replaces, Since: 15}
 	case "warden.v1.LogLimits.file_bytes":
 		return Rule{words: Private | Signed}
 	case "warden.v1.LogLimits.files":
@@ -980,6 +994,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Public | Ignored | Audited, Since: 13}
 	case "warden.v1.ServiceSpec.early_peers":
 		return Rule{words: Private | Ignored | Audited, Since: 13}
+	case "warden.v1.ServiceSpec.shared_writes":
+		return Rule{words: Private | Ignored | Audited, Since: 15}
 	case "warden.v1.Run.stopped":
 		return Rule{words: Public}
 	case "warden.v1.Run.auto_remove":

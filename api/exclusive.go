@@ -1,0 +1,74 @@
+package api
+
+import (
+	"fmt"
+	"time"
+
+	"warden"
+	"warden/taskspec"
+)
+
+// SharedFolder returns the first share or bind mount that the spec's tasks can write to, or "".
+// Tasks on other nodes may reach the same folder: no manager can tell whether a path on a host is a
+// local disk or a mount of NFS or Ceph.
+func (s *TaskSpec) SharedFolder() string {
+	for _, m := range s.mounts() {
+		switch m = m.Effective(); {
+		case m.ReadOnly:
+		case m.Type == taskspec.MountBind && !m.IsEngineSocket():
+			return m.Source
+		case m.IsShare():
+			share, _ := m.Share() // No node starts a task with a malformed share.
+			return share.String()
+		}
+	}
+	return ""
+}
+
+// NeedsFence reports whether the spec's tasks must wait until their predecessor is known to have
+// ended, even if that task is on another node.
+func (s *TaskSpec) NeedsFence() bool { return s.GetExclusive() && s.SharedFolder() != "" }
+
+// Lease returns the length of the lease of the spec's tasks, or 0 if they have none.
+func (s *TaskSpec) Lease() time.Duration { return time.Duration(s.GetLeaseNs()) }
+
+// CommonFolder returns a folder that both tasks would write to if they ran at once, or "". The
+// tasks belong to one service, and t has a node. Different shares and bind mounts count as one
+// folder, because an update may have changed only the folder's name.
+func (t *Task) CommonFolder(other *Task) string {
+	if folder := other.GetSpec().SharedFolder(); folder != "" && t.GetSpec().SharedFolder() != "" {
+		return folder
+	}
+	if t.GetNodeId() != other.GetNodeId() {
+		return ""
+	}
+	for name := range t.Volumes() {
+		if t.Writes(name) && other.Writes(name) {
+			return "volume " + name
+		}
+	}
+	return ""
+}
+
+// Writes reports whether the task mounts the named volume, and can write to it.
+func (t *Task) Writes(volume string) bool { return t.HasVolume(volume) && !t.OnlyReads(volume) }
+
+// CheckExclusive refuses settings about writers that contradict each other. Errors: CodeInvalid.
+func (s *ServiceSpec) CheckExclusive() error {
+	refuse := func(why, hint string) error { return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s", why), hint) }
+	exclusive, lease := s.GetTask().GetExclusive(), s.GetTask().Lease()
+	overlaps := s.GetUpdate().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST ||
+		s.GetRollback().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST
+	switch {
+	case lease != 0 && !exclusive:
+		return refuse("only an exclusive service can have a lease", "add --exclusive")
+	case lease != 0 && (lease < warden.TaskLeaseMin || lease > warden.TaskLeaseMax):
+		return refuse(fmt.Sprintf("a lease of %s is out of range", lease),
+			fmt.Sprintf("give one from %s to %s, such as 60s", warden.TaskLeaseMin, warden.FormatSpan(warden.TaskLeaseMax)))
+	case exclusive && s.GetSharedWrites():
+		return refuse("the service cannot both be exclusive and share its folders", "give either --exclusive or --shared-writes")
+	case exclusive && overlaps:
+		return refuse("the service is exclusive, so the old task must stop before the new one starts", "use the order stop-first")
+	}
+	return nil
+}
