@@ -194,6 +194,9 @@ func tooNew(node *api.Node, zone *api.Zone, task *api.Task) string {
 	case version < warden.ReloadVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
 		(len(spec.GetReloadCommand()) > 0 || spec.GetIdentity().GetOnChange() != api.OnChange_ON_CHANGE_UNSPECIFIED):
 		return "--reload-cmd, or on-change of --identity-files"
+	case version < warden.ExclusiveVersion && spec.GetExclusive() && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
+		task.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED:
+		return "--exclusive"
 	case version < warden.JobLimitsVersion && spec.GetTimeoutNs() != 0 && task.GetDesiredState() == api.TaskState_TASK_RUNNING &&
 		task.GetStatus().GetState() == api.TaskState_TASK_ASSIGNED:
 		return "--job-timeout"

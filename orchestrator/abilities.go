@@ -66,6 +66,9 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if spec.GetIdentity() != nil || spec.GetMakes() != nil {
 		all |= scheduler.DetachMounts
 	}
+	if spec.Lease() > 0 && all&scheduler.RunImage != 0 {
+		all |= scheduler.LeaseImage
+	}
 	if spec.HasHostMounts() {
 		all |= scheduler.MountHost
 	}
@@ -151,6 +154,9 @@ func reach(d *api.NodeDescription) scheduler.Needs {
 		files, high := !a.GetLacksFiles(), a.GetIdMax() == 0 || a.GetIdMax() > lowIDsMax
 		if d.GetApplyVersion() < warden.ProgramsVersion {
 			files, high = withoutEngine(a) && a.GetTrouble() == "", !withoutEngine(a)
+		}
+		if withoutEngine(a) {
+			can |= scheduler.LeaseImage
 		}
 		if files {
 			can |= scheduler.RunFile

@@ -14,7 +14,8 @@ import (
 //
 // An absent task is orphaned at once if its node is removed, drained or moved, or if its volume is
 // removed by force. The same holds if its service no longer wants it on that node, or 15 seconds
-// after the zone's offline limit has passed.
+// after the zone's offline limit has passed, or once its lease has ended. An exclusive service may
+// delay that; see fence.go.
 
 // keepsAway reports whether t belongs among the absent tasks of its slot. That includes a task
 // whose node has just returned. A task that would have to end even on a ready node is not kept.
@@ -24,6 +25,8 @@ func (r *reconciler) keepsAway(w *want, t *api.Task) bool {
 	case n == nil || !n.down && !t.Absent() || !t.Holds() || r.cluster.version < warden.SilenceVersion:
 		return false
 	case n.absence == api.Absence_ABSENCE_FINAL || r.cluster.misplaced(w, t, n) != "":
+		return false
+	case n.replaceable() && r.leaseEnded(t):
 		return false
 	case s.GetSpec().GetRun() != nil:
 		return s.Started(t) && !s.GetSpec().GetRun().GetStopped()

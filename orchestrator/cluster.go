@@ -55,14 +55,19 @@ type cluster struct {
 	// is no limit.
 	addresses func(nodeID string) int
 	// present returns the tasks of all services. It may leave out past tasks.
-	present  func() []*api.Task
-	version  uint32 // the cluster's apply version
-	hosts    map[string]*host
-	zones    map[string]*api.Zone // cache of zoneOf
-	groups   map[groupKey]*group
-	ports    map[string][]scheduler.Port // cache of portsOf, by service ID
-	company  *company                    // cache of affinities; nil until first use
-	failures failures                    // recent task failures; may be nil
+	present func() []*api.Task
+	// rivals returns the stored tasks that an exclusive task may have to wait for. It returns none
+	// if the callers already pass in all tasks.
+	rivals     func(*api.Task) []*api.Task
+	tombstones func() []*api.Tombstone // sorted by ID
+	leases     Leases
+	version    uint32 // the cluster's apply version
+	hosts      map[string]*host
+	zones      map[string]*api.Zone // cache of zoneOf
+	groups     map[groupKey]*group
+	ports      map[string][]scheduler.Port // cache of portsOf, by service ID
+	company    *company                    // cache of affinities; nil until first use
+	failures   failures                    // recent task failures; may be nil
 	// followers is the rule that astray uses; nil until first use.
 	followers *volumerule.Rule
 	// matches caches the results of names.
@@ -131,7 +136,11 @@ func newCluster(in Input) *cluster {
 		volumes[v.GetName()] = append(volumes[v.GetName()], v)
 	}
 	volumeByID := index(in.Volumes, (*api.Volume).GetId)
+	if in.Leases == nil {
+		in.Leases = justRenewed
+	}
 	return &cluster{
+		rivals: func(*api.Task) []*api.Task { return nil }, tombstones: func() []*api.Tombstone { return in.Tombstones }, leases: in.Leases,
 		volume: func(nodeID, name string) *api.Volume { return volumeByID[store.VolumeID(nodeID, name)] },
 		ids:    func() []string { return slices.Sorted(maps.Keys(nodes)) },
 		record: lookup(nodes), secret: lookup(secrets), zone: lookup(zones), service: lookup(services), named: lookup(names),
@@ -212,6 +221,7 @@ func sameNode(a, b *api.Node) bool {
 	}
 	d, e := a.GetDescription(), b.GetDescription()
 	return a.GetHostname() == b.GetHostname() && a.EffectiveRole() == b.EffectiveRole() && a.GetZone() == b.GetZone() && a.GetNextZone() == b.GetNextZone() && a.GetIp() == b.GetIp() &&
+		a.GetStrays() == b.GetStrays() &&
 		a.GetAvailability() == b.GetAvailability() && maps.Equal(a.GetLabels(), b.GetLabels()) &&
 		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && variant(d) == variant(e) && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
 		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
@@ -240,6 +250,9 @@ func (c *cluster) group(t *api.Task) *group {
 		g.Needs |= scheduler.FollowCharter
 		if c.service(t.GetServiceId()).GetSpec().GetEarlyPeers() {
 			g.Needs |= scheduler.ReadEarlyPeers
+		}
+		if c.service(t.GetServiceId()).GetSpec().GetSharedWrites() {
+			g.Needs |= scheduler.Reload // An older node cannot read the signed order.
 		}
 	}
 	if zone.GetTaskPolicy().At(c.version).GetEgressListed() {

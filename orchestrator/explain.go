@@ -18,6 +18,8 @@ func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Se
 	if v.Service(s.GetId()) == nil {
 		in.Services = append(in.Services, s)
 	}
+	// Only the leader knows the leases. A wait for their end passes by itself, so leave it out.
+	in.Leases = func(string) (time.Duration, bool) { return 2 * warden.TaskLeaseMax, false }
 	c := newCluster(in)
 	var t *api.Task
 	slot := uint64(0)
@@ -34,7 +36,10 @@ func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Se
 	}
 	g, volumes := c.group(t), c.findVolumes(in.Tasks)
 	asks := g.Group
+	writers := c.findWriters(in.Tasks, volumes)
 	asks.Volumes = volumes.needs[t.GetId()]
+	asks.Written = writers.taken(t, asks.Volumes)
+	writer, _ := writers.wait(t, in.Now)
 	nodes := c.list(c.ids(), in.Tasks, nil, true, volumes)
 	tasks := make(map[string]int, len(nodes))
 	for _, n := range nodes {
@@ -50,6 +55,8 @@ func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Se
 			out.Fits, out.Reason, out.ReasonClass = false, g.broken, scheduler.ClassOther
 		case g.refused != warden.Reason{}:
 			out.Fits, out.Reason, out.ReasonClass = false, g.refused.Text, g.refused.Class
+		case writer.Text != "":
+			out.Fits, out.Reason, out.ReasonClass = false, writer.Text, scheduler.ClassWriter
 		case volumes.waits[t.GetId()] != warden.Reason{}:
 			out.Fits, out.Reason, out.ReasonClass = false, volumes.waits[t.GetId()].Text, volumes.waits[t.GetId()].Class
 		}

@@ -11,7 +11,9 @@
 //
 // Invariants:
 //   - A task is never restarted. It is replaced by a new task.
-//   - The silence of a node never ends a task before another task has taken over.
+//   - The silence of a node never ends a task before another task has taken over, unless the task
+//     has a lease.
+//   - A task of an exclusive service is not placed while another may write to one of its folders.
 //   - Each task that should run has a slot, and a service never uses more slots than it has
 //     replicas.
 //   - The store refuses a decision that rests on a stale view of versions, zones, availability or
@@ -53,6 +55,7 @@ type Config struct {
 	// Absence returns what happens to the tasks of a DOWN node. If Absence is nil, they are
 	// replaced.
 	Absence func(nodeID string) api.Absence
+	Leases  Leases // if nil, no lease ever ends
 	// LivenessChanged returns a channel that receives a signal whenever a result of Liveness or
 	// Absence may have changed. Run calls it once.
 	LivenessChanged func() <-chan struct{}
@@ -89,6 +92,9 @@ type Orchestrator struct {
 func New(cfg Config) *Orchestrator {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Leases == nil {
+		cfg.Leases = justRenewed
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -267,8 +273,12 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 			}
 		case api.Kind_KIND_SERVICE:
 			todo.service(k.ID)
-		case api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE:
+		case api.Kind_KIND_NODE:
 			o.noteNode(v, k.ID, todo)
+		// An admin may have confirmed that the host of a removed node is off.
+		case api.Kind_KIND_TOMBSTONE:
+			o.noteNode(v, k.ID, todo)
+			todo.now = todo.now || len(o.waiting) > 0
 		// An edit of a zone may change what its nodes may run. A new zone affects no task.
 		case api.Kind_KIND_ZONE:
 			if v.Object(k.Kind, k.ID).GetZone().GetMeta().GetVersion() != 1 {

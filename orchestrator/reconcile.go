@@ -21,6 +21,8 @@ type Input struct {
 	Secrets []*api.Secret // secrets and configs
 	Zones   []*api.Zone
 	Volumes []*api.Volume
+	// Tombstones is sorted by ID.
+	Tombstones []*api.Tombstone
 	// Opens reports whether tasks of the zone may join the network. If Opens is nil, every network
 	// is open to every zone.
 	Opens func(networkID, zone string) bool
@@ -32,6 +34,7 @@ type Input struct {
 	Addresses func(nodeID string) int
 	Liveness  func(nodeID string) api.Liveness
 	Absence   func(nodeID string) api.Absence // see Config.Absence; may be nil
+	Leases    Leases                          // if nil, no lease ever ends
 	Strategy  api.PlacementStrategy           // default for services that set no strategy
 	Now       int64                           // command time, in Unix nanoseconds
 	NewID     func() string                   // returns the ID for a new task
@@ -47,7 +50,7 @@ func Read(v *store.View, liveness func(nodeID string) api.Liveness, now time.Tim
 		Services: v.Services(), Tasks: v.Tasks(), Secrets: append(v.Secrets(), v.Configs()...), Versions: versions(v), Zones: v.Zones(), Volumes: v.Volumes(), Opens: opens(v), Liveness: liveness,
 		Now: max(now.UnixNano(), v.Time()), NewID: warden.NewID, ApplyVersion: v.ApplyVersion(), Cluster: v.Cluster(),
 	}
-	in.Addresses, in.Strategy = addresses(v), v.Cluster().GetPlacementStrategy()
+	in.Addresses, in.Strategy, in.Tombstones = addresses(v), v.Cluster().GetPlacementStrategy(), v.Tombstones()
 	for _, n := range v.Nodes() {
 		if v.Tombstone(n.GetId()) == nil {
 			in.Nodes = append(in.Nodes, n)
@@ -97,6 +100,8 @@ type Step []*api.Operation
 //     task's secrets may not enter, or has another task with the same host port. In both cases the
 //     task is replaced at once, regardless of the restart condition. With the order start-first, a
 //     task in a planned move stays until its successor takes connections (see mayLinger).
+//   - A task of an exclusive service that writes to a shared folder is orphaned only once its end
+//     is proven (see fence.go).
 //   - An outdated task (see changed) is replaced at once if it does not run, and otherwise slot by
 //     slot (see roll). If new tasks fail, the update is paused or rolled back (see judge). While
 //     the update is paused, running tasks stay and new tasks get the last spec that worked, unless
@@ -192,9 +197,12 @@ type reconciler struct {
 func (r *reconciler) steps() []Step { return slices.Concat(r.ends, r.marks, r.starts, r.deletes) }
 
 // wake requests that the service be reconciled again at the given time, or earlier.
-func (r *reconciler) wake(s *api.Service, at int64) {
-	if old := r.wakes[s.GetId()]; old == 0 || at < old {
-		r.wakes[s.GetId()] = at
+func (r *reconciler) wake(s *api.Service, at int64) { r.wakeByID(s.GetId(), at) }
+
+// wakeByID is like wake, for a service that may have been removed.
+func (r *reconciler) wakeByID(serviceID string, at int64) {
+	if old := r.wakes[serviceID]; old == 0 || at < old {
+		r.wakes[serviceID] = at
 	}
 }
 
@@ -645,23 +653,24 @@ func (r *reconciler) tidy(w *want, x *slot) {
 }
 
 // drop disposes of a task that gets no replacement. It deletes an ended task. It ends any other
-// task, unless the task is already stopping on a reachable node.
+// task, unless the task is already stopping and cannot be orphaned.
 func (r *reconciler) drop(w *want, t *api.Task, why string) {
 	switch {
 	case t.GetStatus().GetState().Ended():
 		r.deletes = append(r.deletes, Step{store.Delete(t)})
-	case t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN || t.GetNodeId() == "" || r.cluster.lost(t) != "":
+	case t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN || t.GetNodeId() == "" || r.orphans(t):
 		r.ends = append(r.ends, Step{r.end(w, t, why)})
 	}
 }
 
 // end returns the operation that ends t. A task that was never placed is deleted. Any other task is
-// told to stop, with the service's current grace period, and is orphaned if its node is down or
-// removed. w is nil if the service was removed.
+// told to stop, with the service's current grace period, and is orphaned if orphans says so. w is
+// nil if the service was removed.
 func (r *reconciler) end(w *want, t *api.Task, why string) *api.Operation {
 	if t.GetNodeId() == "" {
 		return store.Delete(t)
 	}
+	isOrphan := r.orphans(t)
 	t = edit(t)
 	t.DesiredState = api.TaskState_TASK_SHUTDOWN
 	if t.GetStatus().GetState().Ended() {
@@ -672,11 +681,15 @@ func (r *reconciler) end(w *want, t *api.Task, why string) *api.Operation {
 		t.Spec.StopGraceNs = w.spec.GetStopGraceNs()
 	}
 	t.Status.Message = why
-	if lost := r.cluster.lost(t); lost != "" {
-		t.Status.State, t.Status.Message, t.Status.TimeNs = api.TaskState_TASK_ORPHANED, lost, r.in.Now
+	if isOrphan {
+		t.Status.State, t.Status.Message, t.Status.TimeNs = api.TaskState_TASK_ORPHANED, r.cluster.lost(t), r.in.Now
 	}
 	return put(t)
 }
+
+// orphans reports whether the task is orphaned when it has to end. It is if its node is down or
+// removed, and no exclusive service needs proof of its end.
+func (r *reconciler) orphans(t *api.Task) bool { return r.cluster.lost(t) != "" && !r.mayStillWrite(t) }
 
 // task returns a new task of the service. The tasks of a service share their spec.
 func (r *reconciler) task(w *want, slot uint64) *api.Task {

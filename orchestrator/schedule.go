@@ -45,7 +45,8 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 	var waits []*api.Task
 	stopping := make(map[place][]*api.Task)
 	for _, t := range tasks {
-		if t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN && t.Holds() {
+		// If a lost task matters, writers.wait says why.
+		if t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN && t.Holds() && !c.fencedAway(t) {
 			at := place{t.GetServiceId(), t.GetSlot()}
 			stopping[at] = append(stopping[at], t)
 		}
@@ -69,6 +70,7 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 		return nil, next
 	}
 	volumes := c.findVolumes(tasks)
+	writers := c.findWriters(tasks, volumes)
 	// Tasks that have waited for a hold come first. Restarts come next, so that they keep the place
 	// that they have freed. Then come the tasks that have waited longest. Among tasks of equal age,
 	// those of one service stay together.
@@ -91,6 +93,13 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 			changed = c.appendWaits(changed, t, g.refused)
 			continue
 		}
+		if why, until := writers.wait(t, now); why.Text != "" {
+			changed = c.appendWaits(changed, t, why)
+			if until != 0 {
+				next = min(cmp.Or(next, until), until)
+			}
+			continue
+		}
 		if why, waits := volumes.waits[t.GetId()]; waits {
 			changed = c.appendWaits(changed, t, why)
 			continue
@@ -111,7 +120,7 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 		// own.
 		if needs := volumes.needs[t.GetId()]; needs != nil {
 			alone := *g
-			alone.Volumes = needs
+			alone.Volumes, alone.Written = needs, writers.taken(t, needs)
 			g = &alone
 		}
 		if len(g.TaskIDs) == 0 {
@@ -127,6 +136,10 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 	}
 	for _, p := range placed {
 		t := byID[p.TaskID]
+		if !writers.claim(t, p.NodeID) {
+			next = now // The next pass finds the task another node, or says why it waits.
+			continue
+		}
 		if c.made[p.TaskID] == nil {
 			t = edit(t)
 		}

@@ -84,7 +84,7 @@ func (p *placer) inactiveRemedy(zone string) string {
 
 var classes = [...]string{otherZone: ClassZone, secretZone: ClassSecretZone, elsewhere: ClassVolume, moving: ClassInactive, inactive: ClassInactive, down: ClassDown,
 	constraint: ClassConstraint, platform: ClassPlatform, lonely: ClassAffinity, barred: ClassAffinity,
-	enough: ClassMaxPerNode, diskFull: ClassDisk, portTaken: ClassPort, full: ClassFull,
+	enough: ClassMaxPerNode, written: ClassWriter, diskFull: ClassDisk, portTaken: ClassPort, full: ClassFull,
 	noAddress: ClassAddress, noCPU: ClassCPU, noMemory: ClassMemory, noGeneric: ClassGeneric}
 
 func (r refused) class() string {
@@ -174,6 +174,8 @@ func (p *placer) refusals(g *Group, left set, all []refused) []refused {
 	count(barred, 0)
 	p.service(g.ServiceID).dropFull(left, g)
 	count(enough, 0)
+	p.dropWritten(left, g)
+	count(written, 0)
 	disk := p.trouble(left, p.writable, func(n *Node) string { return n.ShortDisk })
 	left.keep(p.writable)
 	if count(diskFull, 0); disk != "" {
@@ -301,6 +303,8 @@ func (r refused) fault(g *Group) (link, string) {
 		return nodeHas, "a task that an anti-affinity forbids on the same node"
 	case enough:
 		return nodeHas, fmt.Sprintf("%d of the service's tasks, which is the limit per node", g.MaxPerNode)
+	case written:
+		return nodeHas, "another task of the exclusive service that writes to the same volume"
 	case diskFull:
 		return nodeLacks, "disk space: " + r.say
 	case portTaken:

@@ -21,9 +21,10 @@ const (
 	constraint
 	unable
 	platform
-	lonely // the node lacks a task that an affinity requires
-	barred // an anti-affinity of this task, or of a task on the node, forbids the node
-	enough // the node already has Group.MaxPerNode tasks of the service
+	lonely  // the node lacks a task that an affinity requires
+	barred  // an anti-affinity of this task, or of a task on the node, forbids the node
+	enough  // the node already has Group.MaxPerNode tasks of the service
+	written // the node is in Group.Written
 	diskFull
 	portTaken // this filter and all that follow are the results of host.room
 	full

@@ -273,6 +273,7 @@ func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
 		p.bind(p.fit, g, &g.Volumes[i])
 	}
 	p.separate(p.fit, g)
+	p.dropWritten(p.fit, g)
 	x := p.begin(g, placed)
 	x.s.tasks = slices.Grow(x.s.tasks, min(len(ids), len(p.nodes)))
 	x.s.dropFull(p.fit, g)
@@ -451,6 +452,6 @@ func (p *placer) having(key string) map[string][]int32 {
 func sameNeeds(a, b *Group) bool {
 	return a.Zone == b.Zone && a.NanoCPUs == b.NanoCPUs && a.MemoryBytes == b.MemoryBytes && a.Needs == b.Needs && slices.Equal(a.Constraints, b.Constraints) && slices.Equal(a.Volumes, b.Volumes) && slices.Equal(a.Ports, b.Ports) && a.Remedy == b.Remedy &&
 		a.MaxPerNode == b.MaxPerNode && (a.MaxPerNode == 0 || a.ServiceID == b.ServiceID) && slices.Equal(a.Platforms, b.Platforms) && slices.Equal(a.Generic, b.Generic) &&
-		a.Unbarred == b.Unbarred && slices.Equal(a.Is, b.Is) && slices.Equal(a.With, b.With) && slices.Equal(a.Without, b.Without) &&
+		slices.Equal(a.Written, b.Written) && a.Unbarred == b.Unbarred && slices.Equal(a.Is, b.Is) && slices.Equal(a.With, b.With) && slices.Equal(a.Without, b.Without) &&
 		secretsMayEnter(a) == secretsMayEnter(b)
 }

@@ -78,8 +78,11 @@ const (
 	LimitTime Needs = 1 << (iota - 1)
 	// NewOptions is the ability to apply the options that api.TaskSpec.NewOption names.
 	NewOptions Needs = 1 << (iota - 1)
-	// Reload is the ability to run a reload command, and to honour the on-change of an identity.
+	// Reload is the ability to run a reload command, to honour the on-change of an identity, and to
+	// run exclusive tasks.
 	Reload Needs = 1 << (iota - 1)
+	// LeaseImage is the ability to end a task of an image at the end of its lease, without the daemon.
+	LeaseImage Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -113,7 +116,9 @@ var needs = []struct {
 	{ReadEarlyPeers, "read the signed order of the service: its warden is older", ClassAbility},
 	{LimitTime, "honour --job-timeout: its warden is older", ClassAbility},
 	{NewOptions, "honour +lf in syslog-address, or all options of the service's shares: its warden is older", ClassAbility},
-	{Reload, "honour --reload-cmd, or on-change of --identity-files: its warden is older", ClassAbility},
+	{Reload, "honour --exclusive, --shared-writes, --reload-cmd, or on-change of --identity-files: its warden is older", ClassAbility},
+	{LeaseImage, "honour --exclusive-lease: its Docker Engine would keep the task running if the daemon hangs, " +
+		"so use a node with --executor process", ClassAbility},
 	{DetachMounts, "give tasks an identity or /run/next: its kernel does not support detached mounts", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
@@ -198,6 +203,9 @@ type Group struct {
 	Remedy string
 	// Volumes are the named volumes that the task needs. A group with volumes has only one task.
 	Volumes []Volume
+	// Written lists the IDs of the nodes on which another task of the exclusive service writes to
+	// one of these volumes. The task goes to none of them.
+	Written []string
 	// Platforms lists the platforms of the image, in the form that Platform returns. If the list is
 	// empty, the platforms are unknown and every node fits.
 	Platforms []string
@@ -264,6 +272,7 @@ const (
 	// The task's volumes are on different nodes, or are being removed.
 	ClassVolume   = "volume"
 	ClassHeld     = "volume-held" // a volume of the task is being backed up, restored or moved
+	ClassWriter   = "writer"      // another task of the exclusive service may write to its folders
 	ClassPlatform = "platform"    // the image was not built for the node's platform
 	// An affinity or anti-affinity of this task, or of another task, rules the node out.
 	ClassAffinity   = "affinity"
@@ -282,7 +291,7 @@ const (
 
 // Classes lists all classes, in roughly the order of the filters.
 var Classes = []string{ClassNoNodes, ClassZone, ClassSecretZone, ClassInactive, ClassDown, ClassVolume, ClassHeld,
-	ClassAbility, ClassNetwork, ClassConstraint, ClassPlatform, ClassAffinity, ClassMaxPerNode, ClassDisk,
+	ClassAbility, ClassNetwork, ClassConstraint, ClassPlatform, ClassAffinity, ClassMaxPerNode, ClassWriter, ClassDisk,
 	ClassPort, ClassFull, ClassAddress, ClassCPU, ClassMemory, ClassGeneric, ClassRefused, ClassOther}
 
 // FailuresMax is a threshold. Once a service has recently failed this often on a node, the

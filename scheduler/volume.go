@@ -102,13 +102,27 @@ func (p *placer) home(need *Volume) set { return p.only(need.Home) }
 
 // only returns a set that contains only the node with the ID, or nil if there is no such node.
 func (p *placer) only(id string) set {
-	i, found := slices.BinarySearchFunc(p.nodes, id, func(n host, id string) int { return cmp.Compare(n.ID, id) })
+	i, found := p.find(id)
 	if !found {
 		return nil
 	}
 	s := newSet(len(p.nodes))
 	s.add(i)
 	return s
+}
+
+// find returns the index of the node with the ID.
+func (p *placer) find(id string) (i int, found bool) {
+	return slices.BinarySearchFunc(p.nodes, id, func(n host, id string) int { return cmp.Compare(n.ID, id) })
+}
+
+// dropWritten removes the nodes in Group.Written from s.
+func (p *placer) dropWritten(s set, g *Group) {
+	for _, id := range g.Written {
+		if i, found := p.find(id); found {
+			s.drop(i)
+		}
+	}
 }
 
 // kept is a free volume that is reserved for a pending task.
