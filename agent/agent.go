@@ -241,7 +241,7 @@ func (a *Agent) adopt(ctx context.Context) error {
 	a.adopted = true
 	for _, e := range found {
 		t := newTask(a, e.ID(), nil)
-		t.exec = e
+		t.exec, t.lease = e, adoptedLease(e)
 		t.health = healthOf(e)
 		t.attached = a.cfg.Network != nil && e.Netns() != ""
 		t.status = &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Message: "adopted", TimeNs: time.Now().UnixNano(), Health: api.Health(t.health.State)}

@@ -55,7 +55,7 @@ type session struct {
 	evicted chan struct{}          // closed when all tasks are gone after an Evict
 
 	assigning chan struct{} // semaphore that admits one Assign stream at a time
-	assigned  Assignment    // used only by the admitted Assign stream
+	assigned  Assignment    // only the admitted Assign stream changes it, under Agent.mu
 
 	// The fields below are guarded by Agent.mu.
 	ruled bool // the session has delivered the zone's task policy
@@ -424,8 +424,8 @@ const reportsBytesMax = 128 << 10
 // Watch streams the status of every task, followed by each change, and answers heartbeats. If a
 // task changes faster than the stream can send, intermediate states are skipped. The newest state
 // is always sent.
-func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
-	a := s.a
+func (s *session) Watch(bare grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
+	a, stream := s.a, s.a.askForLeases(bare)
 	w := &watcher{wake: make(chan struct{}, 1)}
 	a.mu.Lock()
 	a.watchers[w] = struct{}{}
@@ -448,6 +448,7 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 				failed <- err
 				return
 			}
+			stream.take(req.GetRenewal())
 			if req.GetTimeNs() != 0 {
 				s.redial.Store(&redial{time.Now(), time.Duration(req.GetRedialSpreadNs())})
 				chans.Notify(asked)
@@ -464,7 +465,7 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 		case <-w.wake:
 		case <-asked:
 			s.heard()
-			reply := &api.WatchReply{TimeNs: time.Now().UnixNano()}
+			reply := &api.WatchReply{TimeNs: time.Now().UnixNano(), NoStrays: s.hasNoStrays()}
 			if now := volumes.addTo(a, a.describe()); !proto.Equal(now, said) {
 				reply.Description, said = now, now
 			}

@@ -18,6 +18,7 @@ import (
 	"warden/guard/ledger"
 	"warden/identity/keeper"
 	"warden/internal/chans"
+	"warden/internal/running/lease"
 	"warden/internal/running/reads"
 	"warden/taskspec"
 )
@@ -90,6 +91,9 @@ type task struct {
 
 	limit   *time.Timer // calls timeOut; nil unless limitJob has found a limit
 	failure string      // the task's error, if the node has given the task up
+
+	claimed bool         // the exclusive task has passed claimFolders
+	lease   *lease.Lease // nil until the first renewal, or if the task has no lease
 
 	making making
 	reload reload
@@ -503,7 +507,7 @@ func (t *task) spec(record *api.Task) (executor.Spec, error) {
 	}
 	spec := executor.Spec{TaskID: record.GetId(), ServiceName: record.GetServiceName(), Program: values.Program}
 	spec.ServiceID, spec.NodeID, spec.TaskName = record.GetServiceId(), t.a.cfg.NodeID, record.Facts().TaskName()
-	spec.StopGrace = graceOf(record)
+	spec.StopGrace, spec.Lease = graceOf(record), t.lease
 	if s.OwnNetwork() && spec.Container.NamesNode() {
 		if _, err := netip.ParseAddr(t.a.nodeAddress); err != nil {
 			return spec, invalid("it needs the address of its node for %s, and the manager has sent none", taskspec.HostGateway)

@@ -76,7 +76,7 @@ func (a *Agent) checkUnused(volume string) error {
 	return nil
 }
 
-// awaitVolumes waits until the task may use its volumes. A manager may assign the volume of a task
+// awaitVolumes waits until the task may use its folders. A manager may assign the volume of a task
 // that is still stopping, or of a task that it gave up while this node was offline. Two databases
 // that write to one directory would corrupt it. awaitVolumes returns false if the task is told to
 // stop or ctx ends.
@@ -84,12 +84,16 @@ func (t *task) awaitVolumes(ctx context.Context) bool {
 	for {
 		t.a.mu.Lock()
 		free, crowded, changed := t.volumesFree(), t.waitsForRoom(), t.a.changed
+		crowded = crowded || free && !t.claimFolders()
+		unleased := t.awaitsLease()
 		t.a.mu.Unlock()
 		switch {
 		case !free:
 			t.set(api.TaskState_TASK_ACCEPTED, waitsForVolume, "")
 		case crowded:
 			t.set(api.TaskState_TASK_ACCEPTED, "waiting for another task of the service to end on this node", "")
+		case unleased:
+			t.set(api.TaskState_TASK_ACCEPTED, "waiting for its lease", "")
 		default:
 			return t.awaitExpected(ctx)
 		}
@@ -112,8 +116,7 @@ func (t *task) volumesFree() bool {
 			return false
 		}
 		for _, other := range t.a.tasks {
-			writes := other.record.HasVolume(name) && !other.record.OnlyReads(name)
-			if other != t && !other.status.GetState().Ended() && (other.record == nil || other.stopping && writes) {
+			if other != t && !other.status.GetState().Ended() && (other.record == nil || other.stopping && other.record.Writes(name)) {
 				return false
 			}
 		}

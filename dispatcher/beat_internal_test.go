@@ -31,7 +31,7 @@ func TestHeartbeatWithoutRoom(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
 		defer end(nil)
 		s, start := &session{d: &Dispatcher{cfg: Config{Store: storetest.New(t)}}, ctx: ctx, end: end}, time.Now()
-		stop := s.beat(full{ctx: ctx})
+		_, stop := s.beat(full{ctx: ctx})
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Minute):

@@ -14,6 +14,7 @@
 //   - A node is sent the view of its zone only while it has a task with the read-only API.
 //   - A node gets an SVID only for a task that it is meant to run in the current view.
 //   - No assignment and no network state is sent while the cluster is held after a restore.
+//   - A node's leases are renewed only after a leader with a quorum has noted the request.
 //   - Nothing but Evict is sent while Config.MayPush returns false.
 //   - A task report is accepted only from the session of the node that the task is assigned to.
 //
@@ -110,6 +111,7 @@ type Dispatcher struct {
 	cfg      Config
 	renewals turns
 	reports  *reports
+	nonces   nonces
 	counts   counts
 	vault    *vault
 	svids    *svids

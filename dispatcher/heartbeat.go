@@ -96,6 +96,7 @@ func (s *session) compareRecord() {
 	v := s.d.cfg.Store.View()
 	node := v.Node(s.peer.NodeID)
 	s.stored = node != nil && s.description != nil && v.Described(node, s.description, s.peer.IP)
+	s.doubted = node.GetStrays() == api.Strays_STRAYS_ON_NODE
 	s.nameTaken = s.stored && node.GetHostname() != s.description.GetHostname()
 }
 
@@ -114,6 +115,9 @@ func (s *session) claim() *api.SessionClaim {
 	if !s.stored {
 		c.Description = s.description
 	}
+	// An older node cannot report strays, but it runs no exclusive tasks either.
+	isClear := s.noStrays.Load() || s.description != nil && s.description.GetApplyVersion() < warden.ExclusiveVersion
+	c.NoStrays = isClear && s.doubted
 	if c.Leaving = s.leaving; s.left {
 		c.SeenNs = 0
 	}
@@ -145,12 +149,13 @@ func (s *session) waits() time.Time {
 }
 
 // beat sends a heartbeat in each period until stop is called, with at most one heartbeat
-// unanswered. It ends the session if the node does not answer for HeartbeatMissed.
+// unanswered. It ends the session if the node does not answer for HeartbeatMissed. renew sends a
+// renewal of leases on the same stream, and does not block.
 //
 // Send never blocks for an honest node, because the stream has room for one heartbeat. A node that
 // answers without reading fills the stream within hours. Send then blocks, and a timer ends the
 // session.
-func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.WatchReply]) (stop func()) {
+func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.WatchReply]) (renew func(*api.LeaseRenewal), stop func()) {
 	var timer *time.Timer
 	var mu sync.Mutex // stop takes mu to wait for a heartbeat that is being sent
 	stopped := false
@@ -159,6 +164,20 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 		s.end(warden.Errorf(warden.CodeTimeout, "watching tasks", "the node did not accept a heartbeat for %s", warden.HeartbeatMissed))
 	})
 	late.Stop()
+	send := func(req *api.WatchRequest) error { // The caller holds mu.
+		late.Reset(warden.HeartbeatMissed)
+		defer late.Stop()
+		return stream.Send(req)
+	}
+	renew = func(r *api.LeaseRenewal) {
+		go func() { // ends with the session at the latest
+			mu.Lock()
+			defer mu.Unlock()
+			if !stopped {
+				_ = send(&api.WatchRequest{Renewal: r}) // Recv reports the cause.
+			}
+		}()
+	}
 	mu.Lock()
 	defer mu.Unlock()
 	timer = time.AfterFunc(s.d.nextBeat(time.Now()), func() {
@@ -176,9 +195,7 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 		s.mu.Unlock()
 		switch {
 		case waits.IsZero():
-			late.Reset(warden.HeartbeatMissed)
-			err := stream.Send(&api.WatchRequest{TimeNs: now.UnixNano(), RedialSpreadNs: int64(s.d.redialSpread())})
-			if late.Stop(); err != nil {
+			if send(&api.WatchRequest{TimeNs: now.UnixNano(), RedialSpreadNs: int64(s.d.redialSpread())}) != nil {
 				return // Recv reports the cause.
 			}
 		case now.Sub(waits) >= warden.HeartbeatMissed:
@@ -195,7 +212,7 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 		}
 		timer.Reset(next)
 	})
-	return func() {
+	return renew, func() {
 		mu.Lock()
 		defer mu.Unlock()
 		stopped = true

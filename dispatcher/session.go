@@ -44,6 +44,7 @@ type session struct {
 	execs     atomic.Int64  // number of commands being run
 	attaches  atomic.Int64  // number of attached clients
 	mayExec   atomic.Bool   // the node has its tasks, and a task policy that allows exec
+	noStrays  atomic.Bool   // see api.WatchReply.NoStrays
 	renewKick chan struct{} // capacity 1; tells renew that the store has changed
 	warned    warnings      // used only by the goroutine that receives answers
 
@@ -57,6 +58,7 @@ type session struct {
 	stored      bool                 // the record shows description and peer.IP
 	// the record is current, except for a taken host name
 	nameTaken bool
+	doubted   bool                       // the record has STRAYS_ON_NODE
 	told      map[string]*api.TaskReport // newest accepted report, by task ID
 	// a raft index at which the store showed all of told, or 0
 	confirmed  uint64
@@ -297,13 +299,16 @@ func (s *session) watch(ctx context.Context) error {
 		_, err = stream.Recv()
 		return warden.Wrap(op, cutShort(err))
 	}
-	quiet := s.beat(stream)
+	renew, quiet := s.beat(stream)
 	defer quiet()
 	repeats, since := 0, time.Now()
 	for {
 		reply, err := stream.Recv()
 		if err != nil {
 			return warden.Wrap(op, cutShort(err))
+		}
+		if value := reply.GetLeaseNonce(); value != 0 {
+			s.d.nonces.put(s.peer.NodeID, nonce{value, renew})
 		}
 		news := s.news(reply.GetReports())
 		s.d.reports.add(s.peer.NodeID, news...)
@@ -315,6 +320,7 @@ func (s *session) watch(ctx context.Context) error {
 		}
 		switch asked := s.waits(); {
 		case reply.GetTimeNs() != 0 && !asked.IsZero():
+			s.noStrays.Store(reply.GetNoStrays())
 			s.answered(asked, reply.GetTimeNs(), reply.GetDescription())
 		case len(reply.GetReports()) == 0:
 			wasted = 1

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"warden/internal/network/egress"
+	"warden/internal/running/lease"
 	"warden/internal/sensitive"
 	"warden/taskspec"
 )
@@ -66,6 +67,10 @@ type Spec struct {
 
 	// Egress limits the addresses from which the task's shares are mounted. nil allows all.
 	Egress *egress.List
+
+	// Lease, unless it is nil, ends the task even if the daemon hangs or is dead. An executor that
+	// cannot promise that refuses the task.
+	Lease *lease.Lease
 
 	// Attach, unless it is nil, is called by Start when the image is ready and the program has not
 	// run yet. A client that attaches during the call misses none of the program's output. The

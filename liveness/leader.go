@@ -66,6 +66,7 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 	if from != l.cfg.NodeID {
 		l.cfg.Origins(req.Origins)
 	}
+	l.noteRenewals(req.RenewLeases)
 	lost := l.Take(from, req, start)
 	// A report that mentions no session cannot reveal a cloned node, so skip the search.
 	if len(req.Claims)+len(req.Outlived) > 0 {
@@ -75,7 +76,7 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 			}
 		}
 	}
-	ops := l.describe(req.Claims, lost)
+	ops := append(l.describe(req.Claims, lost), clearStrays(l.cfg.Store.View(), req.Claims)...)
 	for _, t := range req.Tasks {
 		ops = append(ops, &api.Operation{Of: &api.Operation_ReportTask{ReportTask: &api.ReportTask{
 			NodeId: t.NodeId, TaskId: t.GetReport().GetTaskId(), Status: t.GetReport().GetStatus(),

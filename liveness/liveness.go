@@ -23,6 +23,7 @@ type Table struct {
 	unclaimed patience             // deadlines for nodes without a claim
 	heard     map[string]time.Time // when each manager last reported its sessions
 	claims    map[string]Claim
+	renewed   map[string]time.Time // when each node last asked for a renewal of its tasks' leases
 	// lost holds when each replaced session lost its claim, by session ID. A node can add one entry
 	// with each report.
 	lost      map[string]time.Time
@@ -97,6 +98,7 @@ func (t *Table) Begin(now time.Time, managers ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.begun, t.brake, t.overload, t.offline = now, brake{}, overload{}, nil
+	t.renewed = map[string]time.Time{}
 	t.unclaimed, t.heard = patience{due: now.Add(t.firstPatience())}, map[string]time.Time{}
 	for _, id := range managers {
 		t.heard[id] = now

@@ -20,8 +20,8 @@ type Sessions interface {
 	Close(sessionID, reason string)
 }
 
-// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, Protection, Duties, Outlived
-// and BackupTrouble may be nil.
+// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, Protection, Duties, Outlived,
+// BackupTrouble and Leases may be nil.
 type ReporterConfig struct {
 	Store    *store.Store
 	Sessions Sessions
@@ -45,7 +45,10 @@ type ReporterConfig struct {
 	Outlived func() []string
 	// BackupTrouble says why scheduled backups fail, or returns "".
 	BackupTrouble func() string
-	Logger        *slog.Logger
+	// Leases returns the nodes that ask for a renewal of their tasks' leases. renew is called once
+	// the leader has noted them, and this replica has caught up.
+	Leases func() (nodeIDs []string, renew func())
+	Logger *slog.Logger
 }
 
 // Reporter sends this manager's reports to the leader, and renews the lease with each answer. Safe
@@ -180,6 +183,10 @@ func (r *Reporter) sync(ctx context.Context, list bool) error {
 	}
 	audit := r.cfg.Store.Audit().Health()
 	req.AuditTrouble, req.AuditHeld = audit.Trouble(), audit.Held()
+	renew := func() {}
+	if r.cfg.Leases != nil {
+		req.RenewLeases, renew = r.cfg.Leases()
+	}
 	reply, err := r.cfg.Send(ctx, req)
 	if err != nil {
 		return err
@@ -195,6 +202,7 @@ func (r *Reporter) sync(ctx context.Context, list bool) error {
 		return err
 	}
 	r.cfg.Lease.Renew(start)
+	renew()
 	return nil
 }
 

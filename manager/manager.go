@@ -216,7 +216,7 @@ func Start(cfg Config) (*Manager, error) {
 	})
 	m.reporter = liveness.NewReporter(liveness.ReporterConfig{
 		Store: m.store, Sessions: m.dispatcher, Lease: &m.lease, Alarms: &m.alarms, Lock: cfg.Lock, Protection: cfg.Protection,
-		Duties: m.duties, Origins: m.origins.Now, Send: m.sendReport,
+		Duties: m.duties, Origins: m.origins.Now, Leases: m.dispatcher.Leases, Send: m.sendReport,
 		// Before it caught up, the raft door accepted nodes that the view did not know.
 		CaughtUp: func() { m.doors.Rejudge("") },
 		Outlived: m.dispatcher.Outlived, NewKeys: m.dispatcher.NewKeys, BackupTrouble: func() string { return m.backups.Trouble() }, Logger: cfg.Logger,
@@ -529,7 +529,7 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 func (m *Manager) newOrchestrator() *orchestrator.Orchestrator {
 	return orchestrator.New(orchestrator.Config{
 		Store: m.store, Liveness: m.leader.Liveness, Absence: m.leader.Absence, LivenessChanged: m.leader.Changed, NodeID: m.cfg.NodeID,
-		Counts: &m.counts.rounds, Logger: m.logger.With("part", "orchestrator"),
+		Leases: m.leader.Leases, Counts: &m.counts.rounds, Logger: m.logger.With("part", "orchestrator"),
 	})
 }
 

@@ -179,6 +179,9 @@ func (e *Executor) start(ctx context.Context, spec executor.Spec) (executor.Task
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	if spec.Lease != nil {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "a Docker Engine cannot end a task at the end of its lease")
+	}
 	if len(spec.Secrets) > 0 && e.mounts != tmpfsmount.Detached {
 		return nil, warden.Wrap(op, warden.Errorf(warden.CodeUnsupported, "checking the task", "secrets in containers need Linux 5.12 or newer"))
 	}

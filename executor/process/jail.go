@@ -4,6 +4,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/internal/privilege"
+	"warden/internal/running/lease"
 	"warden/internal/seccomp"
 )
 
@@ -23,6 +24,9 @@ func (s *supervisor) jail() error {
 		unix.SYS_WAITID, unix.SYS_WAIT4, unix.SYS_PIDFD_SEND_SIGNAL),
 		seccomp.Rule{Call: unix.SYS_KILL, Args: seccomp.Args{seccomp.Is(uint32(s.init.Process.Pid))}},
 		seccomp.Rule{Call: unix.SYS_IOCTL, Args: seccomp.Args{1: seccomp.Is(unix.TIOCSWINSZ)}})
+	if s.lease != nil {
+		rules = append(rules, seccomp.Allow(lease.Calls...)...)
+	}
 	if s.layer != nil {
 		// setSync needs SYS_ADMIN. The supervisor cannot open the settings of another file system.
 		capabilities = append(capabilities, unix.CAP_SYS_ADMIN)

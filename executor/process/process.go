@@ -49,6 +49,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -79,6 +80,7 @@ import (
 	"warden/internal/durable"
 	"warden/internal/netns"
 	"warden/internal/running/hosttasks"
+	"warden/internal/running/lease"
 	"warden/internal/running/protection"
 	"warden/internal/thread"
 	"warden/taskspec"
@@ -461,6 +463,14 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	if err := errors.Join(reserve(j.Dir, exitFile), reserve(j.Dir, stopFile)); err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
+	if j.HasLease = spec.Lease != nil; j.HasLease {
+		if err := spec.Lease.Keep(j.Dir); err != nil {
+			return nil, warden.Recode(warden.CodeInternal, op, err)
+		}
+		if lease.Ended(j.Dir) {
+			return nil, errLeaseEnded
+		}
+	}
 	stderr, err := os.OpenFile(filepath.Join(j.Dir, panicFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
@@ -547,6 +557,9 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	e.tasks[t.id] = t
 	return t, nil
 }
+
+// errLeaseEnded refuses the start of a task whose lease has ended during a long pull.
+var errLeaseEnded = fmt.Errorf("%w: %s", executor.ErrInterrupted, executor.LeaseEnded)
 
 // instruct sends the job to the supervisor. When the supervisor asks for that, it attaches the
 // first clients and connects the task's network namespace. It returns the error that the supervisor

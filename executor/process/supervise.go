@@ -23,6 +23,7 @@ import (
 	"warden/executor/internal/netshare"
 	"warden/executor/internal/runner"
 	"warden/internal/cgroups"
+	"warden/internal/running/lease"
 	"warden/tmpfsmount"
 )
 
@@ -69,6 +70,9 @@ func supervise() int {
 	if err == nil {
 		err = os.Chdir(j.Dir)
 	}
+	if err == nil && j.HasLease {
+		s.lease, err = lease.Enforce(j.Dir)
+	}
 	own := record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase,
 		Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup,
 		StopGrace: j.StopGrace, Exposed: j.Exposed, Interruptible: true, Jails: true}
@@ -106,6 +110,7 @@ func supervise() int {
 		exit = s.attend(orders)
 		defer s.console.Close()
 	}
+	s.lease.Disarm()
 	s.layer.end(&exit)
 	if err := writeJSON(s.job.Dir, exitFile, exit); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -127,6 +132,7 @@ type supervisor struct {
 	console   *runner.Console
 	terminals *os.File // delivers the program's terminal; nil if there is none
 	layer     *layer
+	lease     *lease.Watch
 	program   *os.File // see findProgram
 	oomCount  *os.File // see openOOMCount
 }
@@ -355,6 +361,7 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 	var kill <-chan time.Time
 	var killAt time.Time
 	asked, interrupted := false, false
+	leaseEnd, leaseEnded := s.lease.Ended(), false
 	// The daemon writes stopFile before it sends a signal. Any other signal comes from the host.
 	readOrder := func() stopOrder {
 		o := stopOrder{Grace: cmp.Or(s.job.StopGrace, warden.StopGraceDefault)}
@@ -376,7 +383,14 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 			}
 		case <-kill:
 			_ = s.init.Process.Kill() // kills every process in the PID namespace
+		case <-leaseEnd:
+			// The replacement may start soon, so the task gets no grace period.
+			if s.init.Process.Kill() == nil {
+				s.lease.Disarm()
+			}
+			leaseEnd, leaseEnded = nil, true
 		case r := <-end:
+			s.lease.Disarm()
 			s.drain()
 			if len(orders) > 0 { // a host may signal the program and the supervisor at once
 				readOrder()
@@ -384,6 +398,9 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 			exit := s.exit(r)
 			if interrupted {
 				exit.Error, exit.Interrupted = executor.HostStopped, true
+			}
+			if leaseEnded && r.Exit == nil {
+				exit.Error, exit.Interrupted = executor.LeaseEnded, true
 			}
 			return exit
 		}

@@ -21,6 +21,7 @@ import (
 	"warden/internal/chans"
 	"warden/internal/host"
 	"warden/internal/netns"
+	"warden/internal/running/lease"
 )
 
 // killSlack is the time that a supervisor gets after the grace period to end its task. After that,
@@ -60,6 +61,9 @@ func (t *task) hasEnded() bool { return chans.IsClosed(t.done) }
 
 // ImageCommand implements executor.ImageCommander.
 func (t *task) ImageCommand() []string { return t.command }
+
+// Lease implements executor.Leaseholder.
+func (t *task) Lease() *lease.Lease { return lease.Adopt(t.dir) }
 
 // Exposed returns the ports that the image declares; see executor.Exposer. It returns none for a
 // task that an older version started.
@@ -111,7 +115,10 @@ func (t *task) find(r record) error {
 
 // end loads the task's exit status and finishes the task. The supervisor must have exited.
 func (t *task) end() {
-	if err := readJSON(t.dir, exitFile, &t.exit); err != nil {
+	switch err := readJSON(t.dir, exitFile, &t.exit); {
+	case err != nil && lease.Ended(t.dir): // The kernel has killed a supervisor that hung.
+		t.died(executor.LeaseEnded, true)
+	case err != nil:
 		t.died("supervisor died", false)
 	}
 	t.finish()

@@ -59,6 +59,8 @@ type job struct {
 	IdentityOwner *identityOwner // nil if the task has no identity
 	Makes         bool           // whether the task gets warden.NextDir
 
+	HasLease bool // whether Dir holds a lease
+
 	HasShares bool     // whether the task has network shares
 	shares    *os.File // the link to their mounter
 
