@@ -55,7 +55,9 @@ func (t *Task) Writes(volume string) bool { return t.HasVolume(volume) && !t.Onl
 
 // CheckExclusive refuses settings about writers that contradict each other. Errors: CodeInvalid.
 func (s *ServiceSpec) CheckExclusive() error {
-	refuse := func(why, hint string) error { return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s", why), hint) }
+	refuse := func(why, hint string) error {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s", why), hint)
+	}
 	exclusive, lease := s.GetTask().GetExclusive(), s.GetTask().Lease()
 	overlaps := s.GetUpdate().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST ||
 		s.GetRollback().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST

@@ -36,8 +36,9 @@ func (r *reconciler) mayStillWrite(t *api.Task) bool {
 	if !r.leaseEnded(t) {
 		return true
 	}
-	// A node that returns just now could get a new lease, and start the task with it. Once the order
-	// to stop is committed, no renewal allows that start, so the next pass can judge the lease.
+	// A node that returns just now could get a new lease, and start the task with it. Once the
+	// order to stop is committed, no renewal allows that start, so the next pass can judge the
+	// lease.
 	if shouldRun(t) {
 		r.wakeByID(t.GetServiceId(), r.in.Now+1)
 		return true

@@ -24,7 +24,8 @@ type writers struct {
 	// local holds the IDs of the nodes on which a task writes to a volume. homes holds the nodes to
 	// whose volume a waiting task returns.
 	local, homes map[serviceVolume][]string
-	// fresh holds the IDs of the services of which this pass has placed a task with a shared folder.
+	// fresh holds the IDs of the services of which this pass has placed a task with a shared
+	// folder.
 	fresh  map[string]bool
 	strays func() []strayHost
 }

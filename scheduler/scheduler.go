@@ -81,7 +81,8 @@ const (
 	// Reload is the ability to run a reload command, to honour the on-change of an identity, and to
 	// run exclusive tasks.
 	Reload Needs = 1 << (iota - 1)
-	// LeaseImage is the ability to end a task of an image at the end of its lease, without the daemon.
+	// LeaseImage is the ability to end a task of an image at the end of its lease, without the
+	// daemon.
 	LeaseImage Needs = 1 << (iota - 1)
 )
 

@@ -85,6 +85,7 @@ func (w *Watch) Ended() <-chan struct{} {
 // Disarm deletes the kernel's timer. Call it once the task has been killed or has ended.
 func (w *Watch) Disarm() {
 	if w != nil {
-		_, _, _ = unix.Syscall(unix.SYS_TIMER_DELETE, uintptr(w.timer), 0, 0) // A second call fails.
+		// A second call fails.
+		_, _, _ = unix.Syscall(unix.SYS_TIMER_DELETE, uintptr(w.timer), 0, 0)
 	}
 }
