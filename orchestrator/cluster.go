@@ -55,10 +55,7 @@ type cluster struct {
 	// is no limit.
 	addresses func(nodeID string) int
 	// present returns the tasks of all services. It may leave out past tasks.
-	present func() []*api.Task
-	// rivals returns the stored tasks that an exclusive task may have to wait for. It returns none
-	// if the callers already pass in all tasks.
-	rivals     func(*api.Task) []*api.Task
+	present    func() []*api.Task
 	tombstones func() []*api.Tombstone // sorted by ID
 	leases     Leases
 	version    uint32 // the cluster's apply version
@@ -140,7 +137,7 @@ func newCluster(in Input) *cluster {
 		in.Leases = justRenewed
 	}
 	return &cluster{
-		rivals: func(*api.Task) []*api.Task { return nil }, tombstones: func() []*api.Tombstone { return in.Tombstones }, leases: in.Leases,
+		tombstones: func() []*api.Tombstone { return in.Tombstones }, leases: in.Leases,
 		volume: func(nodeID, name string) *api.Volume { return volumeByID[store.VolumeID(nodeID, name)] },
 		ids:    func() []string { return slices.Sorted(maps.Keys(nodes)) },
 		record: lookup(nodes), secret: lookup(secrets), zone: lookup(zones), service: lookup(services), named: lookup(names),

@@ -10,8 +10,9 @@ import (
 )
 
 // involved returns the tasks that schedule needs for the waiting tasks, if the fleet supplies the
-// loads of the nodes. These are the tasks that share a slot or a volume with a waiting task, and
-// all tasks of a service that keeps failing on a node. The order is that of View.PresentTasks.
+// loads of the nodes. These are the tasks that share a slot or a volume with a waiting task, the
+// rivals of an exclusive task, and all tasks of a service that keeps failing on a node. The order is
+// that of View.PresentTasks.
 func (m *memory) involved(c *cluster, waits []*api.Task) (tasks []*api.Task) {
 	failing, seen := c.failures.repeated(), make(map[[2]string]bool)
 	for _, t := range waits {
@@ -20,6 +21,10 @@ func (m *memory) involved(c *cluster, waits []*api.Task) (tasks []*api.Task) {
 		if failing[id] {
 			delete(failing, id)
 			tasks = append(tasks, m.view.PresentByService(id)...)
+		}
+		if key := [2]string{id, ""}; t.GetSpec().GetExclusive() && !seen[key] {
+			seen[key] = true
+			tasks = append(tasks, m.view.Rivals(t)...)
 		}
 		for name := range t.Volumes() {
 			if key := [2]string{id, name}; !seen[key] {

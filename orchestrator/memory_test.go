@@ -76,7 +76,7 @@ func newTwins(test *testing.T, b *bed, seed uint64) *twins {
 	in := b.input()
 	for i := range w.loops {
 		w.loops[i] = orchestrator.New(orchestrator.Config{Store: bedStore{state: b.s}, Liveness: in.Liveness, Absence: in.Absence,
-			Now: func() time.Time { return b.now }})
+			Leases: in.Leases, Now: func() time.Time { return b.now }})
 	}
 	for range 4 {
 		w.join()

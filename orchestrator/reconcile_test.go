@@ -1,6 +1,7 @@
 package orchestrator_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,9 +31,12 @@ type bed struct {
 	now    time.Time
 	live   map[string]api.Liveness // by node ID; a node without an entry is ready
 	absent map[string]api.Absence  // by node ID
-	token  *api.Token
-	pci    *api.Token
-	keys   []store.Key // the records that commands have changed
+	// renewed holds, by node ID, the last renewal of leases. A node without an entry has just got one.
+	renewed map[string]time.Time
+	left    string // the ID of a node that has left the cluster
+	token   *api.Token
+	pci     *api.Token
+	keys    []store.Key // the records that commands have changed
 }
 
 func newBed(t fataler) *bed { return newBedOf(t, warden.ApplyVersion) }
@@ -40,7 +44,8 @@ func newBed(t fataler) *bed { return newBedOf(t, warden.ApplyVersion) }
 // newBedOf returns a bed whose cluster has the given apply version.
 func newBedOf(t fataler, version uint32) *bed {
 	b := &bed{t: t, s: store.NewState(), now: time.Now(), live: map[string]api.Liveness{}, absent: map[string]api.Absence{},
-		token: storetest.Token(api.Role_ROLE_WORKER), pci: storetest.Token(api.Role_ROLE_WORKER)}
+		renewed: map[string]time.Time{},
+		token:   storetest.Token(api.Role_ROLE_WORKER), pci: storetest.Token(api.Role_ROLE_WORKER)}
 	b.pci.Zone = "pci"
 	b.token.ExpiresNs, b.pci.ExpiresNs = b.now.Add(20*24*time.Hour).UnixNano(), b.now.Add(20*24*time.Hour).UnixNano()
 	genesis := storetest.Genesis(warden.NewID(), warden.NewID())
@@ -129,6 +134,7 @@ func (b *bed) input() orchestrator.Input {
 		return api.Liveness_LIVENESS_READY
 	}, b.now)
 	in.Absence = func(id string) api.Absence { return b.absent[id] }
+	in.Leases = func(id string) (time.Duration, bool) { return b.now.Sub(cmp.Or(b.renewed[id], b.now)), id == b.left }
 	return in
 }
 

@@ -44,8 +44,7 @@ func writtenVolumes(t *api.Task) (all []serviceVolume) {
 	return all
 }
 
-// findWriters finds the writers that matter to the waiting ones among the tasks. A task in tasks
-// takes precedence over its stored record, because this pass may have changed it.
+// findWriters finds the writers that matter to the waiting ones among the tasks.
 func (c *cluster) findWriters(tasks []*api.Task, volumes volumes) *writers {
 	w := &writers{c: c, shared: map[string]*api.Task{}, local: map[serviceVolume][]string{}, homes: map[serviceVolume][]string{},
 		fresh: map[string]bool{}, strays: sync.OnceValue(c.strayHosts)}
@@ -64,18 +63,9 @@ func (c *cluster) findWriters(tasks []*api.Task, volumes volumes) *writers {
 	if len(askers) == 0 {
 		return w
 	}
-	known := make(map[string]bool)
 	for _, other := range tasks {
 		if t := askers[other.GetServiceName()]; t != nil {
-			known[other.GetId()] = true
 			w.note(t, other)
-		}
-	}
-	for _, t := range askers {
-		for _, other := range c.rivals(t) {
-			if !known[other.GetId()] {
-				w.note(t, other)
-			}
 		}
 	}
 	return w
