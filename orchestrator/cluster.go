@@ -178,7 +178,7 @@ func (c *cluster) host(id string) *host {
 			NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes(), Generic: d.GetGenericResources(),
 			Active: n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE, Moving: n.GetNextZone() != "", Ready: alive == api.Liveness_LIVENESS_READY,
 			Can: abilities(d) | reach(d) | knowledge(d) | detaches(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
-			Rootless: rootless.Is(n),
+			Rootless: rootless.Is(n), Autolocks: volumerule.Autolocks(c.settings, n),
 		},
 		down: alive == api.Liveness_LIVENESS_DOWN, drained: n.GetAvailability() == api.Availability_AVAILABILITY_DRAIN, leaves: n.Leaves(),
 		unplaced: len(d.GetNetwork().GetKeys()) > 0 && n.GetNetwork() == nil,

@@ -1,6 +1,7 @@
 package orchestrator_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/placing/rootless"
+	"warden/orchestrator"
 	"warden/scheduler"
 	"warden/store"
 	"warden/store/storetest"
@@ -222,4 +224,37 @@ func TestVolumeOnANodeWithoutRoot(t *testing.T) {
 	b.live[nodes["a"].Id] = api.Liveness_LIVENESS_DOWN
 	b.later()
 	b.wantReason(db, "): start that node")
+}
+
+// A silent manager may be locked while its tasks still run. A worker cannot be locked.
+func TestNoReasonGivesUpTheDataOfALockedManager(t *testing.T) {
+	for _, c := range []struct {
+		role              api.Role
+		autolock, unlocks bool
+	}{{api.Role_ROLE_MANAGER, true, true}, {api.Role_ROLE_MANAGER, false, false}, {api.Role_ROLE_WORKER, true, false}} {
+		b, nodes := volumeBed(t, "a", "b")
+		db := b.service("db", 1, func(s *api.Service) { storetest.Mount(s, "data") })
+		b.settle()
+		b.runAll(db)
+		b.live[nodes["a"].Id] = api.Liveness_LIVENESS_DOWN
+		b.now = b.now.Add(time.Minute)
+		b.reconcile()
+
+		in := b.input()
+		in.Cluster = api.Clone(in.Cluster)
+		in.Cluster.Autolock = c.autolock
+		i := slices.IndexFunc(in.Nodes, func(n *api.Node) bool { return n.Hostname == "a" })
+		in.Nodes[i] = api.Clone(in.Nodes[i])
+		in.Nodes[i].Role, in.Nodes[i].DesiredRole = c.role, c.role
+		steps, _ := orchestrator.Schedule(in)
+		for _, s := range steps {
+			b.apply(s...)
+		}
+		reason := b.wanted(db)[0].Status.Message
+		for command, want := range map[string]bool{"swarm unlock": c.unlocks, "volume rm": !c.unlocks, "volume restore": !c.unlocks} {
+			if strings.Contains(reason, command) != want {
+				t.Errorf("with %+v, the task waits because %q; want `%s`: %v", c, reason, command, want)
+			}
+		}
+	}
 }

@@ -148,6 +148,8 @@ type Node struct {
 	Trouble string
 	// Rootless is true if the node can never run tasks, so that no reason advises to activate it.
 	Rootless bool
+	// Autolocks is true for a manager that is locked after a restart. It affects only hints.
+	Autolocks bool
 	// NetworkTrouble says why the node cannot connect tasks to networks, if it reported a reason.
 	NetworkTrouble string
 	// CharterTrouble says why a guarded node starts no task at the moment.

@@ -38,6 +38,8 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 	switch {
 	case len(ties) == 0:
 		return ""
+	case common.empty() && slices.ContainsFunc(ties, func(t tie) bool { return p.mayBeLocked(t.nodes) }), p.mayBeLocked(common):
+		return ": " + volumehint.Unlock
 	case common.empty():
 		text = ": the task's volumes must be on one node" + p.gather(ties)
 	case last == elsewhere:
@@ -51,6 +53,16 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 	// Never offer to delete data that the task only follows.
 	ties = slices.DeleteFunc(ties, func(t tie) bool { return t.follows })
 	return text + p.deletions(ties, last == elsewhere, room-len(text))
+}
+
+// mayBeLocked reports whether one of the nodes is silent, and may only wait for the unlock key.
+func (p *placer) mayBeLocked(nodes set) bool {
+	for i := range nodes.all {
+		if p.nodes[i].Autolocks && !p.ready.has(i) {
+			return true
+		}
+	}
+	return false
 }
 
 // keepData says how the task can run with the volumes that it has on node from.

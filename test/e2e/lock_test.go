@@ -141,6 +141,10 @@ func TestI9LockOfALiveCluster(t *testing.T) {
 		t.Errorf("autolock on twice: %s", stderr)
 	}
 
+	m.Ctl("node", "update", "--availability", "active", "m3")
+	m.Ctl(countsRuns("db", "--constraint", "node.hostname==m3")...)
+	awaitRuns(t, c.m[2], 1)
+
 	// One manager is down over a rotation.
 	c.m[2].Kill()
 	stop := load(c, m)
@@ -192,6 +196,10 @@ func TestI9LockOfALiveCluster(t *testing.T) {
 	}
 	if _, _, code := c.m[2].TryIn(third+"\n", "swarm", "unlock"); code == 0 {
 		t.Error("m3 opens with a key that it was never sealed under")
+	}
+	// Its database still runs, so no hint gives the data up.
+	if _, stderr, _ := m.Try("volume", "rm", "data"); !strings.Contains(stderr, "swarm unlock") || strings.Contains(stderr, "--force") {
+		t.Errorf("volume rm on a locked manager = %s, want only the unlock", stderr)
 	}
 	unlock(t, c.m[2], oldest)
 	c.awaitSealed(t, m, 3)

@@ -25,6 +25,8 @@ import (
 	"warden/control/internal/guarded"
 	"warden/control/internal/needs"
 	"warden/guard"
+	"warden/internal/placing/volumehint"
+	"warden/internal/placing/volumerule"
 	"warden/policy"
 	"warden/store"
 )
@@ -210,8 +212,11 @@ func (j *job) allow(v *store.View, node *api.Node) error {
 		return err == nil && states[0].GetLiveness() != api.Liveness_LIVENESS_UNKNOWN
 	})
 	if err == nil && states[0].GetLiveness() != api.Liveness_LIVENESS_READY {
-		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "node %s does not answer", node.Hostname),
-			"start the node; if it is lost, remove it with `wardenctl node rm`, and restore its volumes on another node with --node")
+		hint := "start the node; if it is lost, remove it with `wardenctl node rm`, and restore its volumes on another node with --node"
+		if volumerule.Autolocks(v.Whole().Cluster(), node) {
+			hint = volumehint.Unlock
+		}
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "node %s does not answer", node.Hostname), hint)
 	}
 	return err
 }

@@ -18,6 +18,8 @@ import (
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/internal/namelist"
+	"warden/internal/placing/volumehint"
+	"warden/internal/placing/volumerule"
 	"warden/internal/shellword"
 	"warden/policy"
 	"warden/store"
@@ -183,6 +185,11 @@ func RemoveVolume(ctx context.Context, s *core.Call, r *api.RemoveVolumeRequest)
 // mayRemoveVolume refuses a removal that needs force. away reports that the node cannot delete
 // anything now.
 func mayRemoveVolume(s *core.Call, v *store.View, op string, volume *api.Volume, node *api.Node, force bool) (away bool, err error) {
+	away = s.Cluster.NodeStates([]string{node.Id})[0].Liveness != api.Liveness_LIVENESS_READY
+	silent := warden.Errorf(warden.CodeInUse, op, "node %s, which has the data, does not answer", node.Hostname)
+	if away && !force && volumerule.Autolocks(v.Whole().Cluster(), node) {
+		return false, warden.Hint(silent, volumehint.Unlock)
+	}
 	// The store gives absent tasks up, and the check of the node below makes that need force.
 	if tasks := v.TasksByVolume(volume.Id); slices.ContainsFunc(tasks, func(t *api.Task) bool { return !t.Absent() }) {
 		if !slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.DesiredState == api.TaskState_TASK_RUNNING }) {
@@ -205,10 +212,8 @@ func mayRemoveVolume(s *core.Call, v *store.View, op string, volume *api.Volume,
 			fmt.Sprintf("to delete the data, run `wardenctl volume rm %s` on node %s, and then this command with --force, which removes only the record",
 				volume.Name, node.Hostname))
 	}
-	away = s.Cluster.NodeStates([]string{node.Id})[0].Liveness != api.Liveness_LIVENESS_READY
 	if away && !force {
-		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "node %s, which has the data, does not answer", node.Hostname),
-			"start the node first; if it is lost, --force forgets the volume")
+		return false, warden.Hint(silent, "start the node first; if it is lost, --force forgets the volume")
 	}
 	return away, nil
 }

@@ -11,6 +11,12 @@ import (
 // AnyNode stands for a node that the operator has to choose.
 const AnyNode = "NODE"
 
+// Unlock is the whole advice about a silent manager that may be locked. Its tasks and its data are
+// then unharmed, so no command that gives the data up may follow. A stolen host looks the same, and
+// must not get the key.
+const Unlock = "that manager may only be locked, with its tasks still running: if you still control its host, " +
+	"run `wardenctl swarm unlock` there. If the host is dead or stolen, follow docs/start/incident.md"
+
 // command formats a command line with quoted arguments.
 func command(format string, args ...string) string {
 	words := make([]any, len(args))

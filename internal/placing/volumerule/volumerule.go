@@ -48,6 +48,12 @@ func New(s State) *Rule {
 	return &Rule{state: s, stocks: map[zoned]*stock{}, scopes: map[*api.TaskSpec]*scope{}}
 }
 
+// Autolocks reports whether the node waits for the unlock key after a restart. It opens no port
+// meanwhile, so the other managers cannot tell it from a node that is down.
+func Autolocks(c *api.Cluster, n *api.Node) bool {
+	return c.GetAutolock() && n.EffectiveRole() == api.Role_ROLE_MANAGER
+}
+
 // Kind says what separates a task from data.
 type Kind int
 
