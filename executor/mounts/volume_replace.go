@@ -29,7 +29,7 @@ type Stored struct {
 	// because no program has run with it yet.
 	Data string
 	// ID identifies the folder. A folder that is created again at the same path gets another ID. It
-	// is empty if the file system does not record when a folder was made.
+	// is empty if the folder cannot be read.
 	ID string
 	// CopyOf names the source of the data, as it was passed to Commit. It is empty once a task has
 	// mounted the volume.
@@ -41,6 +41,23 @@ type Stored struct {
 	Maker string
 	// Unwritten is true if a read-only mount has created the volume, and it is still empty.
 	Unwritten bool
+}
+
+// folderID returns Stored.ID for the volume at path: the inode of its data, and when that was made.
+// If the file system does not record that time, the file that was written with the volume tells it.
+func folderID(path string) string {
+	var data, labels unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, filepath.Join(path, dataDir), 0, unix.STATX_INO|unix.STATX_BTIME, &data) != nil {
+		return ""
+	}
+	made := data.Btime
+	if data.Mask&unix.STATX_BTIME == 0 || made.Sec == 0 {
+		if unix.Statx(unix.AT_FDCWD, filepath.Join(path, labelsFile), 0, unix.STATX_MTIME, &labels) != nil {
+			return ""
+		}
+		made = labels.Mtime
+	}
+	return fmt.Sprintf("%x.%x.%x", data.Ino, made.Sec, made.Nsec)
 }
 
 // Look describes the volume m.Source. Errors: CodeInvalid if its data belongs to another zone or
@@ -62,10 +79,7 @@ func (n Node) Look(m taskspec.Mount) (s Stored, err error) {
 		return string(text)
 	}
 	s = Stored{Data: filepath.Join(path, dataDir), CopyOf: read(unusedFile), Origin: read(originFile), Maker: read(serviceFile)}
-	var stat unix.Statx_t
-	if unix.Statx(unix.AT_FDCWD, s.Data, 0, unix.STATX_INO|unix.STATX_BTIME, &stat) == nil && stat.Mask&unix.STATX_BTIME != 0 {
-		s.ID = fmt.Sprintf("%x.%x.%x", stat.Ino, stat.Btime.Sec, stat.Btime.Nsec)
-	}
+	s.ID = folderID(path)
 	s.Unwritten = has(readFile) && isEmpty(s.Data)
 	if has(fillingFile) || has(newFile) && isEmpty(s.Data) {
 		s.Data = ""

@@ -79,6 +79,22 @@ func TestNoVolumeIsLostWithoutAWord(t *testing.T) {
 	m.Ctl(countsRuns("db", "--constraint", "node.role==worker")...)
 	awaitRuns(t, w1, 1)
 	w2.Join(m.Token("worker"), m)
+	recipient, _ := ageKey(t)
+	archive := filepath.Join(t.TempDir(), "data.age")
+	backUp := func(wantKept int, warnings ...string) (kept []string) {
+		t.Helper()
+		testcluster.AwaitRunning(t, m, "db", 1)
+		_, stderr, code := m.Try("volume", "backup", "--live", "--recipient", recipient, "data", archive)
+		kept, _ = filepath.Glob(archive + ".kept-*")
+		lacks := func(warning string) bool { return !strings.Contains(stderr, warning) }
+		if code != 0 || len(kept) != wantKept || strings.Count(stderr, "warning:") != len(warnings) || slices.ContainsFunc(warnings, lacks) {
+			t.Fatalf("volume backup = exit %d, %s, and keeps %q; want %d kept files, and the warnings %q", code, stderr, kept, wantKept, warnings)
+		}
+		return kept
+	}
+	backUp(0)
+	backUp(0)
+	good, _ := os.ReadFile(archive)
 
 	if out, err := typed(t, m, "n", "node", "rm", "--force", "w1"); err == nil || !strings.Contains(out, "db: volume data") {
 		t.Fatalf("node rm with the answer no = %v, %s; want a refusal that names db", err, out)
@@ -87,6 +103,10 @@ func TestNoVolumeIsLostWithoutAWord(t *testing.T) {
 		t.Fatalf("node rm --compromised = %v, %s; want a removal without a question that names db", err, out)
 	}
 	awaitRuns(t, w2, 1)
+	backUp(1, "lacks the lost data", "kept the earlier backup")
+	if kept, err := os.ReadFile(backUp(1, "lacks the lost data")[0]); !slices.Equal(kept, good) {
+		t.Errorf("after two nights, the kept file is not the archive from before the loss (%v)", err)
+	}
 	m.Ctl(awaitStatus(t, m, false, "db.1 got an empty volume on node w2: volume data was on node w1, which was removed.*"+acceptHint)...)
 	awaitStatus(t, m, true, "")
 
@@ -106,6 +126,7 @@ func TestNoVolumeIsLostWithoutAWord(t *testing.T) {
 	restartWithout("first")
 	m.Ctl(awaitStatus(t, m, false, "db.1 got an empty volume on node w2: .*does not have it any more.*"+acceptHint)...)
 	awaitRuns(t, w2, 1)
+	backUp(2, "kept the earlier backup") // The loss is accepted, and the node is the same.
 
 	m.Ctl("zone", "update", "--lost-volume", "wait", "default")
 	restartWithout("second")
@@ -198,6 +219,9 @@ func TestAVolumeThatIsNewerThanTheBackup(t *testing.T) {
 	awaitStatus(t, m, false, "service db creates no volumes")
 	m.Ctl(confirm...)
 	awaitRuns(t, w, 2)
+	if _, stderr, code := m.Try("backup", "create", "--quiet", backup); code != 0 || !strings.Contains(stderr, "kept the earlier backup") {
+		t.Errorf("backup create = exit %d, %s; want the file from before the restore kept", code, stderr)
+	}
 }
 
 // TestARebuiltZoneKeepsServicesApart: two services have volumes of the same name on two hosts. Each

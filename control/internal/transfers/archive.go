@@ -63,6 +63,9 @@ func (j *job) backUp() error {
 	if err := j.note(node, []string{volume.Name}, keys, field("live", strconv.FormatBool(r.Live))); err != nil {
 		return err
 	}
+	if loss := volumes.OpenLoss(v, volume); loss != "" {
+		j.warn("this backup lacks the lost data, because " + loss + ". `wardenctl status` says how to restore it")
+	}
 	start.Volume, start.Place = volume.Name, j.placeOf(v, node, volume)
 	if r.Live {
 		return j.download(node, start)

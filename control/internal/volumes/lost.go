@@ -68,6 +68,18 @@ func lossText(s *api.Service, l *api.LostVolume) string {
 	return task + " got another volume of the same name on node " + l.ReplacedOn + ": " + l.Text()
 }
 
+// OpenLoss describes the loss that the volume has made up for, or returns "" if there is none that
+// awaits a decision.
+func OpenLoss(v *store.View, o *api.Volume) string {
+	s := v.ServiceByName(o.ServiceName)
+	for _, l := range s.GetLostVolumes() {
+		if l.Name == o.Name && l.Slot == o.Slot && l.ReplacedOn == v.Node(o.NodeId).GetHostname() {
+			return lossText(s, l)
+		}
+	}
+	return ""
+}
+
 // Findings names lost volumes, held services, data that is elsewhere, and claims. Pure.
 func Findings(v *store.View, states []*api.NodeState) finding.List {
 	down := map[string]bool{}

@@ -5,6 +5,7 @@
 package volumelabel
 
 import (
+	"io"
 	"net/url"
 	"time"
 
@@ -33,6 +34,18 @@ func (l Label) Stanza() *age.Stanza {
 // Reading returns an identity that works like key, and also reads the archive's label into l. The
 // label is authentic once age has accepted the header.
 func (l *Label) Reading(key age.Identity) age.Identity { return reading{key, l} }
+
+// Read returns the label of an archive, which is zero if it cannot be read. Read needs no key, so
+// the label may be forged.
+func Read(archive io.Reader) (l Label) {
+	_, _ = age.Decrypt(archive, l.Reading(noKey{}))
+	return l
+}
+
+type noKey struct{}
+
+// Unwrap implements age.Identity.
+func (noKey) Unwrap([]*age.Stanza) ([]byte, error) { return nil, age.ErrIncorrectIdentity }
 
 type reading struct {
 	key   age.Identity

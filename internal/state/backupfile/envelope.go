@@ -2,9 +2,11 @@ package backupfile
 
 import (
 	"bytes"
+	"encoding/base64"
 	"errors"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"filippo.io/age"
@@ -25,6 +27,8 @@ const headerMax = 256 << 10
 type Label struct {
 	ClusterID string
 	KeyIDs    []string
+	// Epoch is the cluster's audit epoch, which increases with each restore and each recovery.
+	Epoch uint64
 }
 
 // labelled is a recipient that also adds the label to age's header.
@@ -56,7 +60,11 @@ func Encrypt(to io.Writer, c *api.Cluster) (io.WriteCloser, error) {
 		}
 		recipients = append(recipients, r.Age)
 	}
-	recipients[0] = labelled{recipients[0], &age.Stanza{Type: backupkey.LabelStanza, Args: append([]string{c.Id}, c.BackupKeyIDs()...)}}
+	label := &age.Stanza{Type: backupkey.LabelStanza, Args: append([]string{c.Id}, c.BackupKeyIDs()...)}
+	if c.AuditEpoch > 0 { // Earlier releases would take a further argument for a key.
+		label.Body = strconv.AppendUint(nil, c.AuditEpoch, 10)
+	}
+	recipients[0] = labelled{recipients[0], label}
 	return age.Encrypt(to, recipients...)
 }
 
@@ -69,12 +77,15 @@ func ReadLabel(r io.ReadSeeker) (Label, error) {
 
 func labelOf(header []byte) Label {
 	_, rest, _ := strings.Cut(string(header), "\n-> "+backupkey.LabelStanza+" ")
-	line, _, _ := strings.Cut(rest, "\n")
+	line, rest, _ := strings.Cut(rest, "\n")
 	words := strings.Fields(line) // age has checked that the line is printable ASCII.
 	if len(words) < 2 || len(line) > 1024 {
 		return Label{}
 	}
-	return Label{words[0], words[1:]}
+	encoded, _, _ := strings.Cut(rest, "\n")
+	body, _ := base64.RawStdEncoding.DecodeString(encoded)
+	epoch, _ := strconv.ParseUint(string(body), 10, 64) // An empty body stands for 0.
+	return Label{words[0], words[1:], epoch}
 }
 
 func rewind(r io.Seeker) error {

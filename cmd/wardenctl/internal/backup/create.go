@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/durable"
+	"warden/internal/state/backupfile"
 )
 
 func createCommand(c *cli.Run) *cobra.Command {
@@ -33,7 +34,10 @@ func createCommand(c *cli.Run) *cobra.Command {
 The cluster keeps working meanwhile. The data in volumes is not included.
 
 The manager encrypts the backup to the cluster's recipients, so this command needs no key and sees no secret. The file gets its
-name only when it is complete. It may replace an earlier backup, but no other file. "wardenctl backup verify" checks it.
+name only when it is complete. "wardenctl backup verify" checks it.
+
+The file replaces an earlier backup of the cluster. A backup of another cluster, from before a restore or recovery, or for a key
+that has been removed is kept as FILE.kept-TIME, with a warning. The command refuses to replace any other file.
 
 --timeout bounds each wait for the manager, not the whole backup.`,
 		Example: "  wardenctl backup create cluster.age\n  wardenctl backup create --local last-copy.age",
@@ -65,21 +69,18 @@ func createBackup(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.B
 		return err
 	}
 	var err error
-	var replaced time.Time // when the earlier backup was written
+	var replaced os.FileInfo
 	result := io.Writer(c.Stdout)
 	if path == "-" {
 		path, result, err = "standard output", c.Stderr, receive(c.Stdout)
 	} else {
-		if info, err := os.Lstat(path); err == nil && info.Size() > 0 {
-			replaced = info.ModTime()
-		}
-		err = durable.WriteStream(path, receive)
+		replaced, err = Save(c, path, receive, whyKeep)
 	}
 	if err != nil {
 		return err
 	}
-	if !replaced.IsZero() && !quiet {
-		c.Note("replaced the earlier backup in %s, which was written at %s", path, warden.FormatTime(replaced))
+	if replaced != nil && !quiet {
+		c.Note("replaced the earlier backup in %s, which was written at %s", path, warden.FormatTime(replaced.ModTime()))
 	}
 	if _, err := call.exchange(&api.BackupInput{StoredSha256: summary.Sha256}); err != io.EOF {
 		c.Warn("the backup is complete, but the cluster may not have recorded it: %v", api.FromError(err))
@@ -96,6 +97,24 @@ func createBackup(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.B
 			ui.Clean(strings.Join(summary.RecipientIds, ", ")), summary.Sha256)
 	}
 	return ui.WriteFailed(err)
+}
+
+// whyKeep is the KeepRule for backups of the cluster.
+func whyKeep(oldFile, nextFile io.ReadSeeker) string {
+	old, _ := backupfile.ReadLabel(oldFile) // After an error, the label is empty.
+	next, _ := backupfile.ReadLabel(nextFile)
+	isRemoved := func(keyID string) bool { return !slices.Contains(next.KeyIDs, keyID) }
+	switch {
+	case old.ClusterID == "":
+		return "its label cannot be read"
+	case old.ClusterID != next.ClusterID:
+		return "it is from cluster " + old.ClusterID
+	case old.Epoch != next.Epoch:
+		return "the cluster was restored or recovered between the two backups"
+	case slices.ContainsFunc(old.KeyIDs, isRemoved):
+		return "one of its keys does not open the new backup"
+	}
+	return ""
 }
 
 // CheckTarget keeps a mistyped path from replacing a key file or a device. isBackup gets the first
@@ -117,20 +136,21 @@ func CheckTarget(c *cli.Run, path string, isBackup func(start string) bool) erro
 	case err != nil: // The file is new, or the write will name the cause.
 	case !info.Mode().IsRegular():
 		return refuse(warden.CodeExists, "%q is not a regular file", path)
-	case info.Size() > 0 && !isBackup(startOf(path)):
+	case info.Size() > 0 && !isBackup(string(startOf(path, len(backupkey.FileStart)))):
 		return refuse(warden.CodeExists, "%s exists and is not a backup", path)
 	}
 	return nil
 }
 
-func startOf(path string) string {
+// startOf returns up to n bytes of a file, or as many as can be read.
+func startOf(path string, n int) []byte {
 	file, err := os.Open(path)
 	if err != nil {
-		return ""
+		return nil
 	}
 	defer file.Close()
-	start, _ := io.ReadAll(io.LimitReader(file, int64(len(backupkey.FileStart))))
-	return string(start)
+	start, _ := io.ReadAll(io.LimitReader(file, int64(n)))
+	return start
 }
 
 // backupCall is one call of CreateBackup.

@@ -16,7 +16,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/durable"
+	"warden/internal/running/volumelabel"
 )
 
 func backupCommand(c *cli.Run) *cobra.Command {
@@ -26,7 +26,10 @@ func backupCommand(c *cli.Run) *cobra.Command {
 		Use:   "backup --recipient KEY [flags] VOLUME FILE|-",
 		Short: "Stop a volume's tasks, write an encrypted archive of it, and start them again",
 		Long: `Write a volume as a tar archive to a file on this machine, or with - to standard output. The node encrypts the archive
-with age. The file gets its name only when it is complete. It may replace an earlier backup of any volume, but no other file.
+with age. The file gets its name only when it is complete.
+
+The file replaces an earlier archive of the same data. An archive of another volume, or from before the volume was lost, moved or
+restored, is kept as FILE.kept-TIME, with a warning. The command refuses to replace any other file.
 
 The tasks that use the volume are stopped meanwhile. With --live they keep running, and the archive is not a snapshot: a database
 may not be able to start from it.
@@ -57,6 +60,23 @@ To read the archive without Warden:
 // isVolumeBackup tells from the start of a file whether it is the backup of a volume.
 func isVolumeBackup(start string) bool {
 	return strings.HasPrefix(start, backupkey.AgeMagic+"-> "+backupkey.VolumeStanza+" ")
+}
+
+// whyKeep is the backup.KeepRule for volumes. A slot that loses its volume gets another folder. The
+// rule therefore keeps the last archive from before a loss, even if the loss has been accepted, and
+// replaces the later ones.
+func whyKeep(oldFile, nextFile io.ReadSeeker) string {
+	old, next := volumelabel.Read(oldFile), volumelabel.Read(nextFile)
+	place := &api.VolumePlace{Volume: next.Volume, Zone: next.Zone, ClusterId: next.Cluster, Slot: next.Slot}
+	switch from, to := differences(old, place); {
+	case from != "" && next.Volume != "":
+		return "it is from " + from + ", and the new one is from " + to
+	case old.Source == "" || next.Source == "":
+		return "the labels do not show that both archives are from the same volume"
+	case old.Source != next.Source:
+		return "it is from another folder: the volume may have been lost, moved, restored or created again since"
+	}
+	return ""
 }
 
 func (t *transfer) backUp(ctx context.Context, volume, path string) error {
@@ -101,7 +121,7 @@ func (t *transfer) backUp(ctx context.Context, volume, path string) error {
 	if path == "-" {
 		target, err = "standard output", receive(t.c.Stdout)
 	} else {
-		err = durable.WriteStream(path, receive)
+		_, err = backup.Save(t.c, path, receive, whyKeep)
 	}
 	if err != nil {
 		return err
