@@ -3,7 +3,7 @@
 # has the previous login. Warden repeats a failed round with the same seed, so every step here can
 # run twice.
 set -euo pipefail
-export PGHOST=db PGUSER=postgres PGCONNECT_TIMEOUT=10 PGPASSWORD=$(</run/secrets/admin)
+export PGHOST=db PGUSER=${POSTGRES_USER:-postgres} PGDATABASE=postgres PGCONNECT_TIMEOUT=10 PGPASSWORD=$(</run/secrets/admin)
 password=$(</run/secrets/seed)
 
 # The first round has no present value.

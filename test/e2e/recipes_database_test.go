@@ -24,7 +24,8 @@ const jobLabel = "job=yes"
 
 // TestDatabaseRecipes deploys the databases of examples/, and changes their passwords under steady
 // logins. It kills the job, its node and the leader at each step of a round, and evicts two nodes.
-// It then changes the admin's password, restores the volume, and deploys the stack anew.
+// It then changes the admin's password, restores the volume, deploys the stack anew, and gives the
+// database options.
 //
 // During the rotations no login of a client may fail, and no log may show a password.
 func TestDatabaseRecipes(t *testing.T) {
@@ -56,6 +57,7 @@ func TestDatabaseRecipes(t *testing.T) {
 			d.checkPasswords()
 			d.recoverAdmin()
 			d.redeploy()
+			d.tryOptions(d)
 		})
 	}
 }

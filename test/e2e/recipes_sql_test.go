@@ -37,6 +37,8 @@ type sqlRecipe struct {
 	verifiers string
 	// verifies reports whether such a hash belongs to the password.
 	verifies func(verifier, password string) bool
+	// tryOptions restarts the database with the usual options of its image.
+	tryOptions func(*rotatingDatabase)
 }
 
 var sqlRecipes = []sqlRecipe{{
@@ -52,6 +54,7 @@ var sqlRecipes = []sqlRecipe{{
 	kill:       "SELECT pg_terminate_backend(%s)",
 	verifiers:  "SELECT rolpassword FROM pg_authid WHERE rolname LIKE 'app%'",
 	verifies:   verifiesSCRAM,
+	tryOptions: tryPostgresOptions,
 }, {
 	folder: "mariadb", program: "mariadbd", image: "mariadb", imageVariable: "MARIADB_IMAGE", made: "password",
 	admin:      "MYSQL_PWD=$(cat /run/secrets/admin) mariadb -u root -BNe",
@@ -69,6 +72,7 @@ var sqlRecipes = []sqlRecipe{{
 		once := sha1.Sum([]byte(password))
 		return verifier == fmt.Sprintf("*%X", sha1.Sum(once[:]))
 	},
+	tryOptions: tryMariaDBOptions,
 }}
 
 // verifierPattern matches the hash of a password in either database.
