@@ -66,7 +66,7 @@ func TestProductionPageWithOneServer(t *testing.T) {
 // commands.
 func TestProductionPage(t *testing.T) {
 	t.Parallel()
-	testcluster.Need(t, "nginx", "openssl", "curl")
+	testcluster.Need(t, "nginx", "openssl", "curl", "sshd")
 	files := needFirewalls(t)
 	hosts := bed.New(t).Hosts([]string{"m1", "m2", "m3", "m4", "w1", "w2", "w3"}, bed.WithSystem(files))
 	m1, page := hosts[0], startProduction(t, "Six hosts", hosts)
@@ -83,6 +83,10 @@ func TestProductionPage(t *testing.T) {
 
 	headings := page.headings()
 	for _, heading := range headings[slices.Index(headings, "1. Three managers and their ports"):] {
+		if heading == "After a power cut" {
+			survivePowerCut(page, hosts[:3], hosts[4:], "web", "http.server 8000")
+			continue
+		}
 		page.run(heading)
 		if strings.Contains(heading, "TLS") {
 			shell(t, m1, "/", "wardenctl service create --detach=false --zone prod --name web --network web host python3 -m http.server 8000")
