@@ -2330,7 +2330,10 @@ type ClearNode struct {
 	// If true, an admin confirms that the host is off. That ends the node's tasks of exclusive
 	// services, and any value of Node.strays. If false, the node has reported that it runs only its
 	// assigned tasks, which ends STRAYS_ON_NODE.
-	Off           bool `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"`
+	Off bool `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"`
+	// Limits the confirmation to the host that had the node's ID before a restore. It then ends only
+	// STRAYS_ON_FORMER_HOST, and the node keeps its tasks.
+	FormerHost    bool `protobuf:"varint,3,opt,name=former_host,json=formerHost,proto3" json:"former_host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2375,6 +2378,13 @@ func (x *ClearNode) GetNodeId() string {
 func (x *ClearNode) GetOff() bool {
 	if x != nil {
 		return x.Off
+	}
+	return false
+}
+
+func (x *ClearNode) GetFormerHost() bool {
+	if x != nil {
+		return x.FormerHost
 	}
 	return false
 }
@@ -2559,10 +2569,12 @@ const file_command_proto_rawDesc = "" +
 	"\fStoredResult\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12)\n" +
-	"\x06result\x18\x02 \x01(\v2\x11.warden.v1.ResultR\x06result\"6\n" +
+	"\x06result\x18\x02 \x01(\v2\x11.warden.v1.ResultR\x06result\"W\n" +
 	"\tClearNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x10\n" +
-	"\x03off\x18\x02 \x01(\bR\x03offB\fZ\n" +
+	"\x03off\x18\x02 \x01(\bR\x03off\x12\x1f\n" +
+	"\vformer_host\x18\x03 \x01(\bR\n" +
+	"formerHostB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (

@@ -1638,8 +1638,10 @@ type ChangeReply struct {
 	// The managers that did not acknowledge the change within their lease.
 	SilentManagers []string `protobuf:"bytes,4,rep,name=silent_managers,json=silentManagers,proto3" json:"silent_managers,omitempty"`
 	Warnings       []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What the change has done besides, for people.
+	Notes         []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeReply) Reset() {
@@ -1703,6 +1705,13 @@ func (x *ChangeReply) GetSilentManagers() []string {
 func (x *ChangeReply) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ChangeReply) GetNotes() []string {
+	if x != nil {
+		return x.Notes
 	}
 	return nil
 }
@@ -2592,7 +2601,10 @@ type UpdateNodeRequest struct {
 	AddressesRemove []string `protobuf:"bytes,8,rep,name=addresses_remove,json=addressesRemove,proto3" json:"addresses_remove,omitempty"`
 	// If not 0, the call fails with "conflict" unless the node has this Meta.version. Managers before
 	// apply version 8 ignore this field.
-	Version       uint64 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
+	// If true, an admin confirms that the host of a down or removed node is off; see ClearNode. The
+	// request must ask for nothing else. Managers before apply version 15 ignore this field.
+	ConfirmOff    bool `protobuf:"varint,10,opt,name=confirm_off,json=confirmOff,proto3" json:"confirm_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2688,6 +2700,13 @@ func (x *UpdateNodeRequest) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *UpdateNodeRequest) GetConfirmOff() bool {
+	if x != nil {
+		return x.ConfirmOff
+	}
+	return false
 }
 
 type RemoveNodeRequest struct {
@@ -8400,13 +8419,14 @@ const file_control_proto_rawDesc = "" +
 	"\aabsence\x18\x1e \x01(\x0e2\x12.warden.v1.AbsenceR\aabsence\x12!\n" +
 	"\fkept_secrets\x18\x1f \x03(\tR\vkeptSecrets\x12+\n" +
 	"\x06causes\x18\xfa\x01 \x03(\v2\x12.warden.v1.FindingR\x06causes\x121\n" +
-	"\x06duties\x18\xfb\x01 \x01(\v2\x18.warden.v1.ManagerDutiesR\x06duties\"\x92\x01\n" +
+	"\x06duties\x18\xfb\x01 \x01(\v2\x18.warden.v1.ManagerDutiesR\x06duties\"\xa8\x01\n" +
 	"\vChangeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12'\n" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"J\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x14\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\"J\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x14 \x01(\x04R\aversion\"\xf0\x06\n" +
@@ -8478,7 +8498,7 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x03 \x01(\x03R\texpiresNs\x12\x18\n" +
 	"\arevoked\x18\x04 \x01(\rR\arevoked\x12\x1c\n" +
-	"\taddresses\x18\x05 \x03(\tR\taddresses\"\xc0\x03\n" +
+	"\taddresses\x18\x05 \x03(\tR\taddresses\"\xe1\x03\n" +
 	"\x11UpdateNodeRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12;\n" +
 	"\favailability\x18\x02 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12J\n" +
@@ -8489,7 +8509,10 @@ const file_control_proto_rawDesc = "" +
 	"\x04role\x18\x06 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12#\n" +
 	"\raddresses_add\x18\a \x03(\tR\faddressesAdd\x12)\n" +
 	"\x10addresses_remove\x18\b \x03(\tR\x0faddressesRemove\x12\x18\n" +
-	"\aversion\x18\t \x01(\x04R\aversion\x1a<\n" +
+	"\aversion\x18\t \x01(\x04R\aversion\x12\x1f\n" +
+	"\vconfirm_off\x18\n" +
+	" \x01(\bR\n" +
+	"confirmOff\x1a<\n" +
 	"\x0eLabelsAddEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"i\n" +

@@ -227,6 +227,7 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		{"max", "UpdateNode", &api.UpdateNodeRequest{Reference: "pci-1", Zone: "lab"}, denied, "maintainer:lab"},
 		{"max", "UpdateNode", &api.UpdateNodeRequest{Reference: "pci-1", Role: api.Role_ROLE_MANAGER}, denied, admin},
 		{"max", "UpdateNode", &api.UpdateNodeRequest{Reference: "pci-1", AddressesAdd: []string{"192.0.2.7"}}, denied, admin},
+		{"max", "UpdateNode", &api.UpdateNodeRequest{Reference: "pci-1", ConfirmOff: true}, denied, admin},
 		{"max", "UpdateNode", &api.UpdateNodeRequest{Reference: "m2", Role: api.Role_ROLE_WORKER}, denied, admin},
 		{"max", "UpdateNode", &api.UpdateNodeRequest{Reference: w.self, Role: api.Role_ROLE_WORKER}, denied, admin},
 		{"max", "RemoveNode", &api.RemoveNodeRequest{Reference: "m2", Force: true}, denied, admin},

@@ -14,7 +14,7 @@ var groupsOfHelp = helptext.Layout{
 			Tools: docker completion version`,
 		"wardenctl node": `
 			Look at nodes: ls inspect ps stats
-			Change nodes: update promote demote approve rm report`,
+			Change nodes: update promote demote approve rm confirm-off report`,
 		"wardenctl service": `
 			Deploy: create update scale rollback rm
 			Look at services: ls ps logs inspect stats

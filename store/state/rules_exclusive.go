@@ -50,6 +50,11 @@ func Fenced(s *api.Service, t *api.Task) bool {
 	return t.Holds() && (t.GetSpec().NeedsFence() || s.GetSpec().GetTask().NeedsFence() && t.GetSpec().SharedFolder() != "")
 }
 
+// FencedByNode returns the fenced tasks of a node, which may have been removed.
+func (v *View) FencedByNode(id string) []*api.Task {
+	return slices.DeleteFunc(v.TasksByNode(id), func(t *api.Task) bool { return !Fenced(v.Service(t.GetServiceId()), t) })
+}
+
 // clearNode applies the operation. It skips a report about a node that has been removed, so that
 // one node cannot fail a command that also carries the reports of other nodes.
 func clearNode(x *tx, c *api.ClearNode) error {
@@ -59,6 +64,8 @@ func clearNode(x *tx, c *api.ClearNode) error {
 	node, removed := x.node(c.GetNodeId()), as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, c.GetNodeId()))
 	switch {
 	case !c.GetOff() && node.GetStrays() != api.Strays_STRAYS_ON_NODE:
+		return nil
+	case c.GetFormerHost() && node.GetStrays() != api.Strays_STRAYS_ON_FORMER_HOST:
 		return nil
 	case node != nil:
 		next := api.Shallow(node)
@@ -71,7 +78,7 @@ func clearNode(x *tx, c *api.ClearNode) error {
 	default:
 		return warden.Errorf(warden.CodeNotFound, "confirming that node "+warden.Clip(c.GetNodeId())+" is off", "it does not exist")
 	}
-	if !c.GetOff() {
+	if !c.GetOff() || c.GetFormerHost() {
 		return nil
 	}
 	for _, t := range list[*api.Task](x.txn, api.Kind_KIND_TASK, byNode, c.GetNodeId()) {
@@ -91,5 +98,5 @@ func clearedTarget(x *tx, c *api.ClearNode) (Key, string) {
 	if x.before(key) == nil {
 		key.Kind = api.Kind_KIND_TOMBSTONE
 	}
-	return key, "confirm that node is off"
+	return key, "confirm node off"
 }

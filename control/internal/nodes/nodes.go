@@ -33,6 +33,9 @@ import (
 // once every manager has acknowledged it or has let its lease expire; silent_managers lists the
 // latter. Setting a value that the node already has is not an error, so the call is idempotent.
 func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*api.ChangeReply, error) {
+	if r.ConfirmOff {
+		return confirmOff(ctx, s, r)
+	}
 	op := "updating node " + r.Reference
 	if _, ok := api.Availability_name[int32(r.Availability)]; !ok {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "unknown availability %d", r.Availability)

@@ -26,7 +26,7 @@ func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("node", "Manage nodes", "  wardenctl node ls\n  wardenctl node update --availability drain worker-1",
 		listCommand(c), inspectCommand(c), tasksCommand(c), stats.NodeCommand(c), updateCommand(c),
 		roleCommand(c, api.Role_ROLE_MANAGER), roleCommand(c, api.Role_ROLE_WORKER), approveCommand(c), removeCommand(c),
-		reportCommand(c))
+		confirmOffCommand(c), reportCommand(c))
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
