@@ -28,6 +28,7 @@ type fakeExecutor struct {
 	containers map[string]taskspec.Container // the settings of the started tasks, by ID
 	mounts     map[string][]taskspec.Mount   // the mounts of the started tasks, by ID
 	deleted    []string                      // names of the deleted volumes
+	leaseDir   string                        // keeps the lease of the one task that has a lease
 }
 
 var _ executor.Executor = (*fakeExecutor)(nil)
@@ -60,6 +61,11 @@ func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Tas
 		case <-e.hold:
 		case <-ctx.Done():
 			return nil, ctx.Err()
+		}
+	}
+	if s.Lease != nil {
+		if err := s.Lease.Keep(e.leaseDir); err != nil {
+			return nil, err
 		}
 	}
 	values := map[string]string{}

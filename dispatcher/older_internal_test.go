@@ -61,3 +61,17 @@ func TestReloadsAreKeptFromOlderNodes(t *testing.T) {
 		}
 	}
 }
+
+// A node may go back to an older version after it was given an exclusive task. It must not start
+// the task, but must still learn that the task has to stop.
+func TestExclusiveTasksAreKeptFromOlderNodes(t *testing.T) {
+	for desired, refused := range map[api.TaskState]bool{api.TaskState_TASK_RUNNING: true, api.TaskState_TASK_SHUTDOWN: false} {
+		task := &api.Task{Spec: &api.TaskSpec{Exclusive: true}, DesiredState: desired, Status: &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED}}
+		for version, want := range map[uint32]bool{warden.ExclusiveVersion - 1: refused, warden.ExclusiveVersion: false} {
+			node := &api.Node{Description: &api.NodeDescription{ApplyVersion: version}}
+			if got := tooNew(node, nil, task); (got != "") != want {
+				t.Errorf("tooNew(%s) for a node with version %d = %q, want a setting: %t", desired, version, got, want)
+			}
+		}
+	}
+}

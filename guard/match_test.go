@@ -2,6 +2,7 @@ package guard_test
 
 import (
 	"testing"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -68,6 +69,25 @@ func TestManagersCannotChangeHowATaskReloads(t *testing.T) {
 		claimed := api.Clone(spec.Task)
 		change(claimed)
 		_, _, err := z.Charter.Match("web", claimed)
+		wantCode(t, "Match("+name+")", err, warden.CodeDenied)
+	}
+}
+
+func TestManagersCannotChangeWhoWrites(t *testing.T) {
+	z := guardtest.New(t, "pci")
+	spec := z.Spec("db", "true")
+	spec.Task.Exclusive, spec.Task.LeaseNs = true, int64(time.Minute)
+	z.Order(spec)
+	_, _, err := z.Charter.Match("db", spec.Task)
+	wantCode(t, "Match(the signed spec)", err, "")
+	for name, change := range map[string]func(*api.TaskSpec){
+		"not exclusive":  func(s *api.TaskSpec) { s.Exclusive = false },
+		"no lease":       func(s *api.TaskSpec) { s.LeaseNs = 0 },
+		"a longer lease": func(s *api.TaskSpec) { s.LeaseNs = int64(time.Hour) },
+	} {
+		claimed := api.Clone(spec.Task)
+		change(claimed)
+		_, _, err := z.Charter.Match("db", claimed)
 		wantCode(t, "Match("+name+")", err, warden.CodeDenied)
 	}
 }

@@ -180,7 +180,8 @@ func (e *Executor) start(ctx context.Context, spec executor.Spec) (executor.Task
 		return nil, warden.Wrap(op, err)
 	}
 	if spec.Lease != nil {
-		return nil, warden.Errorf(warden.CodeInvalid, op, "a Docker Engine cannot end a task at the end of its lease")
+		err := warden.Errorf(warden.CodeInvalid, op, "a Docker Engine cannot end a task at the end of its lease")
+		return nil, warden.Hint(err, "run the task on a node with --executor process")
 	}
 	if len(spec.Secrets) > 0 && e.mounts != tmpfsmount.Detached {
 		return nil, warden.Wrap(op, warden.Errorf(warden.CodeUnsupported, "checking the task", "secrets in containers need Linux 5.12 or newer"))

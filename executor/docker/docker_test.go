@@ -21,6 +21,7 @@ import (
 	"warden/executor"
 	"warden/executor/conformance"
 	"warden/executor/docker"
+	"warden/internal/running/lease"
 	"warden/taskspec"
 	"warden/test/testcluster"
 )
@@ -301,7 +302,10 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("Start(%s) left %q", name, left)
 		}
 	}
-	_, err := docker.New(tasksDir(t), self, "tcp://127.0.0.1:2375", nil)
+	leased := executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: l.base, Command: sleep}, Lease: lease.New(lease.Now().Add(time.Hour))}
+	_, err := e.Start(t.Context(), leased)
+	wantRefusal("Start(a lease)", err, "--executor process")
+	_, err = docker.New(tasksDir(t), self, "tcp://127.0.0.1:2375", nil)
 	wantRefusal("New(tcp)", err, "unix://")
 }
 
