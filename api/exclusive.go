@@ -63,12 +63,13 @@ func (s *ServiceSpec) CheckExclusive() error {
 		s.GetRollback().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST
 	switch {
 	case lease != 0 && !exclusive:
-		return refuse("only an exclusive service can have a lease", "add --exclusive")
+		return refuse("only an exclusive service can have a lease", "remove the lease, or let the service be exclusive")
 	case lease != 0 && (lease < warden.TaskLeaseMin || lease > warden.TaskLeaseMax):
 		return refuse(fmt.Sprintf("a lease of %s is out of range", lease),
 			fmt.Sprintf("give one from %s to %s, such as 60s", warden.TaskLeaseMin, warden.FormatSpan(warden.TaskLeaseMax)))
 	case exclusive && s.GetSharedWrites():
-		return refuse("the service cannot both be exclusive and share its folders", "give either --exclusive or --shared-writes")
+		return refuse("the service cannot both be exclusive and share its folders",
+			"choose one of the two. To let an exclusive service share its folders, also set exclusive=false")
 	case exclusive && overlaps:
 		return refuse("the service is exclusive, so the old task must stop before the new one starts", "use the order stop-first")
 	}

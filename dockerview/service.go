@@ -75,6 +75,9 @@ func ServiceSpec(spec *api.ServiceSpec) Object {
 	if spec.GetEarlyPeers() {
 		view = append(view, Member{"EarlyPeers", true})
 	}
+	if spec.GetSharedWrites() {
+		view = append(view, Member{"SharedWrites", true})
+	}
 	if at := spec.GetSchedule(); at != nil {
 		view = append(view, Member{"Schedule", Object{{"Every", length(at.GetEveryNs())}, {"Cron", at.GetCron()}, {"TimeZone", at.GetTimeZone()}}})
 	}

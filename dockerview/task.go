@@ -132,6 +132,12 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 		view = append(view, Member{"Identity", taskIdentity(t)})
 	}
 	view = append(view, ifAny("ReloadCommand", t.GetReloadCommand())...)
+	if t.GetExclusive() {
+		view = append(view, Member{"Exclusive", true})
+	}
+	if t.GetLeaseNs() != 0 {
+		view = append(view, Member{"ExclusiveLease", length(t.GetLeaseNs())})
+	}
 	if m := t.GetMakes(); m != nil {
 		makes := Object{{"Secrets", List(m.GetSecrets())}, {"Seed", m.GetSeed()}, {"Timeout", m.Timeout().String()}}
 		if len(m.GetFiles()) > 0 {

@@ -104,7 +104,8 @@ func TestReplicasOfAnExclusiveServiceGetVolumesOfTheirOwn(t *testing.T) {
 	b.pass(time.Second)
 	b.report(b.wanted(db)[0], api.TaskState_TASK_FAILED)
 	b.settle()
-	b.want(db, "1:pending 1:failed@a 2:pending") // The first slot keeps its volume during its backoff.
+	// The first slot keeps its volume during its backoff.
+	b.want(db, "1:pending 1:failed@a 2:pending")
 	b.current("b", warden.ApplyVersion, "process")
 	b.pass(time.Minute)
 	b.want(db, "1:assigned@a 1:failed@a 2:assigned@b")

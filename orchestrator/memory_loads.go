@@ -11,8 +11,8 @@ import (
 
 // involved returns the tasks that schedule needs for the waiting tasks, if the fleet supplies the
 // loads of the nodes. These are the tasks that share a slot or a volume with a waiting task, the
-// rivals of an exclusive task, and all tasks of a service that keeps failing on a node. The order is
-// that of View.PresentTasks.
+// rivals of an exclusive task, and all tasks of a service that keeps failing on a node. The order
+// is that of View.PresentTasks.
 func (m *memory) involved(c *cluster, waits []*api.Task) (tasks []*api.Task) {
 	failing, seen := c.failures.repeated(), make(map[[2]string]bool)
 	for _, t := range waits {

@@ -31,7 +31,8 @@ type bed struct {
 	now    time.Time
 	live   map[string]api.Liveness // by node ID; a node without an entry is ready
 	absent map[string]api.Absence  // by node ID
-	// renewed holds, by node ID, the last renewal of leases. A node without an entry has just got one.
+	// renewed holds, by node ID, the last renewal of leases. A node without an entry has just got
+	// one.
 	renewed map[string]time.Time
 	left    string // the ID of a node that has left the cluster
 	token   *api.Token

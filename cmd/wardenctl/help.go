@@ -70,7 +70,7 @@ const serviceHelp = `
 	Checking and waiting: dry-run detach quiet yes
 	Program: args entrypoint env env-file workdir init tty stop-signal stop-grace-period
 	Secrets and configs: secret config reload-cmd
-	Storage: mount read-only
+	Storage: mount read-only exclusive exclusive-lease shared-writes
 	Network: publish network endpoint-mode
 	Host names and DNS: hostname host dns dns-search dns-option
 	Resources: limit-cpu limit-memory limit-pids reserve-cpu reserve-memory generic-resource ulimit

@@ -68,6 +68,7 @@ type serviceChange struct {
 	logs                         logChange
 	identity                     identityChange
 	rounds                       roundsChange
+	writers                      writersChange
 	rollBack                     bool // --rollback
 	envFiles                     []string
 	wait                         await.Flags
@@ -97,6 +98,7 @@ func newServiceChange(c *cli.Run, cmd *cobra.Command, create bool) *serviceChang
 	u.addLogs(flags)
 	u.addIdentity(flags)
 	u.addRounds(flags)
+	u.addWriters(flags)
 	c.SignFlags(cmd)
 	u.wait.AddForService(c, cmd)
 	return u
@@ -287,6 +289,7 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secretRecords, configRecord
 	missing = append(missing, u.identify(t)...)
 	missing = append(missing, u.repeat(spec)...)
 	u.watch(t)
+	u.limitWriters(spec)
 	missing = append(missing, relabel(&spec.Labels, "label", u.labelRemove, u.labelAdd)...)
 	return append(missing, relabel(&t.Labels, "container label", u.taskLabelRemove, u.taskLabelAdd)...)
 }

@@ -97,6 +97,8 @@ func (u *serviceChange) refuseNewer(spec, current *api.ServiceSpec, version uint
 			return cli.NotUpgraded("--job-timeout")
 		case f.FullName() == "warden.v1.TaskSpec.reload_command":
 			return cli.NotUpgraded("--reload-cmd")
+		case f.FullName() == "warden.v1.TaskSpec.lease_ns":
+			return cli.NotUpgraded("--exclusive-lease")
 		case f.FullName() == "warden.v1.TaskIdentity.on_change":
 			return cli.NotUpgraded("--identity-files with on-change")
 		case f.FullName() == "warden.v1.TaskSpec.log_forward":

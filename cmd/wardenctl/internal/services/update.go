@@ -36,11 +36,11 @@ By default, tasks are replaced one at a time, and the update pauses if a new tas
 printed, and "service rollback" goes back. Any "service update" continues the update, even one without flags.
 
 # Updates
-Tasks are replaced if the image, command, environment, container labels, zone, secrets, configs, networks, identity, log limits or
-resources change, or with --force. Tasks are replaced one at a time: the new task must run before the next old one stops.
---update-parallelism and --update-delay change that. A new constraint replaces only tasks on nodes that do not match it. Changes of
-replicas, labels, ports, restart settings, the grace period and the update settings replace no task. "service ls" and "service
-inspect" show the progress.
+Tasks are replaced if the image, command, environment, container labels, zone, secrets, configs, networks, identity, log limits,
+resources, --exclusive or its lease change, or with --force. Tasks are replaced one at a time: the new task must run before the next
+old one stops. --update-parallelism and --update-delay change that. A new constraint replaces only tasks on nodes that do not match
+it. Changes of replicas, labels, ports, restart settings, the grace period and the update settings replace no task. "service ls" and
+"service inspect" show the progress.
 
 The first new tasks must run for ` + warden.UpdateMonitor.String() + ` (--update-monitor) before others follow. If a new task
 ends or fails sooner, or takes no connections within
