@@ -80,6 +80,8 @@ func TestChanged(t *testing.T) {
 		{"makes", "a secret", func(s *api.TaskSpec) { s.Makes = &api.Making{Secrets: []string{"pw"}} }, true},
 		{"reload_command", "a command", func(s *api.TaskSpec) { s.ReloadCommand = []string{"CMD", "true"} }, true},
 		{"timeout_ns", "a limit", func(s *api.TaskSpec) { s.TimeoutNs = 9 }, true},
+		{"exclusive", "on", func(s *api.TaskSpec) { s.Exclusive = true }, true},
+		{"lease_ns", "a lease", func(s *api.TaskSpec) { s.LeaseNs = 9 }, true},
 		{"health", "one", func(s *api.TaskSpec) { s.Health = &api.HealthCheck{Retries: 9} }, true},
 		{"network", "none", func(s *api.TaskSpec) { s.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE} }, true},
 	}

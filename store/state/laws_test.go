@@ -242,7 +242,7 @@ func (g *generator) operation(v *state.View) []*api.Operation {
 	case 5:
 		node := v.Node(id(n + 1))
 		if node == nil || g.pick(4) > 0 {
-			return nil
+			return ops{clearNode(&api.ClearNode{NodeId: id(n + 1), Off: g.pick(3) > 0})}
 		}
 		return []*api.Operation{store.Put(&api.Tombstone{Id: node.Id, Role: node.Role, Zone: node.Zone}, 0), store.Delete(node)}
 	case 6, 7:
