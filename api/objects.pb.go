@@ -3754,7 +3754,7 @@ type Node struct {
 	// never clears it.
 	// Requires apply version 11.
 	HadIdentity bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
-	// Set by a restore of the cluster. Only the operation ClearNode resets the field.
+	// Set by a restore or a recovery of the cluster. Only the operation ClearNode resets the field.
 	// Requires apply version 15.
 	Strays        Strays `protobuf:"varint,141,opt,name=strays,proto3,enum=warden.v1.Strays" json:"strays,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4115,7 +4115,7 @@ type Tombstone struct {
 	// The keys that the host may have had, if it was a manager. Set by the store at the removal.
 	// Requires apply version 15.
 	ManagerKeys *ManagerKeys `protobuf:"bytes,12,opt,name=manager_keys,json=managerKeys,proto3" json:"manager_keys,omitempty"`
-	// A copy of Node.strays. Set by the store.
+	// A copy of Node.strays. Set by the store, or by a restore for a node that the backup lacks.
 	// Requires apply version 15.
 	Strays        Strays `protobuf:"varint,141,opt,name=strays,proto3,enum=warden.v1.Strays" json:"strays,omitempty"`
 	unknownFields protoimpl.UnknownFields

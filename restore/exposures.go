@@ -28,13 +28,8 @@ func (r *restorer) repeatThefts() error {
 		if !r.stolenSince(f) || r.backup.Node(f.ID) != nil || r.backup.Tombstone(f.ID) != nil {
 			continue
 		}
-		t := &api.Tombstone{Id: f.ID, Hostname: f.name, Role: api.Role_ROLE_WORKER, Compromised: true, WasManager: r.wasManager(f)}
-		if f.value("role") == api.Role_ROLE_MANAGER.Word() {
-			t.Role = api.Role_ROLE_MANAGER
-		}
-		if len(f.zones) > 0 {
-			t.Zone = f.zones[0]
-		}
+		t := r.newcomer(f)
+		t.Compromised = true
 		ops = append(ops, store.Put(t, 0))
 	}
 	return r.applyAll(ops)

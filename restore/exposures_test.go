@@ -21,6 +21,7 @@ func TestTheExportSaysWhichSecretsNodesGot(t *testing.T) {
 	file := c.backUp()
 
 	lost, late := c.secret("lost"), c.join("late", api.Role_ROLE_WORKER)
+	nodes["late"] = late
 	service := storetest.Service("web", warden.DefaultZone, storetest.Reference(old), storetest.Reference(lost))
 	c.do(store.Put(service, 0))
 	for i, n := range []*api.Node{nodes["present"], nodes["stolen"], late} {
@@ -38,7 +39,8 @@ func TestTheExportSaysWhichSecretsNodesGot(t *testing.T) {
 		"a node had a secret of the backup":          had("present", old),
 		"a node had a secret that is lost":           had("present", lost),
 		"a removed node had a secret of the backup":  had("stolen", old),
-		"no other exposure is repeated":              len(v.Exposures()) == 4,
+		"a newcomer had a secret of the backup":      had("late", old),
+		"no other exposure is repeated":              len(v.Exposures()) == 5,
 		"the thief can still use both secrets":       len(v.Stolen()) == 2 && had("stolen", lost),
 		"a theft that was noticed later still shows": v.Tombstone(retired.Id).GetCompromised(),
 	})

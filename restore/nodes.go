@@ -59,6 +59,7 @@ func (r *restorer) suspendNodes() error {
 		next := api.Shallow(n)
 		// The node may have a newer leaf. Without a known role, the leaf is renewed at once.
 		next.Restored, next.ApprovedNs, next.LeafRole = true, 0, api.Role_ROLE_UNSPECIFIED
+		next.Strays = r.strays(n)
 		suspend = append(suspend, store.Put(next, n.Meta.Version))
 		f := r.Later.of(api.Kind_KIND_NODE, n.Id)
 		if f == nil || n.Id == r.Manager.Id {
@@ -106,8 +107,9 @@ func (r *restorer) suspendNodes() error {
 // the node's tombstone instead. A removed node is told to wipe itself when it connects. Other nodes
 // are left behind, which only refuses them, because a manager may have a newer state.
 func (r *restorer) bringUpToDate(n *api.Node) *api.Tombstone {
-	t := &api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, LeftBehind: true}
 	f := r.Later.of(api.Kind_KIND_NODE, n.Id)
+	// The node's strays belong to its last zone.
+	t := &api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: cmp.Or(f.zone(), n.Zone), LeftBehind: true}
 	t.WasManager = f.touched("role") // A node that was promoted after the backup knew every secret.
 	switch {
 	case f != nil && f.removed:
@@ -135,6 +137,8 @@ func (r *restorer) repeatMove(n *api.Node, f *fate) error {
 	var ops []*api.Operation
 	for _, t := range r.seed.View().TasksByNode(n.Id) {
 		// The move has wiped these tasks, and the node must not hear of them in its new zone.
+		// That also proves the end of a fenced task: a zone changes only after the node itself has
+		// reported that it has no task left.
 		if t.Holds() && next.Zone != n.Zone {
 			t = api.Shallow(t)
 			t.DesiredState = api.TaskState_TASK_SHUTDOWN

@@ -12,6 +12,7 @@
 // Invariants of the result:
 //   - No node but the new manager is approved. No token and no key of an operator is valid.
 //   - An export only takes rights away, except that it names the newest key and zone of each node.
+//   - Each known host that may run a task which the backup lacks has a mark; see api.Strays.
 //   - Every change has passed the rules of the store, and has a record in the audit log.
 package restore
 
@@ -88,8 +89,9 @@ func Prepare(ctx context.Context, in Input) (*store.Seed, Report, error) {
 	if r.seed, err = store.NewSeed(in.State, in.AuditStart, store.System("restore", in.Manager.Id), in.Now); err != nil {
 		return nil, Report{}, err
 	}
-	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatThefts, r.takeFingerprints,
-		r.repeatRemovals, r.repeatExposures, r.repeatIssuerRemovals, r.lockOperatorsOut, r.requestRounds, func() error { return r.takeOver(ctx) }} {
+	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatThefts, r.markNewcomers,
+		r.stopUnstarted, r.takeFingerprints, r.repeatRemovals, r.repeatExposures, r.repeatIssuerRemovals, r.lockOperatorsOut,
+		r.requestRounds, func() error { return r.takeOver(ctx) }} {
 		if err := step(); err != nil {
 			return nil, Report{}, err
 		}
@@ -97,6 +99,7 @@ func Prepare(ctx context.Context, in Input) (*store.Seed, Report, error) {
 	r.listGuarded()
 	r.listLosses()
 	r.warn()
+	r.warnOfStrays()
 	return r.seed, r.Report, nil
 }
 

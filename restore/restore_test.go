@@ -82,7 +82,7 @@ func (c cluster) renew(n *api.Node) []byte {
 }
 
 func (c cluster) evict(n *api.Node) {
-	c.do(store.Put(&api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Compromised: true}, 0), store.Delete(stored(c, n)))
+	c.do(store.Put(&api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, Compromised: true}, 0), store.Delete(stored(c, n)))
 }
 
 func (c cluster) backUp() *backup.File {

@@ -106,6 +106,7 @@ func (x *tx) run() error {
 			return err
 		}
 	}
+	markStraysOfRecovery(x)
 	guard := x.guard()
 	for _, o := range x.cmd.GetOperations() {
 		if err := guard.operation(o); err != nil {

@@ -49,8 +49,8 @@ func ruleNode(x *tx, old, next *api.Node) error {
 	if x.version() >= warden.IdentityVersion {
 		next.HadIdentity = old.GetHadIdentity()
 	}
-	if x.version() >= warden.ExclusiveVersion && !x.restores() {
-		next.Strays = old.GetStrays()
+	if x.version() >= warden.ExclusiveVersion {
+		keepStrays(x, old, next)
 	}
 	if x.version() >= warden.NetworksVersion {
 		next.Network = old.GetNetwork()
