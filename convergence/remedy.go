@@ -24,6 +24,8 @@ func Remedy(spec *api.ServiceSpec, nodes []*api.Node) string {
 	switch {
 	case len(nodes) == 0:
 		return "its tasks start once a node joins the zone, see " + join
+	case spec.GetTask().NeedsFence() && spec.GetReplicas() > 1 && !spec.GetMode().Job():
+		return fmt.Sprintf("it is exclusive, so only one of its tasks can run: `wardenctl service scale %s=1`", spec.GetName())
 	case !slices.ContainsFunc(nodes, func(n *api.Node) bool { return n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE }):
 		if i := slices.IndexFunc(nodes, func(n *api.Node) bool { return n.EffectiveRole() != api.Role_ROLE_MANAGER }); i >= 0 {
 			return fmt.Sprintf("its tasks start once a worker joins, see %s, or once an existing worker accepts tasks: "+

@@ -288,4 +288,8 @@ func TestRemedy(t *testing.T) {
 			t.Errorf("Remedy(%s) = %q, want %q in it", zone, got, want)
 		}
 	}
+	fenced := &api.TaskSpec{Exclusive: true, Mounts: []*api.Mount{{Type: api.MountType_MOUNT_TYPE_BIND, Source: "/srv"}}}
+	if got := convergence.Remedy(&api.ServiceSpec{Name: "db", Replicas: 2, Task: fenced}, nodes); !strings.Contains(got, "scale db=1") {
+		t.Errorf("Remedy(two replicas of an exclusive service) = %q, want the command that scales it down", got)
+	}
 }

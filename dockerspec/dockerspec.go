@@ -18,6 +18,11 @@ const (
 	ZoneLabel  = "warden.zone"  // the zone of a service
 	ZonesLabel = "warden.zones" // the zones of a network, secret or config, with commas
 	StackLabel = api.StackLabel
+
+	// These labels of a service stand for --exclusive, --exclusive-lease and --shared-writes.
+	ExclusiveLabel      = "warden.exclusive"
+	ExclusiveLeaseLabel = "warden.exclusive-lease"
+	SharedWritesLabel   = "warden.shared-writes"
 )
 
 // Finding is a warning or a refusal about one field of a Docker spec.

@@ -53,8 +53,8 @@ type serviceParser struct {
 	refusals int // including those that findings has no room for
 }
 
-// parseService translates spec. From current it takes only the spelling of the image, the zone, and
-// the identities of secrets, configs and networks.
+// parseService translates spec. From current it takes only the spelling of the image, the zone, the
+// settings about writers, and the identities of secrets, configs and networks.
 func parseService(spec *swarm.ServiceSpec, current *api.ServiceSpec, opt Options) *serviceParser {
 	task := &api.TaskSpec{Container: &api.Container{}, Resources: &api.Resources{}}
 	p := &serviceParser{opt: opt, current: current.GetTask(), task: task,
@@ -62,7 +62,7 @@ func parseService(spec *swarm.ServiceSpec, current *api.ServiceSpec, opt Options
 	if current == nil && spec.Name != "" {
 		p.report("Name", warden.CheckNameAnyCase("service", spec.Name))
 	}
-	p.labels(spec.Labels)
+	p.labels(spec.Labels, current)
 	p.mode(spec.Mode)
 	t := &spec.TaskTemplate
 	p.runtime(t)
@@ -83,8 +83,8 @@ func parseService(spec *swarm.ServiceSpec, current *api.ServiceSpec, opt Options
 	return p
 }
 
-// labels takes the zone out of the labels.
-func (p *serviceParser) labels(labels map[string]string) {
+// labels takes the zone and the settings about writers out of the labels.
+func (p *serviceParser) labels(labels map[string]string, current *api.ServiceSpec) {
 	zone := labels[ZoneLabel]
 	if zone != "" {
 		p.report(zonePath, warden.CheckName("zone", zone))
@@ -94,6 +94,7 @@ func (p *serviceParser) labels(labels map[string]string) {
 	p.task.Zone = cmp.Or(zone, p.current.GetZone(), p.opt.Zone)
 	p.spec.Labels = maps.Clone(labels)
 	delete(p.spec.Labels, ZoneLabel)
+	p.writers(current)
 	p.checkLabels("Labels", p.spec.Labels)
 	// If a misspelt label were stored, the service would silently run in another zone.
 	for _, key := range slices.Sorted(maps.Keys(p.spec.Labels)) {

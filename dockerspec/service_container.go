@@ -33,6 +33,7 @@ func (p *serviceParser) container(c *swarm.ContainerSpec) {
 	if zone, ok := t.Labels[ZoneLabel]; ok && zone != cmp.Or(t.Zone, warden.DefaultZone) && zone != p.current.GetLabels()[ZoneLabel] {
 		p.refuse(inContainer+"Labels."+ZoneLabel, "a label of the container does not choose the zone", "make it a label of the service; in a stack file, put it below `deploy`")
 	}
+	p.refuseWriterLabels()
 	p.checkContainer(inContainer+"Command", &api.Container{Entrypoint: k.Entrypoint})
 	p.check(inContainer+"Args", &api.TaskSpec{Command: t.Command})
 	if name, err := p.sampleFacts().Hostname(k.Hostname); p.report(inContainer+"Hostname", err) {

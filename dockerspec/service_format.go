@@ -3,6 +3,7 @@ package dockerspec
 import (
 	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -22,7 +23,9 @@ func FormatServiceSpec(spec *api.ServiceSpec, defaults bool) swarm.ServiceSpec {
 	f := serviceFormat{stored: spec.GetDockerFields(), defaults: defaults, job: spec.GetMode().Job()}
 	labels := make(map[string]string, len(spec.GetLabels())+1)
 	maps.Copy(labels, spec.GetLabels())
-	delete(labels, ZoneLabel) // wardenctl can store this label, but it would not tell the truth.
+	// wardenctl can store these labels, but they would not tell the truth.
+	maps.DeleteFunc(labels, func(key, _ string) bool { return key == ZoneLabel || slices.Contains(writerLabels, key) })
+	maps.Copy(labels, f.writers(spec))
 	// Ansible updates a service in every run if it finds a label that it has not sent.
 	if zone := cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone); zone != warden.DefaultZone || f.has(zonePath) {
 		labels[ZoneLabel] = zone

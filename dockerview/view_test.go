@@ -132,7 +132,7 @@ func fill(m protoreflect.Message, path string, marks map[string]string) {
 			m.Set(f, protoreflect.ValueOf([]byte("CANARY"+at)))
 		case strings.HasSuffix(at, "_ns") && strings.Contains(at, "grace"), strings.HasSuffix(at, "_ns") && strings.Contains(at, "delay"),
 			strings.HasSuffix(at, "_ns") && strings.Contains(at, "health."), strings.HasSuffix(at, "monitor_ns"), strings.HasSuffix(at, "window_ns"), strings.HasSuffix(at, "limit_ns"),
-			strings.HasSuffix(at, "every_ns"), strings.HasSuffix(at, "timeout_ns"):
+			strings.HasSuffix(at, "every_ns"), strings.HasSuffix(at, "timeout_ns"), strings.HasSuffix(at, "lease_ns"):
 			m.Set(f, protoreflect.ValueOf(int64(n)*int64(time.Second)))
 			marks[at] = time.Duration(int64(n) * int64(time.Second)).String()
 		case strings.HasSuffix(at, "_ns"):

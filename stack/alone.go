@@ -75,6 +75,9 @@ func (p *planner) checkAlone() {
 		if !s.refusedBefore("") {
 			p.refuseIf(&s.declared.Origin, "", specrule.Check(s.spec, values, time.Now()))
 		}
+		for _, text := range specrule.WriterWarnings(s.spec, nil, p.now.version) {
+			p.report(&s.declared.Origin, "", "", text, "")
+		}
 	}
 }
 

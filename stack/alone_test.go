@@ -27,6 +27,8 @@ func ofTheCluster(p Problem) bool {
 		p.Warning && (strings.Contains(p.Text, "there is no service") || strings.Contains(p.Text, "is suspended"))
 }
 
+var aboutWriters = regexp.MustCompile(`two writers|is exclusive|the lease of`)
+
 // agree checks that `stack config` and the first deploy judge the files alike, and that the output
 // of `stack config` plans the same objects. It reports whether the files are accepted.
 func (w *world) agree(t interface{ Errorf(string, ...any) }, opt compose.Options) bool {
@@ -48,6 +50,10 @@ func (w *world) agree(t interface{ Errorf(string, ...any) }, opt compose.Options
 	// The managers name each faulty field of an object, and Check names at least the object.
 	summary := func(all []Problem) (refused, warnings []string) {
 		for _, p := range all {
+			// The managers count the writers of a refused service without its refused parts.
+			if p.Warning && Errors(deploy.Problems) > 0 && aboutWriters.MatchString(p.Text) {
+				continue
+			}
 			if parts := strings.Split(p.Key, "."); p.Warning {
 				warnings = append(warnings, fmt.Sprint(p.Line, p.Text))
 			} else {
@@ -149,9 +155,10 @@ var settings = map[string][]string{
 	"hostname":    {"a_b c", `"{{.Service.Name}}"`},
 	"deploy": {"{update_config: {order: start-first}}", "{endpoint_mode: dnsrr}", "{mode: global, replicas: 2}", "{replicas: 0}",
 		"{resources: {limits: {memory: 8m}, reservations: {memory: 9m}}}", "{placement: {constraints: [a]}}", "{labels: {a: b}}",
-		"{mode: replicated-job, restart_policy: {condition: any}}"},
+		"{mode: replicated-job, restart_policy: {condition: any}}", "{replicas: 2}"},
 	"x-warden": {"{host_program: true}", "{schedule: never}", `{schedule: "@daily", time_zone: Mars}`, "{every: 1d}", "{every: 1ns}",
-		"{affinities: [service==b], anti_affinities: [service==b]}", "{identity_dns: [a b]}", "{identity: true}", "{confinement: strict}"},
+		"{affinities: [service==b], anti_affinities: [service==b]}", "{identity_dns: [a b]}", "{identity: true}", "{confinement: strict}",
+		"{exclusive: true}", "{exclusive_lease: 20s}", "{exclusive_lease: 2s}", "{shared_writes: true}"},
 }
 
 func TestConfigAndDeployAgreeOnDrawnFiles(t *testing.T) {

@@ -27,6 +27,8 @@ func (p *planner) refuseNewer(s *serviceChange) bool {
 			what, at = "the job's time limit", "task.timeout_ns"
 		case "reload_command":
 			what, at = "the reload command", "task.reload_command"
+		case "lease_ns":
+			what = "the lease"
 		case "on_change":
 			what, at = "on_change of the identity", "task.identity"
 		case "audiences":

@@ -31,6 +31,9 @@ func serviceExtensionShape() *shape {
 		"port_zones":         mapOf(setOfTexts()),
 		"host_program":       aBool.merged(mergeAlways),
 		"early_peers":        aBool.merged(mergeAlways),
+		"exclusive":          aBool.merged(mergeAlways),
+		"exclusive_lease":    periodShape(),
+		"shared_writes":      aBool.merged(mergeAlways),
 		"identity":           aBool.merged(mergeAlways),
 		"identity_files":     identityFilesShape(),
 		"identity_dns":       setOfTexts(),
@@ -94,6 +97,24 @@ func (b *builder) labelZone() {
 	}
 	b.zone = b.from("Labels."+dockerspec.ZoneLabel, n).text
 	b.Spec.Labels[dockerspec.ZoneLabel] = b.zone
+}
+
+// labelWriters turns the keys about writers into the labels that mean the same.
+func (b *builder) labelWriters() {
+	for _, to := range []struct{ key, label string }{
+		{"exclusive", dockerspec.ExclusiveLabel},
+		{"exclusive_lease", dockerspec.ExclusiveLeaseLabel},
+		{"shared_writes", dockerspec.SharedWritesLabel},
+	} {
+		n := b.node.get("x-warden", to.key)
+		if n == nil {
+			continue
+		}
+		if text, isLabelled := b.Spec.Labels[to.label]; isLabelled && text != n.text {
+			b.fail(n, "differs from the label "+to.label, "remove one of them")
+		}
+		b.Spec.Labels[to.label] = b.from("Labels."+to.label, n).text
+	}
 }
 
 // labelZones gives a network, secret or config the zones of its x-warden or its label. Without

@@ -76,6 +76,7 @@ func (c *converter) service(key string, n *node) *Service {
 	spec.Labels = b.labels(b.Origin, "Labels", n.get("deploy", "labels"))
 	spec.Labels[imageLabel] = n.get("image").str()
 	b.labelZone()
+	b.labelWriters()
 	spec.Mode = b.mode()
 	spec.EndpointSpec = b.endpoint()
 	spec.UpdateConfig = b.updateConfig("UpdateConfig", "update_config")

@@ -54,6 +54,14 @@ func Spec(t *rapid.T, version uint32) *api.ServiceSpec {
 			task.Configs[0].OnChange = api.OnChange_ON_CHANGE_COMMAND
 		}
 	}
+	if version >= warden.ExclusiveVersion {
+		switch oneOf(t, "writers", "", "exclusive", "shared") {
+		case "exclusive":
+			task.Exclusive, task.LeaseNs = true, oneOf[int64](t, "lease", 0, 60e9)
+		case "shared":
+			spec.SharedWrites = true
+		}
+	}
 	task.Env = oneOf(t, "env", nil, []string{"FORMAT={{.Name}}"}, []string{"NODE={{.Node.Hostname}}", `TIER={{ index .Service.Labels "tier" }}`})
 	spec.Labels = oneOf(t, "labels", nil, map[string]string{"tier": "gold", "team": "web"})
 	return spec

@@ -183,7 +183,8 @@ func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest)
 		if now.Spec.Replicas == r.Replicas {
 			c.Already = now.Meta
 		}
-		c.Ops, c.Warnings = []*api.Operation{store.Put(sv, now.Meta.Version)}, renewal.Suspension(now, sv, time.Now())
+		c.Ops = []*api.Operation{store.Put(sv, now.Meta.Version)}
+		c.Warnings = append(renewal.Suspension(now, sv, time.Now()), specrule.WriterWarnings(sv.Spec, now.Spec, v.ApplyVersion())...)
 		return c, nil
 	})
 }
@@ -262,6 +263,7 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 		v := s.Seen()
 		r.Warnings = slices.Concat(r.Warnings, secrets.StolenPins(v, v.Service(r.Id)), volumes.ElsewhereWarnings(before, v.Service(r.Id)),
 			renewal.Suspension(before.Service(r.Id), v.Service(r.Id), time.Now()),
+			specrule.WriterWarnings(v.Service(r.Id).GetSpec(), before.Service(r.Id).GetSpec(), v.ApplyVersion()),
 			audienceWarnings(v.Cluster(), v.Service(r.Id).GetSpec(), before.Service(r.Id).GetSpec()),
 			socketWarnings(v, v.Service(r.Id).GetSpec().GetName(), v.Service(r.Id).GetSpec().GetTask(), before.Service(r.Id).GetSpec().GetTask()))
 	}

@@ -149,7 +149,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	if v.SeesAllZones() {
 		nodes.ReportStolen(r, v)
 	}
-	r.Join(in.renewals, volumes.Findings(v, r.Nodes), transfers.Findings(v, in.states))
+	r.Join(in.renewals, volumes.Findings(v, r.Nodes), twoWriters(v), transfers.Findings(v, in.states))
 	authority.ReportIdentities(r, v, now)
 	authority.ReportFollowers(r, v, now)
 	r.Join(brokenEngines(v), idleNodes(visible), droppedProtections(visible))

@@ -135,6 +135,14 @@ var (
 		Text:     "$Text",
 		Means:    "A volume has moved, and its former node still has the old copy.",
 		Remedies: []Remedy{seeVolumes}})
+	TwoWriters = declare(Note, "two-writers", Kind{
+		Text:   "these folders have or can get two writers: $Folders",
+		Advice: ". $How",
+		Means:  "Two tasks of a service can write to one folder at once, and the service does not say whether they may.",
+		Remedies: []Remedy{
+			do(policy.Deploy, "Allow only one writer, as a database needs. This replaces the tasks",
+				"wardenctl service update --exclusive $Service"),
+			do(policy.Deploy, "Or say that the tasks share the folder on purpose", "wardenctl service update --shared-writes $Service")}})
 	ShareSilent = declare(Problem, "share-server-silent", Kind{
 		Text: "the share server $Server does not answer node $Hosts, so tasks of service $Services cannot use their files. " +
 			"Check the server and the network path to it; the mounts resume when it is back",

@@ -81,8 +81,7 @@ func CheckRounds(op string, spec *api.ServiceSpec, applyVersion uint32, named fu
 
 // CheckOrder refuses an update or a rollback in which two tasks would share a volume.
 func CheckOrder(op string, spec *api.ServiceSpec) error {
-	if spec.Task.KeepsVolumes() && (spec.Update.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST ||
-		spec.Rollback.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST) {
+	if spec.Task.KeepsVolumes() && startsFirst(spec) {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "its tasks have volumes, so the old task must stop before the new one starts"),
 			"use the order stop-first")
 	}

@@ -104,7 +104,7 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 			request := &api.CreateServiceRequest{Spec: spec}
 			step := &api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: request}}
 			if dry {
-				if spec.Task.KeepsVolumes() {
+				if len(spec.Task.Mounts) > 0 || spec.Task.Exclusive {
 					warnOfStep(c, ctx, d, step)
 				}
 				return explainPlacement(c, ctx, d, &cli.ListFlags{}, explainShown, &api.ExplainPlacementRequest{Spec: spec})

@@ -46,7 +46,12 @@ const mountHelp = `
   tmpfs-uid=N, tmpfs-gid=N     the owner of the tmpfs
 An operator must allow bind mounts, and the servers of shares:
 	wardenctl zone update --bind-mount-add /PATH ZONE
-	wardenctl zone update --share-server-add SERVER ZONE`
+	wardenctl zone update --share-server-add SERVER ZONE
+
+A service that writes to a mount should say how many tasks may do so. With --exclusive, at most one task writes to each volume,
+share and bind mount. Further replicas wait. On a share or a bind mount, so does the replacement of a task whose node is cut off,
+until an admin runs "node confirm-off" or the --exclusive-lease has ended. With --shared-writes, the tasks write together on
+purpose. With neither flag, commands and "status" name the folder that can get two writers.`
 
 // inlinePassword matches a password that is not empty. In a password, two commas stand for one.
 var inlinePassword = lazy.Regexp(`(?is)volume-opt.*[=,"\s]pass(word2?)?=([^,"]|,,|"[^,])`)

@@ -7,6 +7,7 @@ import (
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/clients/specrule"
 )
 
 // writersChange holds the flags that say how many tasks may write to one folder.
@@ -24,17 +25,10 @@ func (u *serviceChange) addWriters(flags *pflag.FlagSet) {
 	flags.BoolVar(&u.writers.shared, "shared-writes", false, "the tasks write to the same folders on purpose: do not warn of two writers")
 }
 
-// limitWriters applies the flags. Flags that contradict each other give a spec that
-// api.ServiceSpec.CheckExclusive refuses. So does --shared-writes alone on an exclusive service,
-// because the flag must not end a protection that it does not name.
 func (u *serviceChange) limitWriters(spec *api.ServiceSpec) {
-	t, w := spec.Task, u.writers
-	if w.exclusive || w.lease != 0 {
-		t.Exclusive, spec.SharedWrites = true, false
-	}
-	if u.given("exclusive") && !w.exclusive {
-		t.Exclusive, t.LeaseNs = false, 0
-	}
-	set(u, "exclusive-lease", &t.LeaseNs, int64(w.lease))
-	set(u, "shared-writes", &spec.SharedWrites, w.shared)
+	var w specrule.Writers
+	set(u, "exclusive", &w.Exclusive, &u.writers.exclusive)
+	set(u, "exclusive-lease", &w.Lease, &u.writers.lease)
+	set(u, "shared-writes", &w.Shared, &u.writers.shared)
+	w.Apply(spec)
 }
