@@ -21,6 +21,8 @@ services:
     secrets: [admin]
     volumes: [data:/var/lib/postgresql/data]
     networks: [back]
+    x-warden:
+      exclusive: true # A second server on the same folder would corrupt it.
 
   # Each node that runs this job learns the admin's password. Add a constraint that keeps the job
   # on the database's node, or on other nodes that you trust as much.
