@@ -4,7 +4,15 @@
 # run twice.
 set -euo pipefail
 export PGHOST=db PGUSER=${POSTGRES_USER:-postgres} PGDATABASE=postgres PGCONNECT_TIMEOUT=10 PGPASSWORD=$(</run/secrets/admin)
+if [ -n "${POSTGRES_USER_FILE:-}" ]; then PGUSER=$(<"$POSTGRES_USER_FILE"); fi
 password=$(</run/secrets/seed)
+
+case $PGUSER in
+app | app_a | app_b)
+  echo "the clients would get the rights of the admin $PGUSER; give the admin another name in POSTGRES_USER" >&2
+  exit 1
+  ;;
+esac
 
 # The first round has no present value.
 user=app_a

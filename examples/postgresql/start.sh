@@ -18,6 +18,8 @@ elif [ -e "$PGDATA/standby.signal" ] || [ -e "$PGDATA/recovery.signal" ]; then
   # Single-user mode refuses a standby, and would end a recovery that is meant to pause.
   echo "start.sh: the admin's password is not set during a recovery; restart the service after the promotion" >&2
 elif [ -s "$PGDATA/PG_VERSION" ]; then
+  admin=${POSTGRES_USER:-postgres}
+  if [ -n "${POSTGRES_USER_FILE:-}" ]; then admin=$(<"$POSTGRES_USER_FILE"); fi
   password=$(sed "s/'/''/g" /run/secrets/admin)
   # This start needs the service's options too. Without them, it would delete WAL that is not yet
   # archived, or fail on a replication slot. The settings below override these options.
@@ -29,7 +31,7 @@ elif [ -s "$PGDATA/PG_VERSION" ]; then
     -c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1
     -c log_min_duration_sample=-1 -c log_transaction_sample_rate=0 -c pg_stat_statements.track=none
   )
-  echo "ALTER ROLE \"${POSTGRES_USER:-postgres}\" LOGIN PASSWORD '$password' VALID UNTIL 'infinity'" |
+  echo "ALTER ROLE \"$admin\" LOGIN PASSWORD '$password' VALID UNTIL 'infinity'" |
     docker-entrypoint.sh "$1" --single "${@:2}" "${settings[@]}" postgres >/dev/null
 fi
 exec docker-entrypoint.sh "$@"

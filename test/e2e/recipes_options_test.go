@@ -22,6 +22,15 @@ func (d *rotatingDatabase) wantSQL(statement string, want ...string) {
 	}
 }
 
+// awaitLog waits until a task of the service has printed the text.
+func (d *rotatingDatabase) awaitLog(service, text string) {
+	d.t.Helper()
+	d.await(service+" prints "+text, func() bool {
+		out, stderr, _ := d.m.Try("service", "logs", service)
+		return strings.Contains(out+stderr, text)
+	})
+}
+
 // wantOtherCommandRuns wants start.sh to run a command that is not the server, and to warn.
 func (d *rotatingDatabase) wantOtherCommandRuns() {
 	d.t.Helper()
@@ -44,9 +53,11 @@ func tryPostgresOptions(d *rotatingDatabase) {
 	// password, or record the password.
 	d.sql("SELECT pg_create_logical_replication_slot('feed', 'pgoutput')")
 	d.sql("ALTER ROLE postgres PASSWORD NULL")
-	d.updateDatabase("--env-add", "POSTGRES_USER=boss", "--args", archiving+" -c synchronous_standby_names=absent"+
+	shell(d.t, d.m, "/", "echo boss | wardenctl config create admin-name -")
+	otherAdmin := []string{"--config-add", "admin-name", "--env-add", "POSTGRES_USER_FILE=/admin-name"}
+	d.updateDatabase(append(otherAdmin, "--args", archiving+" -c synchronous_standby_names=absent"+
 		" -c default_transaction_read_only=on -c shared_preload_libraries=pg_stat_statements"+
-		" -c log_min_duration_sample=0 -c log_transaction_sample_rate=1")
+		" -c log_min_duration_sample=0 -c log_transaction_sample_rate=1")...)
 	d.wantSQL("SELECT slot_name FROM pg_replication_slots", "feed")
 	d.wantSQL("SELECT query FROM pg_stat_statements WHERE query LIKE 'ALTER ROLE%'")
 	if out, stderr, _ := d.m.Try("service", "logs", "shop_db"); strings.Contains(out+stderr, d.adminPassword()) {
@@ -57,15 +68,16 @@ func tryPostgresOptions(d *rotatingDatabase) {
 	d.m.Ctl("service", "exec", "shop_db", "touch", "/var/lib/postgresql/data/standby.signal")
 	d.updateDatabase("--args", archiving)
 	d.wantSQL("SELECT pg_promote()", "t")
-	d.m.Ctl("service", "update", "--detach", "--env-add", "POSTGRES_USER=boss", "shop_rotate")
+	d.m.Ctl(slices.Concat([]string{"service", "update", "--detach"}, otherAdmin, []string{"shop_rotate"})...)
 	d.m.Ctl("secret", "rotate", "--job", "shop_url")
+
+	// The clients act as the role app, so the admin must not have that name.
+	d.m.Ctl("service", "update", "--detach", "--force", "--env-rm", "POSTGRES_USER_FILE", "--env-add", "POSTGRES_USER=app", "shop_rotate")
+	d.awaitLog("shop_rotate", "the rights of the admin app")
 
 	d.wantOtherCommandRuns()
 	d.m.Ctl("service", "update", "--detach", "--user", "4321", "shop_db")
-	d.await("start.sh refuses a user without a name", func() bool {
-		out, stderr, _ := d.m.Try("service", "logs", "shop_db")
-		return strings.Contains(out+stderr, "no user with the ID 4321")
-	})
+	d.awaitLog("shop_db", "no user with the ID 4321")
 }
 
 func tryMariaDBOptions(d *rotatingDatabase) {
