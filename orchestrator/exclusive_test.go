@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/placing/volumehint"
 	"warden/orchestrator"
 	"warden/store"
 	"warden/store/storetest"
@@ -160,6 +161,14 @@ func TestOnlyProofEndsAFencedTask(t *testing.T) {
 			b.wantHosts(db, "b")
 		})
 	}
+}
+
+func TestLockedManagerIsNotOfferedAConfirmation(t *testing.T) {
+	b, db, a := oneWriter(t, exclusive, onSharedFolder)
+	b.cut(a)
+	b.pass(5 * time.Minute)
+	b.scheduleAsIf("a", api.Role_ROLE_MANAGER, true)
+	b.wantWaiting(db, "although its node is down: "+volumehint.Unlock)
 }
 
 func TestFencedTaskEndsWithItsNodesWord(t *testing.T) {

@@ -226,6 +226,20 @@ func TestVolumeOnANodeWithoutRoot(t *testing.T) {
 	b.wantReason(db, "): start that node")
 }
 
+// scheduleAsIf runs the scheduler as if the host had this role, and the cluster this autolock.
+func (b *bed) scheduleAsIf(hostname string, role api.Role, autolock bool) {
+	in := b.input()
+	in.Cluster = api.Clone(in.Cluster)
+	in.Cluster.Autolock = autolock
+	i := slices.IndexFunc(in.Nodes, func(n *api.Node) bool { return n.Hostname == hostname })
+	in.Nodes[i] = api.Clone(in.Nodes[i])
+	in.Nodes[i].Role, in.Nodes[i].DesiredRole = role, role
+	steps, _ := orchestrator.Schedule(in)
+	for _, s := range steps {
+		b.apply(s...)
+	}
+}
+
 // A silent manager may be locked while its tasks still run. A worker cannot be locked.
 func TestNoReasonGivesUpTheDataOfALockedManager(t *testing.T) {
 	for _, c := range []struct {
@@ -239,17 +253,7 @@ func TestNoReasonGivesUpTheDataOfALockedManager(t *testing.T) {
 		b.live[nodes["a"].Id] = api.Liveness_LIVENESS_DOWN
 		b.now = b.now.Add(time.Minute)
 		b.reconcile()
-
-		in := b.input()
-		in.Cluster = api.Clone(in.Cluster)
-		in.Cluster.Autolock = c.autolock
-		i := slices.IndexFunc(in.Nodes, func(n *api.Node) bool { return n.Hostname == "a" })
-		in.Nodes[i] = api.Clone(in.Nodes[i])
-		in.Nodes[i].Role, in.Nodes[i].DesiredRole = c.role, c.role
-		steps, _ := orchestrator.Schedule(in)
-		for _, s := range steps {
-			b.apply(s...)
-		}
+		b.scheduleAsIf("a", c.role, c.autolock)
 		reason := b.wanted(db)[0].Status.Message
 		for command, want := range map[string]bool{"swarm unlock": c.unlocks, "volume rm": !c.unlocks, "volume restore": !c.unlocks} {
 			if strings.Contains(reason, command) != want {

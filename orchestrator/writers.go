@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/namelist"
+	"warden/internal/placing/volumehint"
 	"warden/internal/shellword"
 	"warden/scheduler"
 )
@@ -129,11 +130,15 @@ func (c *cluster) awaitWriter(writer *api.Task) warden.Reason {
 	case lost == "":
 		return writerReason(fmt.Sprintf("the service is exclusive, and task %s on node %s writes to %s", writer.Name(), host, folder))
 	}
-	text := fmt.Sprintf("task %s on node %s may still write to %s, although %s. ", writer.Name(), host, folder, lost)
+	text := fmt.Sprintf("task %s on node %s may still write to %s, although %s", writer.Name(), host, folder, lost)
 	if lease > 0 {
-		return writerReason(text + fmt.Sprintf("This task starts when that task's lease of %s has ended", warden.FormatSpan(lease)))
+		return writerReason(text + fmt.Sprintf(". This task starts when that task's lease of %s has ended", warden.FormatSpan(lease)))
 	}
-	return writerReason(text + confirmOff(host))
+	// A confirmation would start a second writer beside the task of a locked manager.
+	if h := c.host(writer.GetNodeId()); h != nil && h.Autolocks {
+		return writerReason(text + ": " + volumehint.Unlock)
+	}
+	return writerReason(text + ". " + confirmOff(host))
 }
 
 func confirmOff(host string) string {
