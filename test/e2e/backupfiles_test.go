@@ -96,7 +96,7 @@ func TestBackupFiles(t *testing.T) {
 		refused(cron, "[denied]", strings.Fields(line)...)
 	}
 	refused(m1, "--rotate", "backup", "key")
-	refused(m1, "is not a backup", "backup", "create", root)
+	refused(m1, "is not a backup of a cluster", "backup", "create", root)
 
 	m1.Ctl("swarm", "ca", "--rotate-issuing")
 	scheduled(3)

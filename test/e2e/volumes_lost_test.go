@@ -103,7 +103,7 @@ func TestNoVolumeIsLostWithoutAWord(t *testing.T) {
 		t.Fatalf("node rm --compromised = %v, %s; want a removal without a question that names db", err, out)
 	}
 	awaitRuns(t, w2, 1)
-	backUp(1, "lacks the lost data", "kept the earlier backup")
+	backUp(1, "Unless you have restored the volume since, this backup lacks the lost data", "kept the earlier backup")
 	if kept, err := os.ReadFile(backUp(1, "lacks the lost data")[0]); !slices.Equal(kept, good) {
 		t.Errorf("after two nights, the kept file is not the archive from before the loss (%v)", err)
 	}

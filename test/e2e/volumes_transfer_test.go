@@ -65,7 +65,7 @@ func TestVolumeBackupRestoreAndDrain(t *testing.T) {
 		t.Errorf("age -d | tar -x = %q, %v, want one run", out, err)
 	}
 	rita.says(3, "may not back up volumes", backup, "data", file)
-	dora.says(1, "exists and is not a backup", backup, "data", key)
+	dora.says(1, "exists and is not a backup of a volume", backup, "data", key)
 	_, otherKey := ageKey(t)
 	dora.says(3, "does not open", "volume restore --identity", otherKey, "data", file)
 	whole, _ := os.ReadFile(file)

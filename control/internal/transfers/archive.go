@@ -64,7 +64,8 @@ func (j *job) backUp() error {
 		return err
 	}
 	if loss := volumes.OpenLoss(v, volume); loss != "" {
-		j.warn("this backup lacks the lost data, because " + loss + ". `wardenctl status` says how to restore it")
+		// A restore does not end the loss; only the operator's decision does.
+		j.warn(loss + ". Unless you have restored the volume since, this backup lacks the lost data. `wardenctl status` says what to do")
 	}
 	start.Volume, start.Place = volume.Name, j.placeOf(v, node, volume)
 	if r.Live {

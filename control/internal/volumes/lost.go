@@ -68,8 +68,8 @@ func lossText(s *api.Service, l *api.LostVolume) string {
 	return task + " got another volume of the same name on node " + l.ReplacedOn + ": " + l.Text()
 }
 
-// OpenLoss describes the loss that the volume has made up for, or returns "" if there is none that
-// awaits a decision.
+// OpenLoss describes the loss of the volume that this volume has replaced. It returns "" if there
+// was no loss, or if an operator has accepted the loss.
 func OpenLoss(v *store.View, o *api.Volume) string {
 	s := v.ServiceByName(o.ServiceName)
 	for _, l := range s.GetLostVolumes() {

@@ -55,7 +55,7 @@ that has been removed is kept as FILE.kept-TIME, with a warning. The command ref
 }
 
 func createBackup(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.BackupInput, path string, quiet bool) error {
-	if err := CheckTarget(c, path, func(start string) bool { return start == backupkey.FileStart }); err != nil {
+	if err := CheckTarget(c, path, "a cluster", func(start string) bool { return start == backupkey.FileStart }); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -118,8 +118,9 @@ func whyKeep(oldFile, nextFile io.ReadSeeker) string {
 }
 
 // CheckTarget keeps a mistyped path from replacing a key file or a device. isBackup gets the first
-// bytes of an existing file, and reports whether that file may be replaced.
-func CheckTarget(c *cli.Run, path string, isBackup func(start string) bool) error {
+// bytes of an existing file, and reports whether that file is a backup of the subject, such as
+// "a volume".
+func CheckTarget(c *cli.Run, path, subject string, isBackup func(start string) bool) error {
 	refuse := func(code warden.Code, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(code, "creating a backup", format, args...), "give the name of a new file, or - for a pipe")
 	}
@@ -137,7 +138,7 @@ func CheckTarget(c *cli.Run, path string, isBackup func(start string) bool) erro
 	case !info.Mode().IsRegular():
 		return refuse(warden.CodeExists, "%q is not a regular file", path)
 	case info.Size() > 0 && !isBackup(string(startOf(path, len(backupkey.FileStart)))):
-		return refuse(warden.CodeExists, "%s exists and is not a backup", path)
+		return refuse(warden.CodeExists, "%s exists and is not a backup of %s", path, subject)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ To read the archive without Warden:
 			if t.request.Recipients, err = backup.ReadRecipients(cmd.Context(), c, recipients...); err != nil {
 				return err
 			}
-			return backup.CheckTarget(c, args[1], isVolumeBackup)
+			return backup.CheckTarget(c, args[1], "a volume", isVolumeBackup)
 		},
 		RunE: t.run(func(ctx context.Context, args []string) error { return t.backUp(ctx, args[0], args[1]) }),
 	}

@@ -28,7 +28,7 @@ func TestBackupReplacesOnlyABackupOfAVolume(t *testing.T) {
 		if err := os.WriteFile(path, []byte(backupkey.AgeMagic+"-> "+stanza+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := backup.CheckTarget(cli.New(nil, io.Discard, io.Discard), path, isVolumeBackup); (err == nil) != want {
+		if err := backup.CheckTarget(cli.New(nil, io.Discard, io.Discard), path, "a volume", isVolumeBackup); (err == nil) != want {
 			t.Errorf("CheckTarget(an age file with the stanza %q) = %v, want it replaced: %v", stanza, err, want)
 		}
 	}
