@@ -24,6 +24,8 @@ import (
 var wholeViews = map[string]string{
 	"wholeState":          "the leader renews secrets for no caller",
 	"ExpireHolds":         "the leader releases volumes for no caller",
+	"allow":               "says that a silent manager may be locked",
+	"mayRemoveVolume":     "says that a silent manager may be locked",
 	"makeRoom":            "says that a node keeps a volume of that name from its former zone",
 	"Seen":                "narrows the view",
 	"Commit":              "narrows the view",
