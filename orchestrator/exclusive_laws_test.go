@@ -15,7 +15,7 @@ import (
 
 // Whatever happens, no two programs of an exclusive service run on one folder, and once all is well
 // again, one does. The model knows what runs on each host, also while the host is cut off.
-func TestOneWriterThroughAnyEvents(test *testing.T) {
+func TestI18OneWriterThroughAnyEvents(test *testing.T) {
 	rapid.Check(test, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		cryptotest.SetGlobalRandom(test, seed)
