@@ -168,7 +168,7 @@ func TestLockedManagerIsNotOfferedAConfirmation(t *testing.T) {
 	b.cut(a)
 	b.pass(5 * time.Minute)
 	b.scheduleAsIf("a", api.Role_ROLE_MANAGER, true)
-	b.wantWaiting(db, "although its node is down: "+volumehint.Unlock)
+	b.wantWaiting(db, "although its node is down. With autolock, "+volumehint.Unlock)
 }
 
 func TestFencedTaskEndsWithItsNodesWord(t *testing.T) {

@@ -54,6 +54,9 @@ func Forecast(v *store.View, ready map[string]bool, live map[string][]*api.LiveT
 		if effect == "replace" && v.Node(t.NodeId) == nil && len(maps.Collect(t.Volumes())) > 0 {
 			reason += "; the data of its volumes stays there"
 		}
+		if effect == "replace" && t.GetSpec().NeedsFence() && !ready[t.NodeId] {
+			reason += "; the new task waits until this one is known to have ended"
+		}
 		if effect != "" {
 			add(t.Id, t.Name(), cmp.Or(f.planned[t.Id], t).NodeId, effect, reason)
 		} else if t.Holds() && t.DesiredState == api.TaskState_TASK_RUNNING {

@@ -10,8 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/namelist"
-	"warden/internal/placing/volumehint"
-	"warden/internal/shellword"
+	"warden/internal/placing/writerhint"
 	"warden/scheduler"
 )
 
@@ -98,25 +97,26 @@ func (w *writers) wait(t *api.Task, now int64) (why warden.Reason, until int64) 
 		return w.c.awaitWriter(other), 0
 	}
 	var hosts []string
+	advice := ""
 	for _, h := range w.strays() {
 		if h.zone != t.GetSpec().GetZone() {
 			continue
 		}
 		if lease := t.GetSpec().Lease(); lease > 0 {
-			remaining := w.c.leases.remaining(h.id, lease)
+			remaining := w.c.leases.remaining(h.leaseID, lease)
 			if remaining <= 0 {
 				continue
 			}
 			until = max(until, now+int64(remaining))
 		}
-		hosts = append(hosts, h.name)
+		hosts, advice = append(hosts, h.name), cmp.Or(advice, h.advice)
 	}
 	if len(hosts) == 0 {
 		return warden.Reason{}, 0
 	}
 	slices.Sort(hosts)
-	text := fmt.Sprintf("the cluster was restored, and a task that it does not know may still write to %s from %s. %s",
-		t.GetSpec().SharedFolder(), namelist.Some(hosts, 3), confirmOff(hosts[0]))
+	text := fmt.Sprintf("the cluster was restored or recovered, and a task that it does not know may still write to %s from %s. %s",
+		t.GetSpec().SharedFolder(), namelist.Some(hosts, 3), cmp.Or(advice, "This task starts when the nodes have reported their tasks"))
 	return writerReason(text), until
 }
 
@@ -134,15 +134,10 @@ func (c *cluster) awaitWriter(writer *api.Task) warden.Reason {
 	if lease > 0 {
 		return writerReason(text + fmt.Sprintf(". This task starts when that task's lease of %s has ended", warden.FormatSpan(lease)))
 	}
-	// A confirmation would start a second writer beside the task of a locked manager.
-	if h := c.host(writer.GetNodeId()); h != nil && h.Autolocks {
-		return writerReason(text + ": " + volumehint.Unlock)
+	if n := c.record(writer.GetNodeId()); n != nil {
+		return writerReason(text + ". " + writerhint.Down(c.settings, n))
 	}
-	return writerReason(text + ". " + confirmOff(host))
-}
-
-func confirmOff(host string) string {
-	return "Bring the host back, or turn it off and run `wardenctl node confirm-off " + shellword.Quote(host) + "`"
+	return writerReason(text + ". " + writerhint.Removed(c.tombstone(writer.GetNodeId())))
 }
 
 func writerReason(text string) warden.Reason {
@@ -184,17 +179,30 @@ func (w *writers) claim(t *api.Task, nodeID string) bool {
 }
 
 // strayHost is a node, removed or not, that may run tasks which the cluster does not know.
-type strayHost struct{ id, name, zone string }
+type strayHost struct {
+	name, zone string
+	leaseID    string // the node whose renewals extend the leases of these tasks
+	advice     string // empty if the node is about to report
+}
 
 func (c *cluster) strayHosts() (all []strayHost) {
 	for _, id := range c.ids() {
-		if n := c.record(id); n.GetStrays() != api.Strays_STRAYS_NONE {
-			all = append(all, strayHost{id, n.GetHostname(), n.GetZone()})
+		n := c.record(id)
+		h := strayHost{name: n.GetHostname(), zone: n.GetZone(), leaseID: id}
+		switch {
+		case n.GetStrays() == api.Strays_STRAYS_NONE:
+			continue
+		case n.GetStrays() == api.Strays_STRAYS_ON_FORMER_HOST:
+			// The node's renewals reach only its present host.
+			h.leaseID, h.advice = "", writerhint.FormerHost(n)
+		case c.host(id).gone() != "":
+			h.advice = writerhint.Down(c.settings, n)
 		}
+		all = append(all, h)
 	}
 	for _, t := range c.tombstones() {
 		if t.GetStrays() != api.Strays_STRAYS_NONE {
-			all = append(all, strayHost{t.GetId(), t.GetHostname(), t.GetZone()})
+			all = append(all, strayHost{t.GetHostname(), t.GetZone(), t.GetId(), writerhint.Removed(t)})
 		}
 	}
 	return all
@@ -205,10 +213,15 @@ func (c *cluster) hostname(nodeID string) string {
 	if n := c.record(nodeID); n != nil {
 		return n.GetHostname()
 	}
+	return cmp.Or(c.tombstone(nodeID).GetHostname(), nodeID)
+}
+
+// tombstone returns the tombstone of a removed node. If there is none, the result has only the ID.
+func (c *cluster) tombstone(nodeID string) *api.Tombstone {
 	removed := c.tombstones()
 	i, found := slices.BinarySearchFunc(removed, nodeID, func(t *api.Tombstone, id string) int { return strings.Compare(t.GetId(), id) })
 	if !found {
-		return nodeID
+		return &api.Tombstone{Id: nodeID}
 	}
-	return cmp.Or(removed[i].GetHostname(), nodeID)
+	return removed[i]
 }
