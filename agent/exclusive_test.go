@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/executor"
 	"warden/internal/running/lease"
 	"warden/store"
 )
@@ -167,6 +168,20 @@ func TestNodeReportsNoStraysOnceUnknownTasksHaveEnded(t *testing.T) {
 		c.exec.end(stray)
 		if !isClear() {
 			t.Error("the node does not report that its stray has ended")
+		}
+	})
+}
+
+func TestNodeReportsAKillAtTheEndOfALease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, db := newClusterWithLease(t)
+		c.run()
+		c.awaitNonce()()
+		c.awaitState(db.Id, api.TaskState_TASK_RUNNING)
+		c.exec.task(db.Id).end(executor.Exit{Error: executor.LeaseEnded, Interrupted: true})
+		c.awaitState(db.Id, api.TaskState_TASK_SHUTDOWN)
+		if got := c.status(db.Id); !got.GetLeaseEnded() {
+			t.Errorf("the status is %v, want lease_ended", got)
 		}
 	})
 }

@@ -483,6 +483,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	}
 	t.status.ImageCommand, t.status.Reloading = imageCommand(t.exec), t.reloading(state)
 	t.status.OutOfMemory = exit.OutOfMemory && state == api.TaskState_TASK_FAILED
+	t.status.LeaseEnded = exit.Error == executor.LeaseEnded
 	t.a.tell(t)
 	if state.Ended() {
 		t.a.wake()

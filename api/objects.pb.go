@@ -8032,7 +8032,10 @@ type TaskStatus struct {
 	ImageCommand []string `protobuf:"bytes,140,rep,name=image_command,json=imageCommand,proto3" json:"image_command,omitempty"`
 	// Absent unless the task runs and its node has something to report.
 	// Requires apply version 15.
-	Reloading     *Reloading `protobuf:"bytes,141,opt,name=reloading,proto3" json:"reloading,omitempty"`
+	Reloading *Reloading `protobuf:"bytes,141,opt,name=reloading,proto3" json:"reloading,omitempty"`
+	// True if the node has killed the task at the end of its lease.
+	// Requires apply version 15.
+	LeaseEnded    bool `protobuf:"varint,142,opt,name=lease_ended,json=leaseEnded,proto3" json:"lease_ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8177,6 +8180,13 @@ func (x *TaskStatus) GetReloading() *Reloading {
 		return x.Reloading
 	}
 	return nil
+}
+
+func (x *TaskStatus) GetLeaseEnded() bool {
+	if x != nil {
+		return x.LeaseEnded
+	}
+	return false
 }
 
 type Task struct {
@@ -10846,7 +10856,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xc9\x04\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xeb\x04\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -10865,7 +10875,9 @@ const file_objects_proto_rawDesc = "" +
 	"\rout_of_memory\x187 \x01(\bR\voutOfMemory\x12%\n" +
 	"\x0esilent_servers\x18A \x03(\tR\rsilentServers\x12$\n" +
 	"\rimage_command\x18\x8c\x01 \x03(\tR\fimageCommand\x123\n" +
-	"\treloading\x18\x8d\x01 \x01(\v2\x14.warden.v1.ReloadingR\treloading\"\x9a\b\n" +
+	"\treloading\x18\x8d\x01 \x01(\v2\x14.warden.v1.ReloadingR\treloading\x12 \n" +
+	"\vlease_ended\x18\x8e\x01 \x01(\bR\n" +
+	"leaseEnded\"\x9a\b\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +

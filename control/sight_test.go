@@ -27,6 +27,7 @@ var wholeViews = map[string]string{
 	"allow":               "says that a silent manager may be locked",
 	"mayRemoveVolume":     "says that a silent manager may be locked",
 	"makeRoom":            "says that a node keeps a volume of that name from its former zone",
+	"advice":              "says that a silent manager may be locked",
 	"Seen":                "narrows the view",
 	"Commit":              "narrows the view",
 	"permit":              "reads the caller's own record",

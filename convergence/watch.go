@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/scheduler"
 )
 
 const (
@@ -203,6 +204,9 @@ func (w *Watch) judgeSlots(p *Progress, s *api.Service, tasks []*api.Line, old p
 		}
 		slot := Slot{Number: t.GetSlot(), State: t.GetStatus().GetState(), Outdated: !l.GetCurrent() && !anySpec, Reason: t.Reason()}
 		runs := slot.State == api.TaskState_TASK_RUNNING
+		// Without a lease, the predecessor on a lost node does not end by itself.
+		awaitsAdmin := t.GetStatus().GetReasonClass() == scheduler.ClassWriter && s.GetSpec().GetTask().Lease() == 0
+		awaitsStop := old.stopping[slot.Number] && !awaitsAdmin
 		switch {
 		case slot.Outdated:
 			sum.moving = sum.moving || !runs
@@ -225,7 +229,7 @@ func (w *Watch) judgeSlots(p *Progress, s *api.Service, tasks []*api.Line, old p
 			slot.Up = true
 		case slot.State.Ended():
 			sum.ended = true
-		case slot.State <= api.TaskState_TASK_PENDING && t.GetNodeId() == "" && slot.Reason != "" && !old.stopping[slot.Number]:
+		case slot.State <= api.TaskState_TASK_PENDING && t.GetNodeId() == "" && slot.Reason != "" && !awaitsStop:
 			sum.waiting++
 		default:
 			sum.moving = true

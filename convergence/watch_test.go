@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/convergence"
+	"warden/scheduler"
 )
 
 var start = time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -70,6 +71,11 @@ func TestLook(t *testing.T) {
 		}},
 		{"the old task still stops", []string{"1/2"}, func(int) []*api.Task {
 			return []*api.Task{done, task("b", 2, stop, run, ""), task("c", 2, run, pending, "waiting for the previous task to stop")}
+		}},
+		{"the old task may still write from a lost node", []string{"1/2 stuck 0s"}, func(int) []*api.Task {
+			next := task("c", 2, run, pending, "task web.2 may still write")
+			next.Status.ReasonClass = scheduler.ClassWriter
+			return []*api.Task{done, task("b", 2, stop, run, ""), next}
 		}},
 		{"the update is stuck, the older task runs", []string{"0/2 stuck 0s", "0/2 stuck 1s"}, func(int) []*api.Task {
 			return []*api.Task{task("a", 1, run, pending, "no suitable node"), older}

@@ -153,6 +153,7 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
 		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent()),
 		MissingVolume: warden.Cut(s.GetMissingVolume(), reportTextMax), Exposed: cutPorts(s.GetExposed()), OutOfMemory: s.GetOutOfMemory(),
+		LeaseEnded:    s.GetLeaseEnded(),
 		SilentServers: s.GetSilentServers(), ImageCommand: api.CutCommand(s.GetImageCommand()), Reloading: s.CutReloading()}}
 }
 

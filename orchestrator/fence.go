@@ -13,8 +13,8 @@ import (
 // clean departure, by an admin (api.ClearNode), or by the end of its lease.
 
 // Leases returns for how long the leader has not renewed the leases of a node, and whether the node
-// has stopped all its tasks and left the cluster. The ID "" stands for a host whose leases this leader
-// has never renewed.
+// has stopped all its tasks and left the cluster. The ID "" stands for a host whose leases this
+// leader has never renewed.
 type Leases func(nodeID string) (unrenewed time.Duration, left bool)
 
 // remaining returns how long a task with this lease may still run on the node.

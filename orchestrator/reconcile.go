@@ -716,7 +716,7 @@ func edit(t *api.Task) *api.Task {
 			TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(),
 			Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(), MissingVolume: s.GetMissingVolume(),
 			OutOfMemory: s.GetOutOfMemory(), SilentServers: s.GetSilentServers(), ImageCommand: s.GetImageCommand(),
-			Reloading: s.GetReloading()},
+			Reloading: s.GetReloading(), LeaseEnded: s.GetLeaseEnded()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

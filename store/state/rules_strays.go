@@ -24,9 +24,9 @@ func straysOf(txn source, n *api.Node) api.Strays {
 	return max(n.GetStrays(), api.Strays_STRAYS_ON_NODE)
 }
 
-// StoppedUnstarted returns a copy, with the order to stop, of each fenced task that its node has yet
-// to start. Such a task may have run and been replaced since the view. Its node would start it a
-// second time, beside its successor.
+// StoppedUnstarted returns a copy, with the order to stop, of each fenced task that its node has
+// yet to start. Such a task may have run and been replaced since the view. Its node would start it
+// a second time, beside its successor.
 func (v *View) StoppedUnstarted() []*api.Task { return stoppedUnstarted(v.txn()) }
 
 func stoppedUnstarted(txn source) (stopped []*api.Task) {

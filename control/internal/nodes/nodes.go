@@ -17,6 +17,7 @@ import (
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/control/internal/core"
+	"warden/control/internal/fenced"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
 	"warden/control/internal/networks"
@@ -85,6 +86,9 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 			return c, err
 		}
 		c.Warnings = slices.Concat(c.Warnings, zone, addresses, role, networks.SubnetWarnings(v, now, n))
+		if r.Availability == api.Availability_AVAILABILITY_DRAIN || n.Leaves() {
+			c.Warnings = append(c.Warnings, fenced.Waits(v, v.TasksByNode(n.Id), s.Cluster.NodeStates)...)
+		}
 		if proto.Equal(now, n) {
 			c.Already = now.Meta
 		}
@@ -248,7 +252,8 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 		reply.Done = append(reply.Done, fmt.Sprintf("forgot the volumes of the node (%s): their data stays on that host",
 			namelist.Some(e.volumes, report.VolumesShown)))
 	}
-	reply.Todo = e.losses
+	e.writers = fenced.Waits(s.Seen(), s.Seen().TasksByNode(t.Id), s.Cluster.NodeStates)
+	reply.Todo = slices.Concat(e.losses, e.writers)
 	if s.Seen().Held() {
 		reply.Todo = append(reply.Todo,
 			"run `wardenctl swarm resume`: while the cluster is held, "+
@@ -345,6 +350,7 @@ type eviction struct {
 	kept    []string // the result of secretsLeft
 	volumes []string // names of the node's volumes, whose data it holds
 	losses  []string // one line for each service that loses volumes
+	writers []string // says which tasks exclusive services still wait for
 }
 
 func evict(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*eviction, error) {

@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/fenced"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/policy"
@@ -55,9 +56,9 @@ func confirmOff(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 
 // host is a node, removed or not, with what a confirmation would end.
 type host struct {
-	node   *api.Node
-	fenced []*api.Task
-	isOn   error // why the node may be running; nil if it is down or removed
+	node  *api.Node
+	tasks []*api.Task // the fenced ones
+	isOn  error       // why the node may be running; nil if it is down or removed
 }
 
 // awaited reports whether a confirmation is possible, and would change something.
@@ -65,7 +66,7 @@ func (h host) awaited() bool {
 	if h.isOn != nil {
 		return h.node.Strays == api.Strays_STRAYS_ON_FORMER_HOST
 	}
-	return len(h.fenced) > 0 || h.node.Strays != api.Strays_STRAYS_NONE
+	return len(h.tasks) > 0 || h.node.Strays != api.Strays_STRAYS_NONE
 }
 
 // effects says what the confirmation does.
@@ -76,11 +77,13 @@ func (h host) effects() (notes []string) {
 		return []string{"no exclusive service waits for node " + name + ", so nothing was recorded"}
 	case h.isOn != nil:
 		return []string{"exclusive services stop waiting for the host that was " + name + " before the restore. This node keeps its tasks"}
+	case h.node.Strays == api.Strays_STRAYS_ON_FORMER_HOST:
+		notes = append(notes, "exclusive services also stop waiting for the host that was "+name+" before the restore")
 	case h.node.Strays != api.Strays_STRAYS_NONE:
-		notes = append(notes, "exclusive services stop waiting for tasks that node "+name+" may have started after the backup")
+		notes = append(notes, "exclusive services stop waiting for tasks that node "+name+" may have started before a restore or a recovery")
 	}
 	var tasks []string
-	for _, t := range h.fenced {
+	for _, t := range h.tasks {
 		tasks = append(tasks, t.Name())
 	}
 	if slices.Sort(tasks); len(tasks) > 0 {
@@ -101,7 +104,7 @@ func findHost(s *core.Call, v *store.View, ref string) (host, error) {
 		}
 	}
 	for _, t := range removedAs(v, ref) {
-		found = append(found, host{&api.Node{Id: t.Id, Hostname: t.Hostname, Strays: t.Strays}, v.FencedByNode(t.Id), nil})
+		found = append(found, host{fenced.Host(v, t.Id), v.FencedByNode(t.Id), nil})
 	}
 	// A node can choose another node's ID as its name.
 	if i := slices.IndexFunc(found, func(h host) bool { return h.node.Id == ref }); i >= 0 {

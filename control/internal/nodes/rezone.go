@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/control/internal/fenced"
 	"warden/control/internal/lookup"
 	"warden/control/internal/volumes"
 	"warden/store"
@@ -21,6 +22,9 @@ func rezone(v *store.View, n *api.Node, zone string) (warnings []string, err err
 	case v.ApplyVersion() < warden.MovesVersion:
 		n.Zone = zone
 		return []string{"its tasks move to other nodes, and its certificate is renewed with the new zone"}, nil
+	}
+	if err := fenced.CheckMove(v, n); err != nil {
+		return nil, err
 	}
 	n.NextZone = zone // the store clears NextZone if the node is already in that zone
 	if zone == n.Zone {

@@ -9,6 +9,7 @@ import (
 	"warden/control/internal/guarded"
 	"warden/identity"
 	"warden/internal/namelist"
+	"warden/internal/placing/writerhint"
 	"warden/store"
 )
 
@@ -36,6 +37,9 @@ func firstSteps(v *store.View, e *eviction, compromised bool) (steps []string) {
 			names = append(names, n.Hostname)
 		}
 		steps = append(steps, "Check that these newer nodes are yours: "+namelist.Some(names, stepNames))
+	}
+	if len(e.writers) > 0 {
+		steps = append(steps, "Exclusive services wait for its host. "+writerhint.Removed(e.tombstone))
 	}
 	if len(e.losses) > 0 {
 		steps = append(steps, "Bring back the data of "+namelist.Plural(len(e.losses), "service", "services")+

@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/fenced"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/networks"
@@ -253,7 +254,17 @@ func RebalanceService(ctx context.Context, s *core.Call, r *api.ReferenceRequest
 
 // RemoveService removes a service. Its tasks are shut down and removed by the orchestrator.
 func RemoveService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	return s.Remove(ctx, r.Reference)
+	before := s.Seen()
+	reply, err := s.Remove(ctx, r.Reference)
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, lostWriters(s, before.PresentByService(reply.Id))...)
+	}
+	return reply, err
+}
+
+// lostWriters says what the fenced ones of the tasks need, if their nodes are down or removed.
+func lostWriters(s *core.Call, tasks []*api.Task) []string {
+	return fenced.Waits(s.Seen(), tasks, func(ids []string) []*api.NodeState { return s.Cluster.NodeStates(ids) })
 }
 
 // addWarnings adds the warnings about a service's spec to the reply of a call that has changed the
@@ -262,6 +273,7 @@ func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
 	if r := *reply; r != nil {
 		v := s.Seen()
 		r.Warnings = slices.Concat(r.Warnings, secrets.StolenPins(v, v.Service(r.Id)), volumes.ElsewhereWarnings(before, v.Service(r.Id)),
+			lostWriters(s, v.PresentByService(r.Id)),
 			renewal.Suspension(before.Service(r.Id), v.Service(r.Id), time.Now()),
 			specrule.WriterWarnings(v.Service(r.Id).GetSpec(), before.Service(r.Id).GetSpec(), v.ApplyVersion()),
 			audienceWarnings(v.Cluster(), v.Service(r.Id).GetSpec(), before.Service(r.Id).GetSpec()),

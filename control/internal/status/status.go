@@ -13,6 +13,7 @@ import (
 	"warden/control/internal/authority"
 	"warden/control/internal/cluster"
 	"warden/control/internal/core"
+	"warden/control/internal/fenced"
 	"warden/control/internal/networks"
 	"warden/control/internal/nodes"
 	"warden/control/internal/renewal"
@@ -139,6 +140,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	}
 	r.Add(finding.Upgrading, oldManagers(v))
 	r.Join(networks.Faults(v, r.Nodes, now), networks.MissingBridges(v))
+	r.Join(fenced.Findings(v, r.Nodes, now))
 	reportTasks(r, v, now)
 	r.Join(pausedUpdates(v), networks.UnansweredPorts(v), silentServers(v, visible, r.Nodes), farFromWorkers(v))
 	r.Add(finding.SharedRoot, sharedRoots(v))

@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/fenced"
 	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/internal/access/actorname"
@@ -82,17 +83,36 @@ func (j *job) holding(volumes []*api.Volume, work func(*hold) error) error {
 			}
 		}
 	})
-	var user *api.Task
-	if !j.poll(warden.StopGraceMax+time.Minute, func(v *store.View) bool {
-		user = nil
-		for _, volume := range volumes {
-			user = cmp.Or(append(v.TasksByVolume(store.VolumeID(volume.NodeId, volume.Name)), user)...)
-		}
-		return user == nil
-	}) {
-		return warden.Errorf(warden.CodeTimeout, "", "task %s has not stopped", user.Name())
+	if err := j.awaitStop(volumes); err != nil {
+		return err
 	}
 	return work(h)
+}
+
+// awaitStop waits until no task uses the volumes. It gives up if the node of a fenced task is lost
+// meanwhile, because nothing ends that task by itself.
+func (j *job) awaitStop(volumes []*api.Volume) error {
+	statesOf := func(ids []string) []*api.NodeState {
+		states, _ := j.StatesOf(j.ctx, ids) // Without a leader, this manager's own view has to do.
+		return states
+	}
+	var users []*api.Task
+	var waits []string
+	j.poll(warden.StopGraceMax+time.Minute, func(v *store.View) bool {
+		users = nil
+		for _, volume := range volumes {
+			users = append(users, v.TasksByVolume(store.VolumeID(volume.NodeId, volume.Name))...)
+		}
+		waits = fenced.Waits(v, users, statesOf)
+		return len(users) == 0 || len(waits) > 0
+	})
+	switch {
+	case len(waits) > 0:
+		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the node was lost before its task had stopped"), waits[0])
+	case len(users) > 0:
+		return warden.Errorf(warden.CodeTimeout, "", "task %s has not stopped", users[0].Name())
+	}
+	return nil
 }
 
 // renew starts the hold's lease again. Errors: CodeConflict if a volume has lost the hold.
@@ -139,6 +159,10 @@ func checkStop(v *store.View, volume *api.Volume, home *api.Node) error {
 			return warden.Hint(warden.Errorf(warden.CodeNoFit, "", "task %s could not start again on node %s: %s",
 				t.Name(), home.Hostname, disk.Text()),
 				"make room on the node; a backup also works with --live")
+		default:
+			if err := fenced.CheckRestart(v, t); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -251,6 +251,10 @@ func (j *job) checkFit(v *store.View, s *api.Service, to *api.Node) error {
 	trial.Id = warden.NewID()
 	trial.Spec.Task.Mounts = slices.DeleteFunc(trial.Spec.Task.Mounts,
 		func(m *api.Mount) bool { return m.Type == api.MountType_MOUNT_TYPE_VOLUME })
+	// The move stops the present task, so an exclusive service need not wait for that writer.
+	for _, m := range trial.Spec.Task.Mounts {
+		m.ReadOnly = m.ReadOnly || (trial.Spec.Task.Exclusive && m.Type == api.MountType_MOUNT_TYPE_BIND)
+	}
 	why := ""
 	for _, n := range j.Explain(v, func(id string) api.Liveness { return known[id].GetLiveness() }, trial) {
 		// An affinity may name a task that is about to move too.

@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/fenced"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
@@ -189,6 +190,9 @@ func mayRemoveVolume(s *core.Call, v *store.View, op string, volume *api.Volume,
 	silent := warden.Errorf(warden.CodeInUse, op, "node %s, which has the data, does not answer", node.Hostname)
 	if away && !force && volumerule.Autolocks(v.Whole().Cluster(), node) {
 		return false, warden.Hint(silent, volumehint.Unlock)
+	}
+	if waits := fenced.Waits(v, v.TasksByVolume(volume.Id), s.Cluster.NodeStates); len(waits) > 0 {
+		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "a task of an exclusive service may still use it"), waits[0])
 	}
 	// The store gives absent tasks up, and the check of the node below makes that need force.
 	if tasks := v.TasksByVolume(volume.Id); slices.ContainsFunc(tasks, func(t *api.Task) bool { return !t.Absent() }) {

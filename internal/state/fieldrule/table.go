@@ -1116,6 +1116,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Sensitive | Ignored | Uninspected, Since: 13}
 	case "warden.v1.TaskStatus.reloading":
 		return Rule{words: Private | Ignored, Since: 15}
+	case "warden.v1.TaskStatus.lease_ended":
+		return Rule{words: Private | Ignored | Uninspected, Since: 15}
 	case "warden.v1.Task.id":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.Task.meta":

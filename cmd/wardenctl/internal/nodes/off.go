@@ -25,12 +25,15 @@ Warden cannot check your word. If the host still runs, two tasks write to one fo
 off first, or see in its console that it is off. A stopped daemon, a locked manager and a suspended machine do not count as off.
 At a terminal, the command asks first, unless you pass --yes.
 
+The host of a removed node also counts as off if "wardenctl status" on that host shows that it is evicted, or once you have run
+"wardenctl swarm leave --force" there.
+
 The host may start again later. To keep a service from needing this command, give it --exclusive-lease.
 
 # After a restore
 A restored cluster does not know the tasks that were started after the backup. Exclusive services therefore also wait for each
 node that has not reported since, and for the host whose place the new manager took. Confirm that host under the new manager's
-name. The manager keeps its own tasks.`,
+name. The manager keeps its own tasks. After "warden recover", the same holds for the managers that it has removed.`,
 		Example: "  wardenctl node confirm-off worker-2",
 		Args:    opt.Takes(1, -1), ValidArgsFunction: c.Names(api.Kind_KIND_NODE),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
@@ -57,5 +60,5 @@ name. The manager keeps its own tasks.`,
 func askWhetherOff(ctx context.Context, c *cli.Run, hosts []string) error {
 	defer c.Signing.Deadline.Pause()()
 	return c.Confirm(ctx, "If a host still runs, two tasks write to one folder, which can destroy its data.\n"+
-		"Have you seen that the power of "+ui.Clean(strings.Join(hosts, ", "))+" is off?")
+		"Have you seen that these hosts are off, or have left the cluster: "+ui.Clean(strings.Join(hosts, ", "))+"?")
 }

@@ -199,7 +199,8 @@ func awaitGone(ctx context.Context, a *await.Flags, d *cli.Daemon, stacks, servi
 			shown.Show([]string{ui.Clean(state)})
 		}
 		if err := w.Pause(max(await.PollPeriod, 4*time.Since(began)), gained, "waiting for stack "+strings.Join(stacks, ", "), state,
-			"the stack was removed; a task stops within its grace period, unless its node is down: see `wardenctl node ls`"); err != nil {
+			"the stack was removed; a task stops within its grace period, unless its node is down: see `wardenctl node ls`. "+
+				"`wardenctl status` says how to give up the task of an exclusive service"); err != nil {
 			return err
 		}
 	}
