@@ -211,21 +211,33 @@ func (b *Bed) MTU(bytes int, hosts ...*Host) {
 
 // KillPart ends by SIGKILL the processes of the host that the daemon runs beside itself, from the
 // same program, with that hidden verb.
-func (h *Host) KillPart(verb string) {
+func (h *Host) KillPart(verb string) { h.b.t.Helper(); h.SignalPart(verb, syscall.SIGKILL) }
+
+// SignalPart is like KillPart, with any signal.
+func (h *Host) SignalPart(verb string, s syscall.Signal) {
 	h.b.t.Helper()
-	h.b.note("kill %s of %s", verb, h.Name)
-	killed := 0
-	found, _ := filepath.Glob(filepath.Join(h.Root(), "proc/[0-9]*/cmdline"))
-	for _, path := range found {
-		if b, err := os.ReadFile(path); err == nil && strings.HasPrefix(string(b), "warden\x00"+verb+"\x00") {
-			if _, err := h.Run("kill", "-KILL", filepath.Base(filepath.Dir(path))); err == nil {
-				killed++
-			}
+	h.b.note("%s to %s of %s", s, verb, h.Name)
+	reached := 0
+	for _, pid := range h.Processes("warden\x00" + verb + "\x00") {
+		if _, err := h.Run("kill", fmt.Sprintf("-%d", s), pid); err == nil {
+			reached++
 		}
 	}
-	if killed == 0 {
+	if reached == 0 {
 		h.b.t.Fatalf("%s runs no %s", h.Name, verb)
 	}
+}
+
+// Processes returns the IDs, in the host, of the processes whose command line begins with prefix.
+// A zero byte ends each argument.
+func (h *Host) Processes(prefix string) (pids []string) {
+	found, _ := filepath.Glob(filepath.Join(h.Root(), "proc/[0-9]*/cmdline"))
+	for _, path := range found {
+		if b, err := os.ReadFile(path); err == nil && strings.HasPrefix(string(b), prefix) {
+			pids = append(pids, filepath.Base(filepath.Dir(path)))
+		}
+	}
+	return pids
 }
 
 // FlushRules removes all rules of the host's packet filter, those of the daemon and of a Docker
