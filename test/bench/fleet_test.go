@@ -30,6 +30,7 @@ import (
 	"warden/door"
 	"warden/executor"
 	"warden/internal/collector"
+	"warden/internal/running/lease"
 	"warden/join"
 	"warden/peers"
 	"warden/test/leaktest"
@@ -426,7 +427,7 @@ func (e *noop) SecretMounts() string                           { return "detache
 func (x *noop) Ability(string) (a executor.Ability, able bool) { return a, false }
 
 func (e *noop) Start(_ context.Context, s executor.Spec) (executor.Task, error) {
-	t := &task{e: e, id: s.TaskID, had: map[string]bool{}, ended: make(chan struct{})}
+	t := &task{e: e, id: s.TaskID, had: map[string]bool{}, ended: make(chan struct{}), lease: s.Lease}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, f := range s.Secrets {
@@ -458,6 +459,7 @@ type task struct {
 	ended chan struct{}
 	value string          // sum of what Refresh brought last; guarded by node.mu, as had
 	had   map[string]bool // sums of all values
+	lease *lease.Lease    // nil without one; nothing enforces it
 
 	identity executor.IdentityFiles // what RenewIdentity brought last; guarded by node.mu
 	token    string                 // see Nodes.Renewed; guarded by node.mu
