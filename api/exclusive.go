@@ -53,6 +53,13 @@ func (t *Task) CommonFolder(other *Task) string {
 // Writes reports whether the task mounts the named volume, and can write to it.
 func (t *Task) Writes(volume string) bool { return t.HasVolume(volume) && !t.OnlyReads(volume) }
 
+// BecomesExclusive reports whether the service is exclusive, and its Fallback is not. A failed
+// update then does not go back by itself, because the earlier tasks would wait for no writer.
+func (s *Service) BecomesExclusive() bool {
+	earlier := s.Fallback()
+	return s.GetSpec().GetTask().GetExclusive() && earlier != nil && !earlier.GetSpec().GetTask().GetExclusive()
+}
+
 // CheckExclusive refuses settings about writers that contradict each other. Errors: CodeInvalid.
 func (s *ServiceSpec) CheckExclusive() error {
 	refuse := func(why, hint string) error {

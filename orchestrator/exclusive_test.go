@@ -186,6 +186,22 @@ func TestFencedTaskEndsWithItsNodesWord(t *testing.T) {
 	b.want(db, "1:assigned@b 1:orphaned@a")
 }
 
+func TestRebalanceAwaitsTheWriter(t *testing.T) {
+	b, _ := exclusiveBed(t, "a")
+	db, web := b.service("db", 1, exclusive, onSharedFolder), b.service("web", 3)
+	b.settle()
+	b.runAll(db)
+	b.runAll(web)
+	b.pass(time.Minute)
+	b.current("b", warden.ApplyVersion, "process")
+	b.rebalance(db)
+	b.pass(time.Second)
+	b.want(db, "1:pending 1:running!@a")
+	b.stopAll(db)
+	b.pass(time.Second)
+	b.wantHosts(db, "b")
+}
+
 func TestServiceThatBecomesExclusiveAwaitsItsOldTasks(t *testing.T) {
 	b, db, a := oneWriter(t, onSharedFolder)
 	b.changeService(db, exclusive)

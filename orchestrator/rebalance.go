@@ -87,9 +87,10 @@ func (c *cluster) others(w *want) (nodes []string, tasks []*api.Task) {
 	return nodes, tasks
 }
 
-// settle assigns the slot's new task to the node that rebalance has chosen, if any.
+// settle assigns the slot's new task to the node that rebalance has chosen, if any. A task that
+// must wait for the end of its predecessor is left to the scheduler.
 func (x *slot) settle(now int64) {
-	if x.to != "" {
+	if x.to != "" && !x.current.GetSpec().NeedsFence() {
 		x.current.NodeId, x.current.Status = x.to, &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED, TimeNs: now}
 	}
 }

@@ -52,6 +52,9 @@ func (r *reconciler) judge(w *want, slots []slot) {
 		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_ROLLBACK_PAUSED, Message: r.whyFailed(why)})
 		// The old versions have just failed too, so the next task may be a trial.
 		w.retries, w.trial = r.cluster.retries(w.service, api.UpdateState_UPDATE_ROLLBACK_PAUSED)
+	case w.service.BecomesExclusive() && !status.GetRebalances():
+		const stays = "; new tasks keep this version, because the earlier version is not exclusive"
+		r.advance(w, &api.AdvanceUpdate{State: api.UpdateState_UPDATE_PAUSED, Message: r.whyFailed(why) + stays})
 	case works == nil || !api.Changed(w.spec, works):
 		// No old task needs protection, as in a new service. An update that has lost its way back
 		// pauses all the same, because its failure would otherwise go unreported.
@@ -289,12 +292,13 @@ func (c *cluster) previous(s *api.Service) *api.TaskSpec {
 }
 
 // fallback returns the last task spec of the service that worked, with the versions of secrets and
-// configs that it had then. It returns nil if there is no such spec. Files that are replaced in
-// place get their current version, because they are not part of an update.
+// configs that it had then. It returns nil if there is no such spec, or if that spec would end the
+// service's exclusivity. Files that are replaced in place get their current version, because they
+// are not part of an update.
 func (c *cluster) fallback(s *api.Service) *api.TaskSpec {
 	p := s.Fallback()
 	refs := p.GetSpec().GetTask().Files()
-	if p == nil || len(refs) != len(p.GetSecretVersions()) {
+	if p == nil || s.BecomesExclusive() || len(refs) != len(p.GetSecretVersions()) {
 		return nil
 	}
 	if len(refs) == 0 {
@@ -322,7 +326,8 @@ func (c *cluster) fallback(s *api.Service) *api.TaskSpec {
 //
 // roll also waits until the first new tasks have run for the monitor period, and for the update's
 // delay after the latest new task came up. With parallelism 0, it replaces all tasks at once. A
-// paused update replaces none. roll pauses the update if the zone forbids the new spec.
+// paused update replaces none. roll pauses the update if the zone forbids the new spec. A task that
+// keeps a new exclusive task from its folder is replaced out of turn (see blockers).
 //
 // vacated is the number of slots whose tasks the brake holds. They count as down, unless the update
 // replaces a value of a secret. The old value may be stolen or about to expire, and the next round
@@ -397,6 +402,13 @@ func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 		room = 0
 	} else if room == 0 && next > r.in.Now {
 		r.wake(w.service, next)
+	}
+	if blockers := w.blockers(used, older); len(blockers) > 0 {
+		for _, x := range blockers {
+			r.replace(w, x, updated)
+		}
+		r.rolling[w.service.GetId()] = true
+		return
 	}
 	begin := r.beside(w, used, min(room, len(older)))
 	for _, x := range older[:min(room, len(older))] {

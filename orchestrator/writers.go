@@ -74,12 +74,13 @@ func (c *cluster) findWriters(tasks []*api.Task, volumes volumes) *writers {
 // note records what the other task, whose service has the name of t's service, may write to.
 func (w *writers) note(t, other *api.Task) {
 	id := t.GetServiceId()
-	isNamesake := other.GetSpec().NeedsFence() && other.GetSpec().GetZone() == t.GetSpec().GetZone()
-	if !other.Holds() || other.GetServiceId() != id && !isNamesake {
+	isShared := other.GetSpec().SharedFolder() != ""
+	isRival := other.GetServiceId() == id || (isShared && other.GetSpec().GetZone() == t.GetSpec().GetZone())
+	if !other.Holds() || !isRival {
 		return
 	}
 	// Of several writers, the reason names the same one in each pass.
-	if old := w.shared[id]; other.GetSpec().SharedFolder() != "" && (old == nil || other.GetId() < old.GetId()) {
+	if old := w.shared[id]; isShared && (old == nil || other.GetId() < old.GetId()) {
 		w.shared[id] = other
 	}
 	for _, key := range writtenVolumes(other) {
@@ -176,6 +177,34 @@ func (w *writers) claim(t *api.Task, nodeID string) bool {
 		w.local[key] = append(w.local[key], nodeID)
 	}
 	return true
+}
+
+// blockers returns those of the older slots whose task is not exclusive yet, and writes to the
+// folder of a waiting task. An update that replaced one slot at a time would wait for them for
+// ever.
+func (w *want) blockers(used, older []*slot) (blockers []*slot) {
+	if !w.spec.GetExclusive() {
+		return nil
+	}
+	var claimants []*api.Task
+	for _, x := range used {
+		if !waiting(x.current) {
+			continue
+		}
+		// The task returns to its volumes, which are where the slot's last task ran.
+		t := api.Shallow(x.current)
+		if len(x.past) > 0 {
+			t.NodeId = slices.MinFunc(x.past, newest).GetNodeId()
+		}
+		claimants = append(claimants, t)
+	}
+	for _, x := range older {
+		sharesFolder := func(t *api.Task) bool { return x.current.CommonFolder(t) != "" }
+		if !x.current.GetSpec().GetExclusive() && slices.ContainsFunc(claimants, sharesFolder) {
+			blockers = append(blockers, x)
+		}
+	}
+	return blockers
 }
 
 // strayHost is a node, removed or not, that may run tasks which the cluster does not know.

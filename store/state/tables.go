@@ -40,7 +40,7 @@ const (
 	byPort    = "port"   // services by published port; see portKey
 	byBars    = "bars"   // services with anti-affinities, all under the key yes
 	byVolume  = "volume" // tasks by the IDs of the volumes that they hold
-	byWriter  = "writer" // exclusive tasks that may write to shared storage; see writerKey
+	byWriter  = "writer" // tasks that may write to a share or a bind mount; see writerKey
 
 	byRounds    = "rounds"   // jobs with rounds, all under the key yes
 	byStolen    = "stolen"   // exposures with a theft, all under the key yes
@@ -171,7 +171,7 @@ func newSchema() [][]*index {
 		many(bySecret, func(o any) []string { return secretIDs(o.(*api.Task).GetSpec()) }),
 		many(byVolume, func(o any) []string { return volumeIDs(o.(*api.Task)) }),
 		one(byWriter, func(o any) string {
-			if t := o.(*api.Task); t.Holds() && t.GetSpec().NeedsFence() {
+			if t := o.(*api.Task); t.Holds() && t.GetSpec().SharedFolder() != "" {
 				return writerKey(t)
 			}
 			return ""

@@ -121,7 +121,7 @@ func keepsOldTasks(v *store.View, sv *api.Service) bool {
 // the secret has a newer one. The update must be paused.
 func (t thefts) retried(sv *api.Service) (found finding.List) {
 	status, back := sv.UpdateStatus, sv.Fallback()
-	if status.Rebalances || status.Retries.GetNoWayBack() {
+	if status.Rebalances || status.Retries.GetNoWayBack() || sv.BecomesExclusive() {
 		return nil
 	}
 	versions := back.GetSecretVersions()
