@@ -14,6 +14,7 @@ import (
 	"warden/api"
 	"warden/identity"
 	"warden/internal/clients/finding"
+	"warden/policy"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -127,6 +128,20 @@ func TestAnUnreadBundleIsNamedBeforeAndAfterTheSwitch(t *testing.T) {
 	w.finishRotation()
 	wantText(t, "afterwards", w.aboutCache("vic"), "signs already", "svid-stale")
 	wantText(t, "the list after an ordinary rotation", w.stolen("ada"), "!workload CA")
+}
+
+// The state's time stands still between two commands, so it cannot tell that a grant has ended.
+func TestAnEndedGrantMakesNoServiceDeployable(t *testing.T) {
+	w := newIdentified(t, func(*api.Service, []*api.Task) {})
+	w.expose()
+	end := time.Now().Add(2 * time.Second)
+	grants := append(typedGrants("observer:pci"), &api.Grant{Role: policy.Admin, EndsNs: end.UnixNano()})
+	w.must("ada", "UpdateOperator", &api.UpdateOperatorRequest{Reference: "olga", Grants: grants})
+	time.Sleep(time.Until(end))
+	st := w.must("olga", "IdentityStatus", &api.IdentityStatusRequest{}).(*api.IdentityStatusReply)
+	if len(st.Services) != 1 || st.Services[0].Deployable {
+		t.Errorf("IdentityStatus = %v, want one service that olga may not deploy", st.Services)
+	}
 }
 
 func TestWhoSeesTheOutputOfAReloadCommand(t *testing.T) {

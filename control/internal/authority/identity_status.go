@@ -67,7 +67,7 @@ func serviceIdentities(s *core.Call, v *store.View, now time.Time) (all []*api.S
 		all = append(all, &api.ServiceIdentity{Id: f.id, Name: f.name, Exposed: uint32(len(f.exposed)),
 			BundleUnread: uint32(len(f.bundleUnread)), Awaited: uint32(len(f.awaited)), Unset: uint32(len(f.unset)),
 			Obstacle: f.obstacle(v, now), Restartable: firstfiles.Restartable(f.service),
-			Deployable: f.service != nil && v.Authorise(s.Actor, []*api.Operation{store.Delete(f.service)}) == nil})
+			Deployable: f.service != nil && s.Authorise(v, store.Delete(f.service)) == nil})
 	}
 	return all
 }
