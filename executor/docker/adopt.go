@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/internal/netshare"
 	"warden/executor/internal/nextdir"
 	"warden/internal/durable"
 )
@@ -147,6 +148,9 @@ func (e *Executor) discard(ctx context.Context, id string) error {
 	}
 	if len(containers) > 0 {
 		e.logger.Info("removed the container of an unfinished start", "task_id", id)
+	}
+	if err := netshare.AwaitWrites(ctx, e.taskDir(id)); err != nil {
+		return err
 	}
 	return e.wipeDir(id)
 }

@@ -31,7 +31,7 @@ func (e *Executor) mountShares(ctx context.Context, g *gateConn, spec executor.S
 	if link, err = netshare.Mount(ctx, e.gate.self, e.taskDir(spec.TaskID), spec, ids); err != nil {
 		return nil, nil, err
 	}
-	if err := netshare.Follow(link, g.pid); err != nil {
+	if err := netshare.Follow(link, g.pid, e.taskDir(spec.TaskID)); err != nil {
 		link.Close()
 		return nil, nil, err
 	}

@@ -22,6 +22,7 @@ import (
 	"warden/executor/health"
 	"warden/executor/internal/gate"
 	"warden/executor/internal/meter"
+	"warden/executor/internal/netshare"
 	"warden/executor/internal/nextdir"
 	"warden/executor/internal/runner"
 	"warden/executor/refresh"
@@ -266,9 +267,12 @@ func (t *task) protect(pid int) {
 	}
 }
 
-// Wait blocks until the task has ended and returns its exit status.
+// Wait blocks until the task has ended and can write to no share, and returns its exit status.
 func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	if err := executor.Await(ctx, t.done); err != nil {
+		return executor.Exit{}, err
+	}
+	if err := netshare.AwaitWrites(ctx, t.e.taskDir(t.id)); err != nil {
 		return executor.Exit{}, err
 	}
 	return t.exit, nil

@@ -449,6 +449,10 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		if err == nil {
 			return
 		}
+		// A start that fails may have written to a share. The mounter waits for the end of the
+		// link.
+		j.shares.Close()
+		_ = netshare.AwaitWrites(context.WithoutCancel(ctx), j.Dir)
 		if wipeErr := t.wipe(); wipeErr != nil {
 			e.logger.Warn("failed to delete a task's directory", "task_id", t.id, "error", wipeErr)
 		}

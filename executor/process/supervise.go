@@ -227,7 +227,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "starting the task's init", err)
 	}
-	if err := cmp.Or(netshare.Follow(shares, s.init.Process.Pid), s.joinNetns()); err != nil {
+	if err := cmp.Or(netshare.Follow(shares, s.init.Process.Pid, s.job.Dir), s.joinNetns()); err != nil {
 		return err
 	}
 	// Raise init's oom_score_adj until the program has inherited it. The OOM killer then prefers

@@ -16,6 +16,7 @@ import (
 	"warden/executor"
 	"warden/executor/health"
 	"warden/executor/internal/meter"
+	"warden/executor/internal/netshare"
 	"warden/executor/internal/nextdir"
 	"warden/executor/refresh"
 	"warden/internal/chans"
@@ -141,9 +142,12 @@ func (t *task) died(why string, interrupted bool) {
 	_ = writeJSON(t.dir, exitFile, t.exit)
 }
 
-// Wait blocks until the task has ended and returns its exit status.
+// Wait blocks until the task has ended and can write to no share, and returns its exit status.
 func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 	if err := executor.Await(ctx, t.done); err != nil {
+		return executor.Exit{}, err
+	}
+	if err := netshare.AwaitWrites(ctx, t.dir); err != nil {
 		return executor.Exit{}, err
 	}
 	return t.exit, nil

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -21,10 +21,11 @@ import (
 
 // mounted is a share that the mounter has mounted. Both mounts are detached.
 type mounted struct {
-	server string
-	target string
-	tree   *os.File // for the task
-	root   *os.File // for the mounter
+	server  string
+	address netip.AddrPort
+	target  string
+	tree    *os.File // for the task
+	root    *os.File // for the mounter
 }
 
 // attributes maps the options that belong to a mount, not to its file system.
@@ -110,7 +111,7 @@ func mount(r request, password []byte) (*mounted, error) {
 		return nil, os.NewSyscallError("fsmount", err)
 	}
 	defer unix.Close(whole)
-	m := &mounted{server: r.Share.Server, target: r.Target}
+	m := &mounted{server: r.Share.Server, address: netip.AddrPortFrom(r.Addr, portOf(r.Share)), target: r.Target}
 	return m, privately(whole, func() (err error) {
 		if err := checkTLS(r.Share); err != nil {
 			return err
@@ -186,28 +187,3 @@ func clone(mount int, folder string) (*os.File, error) {
 
 // ask makes a call that the kernel never answers from its cache, and may wait for ever.
 func (m *mounted) ask() error { return unix.Fstatfs(int(m.root.Fd()), new(unix.Statfs_t)) }
-
-// sync writes the data that the task has left in the cache, such as that of mapped files. The last
-// unmount would do that too, but nothing could cancel it.
-func (m *mounted) sync() {
-	if dir, err := unix.Openat(int(m.root.Fd()), ".", unix.O_RDONLY|unix.O_CLOEXEC, 0); err == nil {
-		_ = unix.Syncfs(dir)
-		unix.Close(dir)
-	}
-}
-
-// abort makes all calls that wait for the share's server fail, until done is closed. The unmount
-// itself always fails, because the mounter has the mount open.
-func (m *mounted) abort(done <-chan struct{}) {
-	// without it, the task ends when the server is back
-	_ = privately(int(m.root.Fd()), func() error {
-		for {
-			_ = unix.Unmount(point, unix.MNT_FORCE)
-			select {
-			case <-done:
-				return nil
-			case <-time.After(50 * time.Millisecond):
-			}
-		}
-	})
-}

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
-	"warden/internal/chans"
 	"warden/internal/privilege"
 	"warden/internal/seccomp"
 )
@@ -62,6 +62,7 @@ func runMounter(link *os.File) error {
 			return err
 		}
 	}
+	diag, _ := netlink.Dial(unix.NETLINK_SOCK_DIAG, nil) // nil if the kernel has no sock_diag
 	if err := restrict(); err != nil {
 		return errors.Join(err, send(link, []byte("dropping privileges: "+err.Error()), nil))
 	}
@@ -75,6 +76,11 @@ func runMounter(link *os.File) error {
 	if err != nil { // the start has failed before anything used the shares
 		return err
 	}
+	_, lock, err := receive(link, make([]byte, messageMax))
+	if err != nil {
+		return err
+	}
+	defer lock.Close() // before the last unmount, which may wait for the server
 	w := newWatch(r.Dir)
 	for _, m := range all {
 		w.add(m.server, m.ask)
@@ -94,7 +100,7 @@ func runMounter(link *os.File) error {
 	}()
 	var releasing sync.WaitGroup
 	for _, m := range all {
-		releasing.Go(func() { m.release(gone) })
+		releasing.Go(func() { m.release(gone, r.Dir, diag) })
 	}
 	releasing.Wait()
 	return nil
@@ -107,10 +113,11 @@ func restrict() error {
 		unix.SYS_SENDMSG, unix.SYS_RECVMSG, unix.SYS_GETSOCKOPT, // the link
 		// notes and /proc
 		unix.SYS_OPENAT, unix.SYS_FSTAT, unix.SYS_NEWFSTATAT, unix.SYS_GETDENTS64, unix.SYS_RENAMEAT,
-		unix.SYS_FSTATFS, unix.SYS_SYNCFS, // ask and sync
+		unix.SYS_FSTATFS, unix.SYS_SYNCFS, unix.SYS_FSPICK, unix.SYS_FSCONFIG, // ask and sync
 		unix.SYS_UNSHARE, unix.SYS_MOUNT, unix.SYS_MOVE_MOUNT, unix.SYS_UMOUNT2), // abort
 		unix.CAP_SYS_ADMIN,    // abort
 		unix.CAP_DAC_OVERRIDE, // sync opens a share that belongs to the task's user
+		unix.CAP_NET_ADMIN,    // resetStalled
 		unix.CAP_SYS_PTRACE)   // isEnding, if /proc has the option hidepid
 }
 
@@ -160,36 +167,4 @@ func isEnding(pid string) bool {
 		}
 	}
 	return true
-}
-
-// release returns when gone is closed and the share has no unwritten data. Whenever the server has
-// been silent for silenceMax, release cancels the calls that wait for it.
-func (m *mounted) release(gone <-chan struct{}) {
-	synced := make(chan struct{})
-	go func() { // ends when the server has answered, or the calls are cancelled
-		defer close(synced)
-		<-gone
-		m.sync()
-	}()
-	abortIfSilent(synced, m.ask, m.abort)
-}
-
-// abortIfSilent returns when done is closed. Until then, it calls abort whenever ask has got no
-// answer for silenceMax.
-func abortIfSilent(done <-chan struct{}, ask func() error, abort func(done <-chan struct{})) {
-	for !chans.IsClosed(done) {
-		answered := make(chan struct{})
-		go func() { // ends when the server has answered, or the call is cancelled
-			if isAnswer(ask()) {
-				time.Sleep(time.Second)
-				close(answered)
-			}
-		}()
-		select {
-		case <-done:
-		case <-answered:
-		case <-time.After(silenceMax):
-			abort(done)
-		}
-	}
 }

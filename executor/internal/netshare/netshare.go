@@ -3,12 +3,14 @@
 // A process of its own, the mounter, mounts a task's shares and lives as long as the task. It makes
 // every call that waits for a server, including the last unmount, so the daemon can always walk
 // away from it. A killed process stays in the kernel until the server has taken its writes. If the
-// server is silent, the mounter cancels these writes, so that the task can end. While the task
+// server is silent, or the task's lease has ended, the mounter cancels these writes. While the task
 // runs, the mounter names silent servers in a file, which this daemon or the next one reads.
 //
 // Invariants:
 //   - A share has no path on the node. No cleanup can reach its files, and the kernel unmounts it
 //     when the task and its mounter have ended, whatever became of the daemon.
+//   - An executor reports the end of a task only after AwaitWrites, so that the task's replacement
+//     gets no late writes.
 //   - Each mount has its own cache, and with CIFS its own connection and session.
 //   - A share is mounted only from an address that the zone's egress list allows.
 //   - A task never gets an unencrypted mount of a share that asks for TLS.
@@ -51,6 +53,7 @@ const mountTime = 30 * time.Second
 //	daemon: a request without a share, with the task's directory
 //	mounter: for each share, sorted by target, the target with the detached mount; or an error
 //	daemon or supervisor: the PID of the task's process 1, with its pidfd
+//	daemon or supervisor: the task's directory, open and locked
 const messageMax = 64 << 10
 
 // request asks the mounter to mount a share.
@@ -207,19 +210,34 @@ func Tree(link *os.File, source *mounts.Source, ids mounts.IDs) (*os.File, error
 	return tree, warden.Recode(warden.CodeInternal, "mounting "+warden.Clip(source.Target), err)
 }
 
-// Follow tells the mounter at link that pid is the task's process 1. It does nothing if link is
-// nil. Errors: CodeInternal.
-func Follow(link *os.File, pid int) error {
+// Follow tells the mounter at link that pid is the task's process 1, and hands it the lock on the
+// task's directory. It does nothing if link is nil. Errors: CodeInternal.
+func Follow(link *os.File, pid int, dir string) error {
 	if link == nil {
 		return nil
 	}
-	fd, err := unix.PidfdOpen(pid, 0)
-	if err == nil {
-		pidfd := os.NewFile(uintptr(fd), "pidfd")
-		defer pidfd.Close()
-		err = send(link, []byte(strconv.Itoa(pid)), pidfd)
+	return warden.Recode(warden.CodeInternal, "naming the task to the keeper of its shares", follow(link, pid, dir))
+}
+
+func follow(link *os.File, pid int, dir string) error {
+	lock, err := os.Open(dir)
+	if err != nil {
+		return err
 	}
-	return warden.Recode(warden.CodeInternal, "naming the task to the keeper of its shares", err)
+	defer lock.Close()
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return os.NewSyscallError("flock", err)
+	}
+	fd, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return os.NewSyscallError("pidfd_open", err)
+	}
+	pidfd := os.NewFile(uintptr(fd), "pidfd")
+	defer pidfd.Close()
+	if err := send(link, []byte(strconv.Itoa(pid)), pidfd); err != nil {
+		return err
+	}
+	return send(link, []byte(dir), lock)
 }
 
 // send sends a message, with file unless that is nil.

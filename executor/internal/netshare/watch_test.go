@@ -56,12 +56,12 @@ func TestOnlySilenceCancelsWrites(t *testing.T) {
 	for answer, want := range map[error]bool{nil: false, unix.EACCES: false, unix.EPERM: false, unix.ENOENT: false, unix.ESTALE: false,
 		unix.EIO: true, unix.EHOSTDOWN: true} {
 		synctest.Test(t, func(t *testing.T) {
-			written, aborted := make(chan struct{}), false
+			written := make(chan struct{})
 			time.AfterFunc(3*silenceMax, func() { close(written) })
-			abortIfSilent(written, func() error { return answer }, func(done <-chan struct{}) { aborted = true; <-done })
-			if aborted != want {
-				t.Errorf("abortIfSilent(calls that return %v) aborts = %t, want %t", answer, aborted, want)
+			if got := mustAbort(written, func() error { return answer }, t.TempDir()); got != want {
+				t.Errorf("mustAbort(calls that return %v) = %t, want %t", answer, got, want)
 			}
+			<-written
 			time.Sleep(time.Second) // for the last question
 		})
 	}
