@@ -66,8 +66,9 @@ type nas struct {
 }
 
 // TestShares mounts NFS and CIFS shares under an egress list, moves a task with its share, and
-// takes the list's entries away. It then cuts the server off in an open zone. The long story also
-// has the server come back and the nodes depart, and repeats all on a Docker Engine.
+// takes the list's entries away. It then cuts the server off in an open zone, and has a database
+// fail over. The long story also has the server come back and the nodes depart, and repeats all but
+// the failover on a Docker Engine.
 func TestShares(t *testing.T) {
 	if os.Getenv(rpFilterVar) == "" {
 		t.Skip("runs inside the guest of TestStockKernel")
@@ -97,6 +98,7 @@ func newNAS(t *testing.T, shell ...string) *nas {
 	b.Form(s.hosts[:1], s.hosts[1:])
 	s.m.Ctl("node", "update", "--availability", "active", s.m.Name)
 	for _, h := range s.hosts {
+		s.run(h, "hostname", h.Name) // An NFSv4 server takes hosts with one name for one client.
 		if options != nil {
 			h.Import(shell[0], "/bin/busybox")
 		}
@@ -117,6 +119,10 @@ func (s *nas) tell() {
 	s.takesOptions()
 	s.unlistsServer()
 	s.hangs()
+	s.endsAfterWrites()
+	if s.shell[0] == "host" { // An engine keeps no lease.
+		s.failsOver()
+	}
 	if os.Getenv(longVar) != "" {
 		s.recovers()
 		s.departs()
