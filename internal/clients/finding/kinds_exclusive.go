@@ -2,10 +2,10 @@ package finding
 
 import "warden/policy"
 
-// These kinds are about the hosts that exclusive services wait for. They are no problems, because
-// TasksMissing is one as soon as a task waits.
+// These kinds are about the hosts that exclusive services wait for. None has the severity Problem,
+// because TasksMissing reports a problem as soon as a task waits.
 var (
-	confirmOff = asAdmin("Only if the host is really off, or two tasks write to one folder", "wardenctl node confirm-off $Node")
+	confirmOff = asAdmin("Once the host is really off, confirm that. A wrong confirmation lets two tasks write to one folder", "wardenctl node confirm-off $Node")
 
 	WriterLost = declare(Warning, "writer-lost", Kind{
 		Text:     "node $Host may still run these tasks of exclusive services, so no successor starts: $Tasks",
