@@ -1,19 +1,5 @@
 package agent
 
-import (
-	"context"
-	"slices"
-	"sync/atomic"
-	"time"
-
-	"google.golang.org/grpc"
-
-	"warden/api"
-	"warden/executor"
-	"warden/internal/chans"
-	"warden/internal/running/lease"
-)
-
 // claimFolders reports whether the task may start as far as other writers on this node are
 // concerned. An exclusive task then counts as a writer. Managers check the same, but may have given
 // up a task that still runs, and a guarded node trusts no manager. The caller holds Agent.mu.
@@ -30,7 +16,11 @@ func (t *task) claimFolders() bool {
 			continue
 		}
 		// An adopted task without a record may belong to any service.
-		if other.record == nil || other.record.GetServiceName() == t.record.GetServiceName() && t.record.CommonFolder(other.record) != "" {
+		if other.record == nil {
+			return false
+		}
+		sameService := other.record.GetServiceName() == t.record.GetServiceName()
+		if sameService && t.record.CommonFolder(other.record) != "" {
 			return false
 		}
 	}
@@ -49,107 +39,4 @@ func (s *session) hasNoStrays() bool {
 		}
 	}
 	return s.assigned.Complete
-}
-
-// awaitsLease reports whether the task has yet to get its first lease. The caller holds Agent.mu.
-func (t *task) awaitsLease() bool { return t.record.GetSpec().Lease() > 0 && t.lease == nil }
-
-// adoptedLease returns the lease of a task that an earlier daemon has started, or nil.
-func adoptedLease(t executor.Task) *lease.Lease {
-	if l, able := t.(executor.Leaseholder); able {
-		return l.Lease()
-	}
-	return nil
-}
-
-// leaseStream is a Watch stream that asks for renewals. While a task has a lease, each reply
-// carries a nonce. The nonce is the time of its making, so the node needs no list of them.
-type leaseStream struct {
-	grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]
-	a      *Agent
-	opened lease.Time
-	asked  atomic.Int64 // the newest nonce
-
-	renewal atomic.Pointer[api.LeaseRenewal] // the newest one that renewOn has not taken
-	news    chan struct{}                    // signals a renewal; capacity 1
-}
-
-func (a *Agent) askForLeases(stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) *leaseStream {
-	s := &leaseStream{BidiStreamingServer: stream, a: a, opened: lease.Now(), news: make(chan struct{}, 1)}
-	go s.renewOn(stream.Context()) // ends with the stream
-	return s
-}
-
-// Send adds a nonce to the reply, if a task needs one.
-func (s *leaseStream) Send(reply *api.WatchReply) error {
-	if s.a.hasLeases() {
-		reply.LeaseNonce = int64(lease.Now())
-		s.asked.Store(reply.LeaseNonce)
-	}
-	return s.BidiStreamingServer.Send(reply)
-}
-
-// take accepts a renewal, which may be nil, if this stream can have made its nonce. It does not
-// block, so a slow disk delays no heartbeat.
-func (s *leaseStream) take(r *api.LeaseRenewal) {
-	if nonce := r.GetNonce(); lease.Time(nonce) >= s.opened && nonce <= s.asked.Load() {
-		s.renewal.Store(r)
-		chans.Notify(s.news)
-	}
-}
-
-func (s *leaseStream) renewOn(ctx context.Context) {
-	for {
-		select {
-		case <-s.news:
-			s.a.renew(s.renewal.Swap(nil))
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (a *Agent) hasLeases() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, t := range a.tasks {
-		if t.record.GetSpec().Lease() > 0 && !t.status.GetState().Ended() {
-			return true
-		}
-	}
-	return false
-}
-
-// renew extends the leases of the tasks that run, and of those that the renewal allows to start. A
-// task that runs has never been without a lease, so no leader has replaced it. Any other task may
-// have been replaced while this node was cut off.
-func (a *Agent) renew(r *api.LeaseRenewal) {
-	if r == nil {
-		return
-	}
-	type extension struct {
-		id     string
-		lease  *lease.Lease
-		length time.Duration
-	}
-	var all []extension
-	made := lease.Time(r.GetNonce())
-	a.mu.Lock()
-	for id, t := range a.tasks {
-		length := t.record.GetSpec().Lease()
-		switch {
-		case length == 0, t.status.GetState().Ended(), t.exec == nil && !slices.Contains(r.GetMayStart(), id):
-		case t.lease != nil:
-			all = append(all, extension{id, t.lease, length})
-		case t.exec == nil:
-			t.lease = lease.New(made.Add(length))
-			a.wake()
-		}
-	}
-	a.mu.Unlock()
-	for _, e := range all {
-		if err := e.lease.Extend(made.Add(e.length)); err != nil {
-			a.cfg.Logger.Warn("could not extend the lease of a task", "task_id", e.id, "error", err)
-		}
-	}
 }

@@ -84,7 +84,9 @@ func (t *task) awaitVolumes(ctx context.Context) bool {
 	for {
 		t.a.mu.Lock()
 		free, crowded, changed := t.volumesFree(), t.waitsForRoom(), t.a.changed
-		crowded = crowded || free && !t.claimFolders()
+		if free && !crowded {
+			crowded = !t.claimFolders()
+		}
 		unleased := t.awaitsLease()
 		t.a.mu.Unlock()
 		switch {
@@ -116,7 +118,7 @@ func (t *task) volumesFree() bool {
 			return false
 		}
 		for _, other := range t.a.tasks {
-			if other != t && !other.status.GetState().Ended() && (other.record == nil || other.stopping && other.record.Writes(name)) {
+			if other != t && !other.status.GetState().Ended() && (other.record == nil || (other.stopping && other.record.Writes(name))) {
 				return false
 			}
 		}

@@ -13,7 +13,8 @@ import (
 // local disk or a mount of NFS or Ceph.
 func (s *TaskSpec) SharedFolder() string {
 	for _, m := range s.mounts() {
-		switch m = m.Effective(); {
+		m = m.Effective()
+		switch {
 		case m.ReadOnly:
 		case m.Type == taskspec.MountBind && !m.IsEngineSocket():
 			return m.Source

@@ -116,8 +116,8 @@ func (s *session) claim() *api.SessionClaim {
 		c.Description = s.description
 	}
 	// An older node cannot report strays, but it runs no exclusive tasks either.
-	isClear := s.noStrays.Load() || s.description != nil && s.description.GetApplyVersion() < warden.ExclusiveVersion
-	c.NoStrays = isClear && s.doubted
+	isOlder := s.description != nil && s.description.GetApplyVersion() < warden.ExclusiveVersion
+	c.NoStrays = s.doubted && (s.noStrays.Load() || isOlder)
 	if c.Leaving = s.leaving; s.left {
 		c.SeenNs = 0
 	}

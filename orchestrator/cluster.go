@@ -249,7 +249,7 @@ func (c *cluster) group(t *api.Task) *group {
 			g.Needs |= scheduler.ReadEarlyPeers
 		}
 		if c.service(t.GetServiceId()).GetSpec().GetSharedWrites() {
-			g.Needs |= scheduler.Reload // An older node cannot read the signed order.
+			g.Needs |= scheduler.Reload // A node without this ability cannot read the signed order.
 		}
 	}
 	if zone.GetTaskPolicy().At(c.version).GetEgressListed() {

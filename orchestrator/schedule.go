@@ -45,7 +45,7 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 	var waits []*api.Task
 	stopping := make(map[place][]*api.Task)
 	for _, t := range tasks {
-		// If a lost task matters, writers.wait says why.
+		// writers.wait handles a fenced task on a lost node, and tells the operator what to do.
 		if t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN && t.Holds() && !c.fencedAway(t) {
 			at := place{t.GetServiceId(), t.GetSlot()}
 			stopping[at] = append(stopping[at], t)

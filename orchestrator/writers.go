@@ -44,7 +44,7 @@ func writtenVolumes(t *api.Task) (all []serviceVolume) {
 	return all
 }
 
-// findWriters finds the writers that matter to the waiting ones among the tasks.
+// findWriters indexes the writers of each exclusive service that has a waiting task.
 func (c *cluster) findWriters(tasks []*api.Task, volumes volumes) *writers {
 	w := &writers{c: c, shared: map[string]*api.Task{}, local: map[serviceVolume][]string{}, homes: map[serviceVolume][]string{},
 		fresh: map[string]bool{}, strays: sync.OnceValue(c.strayHosts)}
@@ -169,10 +169,12 @@ func (w *writers) claim(t *api.Task, nodeID string) bool {
 	}
 	keys, isShared := writtenVolumes(t), t.GetSpec().NeedsFence()
 	isTaken := func(key serviceVolume) bool { return slices.Contains(w.local[key], nodeID) }
-	if isShared && w.fresh[t.GetServiceId()] || slices.ContainsFunc(keys, isTaken) {
+	if (isShared && w.fresh[t.GetServiceId()]) || slices.ContainsFunc(keys, isTaken) {
 		return false
 	}
-	w.fresh[t.GetServiceId()] = w.fresh[t.GetServiceId()] || isShared
+	if isShared {
+		w.fresh[t.GetServiceId()] = true
+	}
 	for _, key := range keys {
 		w.local[key] = append(w.local[key], nodeID)
 	}

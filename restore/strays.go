@@ -22,7 +22,7 @@ func (r *restorer) strays(n *api.Node) api.Strays {
 }
 
 // markNewcomers gives each node that joined after the backup a tombstone with the mark, because its
-// host may run any task. The thieves among them already have one.
+// host may run any task. The compromised ones already have a tombstone.
 func (r *restorer) markNewcomers() error {
 	v := r.seed.View()
 	var ops []*api.Operation
@@ -55,6 +55,7 @@ func (f *fate) zone() string {
 	return cmp.Or(f.value("zone"), f.zones[0])
 }
 
+// stopUnstarted orders the tasks of store.View.StoppedUnstarted to stop.
 func (r *restorer) stopUnstarted() error {
 	var ops []*api.Operation
 	for _, t := range r.seed.View().StoppedUnstarted() {

@@ -467,7 +467,8 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	if err := errors.Join(reserve(j.Dir, exitFile), reserve(j.Dir, stopFile)); err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
-	if j.HasLease = spec.Lease != nil; j.HasLease {
+	j.HasLease = spec.Lease != nil
+	if j.HasLease {
 		if err := spec.Lease.Keep(j.Dir); err != nil {
 			return nil, warden.Recode(warden.CodeInternal, op, err)
 		}

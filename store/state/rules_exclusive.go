@@ -47,7 +47,12 @@ func checkOneWriter(x *tx, t *api.Task) error {
 // Fenced reports whether the placed task keeps its state when its node is down or removed, because
 // an exclusive service waits for proof of the task's end. s is the task's service, or nil.
 func Fenced(s *api.Service, t *api.Task) bool {
-	return t.Holds() && (t.GetSpec().NeedsFence() || s.GetSpec().GetTask().NeedsFence() && t.GetSpec().SharedFolder() != "")
+	if !t.Holds() {
+		return false
+	}
+	// The task may be from before the update that made its service exclusive.
+	isAwaited := s.GetSpec().GetTask().NeedsFence() && t.GetSpec().SharedFolder() != ""
+	return t.GetSpec().NeedsFence() || isAwaited
 }
 
 // FencedByNode returns the fenced tasks of a node, which may have been removed.

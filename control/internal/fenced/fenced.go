@@ -51,7 +51,7 @@ func Host(v *store.View, nodeID string) *api.Node {
 	return cmp.Or(v.Node(nodeID), &api.Node{Id: nodeID, Hostname: t.GetHostname(), Zone: t.GetZone(), Strays: t.GetStrays()})
 }
 
-// Waits returns a line for each node that is down or removed, and has a fenced one of the tasks.
+// Waits returns a line for each down or removed node on which one of the tasks is fenced.
 // statesOf returns the states of nodes.
 func Waits(v *store.View, tasks []*api.Task, statesOf func(nodeIDs []string) []*api.NodeState) (lines []string) {
 	byNode := map[string][]*api.Task{}

@@ -350,7 +350,7 @@ type eviction struct {
 	kept    []string // the result of secretsLeft
 	volumes []string // names of the node's volumes, whose data it holds
 	losses  []string // one line for each service that loses volumes
-	writers []string // says which tasks exclusive services still wait for
+	writers []string // the lines about the node's tasks that exclusive services wait for
 }
 
 func evict(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*eviction, error) {

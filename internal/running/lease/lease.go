@@ -68,7 +68,8 @@ func (l *Lease) Keep(dir string) error {
 func (l *Lease) Extend(end Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.end = max(l.end, end); l.dir == "" {
+	l.end = max(l.end, end)
+	if l.dir == "" {
 		return nil
 	}
 	return l.write(0)

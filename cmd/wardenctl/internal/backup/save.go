@@ -13,7 +13,7 @@ import (
 	"warden/internal/durable"
 )
 
-// headMax bounds the start of a backup that has its label, in bytes.
+// headMax is how many bytes of a backup are searched for its label.
 const headMax = 256 << 10
 
 // head collects the first headMax bytes that are written to it.
