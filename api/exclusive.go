@@ -26,6 +26,19 @@ func (s *TaskSpec) SharedFolder() string {
 	return ""
 }
 
+// writesToCIFS reports whether the spec has a writable CIFS share. A node cannot cancel the unsent
+// writes to one: the kernel repeats them if it can soon connect again.
+func (s *TaskSpec) writesToCIFS() bool {
+	for _, m := range s.mounts() {
+		if m = m.Effective(); m.IsShare() && !m.ReadOnly {
+			if share, _ := m.Share(); share.Type == taskspec.ShareCIFS {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // NeedsFence reports whether the spec's tasks must wait until their predecessor is known to have
 // ended, even if that task is on another node.
 func (s *TaskSpec) NeedsFence() bool { return s.GetExclusive() && s.SharedFolder() != "" }
@@ -75,6 +88,9 @@ func (s *ServiceSpec) CheckExclusive() error {
 	case lease != 0 && (lease < warden.TaskLeaseMin || lease > warden.TaskLeaseMax):
 		return refuse(fmt.Sprintf("a lease of %s is out of range", lease),
 			fmt.Sprintf("give one from %s to %s, such as 60s", warden.TaskLeaseMin, warden.FormatSpan(warden.TaskLeaseMax)))
+	case lease != 0 && s.GetTask().writesToCIFS():
+		return refuse("the service has a lease and writes to a CIFS share, where a killed task's writes can arrive after the lease",
+			"use an NFS share, or remove the lease and let the service stay exclusive")
 	case exclusive && s.GetSharedWrites():
 		return refuse("the service cannot both be exclusive and share its folders",
 			"choose one of the two. To let an exclusive service share its folders, also set exclusive=false")
