@@ -216,7 +216,8 @@ func TestLinesOutliveARestore(t *testing.T) {
 	approve(w1, 2)
 	w.run("swarm resume --force")
 	w.awaitLines(w1, leased...)
-	w.run(w.awaitHint("manual", w.m)) // No node can speak for the host of the former manager.
+	w.awaitReason("manual", "may still write to .* from m1, w2")
+	w.run("node confirm-off m1") // No node can speak for the host of the former manager.
 	for _, service := range manual {
 		w.awaitHint(service, w2)
 	}
