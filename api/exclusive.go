@@ -30,10 +30,12 @@ func (s *TaskSpec) SharedFolder() string {
 // writes to one: the kernel repeats them if it can soon connect again.
 func (s *TaskSpec) writesToCIFS() bool {
 	for _, m := range s.mounts() {
-		if m = m.Effective(); m.IsShare() && !m.ReadOnly {
-			if share, _ := m.Share(); share.Type == taskspec.ShareCIFS {
-				return true
-			}
+		m = m.Effective()
+		if !m.IsShare() || m.ReadOnly {
+			continue
+		}
+		if share, _ := m.Share(); share.Type == taskspec.ShareCIFS {
+			return true
 		}
 	}
 	return false
