@@ -25,10 +25,11 @@ Warden cannot check your word. If the host still runs, two tasks write to one fo
 off first, or see in its console that it is off. A stopped daemon, a locked manager and a suspended machine do not count as off.
 At a terminal, the command asks first, unless you pass --yes.
 
+The host may start again later. To keep a service from needing this command, give it --exclusive-lease.
+
+# Removed nodes
 The host of a removed node also counts as off if "wardenctl status" on that host shows that it is evicted, or once you have run
 "wardenctl swarm leave --force" there.
-
-The host may start again later. To keep a service from needing this command, give it --exclusive-lease.
 
 # After a restore
 A restored cluster does not know the tasks that were started after the backup. Exclusive services therefore also wait for each
