@@ -49,7 +49,11 @@ func newFencedWorld(t *testing.T, changes ...func(*fencedWorld)) *fencedWorld {
 
 func marked(mark api.Strays) func(*fencedWorld) { return func(w *fencedWorld) { w.w1.Strays = mark } }
 
-func (w *fencedWorld) cut() { w.cluster.liveness[w.w1.Id] = api.Liveness_LIVENESS_DOWN }
+func (w *fencedWorld) cut() {
+	w.cluster.mu.Lock()
+	defer w.cluster.mu.Unlock()
+	w.cluster.liveness[w.w1.Id] = api.Liveness_LIVENESS_DOWN
+}
 
 func (w *fencedWorld) confirmOff(ref string) (notes string, err error) {
 	reply, err := w.As(root).UpdateNode(w.t.Context(), &api.UpdateNodeRequest{Reference: ref, ConfirmOff: true})

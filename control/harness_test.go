@@ -54,6 +54,8 @@ func (f *fake) called(what string) {
 }
 
 func (f *fake) NodeStates(ids []string) []*api.NodeState {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	var out []*api.NodeState
 	for _, id := range ids {
 		l := f.liveness[id]
