@@ -234,7 +234,11 @@ func TestI9SealedFileHoldsNothingSecret(t *testing.T) {
 			t.Errorf("%d pieces of the %s are in the sealed file", got, name)
 		}
 	}
-	for _, word := range []string{"PRIVATE KEY", "DEK", "type.googleapis.com"} {
+	// Each word has a character that base64 lacks, so no ciphertext spells it by chance.
+	for _, word := range []string{"PRIVATE KEY", "DEK-----", "type.googleapis.com"} {
+		if !bytes.Contains(append(clear, blocks(t, clear)[4].Bytes...), []byte(word)) {
+			t.Errorf("even the file in clear lacks %q", word)
+		}
 		if bytes.Contains(sealed, []byte(word)) {
 			t.Errorf("the sealed file contains %q", word)
 		}
