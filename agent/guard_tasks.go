@@ -141,7 +141,7 @@ func (t *task) checkRoom(order *api.ServiceSpec) (soon bool, err error) {
 			soon = soon || other.stopping
 		}
 	}
-	if order.Update.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST || order.Rollback.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST {
+	if order.AnyOrderStartsFirst() {
 		others /= 2 // Each task may run beside its successor.
 	}
 	if others >= limit {

@@ -76,14 +76,30 @@ func (s *Service) BecomesExclusive() bool {
 	return s.GetSpec().GetTask().GetExclusive() && earlier != nil && !earlier.GetSpec().GetTask().GetExclusive()
 }
 
+// AnyOrderStartsFirst reports whether an update or a rollback starts a task before its predecessor
+// stops.
+func (s *ServiceSpec) AnyOrderStartsFirst() bool {
+	return s.GetUpdate().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST ||
+		s.GetRollback().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST
+}
+
+// FencedByZone returns the names of the services whose tasks need a fence, for each zone.
+func FencedByZone(services []*Service) map[string][]string {
+	names := map[string][]string{}
+	for _, s := range services {
+		if task := s.GetSpec().GetTask(); task.NeedsFence() {
+			names[task.Zone] = append(names[task.Zone], s.Spec.Name)
+		}
+	}
+	return names
+}
+
 // CheckExclusive refuses settings about writers that contradict each other. Errors: CodeInvalid.
 func (s *ServiceSpec) CheckExclusive() error {
 	refuse := func(why, hint string) error {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s", why), hint)
 	}
 	exclusive, lease := s.GetTask().GetExclusive(), s.GetTask().Lease()
-	overlaps := s.GetUpdate().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST ||
-		s.GetRollback().GetOrder() == UpdateOrder_UPDATE_ORDER_START_FIRST
 	switch {
 	case lease != 0 && !exclusive:
 		return refuse("only an exclusive service can have a lease", "remove the lease, or let the service be exclusive")
@@ -96,7 +112,7 @@ func (s *ServiceSpec) CheckExclusive() error {
 	case exclusive && s.GetSharedWrites():
 		return refuse("the service cannot both be exclusive and share its folders",
 			"choose one of the two. To let an exclusive service share its folders, also set exclusive=false")
-	case exclusive && overlaps:
+	case exclusive && s.AnyOrderStartsFirst():
 		return refuse("the service is exclusive, so the old task must stop before the new one starts", "use the order stop-first")
 	}
 	return nil

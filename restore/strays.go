@@ -68,18 +68,13 @@ func (r *restorer) stopUnstarted() error {
 // for them.
 func (r *restorer) warnOfStrays() {
 	v := r.seed.View()
-	zones := map[string]bool{}
-	for _, s := range v.Services() {
-		if task := s.Spec.GetTask(); task.NeedsFence() {
-			zones[task.Zone] = true
-		}
-	}
+	waiting := api.FencedByZone(v.Services())
 	var hosts []string
-	if r.Self.Strays != api.Strays_STRAYS_NONE && zones[r.Self.Zone] {
+	if r.Self.Strays != api.Strays_STRAYS_NONE && len(waiting[r.Self.Zone]) > 0 {
 		hosts = append(hosts, r.Self.Hostname)
 	}
 	for _, t := range v.Tombstones() {
-		if t.Strays != api.Strays_STRAYS_NONE && zones[t.Zone] {
+		if t.Strays != api.Strays_STRAYS_NONE && len(waiting[t.Zone]) > 0 {
 			hosts = append(hosts, t.Hostname)
 		}
 	}
@@ -87,7 +82,7 @@ func (r *restorer) warnOfStrays() {
 		r.Warnings = append(r.Warnings, "these old hosts may still run a task of an exclusive service: "+namelist.Some(hosts, 10)+
 			". Such a service starts no task until they are off and you have run `wardenctl node confirm-off`, or its lease has ended")
 	}
-	if len(zones) > 0 && r.Later.Signed.IsZero() {
+	if len(waiting) > 0 && r.Later.Signed.IsZero() {
 		r.Warnings = append(r.Warnings, "exclusive services cannot wait for a host that joined, changed its zone or ended its drain "+
 			"as a manager after the backup. Turn such hosts off before the resume")
 	}

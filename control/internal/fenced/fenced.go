@@ -23,7 +23,7 @@ const killsShownFor = time.Hour
 // Findings reports the hosts that exclusive services wait for, and recent ends of leases. states
 // holds the states of the view's nodes. Pure.
 func Findings(v *store.View, states []*api.NodeState, now time.Time) (found finding.List) {
-	exclusive := servicesByZone(v)
+	exclusive := api.FencedByZone(v.Services())
 	add := func(n *api.Node, isLost bool) {
 		if isLost {
 			found.Join(writers(v, n, v.FencedByNode(n.Id)))
@@ -123,23 +123,12 @@ func CheckRestart(v *store.View, t *api.Task) error {
 // CheckMove refuses to take the mark of a former host out of a zone whose services wait for that
 // host. Errors: CodeInUse.
 func CheckMove(v *store.View, n *api.Node) error {
-	waiting := servicesByZone(v)[n.Zone]
+	waiting := api.FencedByZone(v.Services())[n.Zone]
 	if n.Strays != api.Strays_STRAYS_ON_FORMER_HOST || len(waiting) == 0 {
 		return nil
 	}
 	return warden.Hint(warden.Errorf(warden.CodeInUse, "moving node "+n.Hostname,
 		"these exclusive services of its zone wait for its former host: %s", report.Some(waiting)), writerhint.FormerHost(n))
-}
-
-// servicesByZone returns the names of the services that wait for the strays of each zone.
-func servicesByZone(v *store.View) map[string][]string {
-	names := map[string][]string{}
-	for _, s := range v.Services() {
-		if task := s.Spec.GetTask(); task.NeedsFence() {
-			names[task.Zone] = append(names[task.Zone], s.Spec.Name)
-		}
-	}
-	return names
 }
 
 // killed returns the names of the services with a task that its node has recently killed.

@@ -81,7 +81,7 @@ func CheckRounds(op string, spec *api.ServiceSpec, applyVersion uint32, named fu
 
 // CheckOrder refuses an update or a rollback in which two tasks would share a volume.
 func CheckOrder(op string, spec *api.ServiceSpec) error {
-	if spec.Task.KeepsVolumes() && startsFirst(spec) {
+	if spec.Task.KeepsVolumes() && spec.AnyOrderStartsFirst() {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "its tasks have volumes, so the old task must stop before the new one starts"),
 			"use the order stop-first")
 	}

@@ -55,7 +55,7 @@ func TwoWriters(spec *api.ServiceSpec) (folder, why string) {
 		folder, isPath := alone.SharedFolder(), len(paths) > 0
 		switch {
 		case folder == "", isPath && holdsNoData(folder):
-		case startsFirst(spec):
+		case spec.AnyOrderStartsFirst():
 			return folder, "with start-first, a new task starts before the old one stops"
 		case isGlobal && isPath: // Each task most likely writes to a disk of its own host.
 		case runsSeveral(spec):
@@ -89,10 +89,4 @@ func runsSeveral(spec *api.ServiceSpec) bool {
 // often mount these without readonly.
 func holdsNoData(path string) bool {
 	return strings.HasSuffix(path, ".sock") || slices.Contains([]string{"/etc/localtime", "/etc/timezone"}, path)
-}
-
-// startsFirst reports whether an update or a rollback starts a task before its predecessor stops.
-func startsFirst(spec *api.ServiceSpec) bool {
-	return spec.GetUpdate().GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST ||
-		spec.GetRollback().GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST
 }

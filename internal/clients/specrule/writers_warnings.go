@@ -32,7 +32,7 @@ func WriterWarnings(spec, had *api.ServiceSpec, applyVersion uint32) []string {
 // WaysOut tells the author of a service that TwoWriters names how to say what the service wants.
 func WaysOut(spec *api.ServiceSpec) string {
 	flags := "--exclusive"
-	if startsFirst(spec) {
+	if spec.AnyOrderStartsFirst() {
 		flags += " --update-order stop-first --rollback-order stop-first"
 	}
 	ways := "To allow only one, as a database needs, run `wardenctl service update " + flags + " " + spec.GetName() + "`. " +
