@@ -24,8 +24,9 @@ func meantWriterLabel(key string) string {
 	return key
 }
 
-// writers takes the labels about writers out of the service's labels, and applies them to the
-// settings of current, which may be nil. It applies none of them if it refuses one.
+// writers turns the writerLabels into settings, and removes them from the service's labels. A
+// setting without a label keeps its value in current, which may be nil. If one label is refused,
+// no setting changes.
 func (p *serviceParser) writers(current *api.ServiceSpec) {
 	p.task.Exclusive, p.task.LeaseNs, p.spec.SharedWrites = p.current.GetExclusive(), p.current.GetLeaseNs(), current.GetSharedWrites()
 	refusals, posted := p.refusals, map[string]string{}

@@ -67,7 +67,8 @@ func TestLeaderTakesRenewalsAndTheEndOfStrays(t *testing.T) {
 	}
 	doubted, moved := worker(api.Strays_STRAYS_ON_NODE), worker(api.Strays_STRAYS_ON_FORMER_HOST)
 	s := storetest.New(t, store.Wrap(&api.Cluster{Id: warden.NewID(), ApplyVersion: warden.ApplyVersion}), store.Wrap(doubted), store.Wrap(moved))
-	l := NewLeader(LeaderConfig{NodeID: "m0", Store: s, Clocks: newClocks("m0"), Origins: func(map[string]string) {}, Reported: func() {}, Logger: slog.New(slog.DiscardHandler)})
+	l := NewLeader(LeaderConfig{NodeID: "m0", Store: s, Clocks: newClocks("m0"),
+		Origins: func(map[string]string) {}, Reported: func() {}, Logger: slog.New(slog.DiscardHandler)})
 	l.Begin(time.Now().Add(-time.Hour))
 	now := time.Now().UnixNano()
 	req := &api.ReportRequest{ApplyVersion: warden.ApplyVersion, TimeNs: now, RenewLeases: []string{doubted.Id}}

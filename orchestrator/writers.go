@@ -30,7 +30,8 @@ type writers struct {
 	strays func() []strayHost
 }
 
-// serviceVolume names a volume of a service, with the placeholders of the node left in.
+// serviceVolume names a volume of a service. The name is the same for all nodes, because
+// placeholders such as {{.Node.ID}} are not filled in.
 type serviceVolume struct{ serviceID, name string }
 
 // writtenVolumes returns the volumes that the task can write to.

@@ -452,6 +452,7 @@ func (p *placer) having(key string) map[string][]int32 {
 func sameNeeds(a, b *Group) bool {
 	return a.Zone == b.Zone && a.NanoCPUs == b.NanoCPUs && a.MemoryBytes == b.MemoryBytes && a.Needs == b.Needs && slices.Equal(a.Constraints, b.Constraints) && slices.Equal(a.Volumes, b.Volumes) && slices.Equal(a.Ports, b.Ports) && a.Remedy == b.Remedy &&
 		a.MaxPerNode == b.MaxPerNode && (a.MaxPerNode == 0 || a.ServiceID == b.ServiceID) && slices.Equal(a.Platforms, b.Platforms) && slices.Equal(a.Generic, b.Generic) &&
-		slices.Equal(a.Written, b.Written) && a.Unbarred == b.Unbarred && slices.Equal(a.Is, b.Is) && slices.Equal(a.With, b.With) && slices.Equal(a.Without, b.Without) &&
+		slices.Equal(a.Written, b.Written) &&
+		a.Unbarred == b.Unbarred && slices.Equal(a.Is, b.Is) && slices.Equal(a.With, b.With) && slices.Equal(a.Without, b.Without) &&
 		secretsMayEnter(a) == secretsMayEnter(b)
 }

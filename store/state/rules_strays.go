@@ -7,8 +7,8 @@ import (
 	"warden/api"
 )
 
-// A restore and a recovery take the cluster back to an older state. This file has the rules that
-// keep an exclusive service from getting a second writer then; see api.Strays.
+// A restore and a recovery take the cluster back to an older state. Hosts may then run tasks that
+// the cluster does not know. This file makes exclusive services wait for them; see api.Strays.
 
 // StraysOf returns the mark that the node gets when the cluster goes back to the view. A manager
 // that is drained and has no tasks gets none, because such managers are meant to stay idle. The
