@@ -60,7 +60,7 @@ func IdentityStatus(ctx context.Context, s *core.Call, _ *api.IdentityStatusRequ
 
 // serviceIdentities describes the services whose programs may lag behind the CA.
 func serviceIdentities(s *core.Call, v *store.View, now time.Time) (all []*api.ServiceIdentity) {
-	for _, f := range followers(v, now) {
+	for _, f := range filesByService(v, now) {
 		if len(f.exposed)+len(f.bundleUnread)+len(f.awaited)+len(f.unset) == 0 {
 			continue
 		}

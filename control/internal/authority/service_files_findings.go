@@ -18,10 +18,10 @@ import (
 	"warden/store"
 )
 
-// ReportFollowers reports the services whose programs do not use their newest files, and those that
-// may trust a stolen CA. Pure.
-func ReportFollowers(r report.Status, v *store.View, now time.Time) {
-	all := followers(v, now)
+// ReportServiceFiles reports the services whose programs do not use their newest files, and those
+// that may trust a stolen CA. Pure.
+func ReportServiceFiles(r report.Status, v *store.View, now time.Time) {
+	all := filesByService(v, now)
 	reportExposed(r, v, all)
 	var found finding.List
 	for _, f := range all {
@@ -39,7 +39,7 @@ func ReportFollowers(r report.Status, v *store.View, now time.Time) {
 }
 
 // reportExposed adds the workload CA to the list of what a thief can still use.
-func reportExposed(r report.Status, v *store.View, all []*follower) {
+func reportExposed(r report.Status, v *store.View, all []*serviceFiles) {
 	if firstfiles.StillInBundle(v.Cluster().GetWorkloadCa()) && (v.SeesAllZones() || len(all) > 0) {
 		r.Usable("the old workload CA, which is still in the trust bundle",
 			"wait until `wardenctl identity status` shows that the rotation has ended, and then run `wardenctl identity restart`")
@@ -79,7 +79,7 @@ func HowToReplace(s *api.Service) string {
 }
 
 // heldRestart finds a restart that is due and does not proceed.
-func (f *follower) heldRestart(v *store.View, now time.Time) (found finding.List) {
+func (f *serviceFiles) heldRestart(v *store.View, now time.Time) (found finding.List) {
 	why := f.obstacle(v, now)
 	if why == "" {
 		return nil
@@ -104,7 +104,7 @@ func (f *follower) heldRestart(v *store.View, now time.Time) (found finding.List
 }
 
 // unreadSVID finds the tasks that have read an earlier certificate, and not the newest one.
-func (f *follower) unreadSVID(v *store.View, now time.Time) (found finding.List) {
+func (f *serviceFiles) unreadSVID(v *store.View, now time.Time) (found finding.List) {
 	// During an update, only some tasks may have a signal or a command. Those matter more.
 	tasks := slices.DeleteFunc(slices.Clone(f.svidUnread), func(t *api.Task) bool {
 		return t.Spec.IdentityOnChange() == api.OnChange_ON_CHANGE_UNSPECIFIED
@@ -145,7 +145,7 @@ func hasLeft(w *api.WorkloadCA, keyID []byte) bool {
 }
 
 // unreadBundle finds the tasks that do not know the newest CA.
-func (f *follower) unreadBundle(v *store.View, now time.Time) (found finding.List) {
+func (f *serviceFiles) unreadBundle(v *store.View, now time.Time) (found finding.List) {
 	if len(f.bundleUnread) == 0 {
 		return nil
 	}
@@ -165,7 +165,7 @@ const outputShown = 300
 
 // nodeTroubles finds failed reload commands, and tasks that their node cannot watch. The view hides
 // a command's output from a caller who may not read the service's logs.
-func (f *follower) nodeTroubles() (found finding.List) {
+func (f *serviceFiles) nodeTroubles() (found finding.List) {
 	if len(f.failed) > 0 {
 		seen, output := f.failed[0].Status.Reloading, ""
 		if text := strings.TrimSpace(seen.CommandOutput); text != "" {
@@ -182,7 +182,7 @@ func (f *follower) nodeTroubles() (found finding.List) {
 // howToFollow names the settings that help a program which leaves its files unread. wasTold says
 // that the program has got a signal or a command. If that command has failed, the advice is to
 // correct it.
-func (f *follower) howToFollow(wasTold bool) string {
+func (f *serviceFiles) howToFollow(wasTold bool) string {
 	if len(f.failed) > 0 && f.failed[0].Spec.IdentityOnChange() == api.OnChange_ON_CHANGE_COMMAND {
 		return f.howToCorrectCommand()
 	}
@@ -208,7 +208,7 @@ func (f *follower) howToFollow(wasTold bool) string {
 
 // howToCorrectCommand says how to change the reload command. For a service of a stack, it names the
 // stack file, because the next deploy would undo a `service update`.
-func (f *follower) howToCorrectCommand() string {
+func (f *serviceFiles) howToCorrectCommand() string {
 	if stack := f.stack(); stack != "" {
 		return "Correct `x-warden.reload_command` in the file of stack " + stack
 	}
@@ -216,7 +216,7 @@ func (f *follower) howToCorrectCommand() string {
 }
 
 // stack returns the name of the service's stack for a message, or "" if it has none.
-func (f *follower) stack() string {
+func (f *serviceFiles) stack() string {
 	return warden.Clip(f.service.GetSpec().GetLabels()[api.StackLabel])
 }
 

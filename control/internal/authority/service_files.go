@@ -13,9 +13,9 @@ import (
 	"warden/store"
 )
 
-// A follower is a service whose program may not be using its newest files. Each list of tasks is
-// sorted by slot.
-type follower struct {
+// serviceFiles lists the tasks of one service that may not be using their newest files, by cause.
+// Each list is sorted by slot.
+type serviceFiles struct {
 	id, name string
 	service  *api.Service // nil if the service was removed, and its tasks are still stopping
 
@@ -31,26 +31,28 @@ type follower struct {
 	need firstfiles.Need // the most urgent one among due
 }
 
-// followers returns the services that have a task with an identity or with a report on reloading,
-// sorted by name. It costs one pass over the tasks. Pure.
-func followers(v *store.View, now time.Time) []*follower {
+// filesByService describes the services that have a task with an identity or with a report on
+// reloading, sorted by name. It costs one pass over the tasks. Pure.
+func filesByService(v *store.View, now time.Time) []*serviceFiles {
 	tasks := slices.DeleteFunc(slices.Clone(v.Tasks()), func(t *api.Task) bool {
 		return !t.Holds() || (t.GetSpec().GetIdentity() == nil && t.GetStatus().GetReloading() == nil)
 	})
 	slices.SortStableFunc(tasks, func(a, b *api.Task) int { return cmp.Compare(a.Slot, b.Slot) })
-	byID := map[string]*follower{}
+	byID := map[string]*serviceFiles{}
 	for _, t := range tasks {
 		if byID[t.ServiceId] == nil {
 			s := v.Service(t.ServiceId)
-			byID[t.ServiceId] = &follower{id: t.ServiceId, name: cmp.Or(s.GetSpec().GetName(), t.ServiceName), service: s}
+			byID[t.ServiceId] = &serviceFiles{id: t.ServiceId, name: cmp.Or(s.GetSpec().GetName(), t.ServiceName), service: s}
 		}
 		byID[t.ServiceId].add(v, t, now)
 	}
-	return slices.SortedFunc(maps.Values(byID), func(a, b *follower) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.id, b.id)) })
+	return slices.SortedFunc(maps.Values(byID), func(a, b *serviceFiles) int {
+		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.id, b.id))
+	})
 }
 
 // add puts the task on the lists that apply to it.
-func (f *follower) add(v *store.View, t *api.Task, now time.Time) {
+func (f *serviceFiles) add(v *store.View, t *api.Task, now time.Time) {
 	list := func(tasks *[]*api.Task, applies bool) {
 		if applies {
 			*tasks = append(*tasks, t)
@@ -88,7 +90,7 @@ const (
 )
 
 // obstacle says why the due restarts do not proceed. It returns "" if they do, or if none is due.
-func (f *follower) obstacle(v *store.View, now time.Time) string {
+func (f *serviceFiles) obstacle(v *store.View, now time.Time) string {
 	if len(f.due) == 0 {
 		return ""
 	}
