@@ -1,5 +1,5 @@
 // Package program runs a manager's unlock program as `PROGRAM wrap` and `PROGRAM unwrap`, with the
-// data on standard input and output. docs/secure/keys.md has the contract.
+// data on standard input and output. docs/reference/keys-and-certificates.md has the contract.
 //
 // The program runs with the daemon's rights and environment, so only root may be able to change it.
 // The package does not trust the program to end, to print little, or to end its children.
