@@ -26,6 +26,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -163,7 +164,11 @@ func (s *screen) Write(p []byte) (int, error) {
 func ownGroup() (_ *os.File, remove func(), err error) {
 	top := "/sys/fs/cgroup"
 	if _, err := os.Stat(top + "/cgroup.procs"); err != nil {
-		top += "/unified" // beside the hierarchies of version 1
+		// This hierarchy stands beside those of version 1, and has no controllers. So the container
+		// can stay below the test's cgroup, where tools/testreport counts its processor time.
+		memberships, _ := os.ReadFile("/proc/self/cgroup")
+		_, own, _ := strings.Cut(string(memberships), "\n0::")
+		top += "/unified" + strings.TrimSpace(own)
 	}
 	dir, err := os.MkdirTemp(top, "warden-guest-")
 	if err != nil {

@@ -18,6 +18,8 @@ type command struct {
 	dir  string
 	argv []string
 	env  []string // added to the environment of all commands
+	// account receives the command's processor time; see meter.
+	account string
 	// isCheck marks a command that runs no tests. Its error quotes the end of its output, since no
 	// failed test shows the reason.
 	isCheck bool
@@ -65,6 +67,7 @@ func (c command) run(env []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	enter(c.account, cmd.Process.Pid)
 	var printed []string
 	for lines := bufio.NewReader(pipe); ; {
 		line, _ := lines.ReadString('\n')

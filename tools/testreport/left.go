@@ -105,7 +105,7 @@ var shared = func() map[string]bool {
 			all["network device "+name] = true
 		}
 	}
-	for _, pattern := range []string{"/sys/fs/cgroup/warden-*", "/sys/fs/cgroup/*/warden-*"} {
+	for _, pattern := range []string{"/sys/fs/cgroup/warden-*", "/sys/fs/cgroup/*/warden-*", "/sys/fs/cgroup/unified/testreport-*/*/warden-*"} {
 		groups, _ := filepath.Glob(pattern)
 		for _, g := range groups {
 			if isEmpty(g) {

@@ -10,7 +10,8 @@
 // While the tests run, it prints each package's result and the whole output of each failed test. At
 // the end it prints the slowest tests, the time of each tier, the skipped tests with their reasons,
 // a short excerpt of each failure, and the counts, because CI may keep only the end of the output.
-// The durations of all tests go to a file in bin/durations.
+// If it may make cgroups, it also prints the processor time of the costliest test programs. The
+// durations of all tests and the processor time of all programs go to files in bin/durations.
 //
 // It exits 1 if a command or a test failed, if no test ran, if a test of the tiers did not run or
 // called a program of another tier, or if the tests left something on the machine. For root, it
@@ -95,9 +96,9 @@ func load(file string, parse func(text string) error) error {
 // prepare returns the commands of each lane, the tests that they must run, and the other tests. It
 // fills the folder hidden with stand-ins, and the folder work with the files that the commands
 // need.
-func (o options) prepare(work, hidden string) (commands [][]command, chosen, others []test, err error) {
+func (o options) prepare(work, hidden string, cpu *meter) (commands [][]command, chosen, others []test, err error) {
 	if o.tiers == "" {
-		return [][]command{{{name: "the tests", argv: append(o.goTest, "-exec", o.wrapper)}}}, nil, nil, nil
+		return [][]command{{{name: "the tests", argv: append(o.goTest, "-exec", o.wrapper), account: cpu.account("the tests")}}}, nil, nil, nil
 	}
 	names := strings.Split(o.tiers, ",")
 	for _, name := range names {
@@ -126,11 +127,11 @@ func (o options) prepare(work, hidden string) (commands [][]command, chosen, oth
 			others = append(others, t)
 		}
 	}
-	if commands, err = plan(all, chosen, o.goTest, o.wrapper, work); err != nil {
+	if commands, err = plan(all, chosen, o.goTest, o.wrapper, work, cpu); err != nil {
 		return nil, nil, nil, err
 	}
 	if check := strings.Fields(o.check); len(check) > 0 {
-		commands[lanes-1] = append(commands[lanes-1], command{name: o.check, argv: check, isCheck: true})
+		commands[lanes-1] = append(commands[lanes-1], command{name: o.check, argv: check, account: cpu.account(o.check), isCheck: true})
 	}
 	return commands, chosen, others, nil
 }
@@ -151,7 +152,9 @@ func run(o options, out io.Writer) error {
 	}
 	defer os.RemoveAll(work)
 	hidden := filepath.Join(work, "hidden")
-	commands, chosen, others, err := o.prepare(work, hidden)
+	cpu := newMeter()
+	defer cpu.close()
+	commands, chosen, others, err := o.prepare(work, hidden, cpu)
 	if err != nil {
 		return err
 	}
@@ -161,7 +164,7 @@ func run(o options, out io.Writer) error {
 		}
 		return nil
 	}
-	r := report{out: out, planned: chosen, others: others, mayLeaveOut: !o.isRoot || o.tiers == quick}
+	r := report{out: out, cpu: cpu, planned: chosen, others: others, mayLeaveOut: !o.isRoot || o.tiers == quick}
 	if err := load(skipsFile, func(text string) (err error) { r.allowed, err = parseSkips(text); return err }); err != nil {
 		return err
 	}
@@ -175,8 +178,9 @@ func run(o options, out io.Writer) error {
 		m.before = nil
 	}
 	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH"), hiddenVar + "=" + hidden})
+	saved := filepath.Join(durationsDir, cmp.Or(o.tiers, "tests"))
 	isGood := r.read(events)
-	saveErr := r.saveDurations(filepath.Join(durationsDir, cmp.Or(o.tiers, "tests")+".txt"))
+	saveErr := errors.Join(r.saveDurations(saved+".txt"), cpu.save(saved+".cpu.txt"))
 	// An exit status also reveals a build error or a linter's finding, which fail no test.
 	if err := errors.Join(wait(), hiddenCalls(hidden), hiddenCalls(firstHidden(work)), saveErr); !isGood || err != nil {
 		return errors.Join(err, fmt.Errorf("the run failed; the tests' files are kept in %s", r.tmp))

@@ -47,14 +47,15 @@ const lanes = 3
 // -run cannot select the tests: it applies to all these packages, and tests in different packages
 // can have the same name. Instead, plan writes a pattern for each package below the folder work.
 // `go test` starts each test binary through this program, which adds the pattern (see runPicked).
-func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]command, error) {
+func plan(all, chosen []test, goTest []string, wrapper, work string, cpu *meter) ([][]command, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	total := map[string]int{}
+	total, packages := map[string]int{}, map[string]string{} // by folder
 	for _, t := range all {
 		total[t.dir]++
+		packages[t.dir] = t.pkg
 	}
 	chosen = slices.Clone(chosen)
 	slices.SortStableFunc(chosen, func(a, b test) int { return cmp.Or(a.mode.line, math.MaxInt) - cmp.Or(b.mode.line, math.MaxInt) })
@@ -80,6 +81,7 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 		for _, module := range modules {
 			picks := filepath.Join(work, m.name)
 			c := command{name: fmt.Sprintf("the tests of mode %s in %s", m.name, filepath.Join(module, "go.mod")), dir: module}
+			c.account = cpu.account(fmt.Sprintf("compiling and linking (%s)", m.name))
 			c.env = []string{"CGO_ENABLED=" + m.cgo}
 			c.argv = slices.Concat(goTest, strings.Fields(m.flags), []string{"-exec", fmt.Sprintf("%s '%s' -picks '%s'", wrapper, self, picks)})
 			for _, dir := range dirs[module] {
@@ -89,6 +91,9 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 				}
 				if err == nil && !beyondFirst[dir] {
 					err = pick(picks, dir, hiddenFile, firstHidden(work))
+				}
+				if err == nil {
+					err = pick(picks, dir, accountFile, cpu.account(fmt.Sprintf("%s (%s)", packages[dir], m.name)))
 				}
 				if err != nil {
 					return nil, err
@@ -103,8 +108,9 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 
 // These files tell runPicked how to run a package.
 const (
-	patternFile = ".run"    // the -run pattern; without it, all tests run
-	hiddenFile  = ".hidden" // a folder with further stand-ins
+	patternFile = ".run"     // the -run pattern; without it, all tests run
+	hiddenFile  = ".hidden"  // a folder with further stand-ins
+	accountFile = ".account" // where the processor time is counted
 )
 
 // firstHidden returns the folder that hides all programs but those of the first tier. A package
@@ -148,6 +154,9 @@ func runPicked(picks string, argv []string) error {
 	if hidden, err := os.ReadFile(filepath.Join(folder, hiddenFile)); err == nil {
 		os.Setenv("PATH", string(hidden)+":"+os.Getenv("PATH"))
 		os.Setenv(hiddenVar, string(hidden))
+	}
+	if account, err := os.ReadFile(filepath.Join(folder, accountFile)); err == nil {
+		enter(string(account), os.Getpid())
 	}
 	return syscall.Exec(argv[0], argv, os.Environ())
 }

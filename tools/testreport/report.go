@@ -26,6 +26,7 @@ type report struct {
 	planned     []test // the tests that must run
 	others      []test // the tests that are not part of this run
 	allowed     skipList
+	cpu         *meter
 	mayLeaveOut bool // whether every skip is allowed, as it is without root
 
 	passed, skipped int
@@ -77,6 +78,7 @@ func (r *report) read(in io.Reader) bool {
 	}
 	r.failMissing()
 	r.printTimes(time.Since(began))
+	r.cpu.print(r.out)
 	r.printResults()
 	return len(r.fails) == 0 && r.passed > 0
 }

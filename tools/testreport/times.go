@@ -71,8 +71,12 @@ func (r *report) saveDurations(file string) error {
 	for _, e := range slices.SortedStableFunc(slices.Values(r.results), slowerFirst) {
 		fmt.Fprintf(&s, "%7.2f %s %s %s\n", e.Elapsed, e.Time.Format(time.TimeOnly), e.Action, strings.TrimSpace(e.id()))
 	}
+	return save(file, s.String())
+}
+
+func save(file, text string) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
-	return os.WriteFile(file, []byte(s.String()), 0o644)
+	return os.WriteFile(file, []byte(text), 0o644)
 }
