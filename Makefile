@@ -29,30 +29,10 @@ PREFIX ?= /usr/local
 BIN    ?= bin
 NATIVE_BIN ?= $(BIN)
 ZSHDIR ?= $(PREFIX)/share/zsh/site-functions
-TO      = $(DESTDIR)$(PREFIX)
 # `make install` needs no Go if the programs are already built. `make build install` installs the
 # new build.
-NEEDRESTART = $(DESTDIR)/etc/needrestart/conf.d/warden.conf
 install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,$(MAKECMDGOALS)) ## programs, systemd units, manual pages, shell completion, examples and the files for monitoring, below PREFIX
-	@set -e; umask 022; mkdir -p $(TO)/bin $(TO)/lib/systemd/system $(TO)/share/man/man1 $(TO)/share/bash-completion/completions $(TO)/share/fish/vendor_completions.d $(DESTDIR)$(ZSHDIR); \
-		install -m 755 $(BIN)/warden $(BIN)/wardenctl $(TO)/bin/; \
-		if [ -e $(BIN)/warden-kms ]; then install -m 755 $(BIN)/warden-kms $(TO)/bin/; fi; \
-		install -D -m 755 dist/unlock-tpm2 $(TO)/lib/warden/unlock-tpm2; \
-		install -D -m 644 -t $(TO)/lib/systemd/network dist/50-warden.network; \
-		install -D -m 644 -t $(TO)/lib/NetworkManager/conf.d dist/50-warden.conf; \
-		install -D -m 644 -t $(TO)/lib/systemd/system-preset dist/90-warden.preset; \
-		install -D -m 644 -t $(TO)/share/warden dist/needrestart.conf; \
-		if [ -w $(DESTDIR)/etc/needrestart/conf.d ] && [ ! -e $(NEEDRESTART) ]; then install -m 644 dist/needrestart.conf $(NEEDRESTART); fi; \
-		install -D -m 644 -t $(TO)/share/warden/monitoring dist/monitoring/*; \
-		install -D -m 644 -t $(TO)/share/warden/examples examples/cluster.yml; \
-		for e in examples/*/; do install -D -m 644 -t $(TO)/share/warden/$$e $$e/*; done; \
-		for u in warden warden-tasks warden-manager; do sed 's|/usr/bin/warden|$(PREFIX)/bin/warden|' dist/$$u.service >$(TO)/lib/systemd/system/$$u.service; done; \
-		for p in warden wardenctl; do \
-			$(NATIVE_BIN)/$$p man --dir $(TO)/share/man/man1; \
-			$(NATIVE_BIN)/$$p completion bash >$(TO)/share/bash-completion/completions/$$p; \
-			$(NATIVE_BIN)/$$p completion fish >$(TO)/share/fish/vendor_completions.d/$$p.fish; \
-			$(NATIVE_BIN)/$$p completion zsh >$(DESTDIR)$(ZSHDIR)/_$$p; \
-		done
+	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' ZSHDIR='$(ZSHDIR)' NATIVE_BIN='$(NATIVE_BIN)' dist/install.sh '$(BIN)'
 .PHONY: install
 
 bin/warden:
@@ -110,18 +90,11 @@ bin/race/warden: FORCE
 	CGO_ENABLED=1 $(GO) build -race -overlay $(RACE_BIN)/.helper/overlay.json -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/warden
 	CGO_ENABLED=0 $(GO) build -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/wardenctl
 
-# The test build of a released commit, for test/upgrade and test/life. A release never changes,
-# so it is built once. Two packages may ask for it at the same time, so the recipe holds a lock.
+# The test build of a released commit, and its package, for the tests of upgrades.
 bin/released/%/warden:
-	@set -e; mkdir -p bin/released; exec 9>bin/released/.$*.lock; flock 9; [ ! -e $@ ] || exit 0; \
-		rm -rf bin/released/$* bin/.released-$*; mkdir bin/.released-$*; git archive $* | tar -x -C bin/.released-$*; \
-		$(MAKE) -C bin/.released-$* TEST_BIN=$(CURDIR)/bin/.released-$*/out TEST_VERSION=$* bin/test/warden; \
-		mv bin/.released-$*/out bin/released/$*; rm -rf bin/.released-$*
-
-# This rule packs such a build with the release's own packaging script.
+	@+test/upgrade/build.sh $* warden
 bin/released/%/warden.deb: bin/released/%/warden
-	@set -e; d=$$(mktemp -d); trap 'rm -rf $$d' EXIT; git archive $* | tar -x -C $$d; \
-		mv $$(PACKAGE_COMPRESSION=1 $$d/dist/debian/package.sh $(@D) $$d) $@
+	@+test/upgrade/build.sh $* warden.deb
 .PRECIOUS: bin/released/%/warden
 
 # test/needs.txt lists the programs of each tier and of the demo.
@@ -227,49 +200,30 @@ flake: $(TESTING) setup setup-engine setup-vm ## the tests RUN of the packages P
 # Without cgo, these targets reuse the packages that `make build` has compiled.
 check compat generate quick: export CGO_ENABLED = 0
 
-# The loop passes the test build's files to vet by name, because `vet -tags` would recompile the
-# tree.
 check: check-clients compat bin/tools/comments bin/commands.md ## formatting, vet, lint, generated code, and compat
-	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
-	bin/tools/comments
-	$(GO) vet $(PKGS)
-	for dir in $$(git grep -l '^//go:build.* wardentest' '*.go' | xargs dirname); do \
-		(cd $$dir && $(GO) vet $$($(GO) list -tags wardentest -f '{{join .GoFiles " "}}')) || exit; done
-	cd tools && $(GO) vet ./...
-	cd tools/release && $(GO) vet ./...
-	cd test/bench/peers && $(GO) vet ./...
-	cd tools && $(GO) build -o ../bin/tools/ honnef.co/go/tools/cmd/staticcheck && cd .. && bin/tools/staticcheck $(PKGS)
-	cd kms && export CGO_ENABLED=1 && $(GO) vet ./... && ../bin/tools/staticcheck ./...
-	@rm -rf bin/_fresh && mkdir -p bin/_fresh/api && cp api/*.proto bin/_fresh/api && (cd tools && $(GO) run ./genproto ../bin/_fresh/api) \
-		&& $(GO) run ./control/internal/gencalls bin/_fresh \
-		&& for f in $$(cd bin/_fresh && find . -name '*.go' -o -name '*.md'); do cmp -s bin/_fresh/$$f $$f || { echo "check: $$f is not what its definition generates: run make generate"; exit 1; }; done
-	@cmp -s bin/commands.md docs/reference/commands.md || { echo 'check: docs/reference/commands.md differs from the help: run make generate'; exit 1; }
+	GO=$(GO) tools/check.sh
 
 format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 	gofmt -w $$(git ls-files '*.go')
 	bin/tools/comments -w
 .PHONY: format
 
-# To make a release:
-#  1. Add its commit to this line, run `make compat`, and commit the new file in
-#     tools/compat/released.
-#  2. Raise ApplyVersion in version.go, and add the next number to internal/releases.
-#  3. Raise `released` in store/state/internal/describe/parts_test.go, and update the file that this
-#     test reads.
-#  4. Add a section to docs/operate/upgrading.md. An intended difference from a release also needs a
-#     line with its reason in tools/compat/accepted.txt.
-#  5. Add the release to test/upgrade, with a story and its stored files, and set lastRelease in
-#     test/life.
+# The releases, from the oldest to the newest. docs/contributing/releasing.md says how to add one.
 RELEASES := d63bde1 be0a581 28744471 caa155bd fbd58ea8
 compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt) ## compares names, flags, columns and fields with the releases
 	bin/tools/compat $(RELEASES)
 .PHONY: compat
 
-# Tests run a release only briefly, so this target compiles its own packages without optimisation.
+# The tiers upgrade clusters of the last two releases. `make upgrades` adds the earlier ones.
+LAST_RELEASES := $(shell printf '%s\n' $(RELEASES) | tail -n 2)
+# Tests run a release only briefly, so these targets compile its own packages without optimisation.
 # Benchmarks refuse such a build.
-releases: GOFLAGS += '-gcflags=warden/...=-N -l -dwarf=false'
+releases last-releases: GOFLAGS += '-gcflags=warden/...=-N -l -dwarf=false'
 releases: $(RELEASES:%=bin/released/%/warden) ## the test builds of all releases, so that no test waits for one
-.PHONY: releases
+last-releases: $(LAST_RELEASES:%=bin/released/%/warden)
+upgrades: $(TESTING) setup setup-engine releases ## the rolling upgrades from all releases
+	@WARDEN_UPGRADE_ALL=1 $(REPORT) $(GOTEST) ./test/upgrade -run .
+.PHONY: releases last-releases upgrades
 
 bin/tools/comments bin/tools/compat bin/tools/testreport bin/tools/typecheck: FORCE
 	cd tools && $(GO) build -o ../bin/tools/ ./$(@F)
@@ -382,14 +336,11 @@ hosts: needs-hosts setup-vm release ## the packages under enforcing SELinux, und
 	@WARDEN_TEST_PACKAGES=$(CURDIR)/bin/release CGO_ENABLED=0 $(GO) test ./test/hosts -run '$(RUN)' -count=1 -v -timeout 4h
 .PHONY: hosts
 
-# Each fuzz target starts from its seeds, its inputs in fuzz/testdata, and the inputs that earlier
-# runs left in Go's build cache.
+# `make fuzz FUZZ=Token` selects targets by name.
 FUZZTIME ?= 30s
 FUZZ     ?= .
 fuzz: ## every fuzz target for FUZZTIME
-	@set -e; for p in ./fuzz ./cmd/wardenctl/internal/clusterfile; do \
-		targets=$$($(GO) test $$p -list '^Fuzz'); for t in $$(echo "$$targets" | grep '^Fuzz' | grep -e '$(FUZZ)'); do \
-		echo "== $$t"; $(GO) test $$p -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 20x; done; done
+	@GO=$(GO) fuzz/run.sh '$(FUZZ)' $(FUZZTIME)
 
 # Other targets try 100 fixed cases. A failure prints its seed. `RAPID_SEED=N make laws` repeats it.
 CHECKS    ?= 2000
@@ -420,13 +371,9 @@ powerloss: ## every possible kill and power loss
 	@WARDEN_POWERLOSS_ALL=1 $(GO) test ./test/powerloss -run . -race -count=1 -v -timeout 2h
 .PHONY: powerloss
 
-# `make corpus` keeps KEEP inputs per target, from small to large, out of those that fuzzing has
-# found on this machine. They become seeds that every test run tries.
 KEEP ?= 40
-corpus: ## stores inputs that `make fuzz` found in fuzz/testdata
-	@set -e; for dir in $$($(GO) env GOCACHE)/fuzz/warden/fuzz/*/; do to=fuzz/testdata/fuzz/$$(basename $$dir); rm -rf $$to; mkdir -p $$to; \
-		find $$dir -type f -size -8k -printf '%s %p\n' | sort -n | cut -d' ' -f2 >$$to/.all; n=$$(wc -l <$$to/.all); \
-		awk -v n=$$n -v keep=$(KEEP) 'NR == 1 || int(NR*keep/n) > int((NR-1)*keep/n)' $$to/.all | xargs -r cp -t $$to; rm $$to/.all; done; du -sh fuzz/testdata
+corpus: ## stores KEEP inputs of each target that `make fuzz` found in fuzz/testdata
+	@GO=$(GO) fuzz/corpus.sh $(KEEP)
 .PHONY: corpus
 
 clean: ## removes bin/

@@ -198,7 +198,7 @@ func TestCitedPagesExist(t *testing.T) {
 			cited(path, c.Text())
 		}
 	})
-	for _, pattern := range []string{"Makefile", "api/*.proto", "dist/*", "demo/*", "test/*/*/*.sh"} {
+	for _, pattern := range []string{"Makefile", "api/*.proto", "dist/*", "demo/*", "*/*.sh", "test/*/*.sh", "test/*/*/*.sh"} {
 		found, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -3,5 +3,6 @@
 // and what was written against the release keeps working. The package has no code but its tests.
 //
 // The programs of a release are built from the project's history, by
-// `make bin/released/COMMIT/warden`.
+// `make bin/released/COMMIT/warden`. The tiers open the stored files of every release, and upgrade
+// clusters of the last two. `make upgrades` also upgrades clusters of the earlier ones.
 package upgrade

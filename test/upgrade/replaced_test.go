@@ -12,7 +12,7 @@ import (
 func TestRestoreSaysThatAnOlderNodeKeepsNothing(t *testing.T) {
 	t.Parallel()
 	c := testcluster.New(t)
-	m, w := c.Host("m"), c.HostOf(testcluster.Released(t, fourthRelease), "w")
+	m, w := c.Host("m"), c.HostOf(released(t, fourthRelease), "w")
 	m.Ctl("swarm", "init")
 	w.Join(m.Token("worker"), m)
 	m.Ctl("volume", "create", "--node", "w", "data")
