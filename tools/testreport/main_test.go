@@ -103,4 +103,12 @@ func TestRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantIn(t, string(durations), " pass m/p\n", " pass m/p TestAB\n", " skip m/p TestA\n")
+	if m := newMeter(); m != nil {
+		m.close()
+		costs, err := os.ReadFile(filepath.Join(durationsDir, "quick.cpu.txt"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantIn(t, string(costs), " m/p (quick)\n", " compiling and linking (quick)\n")
+	}
 }
