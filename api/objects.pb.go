@@ -9655,7 +9655,7 @@ type Volume struct {
 	// True if the volume began without data, and none was restored into it. Set by the store.
 	// Requires apply version 14.
 	BeganEmpty bool `protobuf:"varint,240,opt,name=began_empty,json=beganEmpty,proto3" json:"began_empty,omitempty"`
-	// True if, in addition, only followers have mounted the volume; see Service.Follows. The first
+	// True if, in addition, only readers have mounted the volume; see Service.Follows. The first
 	// other task becomes its owner. Set by the store.
 	// Requires apply version 14.
 	Unwritten bool `protobuf:"varint,241,opt,name=unwritten,proto3" json:"unwritten,omitempty"`

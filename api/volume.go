@@ -109,6 +109,6 @@ func (t *Task) OnlyReads(name string) (reads bool) {
 	return reads
 }
 
-// Follows reports whether t, a task of the service, is a follower of the named volume. A follower
-// only reads. It goes where the data is, and never becomes the owner of that data.
+// Follows reports whether t, a task of the service, is a reader of the named volume. A reader
+// cannot write. It goes where the data is, and never becomes the owner of that data.
 func (s *Service) Follows(t *Task, name string) bool { return s.GetFollowsData() && t.OnlyReads(name) }

@@ -234,8 +234,8 @@ func TestRotationThatAServiceCannotBear(t *testing.T) {
 		_, err := call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: name, Data: make([]byte, size)})
 		return err
 	}
-	wantError(t, "a value too large for a follower", rotate("db", room+1), warden.CodeTooLarge, "service full", "--secret-add db@1 full")
-	wantError(t, "a secret whose zones leave a follower out", rotate("gone", 1), warden.CodeWrongZone, "service stray", "service update")
+	wantError(t, "a value too large for a service that uses it", rotate("db", room+1), warden.CodeTooLarge, "service full", "--secret-add db@1 full")
+	wantError(t, "a secret whose zones leave out a service that uses it", rotate("gone", 1), warden.CodeWrongZone, "service stray", "service update")
 	wantError(t, "one version too many", rotate("many", 1), warden.CodeTooLarge, "100 versions", "secret rm many@N")
 	if w.store.View().Index() != index {
 		t.Error("a refused rotation reached the log")

@@ -114,7 +114,7 @@ func TestALossOffersTheRestoreFirst(t *testing.T) {
 	}
 }
 
-func TestABackupMayReplaceTheVolumeOfAFollower(t *testing.T) {
+func TestABackupMayReplaceTheVolumeOfAReader(t *testing.T) {
 	a, b, reader := worker("a"), worker("b"), mounting("reader", "data:ro")
 	reader.FollowsData, b.Description.ApplyVersion = true, warden.ApplyVersion
 	w := copying(t, a, b, reader, mounting("db", "data"), volumeOn(a, "data", "db", 1))
@@ -127,7 +127,7 @@ func TestABackupMayReplaceTheVolumeOfAFollower(t *testing.T) {
 	}
 }
 
-func TestFailedMoveKeepsTheVolumeOfAFollower(t *testing.T) {
+func TestFailedMoveKeepsTheVolumeOfAReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, reader := copier("a"), copier("b"), mounting("reader", "data:ro")
 		reader.FollowsData, b.Description.ApplyVersion = true, warden.ApplyVersion

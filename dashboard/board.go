@@ -42,7 +42,7 @@ func (p *picture) since(old *picture) update {
 	return u
 }
 
-// board passes the newest picture from the follower to the streams. It queues nothing: a slow
+// board passes the newest picture from the subscriber to the streams. It queues nothing: a slow
 // stream skips pictures.
 type board struct {
 	opened chan struct{} // holds a value if a stream has opened since the last receive
@@ -68,7 +68,7 @@ func (b *board) current() (*picture, <-chan struct{}) {
 }
 
 // show replaces the picture, and fills in since when its link has had its state. s may be nil. Only
-// the follower calls show.
+// the subscriber calls show.
 func (b *board) show(l link, s *scene) {
 	old, _ := b.current()
 	p := &picture{link: l, scene: s}

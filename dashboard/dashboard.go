@@ -101,6 +101,6 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer following.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	following.Go(func() { (&follower{Config: s.cfg, board: s.board}).run(ctx) })
+	following.Go(func() { (&subscriber{Config: s.cfg, board: s.board}).run(ctx) })
 	return purpose.Serve(ctx, l, s.handler(), slog.New(slog.DiscardHandler))
 }

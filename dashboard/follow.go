@@ -11,9 +11,9 @@ import (
 	"warden/policy"
 )
 
-// The pace of a follower.
+// The pace of a subscriber.
 const (
-	// After a pass of reads, the follower rests restFactor times as long as the pass took, within
+	// After a pass of reads, the subscriber rests restFactor times as long as the pass took, within
 	// restMin and idlePass. Events that arrive meanwhile share the next pass.
 	restFactor = 10
 	restMin    = 250 * time.Millisecond
@@ -35,15 +35,15 @@ const (
 // errAgain ends an attempt whose records must all be read again, although nothing is wrong.
 var errAgain = errors.New("the manager or the operator's grants have changed")
 
-// follower keeps the board's picture current. One goroutine uses it.
-type follower struct {
+// subscriber keeps the board's picture current. One goroutine uses it.
+type subscriber struct {
 	Config
 	board *board
 }
 
 // run follows the cluster until ctx ends. It starts again after each failure, and pauses while no
 // page is open.
-func (f *follower) run(ctx context.Context) {
+func (f *subscriber) run(ctx context.Context) {
 	var retry, refused time.Duration
 	for ctx.Err() == nil {
 		if f.board.deserted() {
@@ -77,7 +77,7 @@ func (f *follower) run(ctx context.Context) {
 }
 
 // awaitPage waits until a page opens or is reloaded, for at most the given time.
-func (f *follower) awaitPage(ctx context.Context, most time.Duration) {
+func (f *subscriber) awaitPage(ctx context.Context, most time.Duration) {
 	select {
 	case <-f.board.opened: // an earlier page
 		if p, _ := f.board.current(); p.link.State == linkConnecting {
@@ -106,7 +106,7 @@ func linkOf(state string, err error) link {
 }
 
 // showStale keeps the rows, and says why they may be out of date.
-func (f *follower) showStale(err error) {
+func (f *subscriber) showStale(err error) {
 	p, _ := f.board.current()
 	s := p.scene
 	// Only a manager's own socket says that the manager is locked.
@@ -119,7 +119,7 @@ func (f *follower) showStale(err error) {
 
 // attempt reads all records from one manager, and then follows their changes until a call fails or
 // no page is open. admitted reports whether the caller had the right to view.
-func (f *follower) attempt(ctx context.Context) (admitted bool, err error) {
+func (f *subscriber) attempt(ctx context.Context) (admitted bool, err error) {
 	var receiving sync.WaitGroup
 	defer receiving.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -168,7 +168,7 @@ func sameSight(a, b *api.WhoAmIReply) bool {
 
 // pass reads what has changed and shows the result. The rows are live only if a leader confirms
 // that the manager's copy is current.
-func (f *follower) pass(ctx context.Context, r *reader, c changes) error {
+func (f *subscriber) pass(ctx context.Context, r *reader, c changes) error {
 	if err := f.patiently(func() error { return r.read(ctx, c) }); err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (f *follower) pass(ctx context.Context, r *reader, c changes) error {
 }
 
 // patiently runs calls, and marks live rows as stale if the calls are overdue.
-func (f *follower) patiently(calls func() error) error {
+func (f *subscriber) patiently(calls func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- calls() }() // Each call ends within callMax.
 	select {

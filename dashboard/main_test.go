@@ -202,7 +202,7 @@ func (w *world) open(actor *api.Actor) *tab {
 	b.leave = b.board.watch()
 	var following sync.WaitGroup
 	following.Go(func() {
-		(&follower{Config: New(Config{Control: api.NewControlClient(b.line), Flags: "--context prod"}).cfg, board: b.board}).run(w.t.Context())
+		(&subscriber{Config: New(Config{Control: api.NewControlClient(b.line), Flags: "--context prod"}).cfg, board: b.board}).run(w.t.Context())
 	})
 	w.t.Cleanup(following.Wait)
 	b.after(0)

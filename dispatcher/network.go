@@ -22,8 +22,8 @@ const (
 	networkBackoffMax = 30 * time.Second
 )
 
-// follower is the part of *feed.Follower that a feeder uses.
-type follower interface {
+// subscriber is the part of *feed.Subscriber that a feeder uses.
+type subscriber interface {
 	FarBehind() bool
 	Removals() *feed.Set
 	Next() *feed.Set
@@ -34,8 +34,8 @@ type follower interface {
 // sends the next set after each. If there was nothing to send, the next change of the feed starts
 // another goroutine to send that change.
 type feeder struct {
-	s        *session
-	follower follower
+	s          *session
+	subscriber subscriber
 
 	// Only the goroutine that runs next uses these fields.
 	turn   *setsTurn // nil if the feeder needs none
@@ -97,9 +97,9 @@ func (s *session) feedOnce(ctx context.Context) error {
 	})}
 	f.late.Stop()
 	defer f.late.Stop()
-	// f starts as busy, so that wake does not use f.follower before it is set.
-	f.follower = s.d.feed.Follow(s.peer.NodeID, s.peer.Zone, first, f.wake)
-	defer f.follower.Close()
+	// f starts as busy, so that wake does not use f.subscriber before it is set.
+	f.subscriber = s.d.feed.Follow(s.peer.NodeID, s.peer.Zone, first, f.wake)
+	defer f.subscriber.Close()
 	f.next()
 	for {
 		ack, err := stream.Recv()
@@ -179,12 +179,12 @@ func (f *feeder) choose() *feed.Set {
 	if f.isLast {
 		f.leaveTurn()
 	}
-	if f.follower.FarBehind() {
-		if set := f.follower.Removals(); set != nil || !f.hasTurn() {
+	if f.subscriber.FarBehind() {
+		if set := f.subscriber.Removals(); set != nil || !f.hasTurn() {
 			return set
 		}
 	}
-	set := f.follower.Next()
+	set := f.subscriber.Next()
 	if f.isLast = set != nil && set.Index != 0; set == nil {
 		f.leaveTurn()
 	}

@@ -13,7 +13,7 @@ import (
 	"warden/network/feed"
 )
 
-// fedNode is the stream and the follower of a feeder. It acknowledges a set only when told to.
+// fedNode is the stream and the subscriber of a feeder. It acknowledges a set only when told to.
 type fedNode struct {
 	grpc.BidiStreamingClient[api.NetworkSet, api.NetworkAck]
 	feeder  *feeder
@@ -27,7 +27,7 @@ type fedNode struct {
 func startFeeding(t *testing.T, d *Dispatcher, sets int64, isLarge func() bool) *fedNode {
 	n := &fedNode{isLarge: isLarge, got: make(chan *feed.Set, 1)}
 	n.left.Store(sets)
-	n.feeder = &feeder{s: &session{d: d, ctx: t.Context()}, follower: n, stream: n, late: time.NewTimer(time.Hour)}
+	n.feeder = &feeder{s: &session{d: d, ctx: t.Context()}, subscriber: n, stream: n, late: time.NewTimer(time.Hour)}
 	n.feeder.wake()
 	synctest.Wait()
 	return n

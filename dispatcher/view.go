@@ -50,10 +50,10 @@ func (s *session) sendViewOnce(ctx context.Context) error {
 	if err != nil {
 		return api.FromError(err)
 	}
-	follower := s.d.views.Follow(s.peer.Zone)
-	defer follower.Close()
+	subscriber := s.d.views.Follow(s.peer.Zone)
+	defer subscriber.Close()
 	for {
-		set, err := follower.Next(ctx)
+		set, err := subscriber.Next(ctx)
 		if err != nil {
 			return err
 		}

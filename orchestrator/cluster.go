@@ -65,8 +65,8 @@ type cluster struct {
 	ports      map[string][]scheduler.Port // cache of portsOf, by service ID
 	company    *company                    // cache of affinities; nil until first use
 	failures   failures                    // recent task failures; may be nil
-	// followers is the rule that astray uses; nil until first use.
-	followers *volumerule.Rule
+	// readers is the rule that astray uses; nil until first use.
+	readers *volumerule.Rule
 	// matches caches the results of names.
 	matches map[groupKey][]scheduler.Affinity
 	// skipped holds the slots whose tasks are left out of the input, by service ID. See roster.

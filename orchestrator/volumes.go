@@ -19,7 +19,7 @@ type volumes struct {
 	replaceable map[string][]string
 	// by task ID: why the task waits for an operator, a hold or a writer
 	waits map[string]warden.Reason
-	// by task ID: the command time until which a follower waits for a writer; see writerGrace
+	// by task ID: the command time until which a reader waits for a writer; see writerGrace
 	until map[string]int64
 	// kept reserves room for the tasks that wait for a hold. It has a copy of each such task for
 	// each node on which the task may restart.

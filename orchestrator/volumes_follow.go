@@ -10,7 +10,7 @@ import (
 	"warden/store"
 )
 
-// writerGrace is how long a follower in a stack waits for its writer to be created. The docker
+// writerGrace is how long a reader in a stack waits for its writer to be created. The docker
 // command creates the services of a stack one by one, in any order.
 const writerGrace = 10 * time.Second
 
@@ -33,17 +33,17 @@ func (c *cluster) volumeState() volumerule.State {
 		})}
 }
 
-// astray returns a reason if the placed task is a follower that started before its writer, and can
+// astray returns a reason if the placed task is a reader that started before its writer, and can
 // now go to the data on another node. Otherwise it returns "". A job runs to its end.
 func (c *cluster) astray(s *api.Service, t *api.Task) string {
 	for name := range t.Volumes() {
 		if !s.Follows(t, name) || s.Spec.Mode.Job() || s.RunsOnce() || !c.volume(t.GetNodeId(), name).GetUnwritten() {
 			continue
 		}
-		if c.followers == nil {
-			c.followers = volumerule.New(c.volumeState())
+		if c.readers == nil {
+			c.readers = volumerule.New(c.volumeState())
 		}
-		verdicts := c.followers.Place(s, t, t)
+		verdicts := c.readers.Place(s, t, t)
 		if slices.ContainsFunc(verdicts, func(v *volumerule.Verdict) bool { return v.Waits }) {
 			return ""
 		}

@@ -49,7 +49,7 @@ func (b *bed) wantOwner(n *api.Node, service string) {
 	}
 }
 
-func TestAFollowerStaysWithItsWriter(t *testing.T) {
+func TestAReaderStaysWithItsWriter(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b", "c")
 	b.waitForLostVolumes("default")
 	reader, db := b.service("backup", 2, reads("data")), b.service("db", 1, writes("data"))
@@ -73,7 +73,7 @@ func TestAFollowerStaysWithItsWriter(t *testing.T) {
 	b.runsOn(reader, "b b")
 	b.wantOwner(nodes["b"], "db")
 
-	// The follower's next tasks leave the volume free for the next writer.
+	// The reader's next tasks leave the volume free for the next writer.
 	b.apply(store.Delete(b.s.View().Service(db)))
 	b.changeService(reader, func(s *api.Service) { s.Spec.Replicas = 3 })
 	b.runsOn(reader, "b b b")
@@ -81,7 +81,7 @@ func TestAFollowerStaysWithItsWriter(t *testing.T) {
 	b.wantOwner(nodes["b"], "next")
 }
 
-func TestAFollowerThatComesFirst(t *testing.T) {
+func TestAReaderThatComesFirst(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b", "c")
 	reader := b.service("web", 2, reads("data"), func(s *api.Service) { s.Spec.Labels = map[string]string{api.StackLabel: "shop"} })
 	b.settle()
@@ -195,8 +195,8 @@ func (b *bed) wantReason(service, want string) {
 	}
 }
 
-// A writer may be unable to run, or to become healthy, without its follower.
-func TestAFollowerDoesNotWaitForAHealthyWriter(t *testing.T) {
+// A writer may be unable to run, or to become healthy, without its reader.
+func TestAReaderDoesNotWaitForAHealthyWriter(t *testing.T) {
 	for _, state := range []api.TaskState{api.TaskState_TASK_STARTING, api.TaskState_TASK_FAILED} {
 		b, _ := volumeBed(t, "a", "b")
 		app, db := b.service("app", 1, writes("data")), b.service("db", 1, reads("data"))
@@ -206,7 +206,7 @@ func TestAFollowerDoesNotWaitForAHealthyWriter(t *testing.T) {
 	}
 }
 
-// leaveUnwritten starts a follower on a, which then joins its writer on b.
+// leaveUnwritten starts a reader on a, which then joins its writer on b.
 func (b *bed) leaveUnwritten() (reader, db string) {
 	reader = b.service("backup", 1, reads("data"))
 	b.runsOn(reader, "a")

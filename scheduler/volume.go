@@ -181,7 +181,7 @@ func (p *placer) apart(s set, g *Group) {
 		if v := p.volumes[need.Name]; v != nil {
 			taken := slices.Clone(v[VolumeTaken])
 			if near := p.only(need.Near); near != nil && p.nodes[near.nth(0)].Volumes[need.Name] == VolumeTaken {
-				taken.without(near) // Only followers use the volume there.
+				taken.without(near) // Only readers use the volume there.
 			}
 			alone.without(taken)
 		}

@@ -232,8 +232,8 @@ func (f *fake) CreateSecret(_ context.Context, r *api.CreateSecretRequest) (*api
 	return f.change(id), nil
 }
 
-// followers returns the names of services that have the secret without a version.
-func (f *fake) followers(name string) (names []string) {
+// usersOfCurrent returns the names of services that have the secret without a version.
+func (f *fake) usersOfCurrent(name string) (names []string) {
 	for _, o := range f.objects {
 		if slices.ContainsFunc(o.GetService().GetSpec().GetTask().GetSecrets(), func(r *api.SecretReference) bool {
 			return r.GetSecretName() == name && r.GetVersion() == 0
@@ -265,8 +265,8 @@ func (f *fake) RotateSecret(_ context.Context, r *api.RotateSecretRequest) (*api
 		}
 	}
 	f.uses = append(f.uses, &api.SecretUse{SecretId: s.GetId(), Version: s.GetCurrentVersion(), SizeBytes: uint64(len(r.GetData())),
-		Current: true, Services: f.followers(s.GetName())})
-	reply := &api.RotateSecretReply{Id: s.GetId(), Version: s.GetCurrentVersion(), Services: f.followers(s.GetName())}
+		Current: true, Services: f.usersOfCurrent(s.GetName())})
+	reply := &api.RotateSecretReply{Id: s.GetId(), Version: s.GetCurrentVersion(), Services: f.usersOfCurrent(s.GetName())}
 	if string(r.GetData()) == "stolen" {
 		reply.Warnings = []string{"w1 had this value" + clusterhealth.ListedAgain}
 	}

@@ -65,7 +65,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 	runCases(t, open, h, []testCase{
 		{"Exit", testExit}, {"Refusals", testRefusals}, {"Wait", testWait}, {"Stop", testStop}, {"StopKillsAll", testStopKillsAll},
 		{"StopSooner", testStopSooner}, {"OwnGrace", testOwnGrace}, {"Reaps", testReaps}, {"Environment", testEnvironment}, {"Logs", testLogs}, {"LogsByPath", testLogsByPath}, {"LogsExact", testLogsExact}, {"LogsSince", testLogsSince}, {"LogsFollow", testLogsFollow},
-		{"LogLimits", testLogLimits}, {"LogsSlowFollower", testLogsSlowFollower},
+		{"LogLimits", testLogLimits}, {"LogsSlowSubscriber", testLogsSlowSubscriber},
 		{"LogsBounded", testLogsBounded}, {"Secrets", testSecrets}, {"SecretsNowhereElse", testSecretsNowhereElse},
 		{"SecretsOfOthers", testSecretsOfOthers}, {"Configs", testConfigs}, {"Refresh", testRefresh},
 		{"SecretsBesideVarRun", testSecretsBesideVarRun}, {"HostSys", testHostSys},

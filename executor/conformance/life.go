@@ -269,7 +269,7 @@ func testAdopt(t *testing.T, s suite) {
 		t.Errorf("Wait() of an adopted running task = %+v", exit)
 	}
 	line, end := follow(t, byID[running.ID()], 1)
-	// Once this line has arrived, the follower sees all later lines.
+	// Once this line has arrived, the subscriber sees all later lines.
 	if got := line(); got != "ready" {
 		t.Errorf("log of an adopted running task = %q", got)
 	}

@@ -37,10 +37,11 @@ func testLogLimits(t *testing.T, s suite) {
 	}
 }
 
-// testLogsSlowFollower checks that a follower gets each line once and in order, although the log is
-// rotated many times while the follower takes nothing. That happens once among the old lines, and
-// once after the follower has caught up. The task goes on running, and prints nothing more.
-func testLogsSlowFollower(t *testing.T, s suite) {
+// testLogsSlowSubscriber checks that a subscriber gets each line once and in order, although the
+// log is rotated many times while the subscriber takes nothing. That happens once among the old
+// lines, and once after the subscriber has caught up. The task goes on running, and prints nothing
+// more.
+func testLogsSlowSubscriber(t *testing.T, s suite) {
 	const burst = 10_000 // more lines than all buffers hold
 	spec := s.spec(fmt.Sprintf(`n=0; burst() { seq -f %%0100.0f $((n+1)) $((n+%[1]d)); n=$((n+%[1]d)); }
 		trap burst HUP; burst; `, burst) + Idle)

@@ -24,7 +24,7 @@ func TestOldestEngine(t *testing.T) {
 		t.Parallel()
 		l := engineLab(t)
 		h := l.conforms(t)
-		h.Only = regexp.MustCompile(`^(Logs|LogsExact|LogsSlowFollower|Isolation|NetworkOwn)$`)
+		h.Only = regexp.MustCompile(`^(Logs|LogsExact|LogsSlowSubscriber|Isolation|NetworkOwn)$`)
 		conformance.Run(t, func(t *testing.T) executor.Executor { return l.executor(t, tasksDir(t)) }, h)
 	})
 }

@@ -56,7 +56,7 @@ func readLogs(ctx context.Context, dir string, o executor.LogOptions, ended <-ch
 	tick := time.NewTimer(followPeriod)
 	defer tick.Stop()
 	for {
-		// All followers poll at the same moments, so that the daemon wakes once for all of them.
+		// All subscribers poll at the same moments, so that the daemon wakes once for all of them.
 		tick.Reset(followPeriod - time.Duration(time.Now().UnixNano())%followPeriod)
 		over := false
 		select {

@@ -22,7 +22,7 @@ import (
 	"warden/internal/cgroups"
 )
 
-// TestFollowAcrossRotation checks that a follower sees each line once and in order, no matter how
+// TestFollowAcrossRotation checks that a subscriber sees each line once and in order, no matter how
 // often the writer rotates the log.
 func TestFollowAcrossRotation(t *testing.T) {
 	dir := t.TempDir()

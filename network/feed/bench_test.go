@@ -69,7 +69,7 @@ func newLarge(servicesOf, on int) *large {
 				DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Ready: true}})
 		}
 	}
-	l.feed = &Feed{world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]*time.Timer{}, view: func() view { return l }}
+	l.feed = &Feed{world: newWorld(), subscribers: map[string]map[*Subscriber]bool{}, ahead: map[*Subscriber]*time.Timer{}, view: func() view { return l }}
 	return l
 }
 
@@ -90,7 +90,7 @@ func (l *large) publish() {
 
 // drain reads all pending sets of f and returns their total size. If state is not nil, drain
 // applies the sets to it.
-func drain(b testing.TB, f *Follower, state *network.State) (bytes int) {
+func drain(b testing.TB, f *Subscriber, state *network.State) (bytes int) {
 	for set := f.Next(); set != nil; set = f.Next() {
 		bytes += set.Size()
 		if state == nil {
@@ -193,7 +193,7 @@ func BenchmarkRollingUpdate(b *testing.B) {
 	l := newLarge(1000, largeNodes)
 	l.keys = nil
 	l.feed.take(store.Changes{Resync: true})
-	var all []*Follower
+	var all []*Subscriber
 	for id := range l.nodes {
 		f := l.feed.Follow(id, "a", nil, func() {})
 		drain(b, f, nil)

@@ -13,7 +13,7 @@
 //     cluster. An update that goes to many nodes is encoded once.
 //   - For a published port of its own zone, a node gets a subset of the tasks of a large service.
 //     See subsets.go.
-//   - The removal of a peer can overtake all other changes. See Follower.Removals.
+//   - The removal of a peer can overtake all other changes. See Subscriber.Removals.
 package feed
 
 import (
@@ -50,15 +50,15 @@ type Feed struct {
 	view  func() view
 	watch func(kinds ...api.Kind) *store.Watcher
 
-	// mu guards the fields below and the fields of all Followers. It is never held during I/O.
-	mu        sync.Mutex
-	world     *world
-	followers map[string]map[*Follower]bool // by node ID
-	// ahead holds the followers whose node has a higher index than this manager. Each follower
+	// mu guards the fields below and the fields of all Subscribers. It is never held during I/O.
+	mu          sync.Mutex
+	world       *world
+	subscribers map[string]map[*Subscriber]bool // by node ID
+	// ahead holds the subscribers whose node has a higher index than this manager. Each subscriber
 	// waits until the manager catches up or the timer fires.
-	ahead map[*Follower]*time.Timer
+	ahead map[*Subscriber]*time.Timer
 
-	// since when each scope has changes that its followers were not told of
+	// since when each scope has changes that its subscribers were not told of
 	unannounced map[*scope]time.Time
 	crowdPace   pace
 	quietUntil  time.Time // only urgent changes are announced before this time
@@ -66,7 +66,7 @@ type Feed struct {
 
 // New returns an empty Feed. Run fills it.
 func New(source Source) *Feed {
-	return &Feed{view: func() view { return source.View() }, watch: func(kinds ...api.Kind) *store.Watcher { return source.Watch(kinds...) }, world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]*time.Timer{}}
+	return &Feed{view: func() view { return source.View() }, watch: func(kinds ...api.Kind) *store.Watcher { return source.Watch(kinds...) }, world: newWorld(), subscribers: map[string]map[*Subscriber]bool{}, ahead: map[*Subscriber]*time.Timer{}}
 }
 
 // Run keeps the feed up to date until ctx ends or the watch on the store fails. It returns the
@@ -123,7 +123,7 @@ func (f *Feed) await(ctx context.Context, w *store.Watcher) (store.Changes, erro
 	return changes, err
 }
 
-// take applies changes to the world and wakes the affected followers. It reports whether the
+// take applies changes to the world and wakes the affected subscribers. It reports whether the
 // changes affect any.
 func (f *Feed) take(changes store.Changes) bool {
 	now := time.Now()
@@ -134,62 +134,62 @@ func (f *Feed) take(changes store.Changes) bool {
 func (f *Feed) tidy(now time.Time) { f.update(now, func() { f.world.tidy(now) }) }
 
 func (f *Feed) update(now time.Time, changeWorld func()) (affectsAny bool) {
-	var woken []*Follower
+	var woken []*Subscriber
 	f.mu.Lock()
 	changeWorld()
-	for fo, since := range f.concerned(now) {
-		// A follower that is due was woken before. It may wait for its turn, but a removal must
+	for sub, since := range f.concerned(now) {
+		// A subscriber that is due was woken before. It may wait for its turn, but a removal must
 		// not.
-		if affectsAny = true; !fo.due || fo.look || f.world.peerLeft {
-			woken = append(woken, fo)
+		if affectsAny = true; !sub.due || sub.look || f.world.peerLeft {
+			woken = append(woken, sub)
 		}
-		if fo.due = true; fo.since.IsZero() {
-			fo.since = since
+		if sub.due = true; sub.since.IsZero() {
+			sub.since = since
 		}
 	}
 	affectsAny = affectsAny || f.holdsBack()
 	f.mu.Unlock()
-	for _, fo := range woken {
-		fo.wake()
+	for _, sub := range woken {
+		sub.wake()
 	}
 	return affectsAny
 }
 
-// concerned returns the followers that must hear of the changes of the world now, each with the
+// concerned returns the subscribers that must hear of the changes of the world now, each with the
 // time at which the feed saw the change. The caller holds f.mu.
-func (f *Feed) concerned(now time.Time) map[*Follower]time.Time {
+func (f *Feed) concerned(now time.Time) map[*Subscriber]time.Time {
 	all := f.announce(now)
-	look := func(fo *Follower) {
-		if fo.look = true; all[fo].IsZero() {
-			all[fo] = now
+	look := func(sub *Subscriber) {
+		if sub.look = true; all[sub].IsZero() {
+			all[sub] = now
 		}
 	}
 	for id := range f.world.touched {
-		for fo := range f.followers[id] {
-			look(fo)
+		for sub := range f.subscribers[id] {
+			look(sub)
 		}
 	}
 	if f.world.every || len(f.world.zones) > 0 {
-		for _, ofNode := range f.followers {
-			for fo := range ofNode {
-				if f.world.every || f.world.zones[fo.zone] {
-					look(fo)
+		for _, ofNode := range f.subscribers {
+			for sub := range ofNode {
+				if f.world.every || f.world.zones[sub.zone] {
+					look(sub)
 				}
 			}
 		}
 	}
-	for fo := range f.ahead {
-		if fo.ahead <= f.world.index {
-			look(fo)
-			fo.endWait()
+	for sub := range f.ahead {
+		if sub.ahead <= f.world.index {
+			look(sub)
+			sub.endWait()
 		}
 	}
 	return all
 }
 
-// announce returns the followers that lack changes of their scopes, unless these changes can wait
+// announce returns the subscribers that lack changes of their scopes, unless these changes can wait
 // for more; see crowd. The caller holds f.mu.
-func (f *Feed) announce(now time.Time) (since map[*Follower]time.Time) {
+func (f *Feed) announce(now time.Time) (since map[*Subscriber]time.Time) {
 	if f.unannounced == nil {
 		f.unannounced = map[*scope]time.Time{}
 	}
@@ -198,19 +198,19 @@ func (f *Feed) announce(now time.Time) (since map[*Follower]time.Time) {
 			f.unannounced[s] = now
 		}
 	}
-	since = map[*Follower]time.Time{}
+	since = map[*Subscriber]time.Time{}
 	isQuiet := now.Before(f.quietUntil) && !f.world.urgent
 	for s, changed := range f.unannounced {
-		if isQuiet && len(s.followers) > crowd {
+		if isQuiet && len(s.subscribers) > crowd {
 			continue
 		}
 		delete(f.unannounced, s)
 		for r := range s.ungrouped {
 			f.world.regroup(r)
 		}
-		for fo := range s.followers {
-			if since[fo].IsZero() && (fo.due || fo.lacks(s) > 0) {
-				since[fo] = changed
+		for sub := range s.subscribers {
+			if since[sub].IsZero() && (sub.due || sub.lacks(s) > 0) {
+				since[sub] = changed
 			}
 		}
 	}
@@ -218,8 +218,8 @@ func (f *Feed) announce(now time.Time) (since map[*Follower]time.Time) {
 		return since
 	}
 	for id := range f.world.progressed {
-		for fo := range f.followers[id] {
-			since[fo] = cmp.Or(since[fo], now)
+		for sub := range f.subscribers[id] {
+			since[sub] = cmp.Or(since[sub], now)
 		}
 	}
 	if clear(f.world.progressed); len(since) > crowd {

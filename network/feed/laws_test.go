@@ -36,8 +36,8 @@ type manager struct {
 
 // fed is a simulated node, with its copy of the network state and its current feed.
 type fed struct {
-	state    network.State
-	follower *Follower
+	state      network.State
+	subscriber *Subscriber
 }
 
 func newCluster(t *rapid.T) *cluster {
@@ -76,7 +76,7 @@ func pick[V any](t *rapid.T, m map[string]V) (id string, ok bool) {
 
 func (c *cluster) newManager() *manager {
 	m := &manager{view: c.now().index, told: c.now().index}
-	m.feed = &Feed{world: newWorld(), followers: map[string]map[*Follower]bool{}, ahead: map[*Follower]*time.Timer{}, view: func() view { return c.history[m.view-1] }}
+	m.feed = &Feed{world: newWorld(), subscribers: map[string]map[*Subscriber]bool{}, ahead: map[*Subscriber]*time.Timer{}, view: func() view { return c.history[m.view-1] }}
 	m.feed.take(store.Changes{Resync: true})
 	return m
 }
@@ -101,8 +101,8 @@ func (c *cluster) catchUp(m *manager) {
 
 // feed applies up to most pending sets to node n.
 func (c *cluster) feed(n *fed, most int) {
-	for ; most > 0 && n.follower != nil; most-- {
-		set := n.follower.Next()
+	for ; most > 0 && n.subscriber != nil; most-- {
+		set := n.subscriber.Next()
 		if set == nil {
 			return
 		}
@@ -125,10 +125,10 @@ func (c *cluster) connect(id string, m *manager) *fed {
 		n = &fed{}
 		c.nodes[id] = n
 	}
-	if n.follower != nil {
-		n.follower.Close()
+	if n.subscriber != nil {
+		n.subscriber.Close()
 	}
-	n.follower = m.feed.Follow(id, c.now().nodes[id].Zone, n.state.Greeting(), func() {})
+	n.subscriber = m.feed.Follow(id, c.now().nodes[id].Zone, n.state.Greeting(), func() {})
 	return n
 }
 
@@ -265,7 +265,7 @@ func TestNodesLoseNoChange(t *testing.T) {
 		}
 		for _, id := range slices.Sorted(maps.Keys(c.now().nodes)) {
 			n := c.nodes[id]
-			if n == nil || n.follower == nil || !slices.ContainsFunc(c.managers, func(m *manager) bool { return m.feed == n.follower.f }) {
+			if n == nil || n.subscriber == nil || !slices.ContainsFunc(c.managers, func(m *manager) bool { return m.feed == n.subscriber.f }) {
 				n = c.connect(id, any())
 			}
 			c.feed(n, 1000)

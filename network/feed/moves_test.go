@@ -28,16 +28,16 @@ type fataler interface{ Fatalf(string, ...any) }
 // manager sent any scope in full.
 func (c *cluster) move(t fataler, id string, from *state, to *manager) (whole bool) {
 	state := copyOf(from, id)
-	follower := to.feed.Follow(id, c.now().nodes[id].Zone, state.Greeting(), func() {})
-	defer follower.Close()
-	return c.converge(t, state, follower)
+	subscriber := to.feed.Follow(id, c.now().nodes[id].Zone, state.Greeting(), func() {})
+	defer subscriber.Close()
+	return c.converge(t, state, subscriber)
 }
 
 // converge applies all pending sets to state, and fails the test unless the result matches the
 // newest state. It reports whether any scope was sent in full.
-func (c *cluster) converge(t fataler, state *network.State, follower *Follower) (whole bool) {
-	id, had := follower.nodeID, state.Have()
-	for set := follower.Next(); set != nil; set = follower.Next() {
+func (c *cluster) converge(t fataler, state *network.State, subscriber *Subscriber) (whole bool) {
+	id, had := subscriber.nodeID, state.Have()
+	for set := subscriber.Next(); set != nil; set = subscriber.Next() {
 		var m api.NetworkSet
 		if err := proto.Unmarshal(slices.Concat(set.Parts...), &m); err != nil {
 			t.Fatalf("Unmarshal of a set: %v", err)
@@ -143,16 +143,16 @@ func TestNodesComeFromALostHistory(t *testing.T) {
 		c.putNode("mover", "a", true)
 		m, state, woken := c.newManager(), copyOf(lost.now(), "mover"), make(chan time.Time, 2)
 
-		follower := m.feed.Follow("mover", "a", state.Greeting(), func() { woken <- time.Now() })
+		subscriber := m.feed.Follow("mover", "a", state.Greeting(), func() { woken <- time.Now() })
 		came := <-woken
-		if follower.Next() != nil {
+		if subscriber.Next() != nil {
 			t.Fatal("a manager that may just be behind set the node back")
 		}
 		if waited := (<-woken).Sub(came); waited != aheadMax {
 			t.Errorf("the node waited for %v, want %v", waited, aheadMax)
 		}
-		c.converge(t, state, follower)
-		follower.Close()
+		c.converge(t, state, subscriber)
+		subscriber.Close()
 		for id, index := range state.Have() {
 			if index != c.now().index {
 				t.Errorf("scope %s has index %d, want %d", id, index, c.now().index)

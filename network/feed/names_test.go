@@ -102,9 +102,9 @@ func TestRemovedNetworkOutlivesItsTasks(t *testing.T) {
 	c.change(api.Kind_KIND_NETWORK, backID, func(s *state) { delete(s.networks, backID) })
 	c.catchUp(early)
 	for m, internal := range map[*manager]bool{early: false, c.newManager(): true} {
-		n := &fed{follower: m.feed.Follow("mover", "a", &api.NetworkAck{}, func() {})}
+		n := &fed{subscriber: m.feed.Follow("mover", "a", &api.NetworkAck{}, func() {})}
 		c.feed(n, 10)
-		n.follower.Close()
+		n.subscriber.Close()
 		scope, want := n.state.Scopes[backID], &api.Network{Id: backID, Name: "back", Internal: internal}
 		if scope == nil || !proto.Equal(scope.Network, want) || scope.Tasks["task"] == nil {
 			t.Errorf("a node knows\n%s\nwant the task, and the network %v", text(&n.state), want)

@@ -10,18 +10,19 @@ const (
 	atOnce    = 2
 )
 
-// With thousands of followers, telling all of them about each batch would take the manager's whole
-// time. New peers and new tasks are therefore collected for longer: for crowdTime for each follower
-// beyond the first crowd. Removals, and a node's own new tasks, still go out with the next batch.
+// With thousands of subscribers, telling all of them about each batch would take the manager's
+// whole time. New peers and new tasks are therefore collected for longer: for crowdTime for each
+// subscriber beyond the first crowd. Removals, and a node's own new tasks, still go out with the
+// next batch.
 const (
 	crowd        = 1000
 	crowdTime    = 1500 * time.Microsecond
 	crowdTimeMax = 4 * time.Second
 )
 
-// crowdInterval returns the average time between two announcements to so many followers.
-func crowdInterval(followers int) time.Duration {
-	return min(time.Duration(max(0, followers-crowd))*crowdTime, crowdTimeMax)
+// crowdInterval returns the average time between two announcements to so many subscribers.
+func crowdInterval(subscribers int) time.Duration {
+	return min(time.Duration(max(0, subscribers-crowd))*crowdTime, crowdTimeMax)
 }
 
 // pace is a rate limiter that allows a burst of atOnce batches after an idle period.

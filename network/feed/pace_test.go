@@ -17,25 +17,25 @@ func TestCrowdHearsOfAdditionsLessOften(t *testing.T) {
 		idle := storetest.New(t).Watch()
 		defer idle.Close()
 		s := newSite(t, 2*crowd)
-		var followers []*Follower
+		var subscribers []*Subscriber
 		for id := range s.nodes {
-			followers = append(followers, s.feed.Follow(id, "a", nil, func() {}))
+			subscribers = append(subscribers, s.feed.Follow(id, "a", nil, func() {}))
 		}
 		check := func(what string, want int) {
 			t.Helper()
 			told := 0
-			for _, fo := range followers {
-				told += min(1, drain(t, fo, nil))
+			for _, sub := range subscribers {
+				told += min(1, drain(t, sub, nil))
 			}
 			if told != want {
 				t.Errorf("%s: %d nodes got a set, want %d", what, told, want)
 			}
 		}
-		check("at first", len(followers))
+		check("at first", len(subscribers))
 		for i := range atOnce {
 			s.scale(i + 1)
 			s.commit()
-			check("a task after an idle time", len(followers))
+			check("a task after an idle time", len(subscribers))
 		}
 		s.scale(atOnce + 1)
 		s.putNode(2*crowd, "a", warden.ApplyVersion)
@@ -49,13 +49,13 @@ func TestCrowdHearsOfAdditionsLessOften(t *testing.T) {
 		check("the index of that task", 1)
 		began := time.Now()
 		changes, err := s.feed.await(t.Context(), idle)
-		if want := crowdInterval(len(followers)); err != nil || time.Since(began) != want {
+		if want := crowdInterval(len(subscribers)); err != nil || time.Since(began) != want {
 			t.Errorf("await() = %v after %v, want nil after %v", err, time.Since(began), want)
 		}
 		s.feed.take(changes)
-		check("after the interval", len(followers)-1)
+		check("after the interval", len(subscribers)-1)
 		s.scale(1)
 		s.commit()
-		check("tasks end", len(followers))
+		check("tasks end", len(subscribers))
 	})
 }

@@ -14,34 +14,34 @@ import (
 // a removed node loses its tunnels at once. The node must have acknowledged all earlier sets.
 //
 // Next repeats the removals, so a caller need not use Removals.
-func (fo *Follower) Removals() *Set {
-	fo.f.mu.Lock()
-	defer fo.f.mu.Unlock()
-	w := fo.f.world
-	s := w.scopes[network.PeersScope(fo.zone)]
-	if s == nil || fo.ahead > w.index || w.nodes[fo.nodeID].zone != fo.zone || !fo.hasCopy(s) {
+func (sub *Subscriber) Removals() *Set {
+	sub.f.mu.Lock()
+	defer sub.f.mu.Unlock()
+	w := sub.f.world
+	s := w.scopes[network.PeersScope(sub.zone)]
+	if s == nil || sub.ahead > w.index || w.nodes[sub.nodeID].zone != sub.zone || !sub.hasCopy(s) {
 		return nil
 	}
 	var gone []string
-	if fo.placeIn(s) == nowhere && fo.removalsSent == nowhere {
-		gone = w.evictedSince(fo.f.view(), fo.zone, fo.had[s.id].index)
+	if sub.placeIn(s) == nowhere && sub.removalsSent == nowhere {
+		gone = w.evictedSince(sub.f.view(), sub.zone, sub.had[s.id].index)
 	}
-	from, _ := slices.BinarySearch(s.removals, fo.removalsSent)
+	from, _ := slices.BinarySearch(s.removals, sub.removalsSent)
 	for _, p := range s.removals[from:] {
 		if c := s.log[p-s.first]; !c.superseded {
 			gone = append(gone, c.name.id)
 		}
 	}
-	if fo.removalsSent = s.end(); len(gone) == 0 {
+	if sub.removalsSent = s.end(); len(gone) == 0 {
 		return nil
 	}
 	set := &Set{Parts: [][]byte{field(setScopes, &api.NetworkScope{Id: s.id, RemovePeers: gone})}}
-	if len(fo.queue) > 0 {
+	if len(sub.queue) > 0 {
 		// The rest of the update is older than the removal, and could bring the peers back.
-		fo.queue = append(fo.queue, set.Parts...)
+		sub.queue = append(sub.queue, set.Parts...)
 	} else {
 		// The node's index stays the same, because the node still lacks other changes.
-		set.finish(cmp.Or(fo.index, fo.had[s.id].index))
+		set.finish(cmp.Or(sub.index, sub.had[s.id].index))
 	}
 	return set
 }

@@ -11,7 +11,7 @@ import (
 func TestRemovalOvertakes(t *testing.T) {
 	for name, before := range map[string]func(*site, *listener){
 		"before an update": func(*site, *listener) {},
-		"in an update":     func(_ *site, n *listener) { n.take(n.follower.Next()) },
+		"in an update":     func(_ *site, n *listener) { n.take(n.subscriber.Next()) },
 		"in a new session": func(s *site, n *listener) { s.connect(n, s.feed, "n1") },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -25,19 +25,19 @@ func TestRemovalOvertakes(t *testing.T) {
 			s.commit()
 			before(s, n)
 			woken := false
-			n.follower.wake = func() { woken = true }
+			n.subscriber.wake = func() { woken = true }
 			s.removeNode("n2")
 			s.removeNode("n3")
 			if s.commit(); !woken {
-				t.Error("the removal did not wake the follower")
+				t.Error("the removal did not wake the subscriber")
 			}
-			if n.take(n.follower.Removals()); n.Peers().Peers["n2"] != nil || n.Index != index || len(n.Ports().Tasks) > 0 {
+			if n.take(n.subscriber.Removals()); n.Peers().Peers["n2"] != nil || n.Index != index || len(n.Ports().Tasks) > 0 {
 				t.Fatalf("the node has the peers %v at index %d, want only the removal, at index %d", n.Peers().Peers, n.Index, index)
 			}
-			if again := n.follower.Removals(); again != nil {
+			if again := n.subscriber.Removals(); again != nil {
 				t.Errorf("the second Removals() = %v, want nil", again)
 			}
-			for set := n.follower.Next(); set != nil; set = n.follower.Next() {
+			for set := n.subscriber.Next(); set != nil; set = n.subscriber.Next() {
 				if n.take(set); len(n.Peers().Peers) != 2 {
 					t.Fatalf("the update has brought a removed peer back: %v", n.Peers().Peers)
 				}
@@ -52,7 +52,7 @@ func TestRemovalOvertakes(t *testing.T) {
 // TestEarlierRemovalOvertakes covers a removal that is older than the update or than the manager.
 func TestEarlierRemovalOvertakes(t *testing.T) {
 	for name, after := range map[string]func(*site, *listener){
-		"the update contains it": func(_ *site, n *listener) { n.take(n.follower.Next()) },
+		"the update contains it": func(_ *site, n *listener) { n.take(n.subscriber.Next()) },
 		"the manager is new":     func(s *site, n *listener) { s.connect(n, s.newFeed(), "n1") },
 	} {
 		s := newSite(t, 3)
@@ -62,7 +62,7 @@ func TestEarlierRemovalOvertakes(t *testing.T) {
 		s.removeNode("n2")
 		s.commit()
 		after(s, n)
-		if set := n.follower.Removals(); set != nil {
+		if set := n.subscriber.Removals(); set != nil {
 			n.take(set)
 		}
 		if n.Peers().Peers["n2"] != nil {

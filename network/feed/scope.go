@@ -46,7 +46,7 @@ type scope struct {
 	ungrouped  map[*roster]bool // the rosters whose subsets lag behind
 	splitAfter uint64           // change.after of the last change of a subset
 
-	followers map[*Follower]struct{}
+	subscribers map[*Subscriber]struct{}
 
 	// These fields cache encodings.
 	made    map[place]map[place]pieces // the results of restOfChunk, by chunk and place
@@ -74,7 +74,7 @@ type change struct {
 const logMin = 1 << 10
 
 func newScope(id string) *scope {
-	return &scope{id: id, entries: map[name]proto.Message{}, latest: map[name]place{}, followers: map[*Follower]struct{}{},
+	return &scope{id: id, entries: map[name]proto.Message{}, latest: map[name]place{}, subscribers: map[*Subscriber]struct{}{},
 		splits: map[*split]bool{}, ungrouped: map[*roster]bool{}, made: map[place]map[place]pieces{}}
 }
 

@@ -105,20 +105,20 @@ func (s *site) commit() {
 // listener is a node that takes sets as the network process does.
 type listener struct {
 	network.State
-	t        fataler
-	follower *Follower
-	batch    network.Batch
-	heardAll bool // as an older node does
+	t          fataler
+	subscriber *Subscriber
+	batch      network.Batch
+	heardAll   bool // as an older node does
 }
 
-// connect gives the node a new follower. n is nil for a node without a state.
+// connect gives the node a new subscriber. n is nil for a node without a state.
 func (s *site) connect(n *listener, f *Feed, id string) *listener {
 	if n == nil {
 		n = &listener{t: s.t}
 	} else {
-		n.follower.Close()
+		n.subscriber.Close()
 	}
-	n.follower = f.Follow(id, s.nodes[id].Zone, n.Greeting(), func() {})
+	n.subscriber = f.Follow(id, s.nodes[id].Zone, n.Greeting(), func() {})
 	return n
 }
 
@@ -141,7 +141,7 @@ func (n *listener) take(set *Set) {
 
 // catchUp takes all pending sets, and returns their size.
 func (n *listener) catchUp() (bytes int) {
-	for set := n.follower.Next(); set != nil; set = n.follower.Next() {
+	for set := n.subscriber.Next(); set != nil; set = n.subscriber.Next() {
 		n.take(set)
 		bytes += set.Size()
 	}
@@ -169,9 +169,9 @@ func (s *site) heardBy(id string) (tasks []*api.TaskEndpoint) {
 	if r.split == nil {
 		heard = slices.Collect(maps.Values(r.tasks))
 	} else {
-		fo := &Follower{f: s.feed, nodeID: id}
-		for _, p := range fo.portionsIn(s.feed.world.scope(network.PortsScope(r.zone))) {
-			fo.compare(portion{}, p, func(_, b *backend) { heard = append(heard, b) })
+		sub := &Subscriber{f: s.feed, nodeID: id}
+		for _, p := range sub.portionsIn(s.feed.world.scope(network.PortsScope(r.zone))) {
+			sub.compare(portion{}, p, func(_, b *backend) { heard = append(heard, b) })
 		}
 	}
 	for _, b := range heard {
@@ -275,7 +275,7 @@ func TestWhoGetsASubset(t *testing.T) {
 				least, most = groupTasks, 2*groupTasks
 			}
 			if got := len(n.Ports().Tasks); got < least || got > most {
-				t.Errorf("node %s hears of %d of %d tasks, want %d to %d", n.follower.nodeID, got, replicas, least, most)
+				t.Errorf("node %s hears of %d of %d tasks, want %d to %d", n.subscriber.nodeID, got, replicas, least, most)
 			}
 		}
 		for id, task := range s.tasks {

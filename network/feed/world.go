@@ -48,7 +48,7 @@ type world struct {
 	census     map[string]*census // by zone
 
 	// The fields below describe the effects of the latest take, so that the feed can wake the
-	// affected followers.
+	// affected subscribers.
 	changed  map[*scope]bool
 	touched  map[string]bool // nodes whose settings, networks or tasks may have changed
 	zones    map[string]bool // zones in which all nodes count as touched
@@ -483,7 +483,7 @@ func (w *world) tidy(now time.Time) {
 	w.changed, w.touched, w.zones, w.every = nil, map[string]bool{}, nil, false
 	w.urgent, w.peerLeft = false, false
 	for id, s := range w.scopes {
-		if s.dropCaches(); w.networks[id] == nil && !strings.Contains(id, "/") && len(s.followers) == 0 && !s.hasTasks() {
+		if s.dropCaches(); w.networks[id] == nil && !strings.Contains(id, "/") && len(s.subscribers) == 0 && !s.hasTasks() {
 			delete(w.scopes, id)
 		}
 	}

@@ -50,14 +50,14 @@ func TestRolesForAnIncident(t *testing.T) {
 	wantRefusal(t, alice, "maintainer:prod", "node", "update", "--label-add", "a=b", "w1")
 	wantRefusal(t, alice, "maintainer:prod", "swarm", "join-token", "worker")
 
-	// A second --for moves the end. The follower connects after that change, so only the end cuts
+	// A second --for moves the end. The subscriber connects after that change, so only the end cuts
 	// it.
 	said := cutStream(t, "hello", func(period string) *testcluster.Running {
 		m.Ctl("operator", "update", "alice", "--grant-add", "observer:prod", "--for", period)
 		return alice.Start("service", "logs", "-f", "web")
 	})
 	if !strings.Contains(said, "grant") {
-		t.Errorf("the follower after the end says %s, want it to name the grant", said)
+		t.Errorf("the subscriber after the end says %s, want it to name the grant", said)
 	}
 	testcluster.AwaitOutput(t, m, "end grant", "audit", "ls", "--object", "alice")
 	if got := alice.Line("whoami", "--format", "{{.Grants}}"); !strings.HasPrefix(got, "drainer:prod (until ") || !strings.HasSuffix(got, ") viewer:prod") {

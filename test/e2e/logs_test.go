@@ -68,7 +68,7 @@ func TestLogs(t *testing.T) {
 	if out := m.Ctl("service", "logs", "-n", "1", "--details", "-t", "chat"); strings.Count(out, "Z tier=web said\n") != 2 {
 		t.Errorf("the last line of each task, with details: %q", out)
 	}
-	// The follower asks for the log of a starting task only once a second.
+	// The subscriber asks for the log of a starting task only once a second.
 	testcluster.Await(t, time.Minute, func() error {
 		for _, host := range []string{"m1", "w1"} {
 			if got := followed(); !strings.Contains(got, "@"+host+"    | said\n") {

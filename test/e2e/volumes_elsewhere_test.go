@@ -45,9 +45,9 @@ func TestTasksFindTheirData(t *testing.T) {
 	m.Ctl(countsRuns("db", "--constraint", "node.hostname==w")...)
 	paste("service reader got an empty volume data", true)
 	saw(1)
-	follower := strings.Fields("service create --dry-run --network host --mount source=data,target=/mnt,readonly host true")
-	if out := m.Ctl(follower...); !strings.Contains(out, "is on node w") {
-		t.Errorf("the dry run of a follower says:\n%s", out)
+	reader := strings.Fields("service create --dry-run --network host --mount source=data,target=/mnt,readonly host true")
+	if out := m.Ctl(reader...); !strings.Contains(out, "is on node w") {
+		t.Errorf("the dry run of a reader says:\n%s", out)
 	}
 	if _, said, _ := m.Try(countsRuns("second", "--dry-run")...); !strings.Contains(said, "will not share") {
 		t.Errorf("the dry run of a second writer says:\n%s", said)

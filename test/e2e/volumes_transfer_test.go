@@ -222,7 +222,7 @@ func TestVolumesOfAGuardedZone(t *testing.T) {
 	alice.Ctl(countsRuns("db", "--zone", "pci")...)
 	awaitRuns(t, w1, 1)
 	w2 := z.join(z.Host("w2"), z.m)
-	// The empty volume that this follower leaves on w2 must not block the move.
+	// The empty volume that this reader leaves on w2 must not block the move.
 	alice.does("service create --zone pci --name reader --mode replicated-job --network host --constraint node.hostname==w2 " +
 		"--mount source=data,target=/mnt,readonly host true")
 	recipient, key := ageKey(t)

@@ -10,7 +10,7 @@ import (
 )
 
 // renewing is a secured cluster of the fourth or a later release. It also has a maker with a login
-// and a seed, a service that follows the made secret, a CI job that signs on, a zone with limits,
+// and a seed, a service that uses the made secret, a CI job that signs on, a zone with limits,
 // and an evicted node.
 type renewing struct {
 	*secured
@@ -51,12 +51,12 @@ func TestUpgradeWithRenewals(t *testing.T) {
 	}
 	m[2].Tool = c.old
 	c.evict("w3")
-	m[0].Ctl("service", "rollback", "--detach", "follower")
+	m[0].Ctl("service", "rollback", "--detach", "client")
 	m[0].Ctl("zone", "update", "--egress-rm", "192.0.2.1:443", "--egress-add", "192.0.2.2:443", "team")
 	awaitSameRecords(t, m[0].Sock, m[2].Sock, api.Kind_KIND_OPERATOR)
 	testcluster.AwaitSuccess(t, &c.dana, "audit", "verify")
 	// Under the old rules, the rollback has pinned the password, which would delay the next round.
-	m[0].Ctl("service", "update", "--detach", "--secret-rm", "password", "--secret-add", "password", "follower")
+	m[0].Ctl("service", "update", "--detach", "--secret-rm", "password", "--secret-add", "password", "client")
 
 	before = c.stored() // The eviction has added a secret.
 	upgrade(m[2])
@@ -88,7 +88,7 @@ func newRenewing(t *testing.T, release string) *renewing {
 	m.CtlIn("first", "secret", "create", "admin", "-")
 	c.create("maker", "w1", "cat /run/secrets/seed >/run/next/password", "--makes", "password", "--seed", "seed", "--secret", "admin")
 	testcluster.AwaitOutput(t, m, `(?m)^password 1$`, "secret", "ls", "--format", "{{.Name}} {{.Version}}")
-	c.create("follower", "w1", "exec sleep 100000", "--secret", "password", "--update-monitor", "100ms", "--rollback-monitor", "100ms")
+	c.create("client", "w1", "exec sleep 100000", "--secret", "password", "--update-monitor", "100ms", "--rollback-monitor", "100ms")
 	c.work("old")
 	c.evict("w2")
 	return c
@@ -101,12 +101,12 @@ func (c *secured) create(name, node, script string, flags ...string) {
 	c.m[0].Ctl(append(append(args, flags...), "host", "sh", "-c", script)...)
 }
 
-// work deploys a release of follower, changes the maker's login, and runs a round. A CI job then
+// work deploys a release of client, changes the maker's login, and runs a round. A CI job then
 // signs on, and is refused for its zone's quota.
 func (c *renewing) work(release string) {
 	c.t.Helper()
 	m := c.m[0]
-	m.Ctl("service", "update", "--detach=false", "--env-add", "RELEASE="+release, "follower")
+	m.Ctl("service", "update", "--detach=false", "--env-add", "RELEASE="+release, "client")
 	m.CtlIn(release, "secret", "rotate", "admin", "-")
 	m.Ctl("secret", "rotate", "--job", "password")
 

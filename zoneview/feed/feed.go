@@ -3,9 +3,9 @@
 // them.
 //
 // Invariants:
-//   - A zone that no node follows costs nothing. All followers of a zone share one view.
+//   - A zone that no node follows costs nothing. All subscribers of a zone share one view.
 //   - The cost of a change depends on the lines that it changes, not on the size of the zone.
-//   - A slow follower delays nobody, and needs memory only in proportion to the view.
+//   - A slow subscriber delays nobody, and needs memory only in proportion to the view.
 package feed
 
 import (
@@ -27,8 +27,8 @@ const (
 	batchTime = 50 * time.Millisecond
 	// statesPeriod is how often a zone asks the leader which of its nodes are up.
 	statesPeriod = 2 * time.Second
-	// removalsSlack is the number of keys by which a follower's backlog may exceed the size of the
-	// view. A follower that is further behind gets the whole view instead.
+	// removalsSlack is the number of keys by which a subscriber's backlog may exceed the size of
+	// the view. A subscriber that is further behind gets the whole view instead.
 	removalsSlack = 1024
 )
 
@@ -50,12 +50,12 @@ type Feed struct {
 	zones map[string]*zone // by name
 }
 
-// New returns a Feed without followers. If states is nil, the liveness of all nodes is unknown.
+// New returns a Feed without subscribers. If states is nil, the liveness of all nodes is unknown.
 func New(source Source, states States) *Feed {
 	return &Feed{source: source, states: states, zones: map[string]*zone{}}
 }
 
-// zone keeps the view of one zone up to date while it has followers.
+// zone keeps the view of one zone up to date while it has subscribers.
 type zone struct {
 	users   int
 	stop    context.CancelFunc
@@ -63,13 +63,13 @@ type zone struct {
 	ready   chan struct{}   // closed when the view is complete
 	ended   context.Context // ends when the view is not kept up to date any more
 
-	mu        sync.Mutex // guards the fields below, and those of the followers
-	view      *view
-	followers map[*Follower]bool
+	mu          sync.Mutex // guards the fields below, and those of the subscribers
+	view        *view
+	subscribers map[*Subscriber]bool
 }
 
-// Follower computes the sets for one node. Only one goroutine may use it at a time.
-type Follower struct {
+// Subscriber computes the sets for one node. Only one goroutine may use it at a time.
+type Subscriber struct {
 	feed *Feed
 	zone *zone
 	wake chan struct{} // capacity 1
@@ -82,26 +82,26 @@ type Follower struct {
 	dirty map[zoneview.Key]bool
 }
 
-// Follow returns a follower of the zone. The caller must close it.
-func (f *Feed) Follow(name string) *Follower {
+// Follow returns a subscriber of the zone. The caller must close it.
+func (f *Feed) Follow(name string) *Subscriber {
 	f.mu.Lock()
 	z := f.zones[name]
 	if z == nil {
-		z = &zone{ready: make(chan struct{}), view: newView(name), followers: map[*Follower]bool{}}
+		z = &zone{ready: make(chan struct{}), view: newView(name), subscribers: map[*Subscriber]bool{}}
 		z.ended, z.stop = context.WithCancel(context.Background())
-		z.running.Go(func() { f.run(z) }) // ends when the last follower is closed
+		z.running.Go(func() { f.run(z) }) // ends when the last subscriber is closed
 		f.zones[name] = z
 	}
 	z.users++
 	f.mu.Unlock()
-	return &Follower{feed: f, zone: z, wake: make(chan struct{}, 1)}
+	return &Subscriber{feed: f, zone: z, wake: make(chan struct{}, 1)}
 }
 
-// Close ends the follower.
-func (w *Follower) Close() {
+// Close ends the subscriber.
+func (w *Subscriber) Close() {
 	z := w.zone
 	z.mu.Lock()
-	delete(z.followers, w)
+	delete(z.subscribers, w)
 	z.mu.Unlock()
 	w.feed.mu.Lock()
 	z.users--
@@ -155,7 +155,7 @@ func (f *Feed) askStates(ctx context.Context, z *zone) {
 	}
 }
 
-// change calls update, and tells the followers which lines it has changed.
+// change calls update, and tells the subscribers which lines it has changed.
 func (z *zone) change(update func(*view)) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -164,7 +164,7 @@ func (z *zone) change(update func(*view)) {
 	if len(changed) == 0 {
 		return
 	}
-	for w := range z.followers {
+	for w := range z.subscribers {
 		if w.dirty != nil {
 			if maps.Copy(w.dirty, changed); len(w.dirty) > len(z.view.lines)+removalsSlack {
 				w.dirty = nil
@@ -176,7 +176,7 @@ func (z *zone) change(update func(*view)) {
 
 // Next waits until the node lacks something, and returns the next set. The first sets are a full
 // copy. Errors: the cause of ctx; CodeUnavailable if the store was closed.
-func (w *Follower) Next(ctx context.Context) (*api.ViewSet, error) {
+func (w *Subscriber) Next(ctx context.Context) (*api.ViewSet, error) {
 	for wait := w.zone.ready; ; wait = w.wake {
 		select {
 		case <-wait:
@@ -192,7 +192,7 @@ func (w *Follower) Next(ctx context.Context) (*api.ViewSet, error) {
 }
 
 // next returns the next set, or nil if the node is up to date.
-func (w *Follower) next() *api.ViewSet {
+func (w *Subscriber) next() *api.ViewSet {
 	z := w.zone
 	z.mu.Lock()
 	set := &api.ViewSet{Zone: z.view.zone, Index: z.view.index}
@@ -218,10 +218,10 @@ const removalsMax = zoneview.SetBytes / 64
 
 // fill puts the lines that the node lacks into rest, and removals into the set. The caller holds
 // zone.mu.
-func (w *Follower) fill(set *api.ViewSet) {
+func (w *Subscriber) fill(set *api.ViewSet) {
 	lines := w.zone.view.lines
 	if w.dirty == nil {
-		w.zone.followers[w] = true
+		w.zone.subscribers[w] = true
 		w.rest, w.full, set.Begins = slices.Collect(maps.Values(lines)), true, true
 		w.dirty = map[zoneview.Key]bool{}
 		return

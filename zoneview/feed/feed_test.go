@@ -47,10 +47,10 @@ func (all records) view(t interface{ Fatal(...any) }) *store.View {
 	return s.View()
 }
 
-// detached returns a zone that no goroutine keeps up to date, and a follower of it.
-func detached(name string) (*zone, *Follower) {
-	z := &zone{view: newView(name), followers: map[*Follower]bool{}}
-	return z, &Follower{zone: z, wake: make(chan struct{}, 1)}
+// detached returns a zone that no goroutine keeps up to date, and a subscriber of it.
+func detached(name string) (*zone, *Subscriber) {
+	z := &zone{view: newView(name), subscribers: map[*Subscriber]bool{}}
+	return z, &Subscriber{zone: z, wake: make(chan struct{}, 1)}
 }
 
 func id(text string) string { return text + strings.Repeat("0", warden.IDLength-len(text)) }
@@ -125,7 +125,7 @@ func linesOf(c *zoneview.Copy) (lines []*api.Line) {
 func TestCopyFollowsTheState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all := records{}
-		z, follower := detached("own")
+		z, subscriber := detached("own")
 		var c zoneview.Copy
 		for step := range 12 {
 			changes := store.Changes{Resync: step == 0 || rapid.IntRange(0, 9).Draw(t, "resync") == 9}
@@ -143,7 +143,7 @@ func TestCopyFollowsTheState(t *testing.T) {
 			if rapid.Bool().Draw(t, "slow") {
 				continue
 			}
-			for set := follower.next(); set != nil; set = follower.next() {
+			for set := subscriber.next(); set != nil; set = subscriber.next() {
 				if b, _ := proto.Marshal(set); bytes.Contains(b, []byte("other")) || bytes.Contains(b, []byte("canary")) {
 					t.Fatalf("the node got %v", set)
 				}
@@ -175,14 +175,14 @@ func flipper(t testing.TB, n int) func() *api.ViewSet {
 	views := []*store.View{all.view(t)}
 	all[key].(*api.Task).Status.State = api.TaskState_TASK_RUNNING
 	views = append(views, all.view(t))
-	z, follower := detached("own")
+	z, subscriber := detached("own")
 	z.change(func(w *view) { w.update(views[0], store.Changes{Resync: true}) })
-	for follower.next() != nil {
+	for subscriber.next() != nil {
 	}
 	return func() *api.ViewSet {
 		slices.Reverse(views)
 		z.change(func(w *view) { w.update(views[0], store.Changes{Keys: []store.Key{key}}) })
-		return follower.next()
+		return subscriber.next()
 	}
 }
 
@@ -200,21 +200,21 @@ func TestCostOfAChange(t *testing.T) {
 	}
 }
 
-// A follower that takes nothing while records come and go holds a bounded backlog, and then gets
+// A subscriber that takes nothing while records come and go holds a bounded backlog, and then gets
 // the whole view.
 func TestBacklogIsBounded(t *testing.T) {
-	z, follower := detached("own")
-	follower.next()
+	z, subscriber := detached("own")
+	subscriber.next()
 	all, _ := large(removalsSlack)
 	z.change(func(w *view) { w.update(all.view(t), store.Changes{Resync: true}) })
 	z.change(func(w *view) { w.update(records{}.view(t), store.Changes{Resync: true}) })
-	if set := follower.next(); !set.GetBegins() || !set.GetCompletes() || len(set.Put)+len(set.Remove) > 0 {
+	if set := subscriber.next(); !set.GetBegins() || !set.GetCompletes() || len(set.Put)+len(set.Remove) > 0 {
 		t.Errorf("next() = a set with %d removals, want an empty full copy", len(set.GetRemove()))
 	}
 }
 
-// Followers of a zone share one view, which has the leader's knowledge of nodes and keeps it while
-// no leader answers. A follower that reads nothing delays no other.
+// Subscribers of a zone share one view, which has the leader's knowledge of nodes and keeps it
+// while no leader answers. A subscriber that reads nothing delays no other.
 func TestFeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := storetest.Manager(warden.NewID())
@@ -247,7 +247,7 @@ func TestFeed(t *testing.T) {
 		want("KIND_SERVICE unknown 5")
 		idle.Close()
 		if w.Close(); len(f.zones) > 0 {
-			t.Error("the feed keeps a zone without followers")
+			t.Error("the feed keeps a zone without subscribers")
 		}
 	})
 }
@@ -263,10 +263,10 @@ func BenchmarkWholeViewOf10000Tasks(b *testing.B) {
 	all, _ := large(10_000)
 	v := all.view(b)
 	for b.Loop() {
-		z, follower := detached("own")
+		z, subscriber := detached("own")
 		z.change(func(w *view) { w.update(v, store.Changes{Resync: true}) })
 		size := 0
-		for set := follower.next(); set != nil; set = follower.next() {
+		for set := subscriber.next(); set != nil; set = subscriber.next() {
 			size += proto.Size(set)
 		}
 		b.ReportMetric(float64(size), "bytes/view")

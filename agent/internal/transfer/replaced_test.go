@@ -234,7 +234,7 @@ func TestAnArchiveThatCannotFitDeletesNoCopy(t *testing.T) {
 func TestARevertDoesNotUndoAMove(t *testing.T) {
 	a, b := newHost(t, "a", nil), newHost(t, "b", nil)
 	a.write("rows")
-	b.write("the files of a follower's image")
+	b.write("the files of a reader's image")
 	_, err := b.run(&api.TransferStart{Replace: true}, func(ready *api.TransferOutput) []*api.TransferInput {
 		sent, err := a.run(offerOf(ready), nil)
 		must(t, err)

@@ -82,7 +82,7 @@ func Events(ctx context.Context, s *core.Call, r *api.EventsRequest, send func(*
 		}
 		var events []*api.Event
 		batch := reported{told: told, unsent: map[store.Key]*api.Object{}}
-		for _, k := range withFollowers(now, kinds, told, selected.keys(now, told, ch.Keys)) {
+		for _, k := range withShownOrHidden(now, kinds, told, selected.keys(now, told, ch.Keys)) {
 			after := now.Object(k.Kind, k.ID)
 			e := shownEvent(now, event(told[k], after, k, now))
 			if r.Detailed {

@@ -24,10 +24,10 @@ func watchedKinds(v *store.View, wanted []api.Kind) []api.Kind {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(wanted, leadingKinds))))
 }
 
-// withFollowers returns the keys that changed, and the keys of the records that these changes have
-// shown or hidden. told holds the records before the changes. The records of followingKinds are
-// scanned only if a node has come or gone, or if a service has changed its secrets or configs.
-func withFollowers(v *store.View, wanted []api.Kind, told map[store.Key]*api.Object, changed []store.Key) []store.Key {
+// withShownOrHidden returns the keys that changed, and the keys of the records that these changes
+// have shown or hidden. told holds the records before the changes. The records of followingKinds
+// are scanned only if a node has come or gone, or if a service has changed its secrets or configs.
+func withShownOrHidden(v *store.View, wanted []api.Kind, told map[store.Key]*api.Object, changed []store.Key) []store.Key {
 	if v.SeesAllZones() || !slices.ContainsFunc(changed, func(k store.Key) bool { return leads(k.Kind, told[k], v.Object(k.Kind, k.ID)) }) {
 		return changed
 	}

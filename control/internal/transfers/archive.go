@@ -114,7 +114,7 @@ func (j *job) download(node *api.Node, start *api.TransferStart) error {
 func (j *job) find(v *store.View, ref string) (*api.Volume, error) {
 	found, err := lookup.VolumesOf(v, ref, j.request.Node)
 	found = slices.DeleteFunc(found, func(o *api.Volume) bool { return o.MovedTo != "" })
-	// The copies that followers have created for themselves make no name ambiguous.
+	// The copies that readers have created for themselves make no name ambiguous.
 	if written := slices.DeleteFunc(slices.Clone(found), (*api.Volume).GetUnwritten); len(written) == 1 &&
 		!slices.ContainsFunc(found, func(o *api.Volume) bool { return o.Zone != written[0].Zone }) {
 		found = written

@@ -72,7 +72,7 @@ func (j *job) move() error {
 	slots := v.VolumeSlots(from)
 	for name := range slots {
 		// An unwritten volume need not move if the new node has a volume of that name. The task of
-		// a global follower stays behind.
+		// a global reader stays behind.
 		o := v.Volume(from.Id, name)
 		slots[name] = slices.DeleteFunc(slots[name], func(t *api.Task) bool {
 			return o.Unwritten && v.Volume(to.Id, name) != nil || t.OnlyNode != "" && v.Borrows(t, o)
@@ -366,7 +366,7 @@ func (j *job) discard(h *hold, to *api.Node, receipts []*api.TransferOutput) {
 		// A successful renewal proves that the old node is still in the cluster. It also keeps
 		// tasks and other moves away from the copy until the deadline.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(j.ctx), warden.VolumeHoldLease/2)
-		// A follower's volume keeps its record, so its folder must not go missing.
+		// A reader's volume keeps its record, so its folder must not go missing.
 		stays := guarded.FirstGuarded(j.Seen(), to.Zone) != "" || j.Seen().Volume(to.Id, last.Moved).GetUnwritten()
 		gone := !stays && h.renew(ctx) == nil && j.Cluster.DeleteVolume(ctx, to.Id, last.Moved) == nil
 		if cancel(); !gone {

@@ -215,7 +215,7 @@ func otherCopies(v *store.View, volume *api.Volume) (warnings []string) {
 // keeps its owner, or if the store chooses the slot. ref is SERVICE, SERVICE.SLOT or empty. The
 // volume need not have a record.
 func OwnerOfRestored(v *store.View, n *api.Node, volume *api.Volume, ref string) (_ *api.VolumeSlot, warnings []string, _ error) {
-	if volume.Unwritten { // The follower that has created the volume does not get the data.
+	if volume.Unwritten { // The reader that has created the volume does not get the data.
 		volume = api.Shallow(volume)
 		volume.ServiceName = ""
 	}

@@ -71,7 +71,7 @@ func (y survey) verdicts(s *api.Service) (found []*volumerule.Verdict) {
 }
 
 // texts returns the different texts of one service's verdicts, for up to report.VolumesShown slots
-// of each mount. A follower that awaits its writer needs no operator, and gets no text.
+// of each mount. A reader that awaits its writer needs no operator, and gets no text.
 func texts(verdicts []*volumerule.Verdict) (lines []string) {
 	count := map[string]int{}
 	for _, v := range verdicts {

@@ -95,7 +95,7 @@ func (x *slot) willFollow(v *Verdict, w *api.Service) bool {
 		every(hosts, func(n *api.Node) bool { return x.allows(n.Id) })
 }
 
-// maySplit notes that a follower awaits a writer which need not start beside its other volumes.
+// maySplit notes that a reader awaits a writer which need not start beside its other volumes.
 func (x *slot) maySplit(v *Verdict) {
 	others := x.candidates()
 	if x.node == "" {

@@ -7,13 +7,13 @@ import (
 	"warden/api"
 )
 
-// mayLeave reports whether a follower is free to leave the volume that it has used: nobody has
+// mayLeave reports whether a reader is free to leave the volume that it has used: nobody has
 // written that volume, or the task's constraints now choose another copy.
 func (x *slot) mayLeave(v *Verdict) bool {
 	return v.Follows && !v.perNode() && x.task.GetOnlyNode() == "" && (v.own.Unwritten || !x.allows(v.own.NodeId) && x.source(v) != nil)
 }
 
-// follow sends a follower without data to the node that has the data.
+// follow sends a reader without data to the node that has the data.
 func (x *slot) follow(v *Verdict) {
 	if !v.Follows || v.Home != "" {
 		return
@@ -44,7 +44,7 @@ func (x *slot) follow(v *Verdict) {
 }
 
 // opened reports whether the volume's owner has started with it, healthy or not. A writer may need
-// its follower to become healthy.
+// its reader to become healthy.
 func (r *Rule) opened(o *api.Volume) bool {
 	w := r.owner(o)
 	return w != nil && slices.ContainsFunc(r.state.Slot(w.Id, o.Slot), func(t *api.Task) bool {
@@ -53,7 +53,7 @@ func (r *Rule) opened(o *api.Volume) bool {
 	})
 }
 
-// fallBack returns a follower that has found no data to the volume that it has used. Somebody may
+// fallBack returns a reader that has found no data to the volume that it has used. Somebody may
 // have put files there on the host.
 func (x *slot) fallBack(v *Verdict) {
 	if v.Home == "" && !v.Waits && v.own != nil && (x.reaches(v.own) || len(v.stock.sources) == 0) {
@@ -63,7 +63,7 @@ func (x *slot) fallBack(v *Verdict) {
 
 func (v *Verdict) key() zoned { return zoned{v.slot.task.GetSpec().GetZone(), v.Name} }
 
-// source returns the volume that a follower is to read, or nil if there is no clear choice. Copies
+// source returns the volume that a reader is to read, or nil if there is no clear choice. Copies
 // that no service owns, such as those that an operator has restored, go to the slots in turn.
 func (x *slot) source(v *Verdict) *api.Volume {
 	if only := x.task.GetOnlyNode(); only != "" {
@@ -96,7 +96,7 @@ func (x *slot) source(v *Verdict) *api.Volume {
 	return found[turn%uint64(len(found))]
 }
 
-// A follower chooses among the volumes of the highest rank, so that neither an empty leftover nor a
+// A reader chooses among the volumes of the highest rank, so that neither an empty leftover nor a
 // trial restore keeps it from its writer.
 const (
 	isBlank = iota
@@ -149,8 +149,8 @@ func (x *slot) guardRefuses(v *Verdict, other *api.Service) bool {
 		(v.Source() != v.Name || TaskOf(other, 1).VolumeSource(v.Name) != v.Name)
 }
 
-// awaited returns the service that is about to write the follower's volume, or nil. o is the blank
-// volume that the follower would get, if any.
+// awaited returns the service that is about to write the reader's volume, or nil. o is the blank
+// volume that the reader would get, if any.
 func (x *slot) awaited(v *Verdict, o *api.Volume) *api.Service {
 	for _, w := range x.writersOf(v.key()) {
 		starts := !w.Spec.HasRounds() && (w.Wanted() > 0 || w.Spec.Mode.Global())
@@ -161,7 +161,7 @@ func (x *slot) awaited(v *Verdict, o *api.Volume) *api.Service {
 			return w
 		case x.owner(o) != nil, slices.ContainsFunc(v.stock.owned, func(o *api.Volume) bool { return o.ServiceName == w.Spec.Name }):
 		case len(w.Spec.GetPlacement().GetAffinities()) > 0 && !lost:
-			// A writer with affinities may wait for the follower.
+			// A writer with affinities may wait for the reader.
 
 		// Among services that read each other's volumes, the first by name starts.
 		case x.task.GetServiceName() > w.Spec.Name || !x.feeds(w, map[string]bool{}):

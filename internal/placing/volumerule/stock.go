@@ -24,7 +24,7 @@ type stock struct {
 
 	// The remaining fields leave out volumes that are being removed.
 
-	sources []*api.Volume // all but those that a follower has created for itself
+	sources []*api.Volume // all but those that a reader has created for itself
 	owned   []*api.Volume // the first source of each service that still exists
 	// Volumes leave these two lists when they are promised to a task.
 	ownerless, unwritten []*api.Volume
@@ -124,7 +124,7 @@ func blank(o *api.Volume) bool {
 	return !o.Confirmed && (o.ServiceName == "" || o.Unwritten || o.Fresh && o.BeganEmpty)
 }
 
-// Yields reports whether a move may replace o, a volume of node n, because only followers have
+// Yields reports whether a move may replace o, a volume of node n, because only readers have
 // mounted it. Somebody may have put files there on the host, so n must be able to keep replaced
 // data. o may be nil.
 func Yields(n *api.Node, o *api.Volume) bool {

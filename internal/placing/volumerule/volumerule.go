@@ -3,8 +3,8 @@
 // deploy and `status` print them. The package is pure.
 //
 //   - A task returns to the volume of its slot.
-//   - A follower (see api.Service.Follows) goes to the one node that has the data. If the service
-//     that writes the volume is about to start, the follower waits for it.
+//   - A reader (see api.Service.Follows) goes to the one node that has the data. If the service
+//     that writes the volume is about to start, the reader waits for it.
 //   - No verdict sends a writer to a volume that another slot writes.
 //   - In a zone that waits for lost volumes, a task waits for ownerless data that it cannot reach.
 //   - What a node says about its Docker Engine only causes warnings.
@@ -60,11 +60,11 @@ type Kind int
 // Place finds the kinds up to Stranded. Only Check finds the later ones, which place nothing.
 const (
 	Together Kind = iota // nothing does
-	Early                // the follower's data has not been written yet
-	Split                // the follower's volumes are on different nodes
+	Early                // the reader's data has not been written yet
+	Split                // the reader's volumes are on different nodes
 	Stranded             // data that no service owns is on another node
 	Excluded             // the constraints exclude the node of the slot's own volume
-	MaySplit             // the writers of the follower's volumes may start on different nodes
+	MaySplit             // the writers of the reader's volumes may start on different nodes
 	Unshared             // another service has a separate volume of the same name
 	InEngine             // a Docker Engine has a volume of the same name
 )
@@ -74,9 +74,9 @@ type Verdict struct {
 	Name string
 	// Home is the ID of the node to which the task must go, and Near of one that it should prefer.
 	Home, Near string
-	Follows    bool // the task is a follower of the volume
+	Follows    bool // the task is a reader of the volume
 	Waits      bool // the task must not be placed yet
-	// Alone is true if the task is a follower, and the zone has neither the volume nor a writer.
+	// Alone is true if the task is a reader, and the zone has neither the volume nor a writer.
 	Alone bool
 	Kind  Kind
 	Other *api.Service // the writer, for Early, MaySplit and Unshared
@@ -143,7 +143,7 @@ func (x *slot) reaches(o *api.Volume) bool {
 }
 
 // adopt offers a writer without a volume the data that no service owns. Failing that, it offers the
-// volume on which followers have started.
+// volume on which readers have started.
 func (x *slot) adopt(v *Verdict) {
 	if v.Follows {
 		return

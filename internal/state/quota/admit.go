@@ -178,7 +178,8 @@ func (cmd Command) roomOfVersion(v *api.SecretVersion) room {
 func (cmd Command) roomOfService(old, next *api.Service, r Rise) room {
 	was, is := r.partOf(old), r.partOf(next)
 	switch {
-	case is <= was || old.GetSpec() == next.Spec: // A rotation updates the followers of a secret.
+	case is <= was || old.GetSpec() == next.Spec:
+		// A rotation updates the services that use the current version.
 		return anyRoom
 	case cmd.Rollback && (cmd.Admin || r.quota() != r.resource || r.resource == Stored && is <= smallObject):
 		return anyRoom

@@ -10,9 +10,9 @@ import (
 	"warden/network"
 )
 
-// Follower is the feed of one session. It tracks which updates the node has and which it still
+// Subscriber is the feed of one session. It tracks which updates the node has and which it still
 // needs. Feed.mu guards its fields.
-type Follower struct {
+type Subscriber struct {
 	f      *Feed
 	nodeID string
 	zone   string // the node's zone when the session began
@@ -36,36 +36,36 @@ type Follower struct {
 //
 // The feed calls wake whenever Next may have a set to return. It does so from any goroutine, with
 // no lock held, and for the first time before Follow returns. wake must not block.
-func (f *Feed) Follow(nodeID, zone string, greeting *api.NetworkAck, wake func()) *Follower {
-	fo := &Follower{f: f, nodeID: nodeID, zone: zone, wake: wake, had: map[string]claim{}, has: map[string]place{}, follows: map[string]*scope{},
+func (f *Feed) Follow(nodeID, zone string, greeting *api.NetworkAck, wake func()) *Subscriber {
+	sub := &Subscriber{f: f, nodeID: nodeID, zone: zone, wake: wake, had: map[string]claim{}, has: map[string]place{}, follows: map[string]*scope{},
 		portions: map[*split]portion{}, due: true, look: true, since: time.Now()}
 	for id, index := range greeting.GetHave() {
-		fo.had[id], fo.ahead = claim{index, greeting.GetSums()[id], greeting.GetDigests()[id]}, max(fo.ahead, index)
+		sub.had[id], sub.ahead = claim{index, greeting.GetSums()[id], greeting.GetDigests()[id]}, max(sub.ahead, index)
 	}
 	f.mu.Lock()
-	if f.followers[nodeID] == nil {
-		f.followers[nodeID] = map[*Follower]bool{}
+	if f.subscribers[nodeID] == nil {
+		f.subscribers[nodeID] = map[*Subscriber]bool{}
 	}
-	f.followers[nodeID][fo] = true
+	f.subscribers[nodeID][sub] = true
 	// The removal of a peer must also wake a node that still waits for its first set.
 	peers := f.world.scope(network.PeersScope(zone))
-	fo.follows[peers.id], peers.followers[fo] = peers, struct{}{}
+	sub.follows[peers.id], peers.subscribers[sub] = peers, struct{}{}
 	f.mu.Unlock()
 	wake()
-	return fo
+	return sub
 }
 
 // Close ends the feed of the node.
-func (fo *Follower) Close() {
-	fo.f.mu.Lock()
-	defer fo.f.mu.Unlock()
-	for _, s := range fo.follows {
-		delete(s.followers, fo)
+func (sub *Subscriber) Close() {
+	sub.f.mu.Lock()
+	defer sub.f.mu.Unlock()
+	for _, s := range sub.follows {
+		delete(s.subscribers, sub)
 	}
-	fo.endWait()
-	all := fo.f.followers[fo.nodeID]
-	if delete(all, fo); len(all) == 0 {
-		delete(fo.f.followers, fo.nodeID)
+	sub.endWait()
+	all := sub.f.subscribers[sub.nodeID]
+	if delete(all, sub); len(all) == 0 {
+		delete(sub.f.subscribers, sub.nodeID)
 	}
 }
 
@@ -95,16 +95,16 @@ func (s *Set) Size() (n int) {
 const manyEntries = 200
 
 // FarBehind reports whether the next set is likely to be large, without building that set.
-func (fo *Follower) FarBehind() bool {
-	fo.f.mu.Lock()
-	defer fo.f.mu.Unlock()
-	w, lacks := fo.f.world, 0
-	if len(fo.queue) > 0 || !fo.due || fo.ahead > w.index {
-		return len(fo.queue) > 0
+func (sub *Subscriber) FarBehind() bool {
+	sub.f.mu.Lock()
+	defer sub.f.mu.Unlock()
+	w, lacks := sub.f.world, 0
+	if len(sub.queue) > 0 || !sub.due || sub.ahead > w.index {
+		return len(sub.queue) > 0
 	}
-	for _, id := range w.follows(fo.nodeID) {
+	for _, id := range w.follows(sub.nodeID) {
 		if s := w.scopes[id]; s != nil {
-			lacks += fo.lacks(s)
+			lacks += sub.lacks(s)
 		}
 	}
 	return lacks >= manyEntries
@@ -112,55 +112,57 @@ func (fo *Follower) FarBehind() bool {
 
 // lacks estimates how many entries of s the node lacks. The result is 0 only if the node lacks
 // none. The caller holds Feed.mu.
-func (fo *Follower) lacks(s *scope) int { return s.countSince(fo.placeIn(s)) + fo.countPortions(s) }
+func (sub *Subscriber) lacks(s *scope) int {
+	return s.countSince(sub.placeIn(s)) + sub.countPortions(s)
+}
 
 // hasCopy reports whether the node has a copy of s, or will have one after the queue.
-func (fo *Follower) hasCopy(s *scope) bool {
-	at, known := fo.has[s.id]
-	return known && at != nowhere || fo.had[s.id].index != 0
+func (sub *Subscriber) hasCopy(s *scope) bool {
+	at, known := sub.has[s.id]
+	return known && at != nowhere || sub.had[s.id].index != 0
 }
 
 // placeIn returns the place of the node's copy of s. The caller holds Feed.mu, and the node is not
 // ahead of this manager.
-func (fo *Follower) placeIn(s *scope) place {
-	if at, known := fo.has[s.id]; known {
+func (sub *Subscriber) placeIn(s *scope) place {
+	if at, known := sub.has[s.id]; known {
 		return at
 	}
-	c, hasCopy := fo.had[s.id]
+	c, hasCopy := sub.had[s.id]
 	if !hasCopy {
 		return nowhere
 	}
 	if len(s.splits) > 0 {
-		c = fo.assumePortions(s, c)
+		c = sub.assumePortions(s, c)
 	}
-	if fo.has[s.id] = s.placeOf(c); s.id == network.PeersScope(fo.zone) {
-		fo.removalsSent = fo.has[s.id]
+	if sub.has[s.id] = s.placeOf(c); s.id == network.PeersScope(sub.zone) {
+		sub.removalsSent = sub.has[s.id]
 	}
-	return fo.has[s.id]
+	return sub.has[s.id]
 }
 
 // Next returns the next set for the node. The node must have acknowledged all earlier sets. If Next
 // returns nil, there is nothing to send until the feed calls wake.
-func (fo *Follower) Next() *Set {
-	fo.f.mu.Lock()
-	defer fo.f.mu.Unlock()
-	w := fo.f.world
+func (sub *Subscriber) Next() *Set {
+	sub.f.mu.Lock()
+	defer sub.f.mu.Unlock()
+	w := sub.f.world
 	if w.index == 0 {
 		return nil // the feed has not read the store yet
 	}
-	set := &Set{Since: fo.since}
-	if len(fo.queue) == 0 && (!fo.due || !fo.fill()) {
+	set := &Set{Since: sub.since}
+	if len(sub.queue) == 0 && (!sub.due || !sub.fill()) {
 		return nil
 	}
-	for size := 0; len(fo.queue) > 0 && size < setBytes; fo.queue = fo.queue[1:] {
-		size += len(fo.queue[0])
-		set.Parts = append(set.Parts, fo.queue[0])
+	for size := 0; len(sub.queue) > 0 && size < setBytes; sub.queue = sub.queue[1:] {
+		size += len(sub.queue[0])
+		set.Parts = append(set.Parts, sub.queue[0])
 	}
-	if len(fo.queue) == 0 {
-		set.finish(fo.index)
-		fo.removalsSent = max(fo.removalsSent, fo.has[network.PeersScope(fo.zone)])
-		if fo.queue = nil; !fo.due {
-			fo.since = time.Time{}
+	if len(sub.queue) == 0 {
+		set.finish(sub.index)
+		sub.removalsSent = max(sub.removalsSent, sub.has[network.PeersScope(sub.zone)])
+		if sub.queue = nil; !sub.due {
+			sub.since = time.Time{}
 		}
 	}
 	return set
@@ -169,93 +171,93 @@ func (fo *Follower) Next() *Set {
 // fill queues the updates that the node lacks. It returns false if there is nothing to send: the
 // node is up to date or ahead of this manager, its record is gone, or its zone has changed since
 // the session began.
-func (fo *Follower) fill() bool {
-	w, v := fo.f.world, fo.f.view()
-	n := v.Node(fo.nodeID)
-	if n == nil || n.GetZone() != fo.zone {
+func (sub *Subscriber) fill() bool {
+	w, v := sub.f.world, sub.f.view()
+	n := v.Node(sub.nodeID)
+	if n == nil || n.GetZone() != sub.zone {
 		return false // after a change of zone, the node gets a new certificate and a new session
 	}
-	if fo.ahead > w.index {
-		fo.wait()
+	if sub.ahead > w.index {
+		sub.wait()
 		return false
 	}
-	if fo.look {
-		fo.look = false
-		now := settingsOf(v.Cluster(), v.Zone(fo.zone), n, v.BlocksByNode(fo.nodeID), w.poolsOf(v.Cluster(), fo.zone))
-		if !proto.Equal(now, fo.settings) {
-			fo.settings = now
-			fo.queue = append(fo.queue, field(setSettings, now))
+	if sub.look {
+		sub.look = false
+		now := settingsOf(v.Cluster(), v.Zone(sub.zone), n, v.BlocksByNode(sub.nodeID), w.poolsOf(v.Cluster(), sub.zone))
+		if !proto.Equal(now, sub.settings) {
+			sub.settings = now
+			sub.queue = append(sub.queue, field(setSettings, now))
 		}
-		fo.choose(w.follows(fo.nodeID))
+		sub.choose(w.follows(sub.nodeID))
 	}
-	if peers := fo.follows[network.PeersScope(fo.zone)]; peers != nil && !fo.hasCopy(peers) {
-		fo.removalsSent = peers.end()
+	if peers := sub.follows[network.PeersScope(sub.zone)]; peers != nil && !sub.hasCopy(peers) {
+		sub.removalsSent = peers.end()
 	}
-	for id, s := range fo.follows {
-		if at := fo.placeIn(s); id == network.PortsScope(fo.zone) {
-			fo.queue = append(fo.queue, fo.withPortions(s, at, w.index)...)
+	for id, s := range sub.follows {
+		if at := sub.placeIn(s); id == network.PortsScope(sub.zone) {
+			sub.queue = append(sub.queue, sub.withPortions(s, at, w.index)...)
 		} else {
-			fo.queue = append(fo.queue, s.since(at, w.index)...)
+			sub.queue = append(sub.queue, s.since(at, w.index)...)
 		}
-		fo.has[id] = s.end()
+		sub.has[id] = s.end()
 	}
-	fo.had, fo.due = nil, false
-	if len(fo.queue) == 0 && fo.index == w.index {
-		fo.since = time.Time{}
+	sub.had, sub.due = nil, false
+	if len(sub.queue) == 0 && sub.index == w.index {
+		sub.since = time.Time{}
 		return false
 	}
-	fo.index = w.index
+	sub.index = w.index
 	return true
 }
 
 // wait starts a timer that lets this manager send its older state to the node after aheadMax. The
 // caller holds Feed.mu.
-func (fo *Follower) wait() {
-	if fo.f.ahead[fo] != nil {
+func (sub *Subscriber) wait() {
+	if sub.f.ahead[sub] != nil {
 		return
 	}
-	fo.f.ahead[fo] = time.AfterFunc(aheadMax, func() {
-		fo.f.mu.Lock()
-		fo.endWait()
-		fo.f.mu.Unlock()
-		fo.wake()
+	sub.f.ahead[sub] = time.AfterFunc(aheadMax, func() {
+		sub.f.mu.Lock()
+		sub.endWait()
+		sub.f.mu.Unlock()
+		sub.wake()
 	})
 }
 
 // endWait stops the timer of wait and allows sending to the node. The caller holds Feed.mu.
-func (fo *Follower) endWait() {
-	if timer := fo.f.ahead[fo]; timer != nil {
+func (sub *Subscriber) endWait() {
+	if timer := sub.f.ahead[sub]; timer != nil {
 		timer.Stop()
-		delete(fo.f.ahead, fo)
+		delete(sub.f.ahead, sub)
 	}
-	fo.ahead = 0
+	sub.ahead = 0
 }
 
 // choose subscribes the node to the given scopes, and tells it to drop all its other scopes.
-func (fo *Follower) choose(ids []string) {
+func (sub *Subscriber) choose(ids []string) {
 	next := map[string]*scope{}
 	for _, id := range ids {
-		s := fo.f.world.scope(id)
+		s := sub.f.world.scope(id)
 		next[id] = s
-		s.followers[fo] = struct{}{}
+		s.subscribers[sub] = struct{}{}
 	}
-	for id, s := range fo.follows {
+	for id, s := range sub.follows {
 		if next[id] != s {
-			delete(s.followers, fo)
+			delete(s.subscribers, sub)
 		}
 	}
 	drop := func(id string) {
 		if next[id] == nil {
-			fo.queue = append(fo.queue, field(setScopes, &api.NetworkScope{Id: id, Dropped: true}))
-			delete(fo.had, id)
-			delete(fo.has, id)
+			sub.queue = append(sub.queue, field(setScopes, &api.NetworkScope{Id: id, Dropped: true}))
+			delete(sub.had, id)
+			delete(sub.has, id)
 		}
 	}
-	for id := range fo.had {
+	for id := range sub.had {
 		drop(id)
 	}
-	for id := range fo.has {
+	for id := range sub.has {
 		drop(id)
 	}
-	fo.follows = next
+	sub.follows = next
 }

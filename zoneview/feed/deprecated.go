@@ -1,0 +1,6 @@
+package feed
+
+// Follower is another name for Subscriber.
+//
+// Deprecated: use Subscriber.
+type Follower = Subscriber
