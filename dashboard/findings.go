@@ -65,7 +65,7 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 	copied := map[string]bool{} // by node ID
 	for _, found := range all {
 		k, id := finding.KindOf(found), byName[found.About[finding.Service]]
-		row := s.findingOf(found, id)
+		row, key := s.findingOf(found, id), found.Text
 		switch {
 		case k == finding.UpdatePaused, // The text may quote a task's output.
 			k == finding.ManagersUnreachable && silent == s.status.GetManagers()-s.status.GetManagersReachable(),
@@ -76,12 +76,15 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 			if row.Text = found.Text; services[id].Rounds != nil {
 				row.Text = strings.TrimSuffix(row.Text+": "+services[id].Rounds.Why, ": ")
 			}
+		case k == finding.StolenUsable:
+			// The page gets the key too.
+			row.Text, key = withoutJobQuote(row.Text), withoutJobQuote(key)
 		case k == finding.NodeKeyCopied:
 			copied[row.Node] = true
 		case row.Node != "" && copied[row.Node]: // The node's address may be the thief's.
 			row.Steps = nil
 		}
-		f.add(found.Code+" "+found.Text, row)
+		f.add(found.Code+" "+key, row)
 	}
 	return f
 }
@@ -110,7 +113,7 @@ func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 	switch {
 	case k == finding.IssuingExposed, k == finding.IssuingExpiring:
 		row.Steps = []step{s.rotateIssuing()}
-	case len(row.Steps) < len(k.Remedies):
+	case len(row.Steps) < len(k.Remedies) && hasPlainAdvice(k):
 		// The advice stands in for the missing steps. An unknown code has no remedies, so its
 		// advice, which may quote a task, stays out.
 		row.Text += found.Advice

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"warden"
@@ -48,23 +47,7 @@ func (s *scene) roundsOf(sv *api.Service) *roundsRow {
 		row.Schedule = "every " + warden.FormatSpan(time.Duration(at.GetEveryNs()))
 	}
 	if row.Failures > 0 {
-		row.Why = s.whyFailed(sv)
+		row.Why = s.whyRoundFailed(sv)
 	}
 	return row
-}
-
-// whyFailed returns the message of a job's last round. Two kinds of message have a task's error
-// after their first colon. That error is replaced; see reasonOf.
-func (s *scene) whyFailed(sv *api.Service) string {
-	message := sv.GetRounds().GetMessage()
-	head, _, _ := strings.Cut(message, ": ")
-	if !strings.HasSuffix(head, " failed") && !strings.HasSuffix(head, "-timeout)") {
-		return message
-	}
-	for _, l := range s.tasks[sv.GetId()] {
-		if t := taskOf(l); t.Failed() && head == "task "+t.Name()+" failed" {
-			return strings.TrimSuffix(head+": "+reasonOf(t), ": ")
-		}
-	}
-	return head
 }

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -126,20 +125,6 @@ func whyNotRunning(lines []*api.Line) string {
 	return strings.TrimPrefix(why+"; the task before failed: "+reasonOf(before), "; ")
 }
 
-// reasonOf is like Task.Reason, but leaves out the errors that may quote what a program or its
-// health check has printed. Such output may hold a password, and a page is often seen by others.
-func reasonOf(t *api.Task) string {
-	switch st := t.GetStatus(); {
-	case st.GetHealth() == api.Health_HEALTH_UNHEALTHY:
-		return "its health check fails"
-	case st.GetExitCode() != 0:
-		return fmt.Sprintf("exit code %d", st.GetExitCode())
-	case st.GetHealth() != api.Health_HEALTH_UNSPECIFIED && st.GetError() != "":
-		return "its health check has not succeeded, or its node has reported an error"
-	}
-	return t.Reason()
-}
-
 // updateOf returns nil unless an update runs, is paused or was rolled back. The first rollout of a
 // new service, and the start or stop of a container, count only while they are paused.
 func (s *scene) updateOf(sv *api.Service, updated uint64) *updateRow {
@@ -150,20 +135,9 @@ func (s *scene) updateOf(sv *api.Service, updated uint64) *updateRow {
 	case !state.Paused() && (isContainer(sv) || st.GetStartedNs() == sv.GetMeta().GetCreatedNs()):
 		return nil
 	}
-	message := st.GetMessage()
-	// A message about a task has the task's error after a colon; see reasonOf.
-	if strings.HasPrefix(message, sv.GetSpec().GetName()+".") {
-		message, _, _ = strings.Cut(message, ": ")
-		for _, l := range s.tasks[sv.GetId()] {
-			if t := taskOf(l); t.Failed() && strings.HasPrefix(message, t.Name()+" ") {
-				message += ": " + reasonOf(t)
-				break
-			}
-		}
-	}
 	return &updateRow{
 		State: strings.ReplaceAll(st.GetState().Word(), "_", " "), Paused: st.GetState().Paused(),
-		Updated: min(updated, sv.Wanted()), Total: sv.Wanted(), Started: millis(st.GetStartedNs()), Message: message,
+		Updated: min(updated, sv.Wanted()), Total: sv.Wanted(), Started: millis(st.GetStartedNs()), Message: s.whyUpdateFailed(sv),
 	}
 }
 

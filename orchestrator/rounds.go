@@ -116,9 +116,8 @@ func (r *reconciler) closeRound(w *want, used []*slot) {
 	}
 }
 
-// endRound ends the open round. failure is empty for a success. A failure that quotes a task's
-// error must have a form that the dashboard's whyFailed recognises. Otherwise the page shows that
-// error.
+// endRound ends the open round. failure is empty for a success. The dashboard hides a failure
+// that dashboard/reasons.go does not list.
 func (r *reconciler) endRound(s *api.Service, failure string) {
 	end := &api.EndRound{ServiceId: s.GetId(), Id: s.GetRounds().GetOpen(), Failed: failure != "", Message: failure}
 	r.ends = append(r.ends, Step{{Of: &api.Operation_EndRound{EndRound: end}}})
