@@ -72,9 +72,10 @@ var (
 	quoted   = regexp.MustCompile("`([^`]+)`")
 )
 
-// TestInvariantsNameTheirTests checks the table of invariants in docs/contributing/internals.md.
-// The rows count from I1, each names a test that is named after it, and each such test of the tree
-// has a row. Each test and benchmark that any document names must exist.
+// TestInvariantsNameTheirTests checks the invariants in ARCHITECTURE.md against the table of their
+// tests in docs/contributing/internals.md. The rows of both count from I1, each invariant names a
+// test that is named after it, and each such test of the tree has a row. Each test and benchmark
+// that any document names must exist.
 func TestInvariantsNameTheirTests(t *testing.T) {
 	exists := map[string]bool{}
 	sources(t, func(path, text string) {
@@ -92,14 +93,19 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 		return ""
 	}
 	listed := map[string]bool{}
-	for i, row := range tableRows(section(t, document(t, "docs/contributing/internals.md"), "Invariants")) {
+	rules := tableRows(section(t, document(t, "ARCHITECTURE.md"), "Invariants"))
+	tests := tableRows(section(t, document(t, "docs/contributing/internals.md"), "Tests of the invariants"))
+	if len(rules) != len(tests) {
+		t.Fatalf("there are %d invariants and %d rows of tests, want one row for each", len(rules), len(tests))
+	}
+	for i, row := range tests {
 		name := fmt.Sprintf("I%d", i+1)
 		listed[name] = true
-		if row[0] != name || len(row) < 3 {
-			t.Fatalf("row %d of the invariants = %q, want %s with its rule and its tests", i+1, row, name)
+		if rules[i][0] != name || row[0] != name {
+			t.Fatalf("row %d of the invariants = %q with %q, want %s with its rule and its tests", i+1, rules[i], row, name)
 		}
-		if !slices.ContainsFunc(testName.FindAllStringSubmatch(row[2], -1), func(m []string) bool { return invariantOf(m[1]) == name }) {
-			t.Errorf("invariant %s = %q, want a test that is named after it", name, row[2])
+		if !slices.ContainsFunc(testName.FindAllStringSubmatch(row[1], -1), func(m []string) bool { return invariantOf(m[1]) == name }) {
+			t.Errorf("invariant %s = %q, want a test that is named after it", name, row[1])
 		}
 	}
 	for test := range exists {

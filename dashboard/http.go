@@ -14,6 +14,8 @@ import (
 	"time"
 )
 
+// page holds the files of the page. They are plain JavaScript, without a build step.
+//
 //go:embed page
 var page embed.FS
 
