@@ -26,11 +26,12 @@ func TestFindingsGetTheirArguments(t *testing.T) {
 		}
 		for _, m := range declaration.FindAllStringSubmatch(text, -1) {
 			names := map[string]bool{}
-			os.Expand(byCode[m[2]].Text+byCode[m[2]].Advice, func(name string) string { names[name] = true; return "" })
+			k := byCode[m[2]]
+			os.Expand(strings.Join([]string{k.Text, k.Detail, k.Hint, k.Advice}, " "), func(name string) string { names[name] = true; return "" })
 			if names["Host"] { // One argument fills both.
 				delete(names, finding.Node)
 			}
-			wants[m[1]], unused[m[1]] = len(names), !strings.HasPrefix(m[1], "Other")
+			wants[m[1]], unused[m[1]] = len(names)+len(k.Takes), !strings.HasPrefix(m[1], "Other")
 		}
 	})
 	if len(wants) != len(byCode) {

@@ -8,6 +8,7 @@ import (
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/internal/clients/finding"
+	"warden/internal/clients/older"
 )
 
 // A manager up to release 0.4 sends only the lines. The rows are the same either way.
@@ -16,11 +17,11 @@ func TestRowsOfFindingsAndOfOlderLines(t *testing.T) {
 	n := &api.Node{Id: warden.NewID(), Hostname: clusterhealth.AboutNode(victim) + ": x"}
 	state := &api.NodeState{NodeId: n.Id, Message: "copied" + clusterhealth.RemoveStolen(n.Id)}
 	for found, want := range map[*api.Finding]string{
-		finding.DownWithSecrets.New(victim, "down", "db", clusterhealth.RemoveIfStolen(victim.Id)): "node w1 is down, " +
+		finding.DownWithSecrets.New(victim, "down", "db"): "node w1 is down, " +
 			"and may still have these secrets: db | node rm --compromised --rotate " + victim.Id,
-		finding.NodeKeyCopied.New(n, "copied", clusterhealth.RemoveStolen(n.Id)): n.Hostname + ": copied | node rm --compromised --rotate " + n.Id,
-		finding.IssuingExposed.New(c.HowToRotateIssuing()):                       "a removed manager knows the key of the issuing CA | swarm ca --rotate-issuing",
-		finding.AutolockOff.New():                                                "autolock is off: a manager's disk can be read without a key | swarm update --autolock",
+		older.Message(n, state, state.Message):             n.Hostname + ": copied | node rm --compromised --rotate " + n.Id,
+		finding.IssuingExposed.New(c.HowToRotateIssuing()): "a removed manager knows the key of the issuing CA | swarm ca --rotate-issuing",
+		finding.AutolockOff.New():                          "autolock is off: a manager's disk can be read without a key | swarm update --autolock",
 		finding.RoundFailed.New("job", "round has", "its output"): "job job: the last round has failed" +
 			" | service logs --tail 50 job | service update --force job",
 		finding.UpdatePaused.New("web", "its output", "roll back"): "",

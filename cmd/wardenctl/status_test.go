@@ -15,6 +15,8 @@ import (
 func TestStatusAtATerminalBeginsWithTheVerdict(t *testing.T) {
 	expiring := finding.LeafExpiring.New(&api.Node{Id: "n1", Hostname: "w\x1b"}, time.Minute)
 	stolen, note := finding.StolenUsable.New("secret db", "rotate it"), finding.AutolockOff.New()
+	refused := finding.GuardRefused.New(&api.Node{Id: "n2", Hostname: "w4"}, "noon", "no order")
+	refused.About[finding.Zone] = "pci"
 	for _, c := range []struct {
 		found finding.List
 		exit  int
@@ -28,6 +30,13 @@ func TestStatusAtATerminalBeginsWithTheVerdict(t *testing.T) {
 
 Warnings:
   a thief can still use secret db: rotate it [stolen-usable]
+
+State:`},
+		{finding.List{refused}, ui.ExitFailed, `Unwell: 1 problem
+  w4 (n2): the guarded node refused a manager's request at noon: no order [guard-refused]
+      A manager may be hostile. Read the node's own record of the refusal (on that host): wardenctl swarm guard
+      On a signer's machine, check what the zone's nodes run: wardenctl zone verify pci
+      See docs/secure/guarded-zones.md#a-node-refuses-a-request
 
 State:`},
 	} {

@@ -169,7 +169,7 @@ func (f *serviceFiles) nodeTroubles() (found finding.List) {
 	if len(f.failed) > 0 {
 		seen, output := f.failed[0].Status.Reloading, ""
 		if text := strings.TrimSpace(seen.CommandOutput); text != "" {
-			output = fmt.Sprintf(". The end of its output: %q", strings.ToValidUTF8(text[max(0, len(text)-outputShown):], ""))
+			output = fmt.Sprintf("The end of its output: %q. ", strings.ToValidUTF8(text[max(0, len(text)-outputShown):], ""))
 		}
 		found.Add(finding.ReloadFailed, f.name, taskNames(f.failed), seen.CommandFailure, output, f.howToCorrectCommand())
 	}

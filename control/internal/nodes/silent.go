@@ -59,7 +59,7 @@ func ReportKept(r report.Status, v *store.View, n *api.Node, state *api.NodeStat
 		if n.EffectiveRole() == api.Role_ROLE_MANAGER && v.Cluster().GetAutolock() {
 			is += " or waits for `wardenctl swarm unlock`"
 		}
-		r.Add(finding.DownWithSecrets, n, is, KeptSecrets(v, n), clusterhealth.RemoveIfStolen(n.Id))
+		r.Add(finding.DownWithSecrets, n, is, KeptSecrets(v, n))
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"warden/internal/clients/finding"
 	"warden/internal/clients/specrule"
 	"warden/internal/keys/makerlogin"
-	"warden/internal/shellword"
 	"warden/store"
 )
 
@@ -92,7 +91,7 @@ func (t thefts) pinned(sv *api.Service) (found finding.List) {
 		s := t.v.Secret(r.SecretId)
 		if thief := t.thief(s, r.Version); thief != nil && r.Version != s.CurrentVersion {
 			following := specrule.Following(api.Kind_KIND_SECRET, r, sv.Spec.Task)
-			found.Add(finding.StolenPinned, sv.Spec.Name, s.Name, r.Version, thief.Hostname, shellword.Quote(following))
+			found.Add(finding.StolenPinned, sv.Spec.Name, s.Name, r.Version, thief.Hostname, following)
 		}
 	}
 	return found

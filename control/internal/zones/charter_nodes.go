@@ -74,6 +74,6 @@ func ReportGuard(r report.Status, v *store.View, n *api.Node, now time.Time) {
 		r.Add(finding.GuardTrouble, n, said.Trouble)
 	}
 	if at := time.Unix(0, said.GetRefusedNs()); said.GetRefusal() != "" && now.Sub(at) < refusalShownFor {
-		r.Add(finding.GuardRefused, n, warden.FormatTime(at), said.Refusal)
+		r.Add(finding.GuardRefused, n, warden.FormatTime(at), said.Refusal).About[finding.Zone] = n.Zone
 	}
 }

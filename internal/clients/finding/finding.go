@@ -1,7 +1,7 @@
 // Package finding declares everything that Warden can find wrong with a daemon or a cluster. Each
-// [Kind] has its code, severity, audience, text, remedies and alert in one place. `wardenctl
-// status`, its --production, the dashboard, the gauge warden_findings and the page
-// docs/reference/findings.md derive from these declarations.
+// [Kind] has its code, severity, audience, text, remedies, section of the manual and alert in one
+// place. `wardenctl status`, its --production, the dashboard, the gauge warden_findings and the
+// page docs/reference/findings.md derive from these declarations.
 //
 // The package finds nothing itself. The package that knows a subject has a pure function, which
 // adds to a [List].
@@ -41,12 +41,20 @@ type Kind struct {
 
 	// Text has placeholders such as $Service, which New fills.
 	Text string
-	// Advice continues Text, and says in words what Remedies says.
-	Advice string
+	// Detail, Hint and Advice have placeholders too, and continue Text in the finding's advice.
+	// They hold what no remedy can say: words that the finder computes, or a step that has no
+	// command. New adds the punctuation, and then the remedies that are marked with inLine.
+	Detail string // a clause after a colon
+	Hint   string // a clause after a semicolon, such as the hint of an error
+	Advice string // whole sentences
+	// Takes names the last arguments of New, which only remedies use.
+	Takes []string
 	// Means describes the kind in the manual, if Text does not.
 	Means string
 	// Remedies begins with the safest one.
 	Remedies []Remedy
+	// Manual is the page below docs that explains the kind, with the anchor of its section.
+	Manual string
 
 	// Alert names the shipped alert about the kind. GeneralAlert fires whenever that one does not.
 	Alert string
@@ -105,8 +113,8 @@ const (
 
 var subjects = []string{Node, Service, Zone, Secret, Operator, Key, Token, Issuer}
 
-// New returns a finding of the kind. It takes one argument for each placeholder of Text and Advice,
-// in the order in which the placeholders first appear:
+// New returns a finding of the kind. It takes one argument for each placeholder of Text, Detail,
+// Hint and Advice, in the order in which the placeholders first appear, and then those of Takes:
 //
 //   - An *api.Node fills both $Host and $Node.
 //   - A []string becomes its first few names. If it is empty, nothing is wrong, and New returns
@@ -131,9 +139,24 @@ func (k *Kind) New(args ...any) *api.Finding {
 	}
 	f := &api.Finding{Code: k.Code, Severity: k.Severity, About: map[string]string{}}
 	f.Text = os.Expand(k.Text, fill)
-	f.Advice = os.Expand(k.Advice, fill)
+	advise := func(punctuation, words string) {
+		if words != "" {
+			f.Advice += punctuation + words
+		}
+	}
+	advise(": ", os.Expand(k.Detail, fill))
+	advise("; ", os.Expand(k.Hint, fill))
+	advise(". ", os.Expand(k.Advice, fill))
+	for _, name := range k.Takes {
+		fill(name)
+	}
 	if isEmpty {
 		return nil
+	}
+	for _, r := range k.Remedies {
+		if r.isInLine {
+			advise(". ", r.Sentence(values))
+		}
 	}
 	for _, name := range subjects {
 		if value := values[name]; value != "" {

@@ -54,6 +54,47 @@ func TestProblemsOfOtherReleasesStayProblems(t *testing.T) {
 	}
 }
 
+func TestNewDerivesTheAdvice(t *testing.T) {
+	n := &api.Node{Id: "n1", Hostname: "w1"}
+	for f, want := range map[*api.Finding]string{
+		finding.TasksMissing.New("1 of 2"):                     "",
+		finding.RoundFailed.New("db", "round has", "exit 1"):   ": exit 1",
+		finding.NetworkBroken.New(n, "no answer", "open 4789"): "; open 4789",
+		finding.OldPasswords.New("db", "a b"):                  ". Start a round: `wardenctl secret rotate --job 'a b'`",
+		finding.OldSupervisors.New("w1", "old"):                ". Replace the tasks: `wardenctl service update --force SERVICE`",
+		finding.RestartHeld.New("db", "db.1", "it ends", "no room"): ". The cause: no room. " +
+			"See the service's tasks and their errors: `wardenctl service ps db`",
+	} {
+		if f.Advice != want {
+			t.Errorf("the advice of %s = %q, want %q", f.Code, f.Advice, want)
+		}
+	}
+}
+
+// TestEachKindLeadsSomewhere wants a step or a section of the manual. The advice to ask the daemon
+// is no step, because it fits any finding.
+func TestEachKindLeadsSomewhere(t *testing.T) {
+	for _, k := range finding.Kinds() {
+		hasStep := slices.ContainsFunc(k.Remedies, func(r finding.Remedy) bool { return r.Text != finding.AskDaemon.Text })
+		if !hasStep && k.Manual == "" {
+			t.Errorf("%s has neither a remedy of its own nor a section of the manual", k.Code)
+		}
+	}
+}
+
+func TestRemediesAreDeclaredOnce(t *testing.T) {
+	for _, k := range finding.Kinds() {
+		for _, words := range []string{k.Detail, k.Hint, k.Advice} {
+			if strings.Contains(words, "wardenctl") {
+				t.Errorf("%s has a command in %q, want a remedy that is marked with inLine", k.Code, words)
+			}
+			if strings.IndexAny(words, ".:;, ") == 0 {
+				t.Errorf("%s has %q, want no punctuation at its start, because New adds that", k.Code, words)
+			}
+		}
+	}
+}
+
 func TestKindsAreWellFormed(t *testing.T) {
 	seen := map[string]bool{}
 	for _, k := range finding.Kinds() {
@@ -62,8 +103,8 @@ func TestKindsAreWellFormed(t *testing.T) {
 			t.Errorf("the code %q is taken or malformed", k.Code)
 		case strings.HasSuffix(k.Text, "$Text") && k.Means == "":
 			t.Errorf("%s has no words for the manual", k.Code)
-		case len(k.Remedies) == 0 && (k.Advice != "" || k.Step != 0 && k.Severity != finding.Note):
-			t.Errorf("%s has no remedy", k.Code)
+		case len(k.Remedies) == 0 && k.Step != 0 && k.Severity != finding.Note:
+			t.Errorf("%s has no remedy for `status --production` to print", k.Code)
 		case !k.Hidden && regexp.MustCompile(`thief|stolen|compromised|copied|removed manager`).MatchString(k.Code+k.Text+k.Means):
 			t.Errorf("%s is about a theft, and would be on the port without authentication", k.Code)
 		}

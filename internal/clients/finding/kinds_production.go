@@ -70,31 +70,39 @@ var (
 		Remedies: []Remedy{seeNodes}})
 
 	SetupOneServer = declare(Note, "setup-one-server", Kind{AllZones: true, Step: 1, Check: "one-server",
-		Text: "the cluster is one server, so it tolerates no failure. Keep the backups of the cluster and its volumes on another host"})
+		Text:   "the cluster is one server, so it tolerates no failure. Keep the backups of the cluster and its volumes on another host",
+		Manual: "start/production.md#one-server"})
 	SetupServers = declare(Note, "setup-deploy-on-managers", Kind{AllZones: true, Step: 1, Check: "deploy-on-managers",
 		Text: "zone $Zone allows deployers to run tasks on these managers: $Hosts. A task that escapes there gets every key, " +
-			"and one that fills the disk or the memory can stop the manager"})
+			"and one that fills the disk or the memory can stop the manager",
+		Manual: "operate/zones.md#deployers-on-managers"})
 	SetupKeysOnHost = declare(Note, "setup-keys-on-host", Kind{AllZones: true, Step: 2, Check: "keys-on-host",
 		Text: "the keys of `swarm init --production` are still on this manager, so autolock does not protect its disk. " +
 			"Store them off the cluster, and then delete $Folders",
-		Means: "The command ran on a manager, and found keys in the folder `warden-keep` of the working or the home directory."})
+		Means:  "The command ran on a manager, and found keys in the folder `warden-keep` of the working or the home directory.",
+		Manual: "start/production.md#move-the-keys-off-the-cluster"})
 	SetupRootManagers = declare(Note, "setup-manager-root", Kind{AllZones: true, Step: 1, Check: "manager-root",
 		Text: "these managers run as root, so a flaw in the daemon can cost the host: $Hosts. " +
-			"A manager without root answers no published port; see `warden convert --help` on its host"})
+			"A manager without root answers no published port; see `warden convert --help` on its host",
+		Manual: "operate/without-root.md#convert-a-host"})
 	SetupRootlessManagers = declare(Note, "setup-manager-ports", Kind{AllZones: true, Step: 1, Check: "manager-ports",
-		Text: "these managers run without root, so they answer no published port: $Hosts. Point load balancers at the workers"})
+		Text:   "these managers run without root, so they answer no published port: $Hosts. Point load balancers at the workers",
+		Manual: "operate/without-root.md"})
 	SetupNoSchedule = declare(Note, "setup-backup-schedule", Kind{AllZones: true, Step: 6, Check: "backup-schedule",
 		Text: "these managers write no backups: $Hosts. Set WARDEN_BACKUP_DIR in their /etc/warden/environment, " +
-			"as `warden setup` does, and restart them one at a time"})
+			"as `warden setup` does, and restart them one at a time",
+		Manual: "operate/backups.md#the-schedule"})
 	SetupVolumeBackup = declare(Note, "setup-volume-backup", Kind{AllZones: true, Step: 6, Check: "volume-backup",
 		Text:     "the cluster knows of no backup of these volumes: $Volumes. A backup stops the tasks of its volume while it runs",
 		Remedies: []Remedy{do(policy.Deploy, "Back each one up", "wardenctl volume backup --recipient $Recipient --node $Node $Volume $File")}})
 	SetupNoMetrics = declare(Note, "setup-metrics", Kind{AllZones: true, Step: 7, Check: "metrics",
 		Text: "these managers serve no metrics, so their alerts are silent: $Hosts. " +
-			"Set WARDEN_METRICS in their /etc/warden/environment, as `warden setup` does, and restart them one at a time"})
+			"Set WARDEN_METRICS in their /etc/warden/environment, as `warden setup` does, and restart them one at a time",
+		Manual: "operate/monitoring.md#set-up-prometheus"})
 	SetupNotScraped = declare(Note, "setup-scrapes", Kind{AllZones: true, Step: 7, Check: "scrapes",
-		Text:  "these managers have not been scraped recently: $Hosts. Check Prometheus's targets and the firewalls",
-		Means: "Nobody has read a manager's metrics in the last ten minutes, or since the manager started."})
+		Text:   "these managers have not been scraped recently: $Hosts. Check Prometheus's targets and the firewalls",
+		Means:  "Nobody has read a manager's metrics in the last ten minutes, or since the manager started.",
+		Manual: "operate/monitoring.md#set-up-prometheus"})
 	SetupUnknown = declare(Note, "setup-unchecked", Kind{AllZones: true, Step: 7, Check: "unchecked",
 		Text: "the backups and metrics of these managers were not checked, " +
 			"because they are unreachable or an upgrade is not finished: $Hosts",

@@ -34,7 +34,9 @@ func Message(n *api.Node, state *api.NodeState, text string) *api.Finding {
 	switch remedy := clusterhealth.RemoveStolen(n.Id); {
 	case text == state.GetMessage() && strings.Contains(text, remedy):
 		alarm, rest, _ := strings.Cut(text, remedy)
-		return finding.NodeKeyCopied.New(n, alarm, remedy+rest)
+		f := finding.NodeKeyCopied.New(n, alarm)
+		f.Advice = remedy + rest
+		return f
 	case strings.HasSuffix(text, clusterhealth.DiskFullEffect), strings.HasSuffix(text, clusterhealth.DiskShortEffect):
 		return finding.DiskShort.New(n, text)
 	case text == state.GetMessage() && state.GetWaitsAt() != "":

@@ -95,6 +95,12 @@ func findingLines(f *api.Finding, hint string) []string {
 			lines = append(lines, "    "+r.Text+r.Where()+": "+command)
 		}
 	}
+	// A hidden kind tells of an attack, which one command does not settle.
+	k := finding.KindOf(f)
+	needsManual := len(lines) == 1 || k.Hidden
+	if finding.IsProblem(f) && needsManual && k != finding.Other && k.Manual != "" {
+		lines = append(lines, "    See docs/"+k.Manual)
+	}
 	return lines
 }
 
