@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"warden/api"
+	"warden/internal/shellword"
 	"warden/servicespec"
 )
 
@@ -27,7 +28,7 @@ func OldVersions(spec *api.ServiceSpec, newest func(kind api.Kind, name string) 
 			found = append(found, Finding{Field: path,
 				Text: fmt.Sprintf("the tasks keep version %d of %s %s and do not get version %d, because a rollback or an operator has pinned the older version", r.Version, noun, r.SecretName, n),
 				Hint: fmt.Sprintf("to follow the newest version, run `wardenctl service update --%s-add source=%s,target=%s,uid=%d,gid=%d,mode=%04o %s`",
-					noun, r.SecretName, r.Target, r.Uid, r.Gid, cmp.Or(r.Mode, servicespec.DefaultFileMode(kind, t)), spec.Name)})
+					noun, r.SecretName, shellword.Quote(r.Target), r.Uid, r.Gid, cmp.Or(r.Mode, servicespec.DefaultFileMode(kind, t)), spec.Name)})
 		}
 	}
 	return found

@@ -12,6 +12,7 @@ import (
 	"warden/api"
 	"warden/internal/placing/rootless"
 	"warden/internal/placing/volumerule"
+	"warden/internal/shellword"
 	"warden/scheduler"
 	"warden/store"
 )
@@ -353,7 +354,8 @@ func (c *cluster) remedy(t *api.Task) string {
 		return fmt.Sprintf("so remove the constraint, or let each task reach every task of its node "+
 			"with `wardenctl service update --network-add host %s`", name)
 	}
-	return fmt.Sprintf("so choose other nodes with `wardenctl service update --constraint-rm '%s' %s`", spec.GetConstraints()[0], name)
+	return fmt.Sprintf("so choose other nodes with `wardenctl service update --constraint-rm %s %s`",
+		shellword.Quote(spec.GetConstraints()[0]), name)
 }
 
 // crowded returns a reason if t must leave its node because another task there uses the same host

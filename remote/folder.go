@@ -19,6 +19,7 @@ import (
 	"warden/internal/durable"
 	"warden/internal/invisible"
 	"warden/internal/lazy"
+	"warden/internal/shellword"
 	"warden/internal/textfile"
 )
 
@@ -122,7 +123,8 @@ func (f Folder) Read(reference string) (*Context, error) {
 		return nil, durable.InputError(op, err)
 	case mode&0o077 != 0 && runtime.GOOS != "windows":
 		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o lets other users read the key", mode),
-			"run `chmod 600 "+path+"`; if others could read the file, ask an admin to remove the key and to invite you again")
+			"run `chmod 600 "+shellword.Quote(path)+"`; "+
+				"if others could read the file, ask an admin to remove the key and to invite you again")
 	}
 	c, err := Parse(data)
 	if warden.CodeOf(err) == warden.CodeCorrupt {

@@ -3,8 +3,10 @@ package remote
 import (
 	"bytes"
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"warden"
@@ -26,6 +28,18 @@ func TestSudoWritesNothingIntoTheFolderOfAUser(t *testing.T) {
 	}
 	if err := f.Use("a"); warden.CodeOf(err) != warden.CodePermissions {
 		t.Errorf("Use = %v, want [permissions]", err)
+	}
+}
+
+func TestTheHintAboutAnOpenFileQuotesItsPath(t *testing.T) {
+	f := Folder(filepath.Join(t.TempDir(), "my files"))
+	path := f.path("a", ".json")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	_, err := f.Read("a")
+	if got, want := warden.HintOf(err), "`chmod 600 '"+path+"'`"; !strings.Contains(got, want) {
+		t.Errorf("Read(a) = %v with the hint %q, want %s in the hint", err, got, want)
 	}
 }
 

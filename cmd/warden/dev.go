@@ -21,6 +21,7 @@ import (
 	"warden/api"
 	"warden/cmd/warden/internal/devnet"
 	"warden/internal/namelist"
+	"warden/internal/shellword"
 )
 
 // devOptions holds the flags of `warden dev`.
@@ -156,7 +157,7 @@ func (o devOptions) run(ctx context.Context, out io.Writer) (err error) {
 	}
 	fmt.Fprintf(out, "cluster of %s and %s is up; talk to it with\n\n",
 		namelist.Plural(o.managers, "manager", "managers"), namelist.Plural(o.workers, "worker", "workers"))
-	fmt.Fprintf(out, "  export WARDEN_HOST=unix://%s\n  wardenctl status\n\n", nodes[0].socket)
+	fmt.Fprintf(out, "  export WARDEN_HOST=%s\n  wardenctl status\n\n", shellword.Quote("unix://"+nodes[0].socket))
 	for _, n := range nodes {
 		fmt.Fprintf(out, "%-10s  pid %-7d  %s  log %s  address %s\n", n.name, n.cmd.Process.Pid, n.socket, n.log, n.address.Addr())
 	}

@@ -33,6 +33,7 @@ import (
 	"syscall"
 
 	"warden"
+	"warden/internal/shellword"
 )
 
 // writing is held during each WriteFile, so that one call does not remove the temporary file of
@@ -271,7 +272,7 @@ func AbsPrivateDir(op, path string) (string, error) {
 		return "", warden.Recode(warden.CodeInternal, op, err)
 	}
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o077 != 0 {
-		return "", warden.Hint(warden.Errorf(warden.CodePermissions, op, "other users can open %s", dir), "chmod 700 "+dir)
+		return "", warden.Hint(warden.Errorf(warden.CodePermissions, op, "other users can open %s", dir), "chmod 700 "+shellword.Quote(dir))
 	}
 	return dir, nil
 }

@@ -213,6 +213,12 @@ func TestReadPrivateRefusals(t *testing.T) {
 	if _, err := durable.ReadPrivate(at("group"), 8); !strings.Contains(warden.HintOf(err), "chmod 600 "+at("group")) {
 		t.Errorf("hint = %q, want the chmod", warden.HintOf(err))
 	}
+	if err := os.Rename(at("group"), at("my key")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := durable.ReadPrivate(at("my key"), 8); !strings.Contains(warden.HintOf(err), "chmod 600 '"+at("my key")+"'") {
+		t.Errorf("hint = %q, want the path quoted", warden.HintOf(err))
+	}
 }
 
 func TestForeignOwnerIsRefused(t *testing.T) {

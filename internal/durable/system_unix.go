@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"warden"
+	"warden/internal/shellword"
 )
 
 // CreatePrivate creates a file that only its owner can open, and opens the file for writing. It
@@ -76,12 +77,12 @@ func checkPrivate(op, path string, info fs.FileInfo) error {
 	switch mode := info.Mode().Perm(); {
 	case !ok || stat.Uid != 0 && int(stat.Uid) != os.Geteuid():
 		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "it belongs to another user"),
-			fmt.Sprintf("chown %d %s; if others could read it, replace what it holds", os.Geteuid(), path))
+			fmt.Sprintf("chown %d %s; if others could read it, replace what it holds", os.Geteuid(), shellword.Quote(path)))
 	case info.IsDir() && mode&^0o700 != 0:
-		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o is wider than 0700", mode), "chmod 700 "+path)
+		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o is wider than 0700", mode), "chmod 700 "+shellword.Quote(path))
 	case !info.IsDir() && mode&^0o600 != 0:
 		return warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o is wider than 0600: other users may have read it", mode),
-			"chmod 600 "+path+"; if others could read it, replace what it holds")
+			"chmod 600 "+shellword.Quote(path)+"; if others could read it, replace what it holds")
 	}
 	return nil
 }

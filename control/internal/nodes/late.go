@@ -12,6 +12,7 @@ import (
 	"warden/clusterhealth"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
+	"warden/internal/shellword"
 	"warden/store"
 )
 
@@ -44,7 +45,7 @@ func describeRemoved(all []*api.Tombstone) string {
 // findRenamed says how to find the ID of a node that had the name earlier.
 func findRenamed(name string) string {
 	return "a node can change its own host name: `wardenctl node ls` shows the present names, " +
-		"and `wardenctl audit ls --kind node --object " + warden.Clip(name) +
+		"and `wardenctl audit ls --kind node --object " + shellword.Quote(warden.Clip(name)) +
 		" --format '{{.ID}} {{.Name}}'` the ID of each node that had this one"
 }
 

@@ -67,7 +67,7 @@ this. With a folder of guarded zones (--guard-dir), the command forwards no valu
 			defer stop()
 			line := "export DOCKER_HOST=" + ui.ShellValue(host)
 			if isPipe(path) { // for PowerShell
-				line = "$env:DOCKER_HOST = '" + host + "'"
+				line = "$env:DOCKER_HOST = '" + strings.ReplaceAll(host, "'", "''") + "'"
 			}
 			if err := c.Println(line); err != nil {
 				return err

@@ -14,6 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/secrets"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/shellword"
 )
 
 // allSecrets returns the records of the secrets and logins that the caller may see.
@@ -206,7 +207,7 @@ func stillPinned(c *cli.Run, cmd *cobra.Command, seen []*clusterhealth.SeenSecre
 					warden.Errorf(warden.CodeInUse, "", "service %s pins %s@%d, which the node had", spec.GetName(), r.GetSecretName(),
 						r.GetVersion()),
 					fmt.Sprintf("let it follow the new value with `wardenctl service update --secret-rm %s@%d --secret-add %s %s`",
-						r.GetSecretName(), r.GetVersion(), secrets.Following(r, spec.GetTask()), spec.GetName())))
+						r.GetSecretName(), r.GetVersion(), shellword.Quote(secrets.Following(r, spec.GetTask())), spec.GetName())))
 			}
 		}
 		return ui.Join(pinned...)

@@ -136,7 +136,7 @@ func saveProposal(c *cli.Run, path string, p *api.Proposal, rest guard.Tally) er
 	if err := durable.WriteFile(path, signer.FormatProposal(p), 0o644); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.Stderr, "Nothing has changed yet: %s must run `wardenctl zone sign %s`.\n", rest.Lacks(), ui.Clean(path))
+	fmt.Fprintf(c.Stderr, "Nothing has changed yet: %s must run `wardenctl zone sign %s`.\n", rest.Lacks(), ui.ShellValue(path))
 	return nil
 }
 
