@@ -1,6 +1,7 @@
 package guard_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -134,5 +135,22 @@ func TestAnOrderLeavesNothingToManagers(t *testing.T) {
 		c.change(spec)
 		_, err := z.Charter.Draft().AddOrder(spec)
 		wantCode(t, "AddOrder("+name+")", err, c.want)
+	}
+}
+
+// Several orders may cover a task. The task gets the order that it equals, or else the newest one.
+func TestMatchPrefersTheEqualOrder(t *testing.T) {
+	z, spec, task := shop(t)
+	for _, alias := range []string{"old", "middle", "new"} {
+		spec.Task.Network.Networks[0].Aliases = []string{alias}
+		z.Order(spec)
+	}
+	for claimed, want := range map[string]string{"old": "old", "middle": "middle", "new": "new", "unsigned": "new"} {
+		task.Network.Networks[0].Aliases = []string{claimed}
+		signed, _, err := z.Charter.Match("web", task)
+		wantCode(t, "Match", err, "")
+		if got := signed.Network.Networks[0].Aliases; !slices.Equal(got, []string{want}) {
+			t.Errorf("Match(the alias %s) has the aliases %q, want %s", claimed, got, want)
+		}
 	}
 }

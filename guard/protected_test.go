@@ -115,3 +115,38 @@ func TestAReviewKeepsDeployersFromAProtectedService(t *testing.T) {
 	_, err = z.Charter.Review(propose(t, z.Charter, addOrder(t, scripted), owner))
 	wantRefusal(t, "Review(a config with an older version)", err, warden.CodeDenied, "would accept older versions")
 }
+
+// Owners sign rules and the lines of protected services. Deployers sign all other lines.
+func TestWhoseSignaturesAnEntryNeeds(t *testing.T) {
+	const owners, deployers, both = "1 more owner", "1 more deployer", "1 more owner and 1 more deployer"
+	z, _, _ := protectedZone(t)
+	rules := protecting(z.Charter.Rules(), "agent", "probe")
+	protected, other := z.Charter.Orders("agent")[0].Line(), z.Charter.Orders("web")[0].Line()
+	orders := func(lines ...*api.OrderLine) *api.CharterLines { return &api.CharterLines{Orders: lines} }
+	unknown := &api.CharterLines{}
+	unknown.ProtoReflect().SetUnknown(unknownField)
+	for _, c := range []struct {
+		name  string
+		rules *api.CharterRules
+		lines *api.CharterLines
+		want  string
+	}{
+		{"nothing", nil, nil, deployers},
+		{"an ordinary line", nil, orders(other), deployers},
+		{"an unknown line", nil, unknown, deployers},
+		{"a protected line", nil, orders(protected), owners},
+		{"a protected and an ordinary line", nil, orders(protected, other), both},
+		{"rules", rules, nil, owners},
+		{"rules and a protected line", rules, orders(protected), owners},
+		{"rules and an ordinary line", rules, orders(other), both},
+		{"rules and an unknown line", rules, unknown, both},
+		{"rules and both lines", rules, orders(protected, other), both},
+	} {
+		entry := guard.EntryOf(propose(t, z.Charter, func(*guard.Draft) {}).Entry)
+		entry.Rules, entry.Remove = c.rules, c.lines
+		body, err := proto.Marshal(entry)
+		wantCode(t, "Marshal", err, "")
+		err = z.Charter.Append(signBody(t, body))
+		wantRefusal(t, "Append("+c.name+")", err, warden.CodeUnauthentic, ": "+c.want+" must sign")
+	}
+}

@@ -32,5 +32,7 @@ func TestOnlyATouchedTokenSigns(t *testing.T) {
 	}
 	sig.Signature.Rest[0] = 1
 	wantCode(t, "Append(with the flag set afterwards)", appendSigned(), warden.CodeUnauthentic)
+	sig.Signature.Rest = nil
+	wantCode(t, "Append(without flags)", appendSigned(), warden.CodeUnauthentic)
 	wantCode(t, "Append(signed with a touch)", z.Charter.Append(signBody(t, entry.Body, touched)), "")
 }

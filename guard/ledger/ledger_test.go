@@ -1,9 +1,11 @@
 package ledger
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -73,14 +75,71 @@ func TestAnUnknownLineStopsNewTasks(t *testing.T) {
 	z := guardtest.New(t, "pci")
 	l := Open(filepath.Join(t.TempDir(), "guard"), z.Charter.Pin(), z.Keys)
 	take(t, l, z.Part(0), "", 1)
+	take(t, l, z.Part(0), warden.CodeConflict, 1)
+	if err := l.Trouble(); err != nil {
+		t.Errorf("Trouble after a repeated entry = %v, want nil", err)
+	}
+	take(t, l, &api.CharterPart{Entries: []*api.SignedEntry{unknownLine(t, z)}}, warden.CodeUnsupported, 1)
+	if err := l.Trouble(); warden.CodeOf(err) != warden.CodeUnsupported {
+		t.Errorf("Trouble = %v, want the unknown line", err)
+	}
+}
+
+// unknownLine returns the zone's next entry, which has a field that this build does not know.
+func unknownLine(t *testing.T, z *guardtest.Zone) *api.SignedEntry {
 	p, _ := z.Charter.Draft().Propose(time.Now())
 	p.Entry.Body = append(p.Entry.Body, 0xf8, 0x7f, 1)
 	if err := guard.Sign(p.Entry, z.Signer); err != nil {
 		t.Fatal(err)
 	}
-	take(t, l, &api.CharterPart{Entries: []*api.SignedEntry{p.Entry}}, warden.CodeUnsupported, 1)
-	if err := l.Trouble(); warden.CodeOf(err) != warden.CodeUnsupported {
-		t.Errorf("Trouble = %v, want the unknown line", err)
+	return p.Entry
+}
+
+// Anybody can sign a chain without the node's pin, so such a chain does not show that the node's
+// build is too old.
+func TestAnUnknownLineOfAnotherChainMeansNothing(t *testing.T) {
+	z, other := guardtest.New(t, "pci"), guardtest.New(t, "pci")
+	l := Open(filepath.Join(t.TempDir(), "guard"), z.Charter.Pin(), z.Keys)
+	take(t, l, &api.CharterPart{Entries: append(other.Entries, unknownLine(t, other))}, warden.CodeUnsupported, 0)
+	if err := l.Trouble(); warden.CodeOf(err) != warden.CodeUnavailable {
+		t.Errorf("Trouble = %v, want the missing charter", err)
+	}
+}
+
+func TestOnlyANewEntryChangesTheLedger(t *testing.T) {
+	z := guardtest.New(t, "pci")
+	l := Open(filepath.Join(t.TempDir(), "guard"), z.Charter.Pin(), z.Keys)
+	var pins []guard.Hash
+	defer l.Watch(func() { pins = append(pins, guard.HashOf(l.Report().Pin)) })()
+	take(t, l, z.Part(0), "", 1)
+	take(t, l, z.Part(1), "", 1)
+	if want := []guard.Hash{{}, z.Charter.Pin()}; !slices.Equal(pins, want) {
+		t.Errorf("the watcher saw the reported pins %v, want %v", pins, want)
+	}
+}
+
+// A task has a record only if its own file is whole.
+func TestBound(t *testing.T) {
+	z := guardtest.New(t, "pci")
+	l := Open(filepath.Join(t.TempDir(), "guard"), z.Charter.Pin(), z.Keys)
+	path := func(id string) string { return filepath.Join(l.dir, tasksDir, id) }
+	values := guard.Sum([]byte("values"))
+	for _, id := range []string{"whole", "gone", "short", "cut", "other"} {
+		if err := l.Bind(Binding{&api.Task{Id: id, ServiceName: "web"}, values}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cut, _ := os.ReadFile(path("cut"))
+	if err := errors.Join(os.Truncate(path("short"), 8), os.Truncate(path("cut"), int64(len(cut)-1)),
+		os.Rename(path("other"), path("renamed")), os.Mkdir(path("unreadable"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	got := l.Bound(func(id string) bool { return id != "gone" })
+	if len(got) != 1 || got["whole"].GetServiceName() != "web" || got["whole"].Values != values {
+		t.Errorf("Bound = %v, want only the whole record", got)
+	}
+	if _, err := os.Stat(path("gone")); err == nil {
+		t.Error("Bound has kept the record of a task that does not exist")
 	}
 }
 

@@ -64,12 +64,23 @@ func TestADamagedFolderNeverMeansUnguarded(t *testing.T) {
 		"another spec": {func(z *Zone) error {
 			return writeFile(z.path(specsDir, o.Hash.String()), armour(specBlock, []byte("x")))
 		}, warden.CodeCorrupt},
-		"a stray file": {func(z *Zone) error { return writeFile(z.path(entriesDir, ".DS_Store"), nil) }, ""},
+		"a file beside the zones": {func(z *Zone) error { return writeFile(filepath.Join(z.dir, "..", "notes"), nil) }, ""},
+		"a stray file":            {func(z *Zone) error { return writeFile(z.path(entriesDir, ".DS_Store"), nil) }, ""},
 	} {
 		dir, z := folderOf(t, g)
 		wantCode(t, name, c.damage(z), "")
 		_, err := Open(dir)
 		wantCode(t, "Open("+name+")", err, c.want)
+	}
+}
+
+func TestEachPartOfAZoneShowsThatItsEntriesAreLost(t *testing.T) {
+	for part, want := range map[string]warden.Code{entriesDir: warden.CodeCorrupt, specsDir: warden.CodeCorrupt,
+		valuesDir: warden.CodeCorrupt, discardedDir: warden.CodeCorrupt, "notes": warden.CodeNotFound} {
+		dir := t.TempDir()
+		wantCode(t, "MkdirAll", os.MkdirAll(filepath.Join(dir, "pci", part), 0o700), "")
+		_, err := Open(dir)
+		wantCode(t, "Open(a zone with only "+part+")", err, want)
 	}
 }
 

@@ -1,10 +1,13 @@
 package signer
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
 	"testing"
+
+	"google.golang.org/grpc"
 
 	"warden"
 	"warden/api"
@@ -105,6 +108,49 @@ func TestAnEntryAndItsSpecsAreOnePush(t *testing.T) {
 	g := guardtest.New(t, "pci")
 	m := &manager{zone: branch(g)}
 	g.Order(g.Spec("web", "true"))
+	_, z := folderOf(t, g)
+	if err := z.Push(t.Context(), m, false); err != nil || m.pushes != 1 {
+		t.Errorf("Push = %v after %d calls, want one call", err, m.pushes)
+	}
+}
+
+// unguarded is a manager without a charter. It answers with err, or with an empty reply.
+type unguarded struct {
+	api.ControlClient
+	err error
+}
+
+func (u unguarded) ReadCharter(context.Context, *api.ReadCharterRequest, ...grpc.CallOption) (*api.ReadCharterReply, error) {
+	return nil, u.err
+}
+
+func TestPullTellsAMissingCharterFromAFailure(t *testing.T) {
+	_, z := folderOf(t, guardtest.New(t, "pci"))
+	for want, answers := range map[string][]error{
+		"is not guarded": {nil, warden.Errorf(warden.CodeNotFound, "", "no such zone")},
+		"no leader":      {warden.Errorf(warden.CodeUnavailable, "", "no leader")},
+	} {
+		for _, answer := range answers {
+			wantText(t, fmt.Sprint(z.Pull(t.Context(), unguarded{err: answer})), want)
+		}
+	}
+}
+
+func TestARequestAsksForALimitedNumberOfHashes(t *testing.T) {
+	w := wanted{}
+	for i := range hashesMax + 1 {
+		w[guard.Sum(fmt.Append(nil, i))] = true
+	}
+	if got := len(w.some()); got != hashesMax {
+		t.Errorf("some() of %d hashes has %d, want %d", len(w), got, hashesMax)
+	}
+}
+
+func TestSmallEntriesAreOnePush(t *testing.T) {
+	g := guardtest.New(t, "pci")
+	m := &manager{zone: branch(g)}
+	g.Sign(network("a"))
+	g.Sign(network("b"))
 	_, z := folderOf(t, g)
 	if err := z.Push(t.Context(), m, false); err != nil || m.pushes != 1 {
 		t.Errorf("Push = %v after %d calls, want one call", err, m.pushes)

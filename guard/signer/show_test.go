@@ -86,6 +86,10 @@ func TestADifferenceHasBothSides(t *testing.T) {
 	if !holds(slices.Repeat([]row{plainRow("a")}, 3000), slices.Repeat([]row{plainRow("b")}, 3000)) {
 		t.Error("diff loses a row of long lists")
 	}
+	got := diff([]row{plainRow("a"), plainRow("b")}, []row{plainRow("b"), plainRow("c")})
+	if want := []string{"- a", "  b", "+ c"}; !slices.Equal(got, want) {
+		t.Errorf("diff(a b, b c) = %q, want %q", got, want)
+	}
 }
 
 // A signer sees each change as a difference, uncut and with invisible characters escaped. A secret

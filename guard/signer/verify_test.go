@@ -59,6 +59,9 @@ func TestVerdicts(t *testing.T) {
 	} {
 		unwell(ask(g.Keys, change), want)
 	}
+	g.Sign(func(d *guard.Draft) { d.RemoveValue(g.Charter.Value(false, "token", 1)) })
+	unwell(ask(g.Keys, honest), "token@1 (not listed)")
+	g, _, newest = shop(t)
 	unwell(ask(must(guard.NewKeys("pci")), honest), "unsigned")
 	unwell(judge(g.Charter, nonce, &api.VerifyZoneReply{}), "no answer")
 	unwell(compareHosts([]*Verdict{ask(g.Keys, honest), ask(g.Keys, honest)}, nil)[0], "duplicate")
