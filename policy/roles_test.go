@@ -41,6 +41,29 @@ func grant(text string) *api.Grant {
 	return &api.Grant{Role: role, Zones: strings.FieldsFunc(zones, func(r rune) bool { return r == ',' })}
 }
 
+func TestHolds(t *testing.T) {
+	for _, c := range []struct {
+		grant *api.Grant
+		right policy.Right
+		zone  string
+		want  bool
+	}{
+		{grant("deployer:dev,prod"), policy.Deploy, "prod", true},
+		{grant("deployer:dev"), policy.Deploy, "prod", false},
+		{grant("deployer:prod"), policy.Maintain, "prod", false},
+		{grant("deployer:prod"), policy.Deploy, "", false},
+		{&api.Grant{Role: policy.Deployer, Zones: []string{""}}, policy.Deploy, "", false},
+		{grant("auditor"), policy.View, "prod", true},
+		{grant("auditor"), policy.View, "", true},
+		{grant("auditor"), policy.Deploy, "", false},
+		{grant("unknown"), policy.View, "", false},
+	} {
+		if got := policy.Holds([]*api.Grant{c.grant}, c.right, c.zone); got != c.want {
+			t.Errorf("Holds(%v, %s, %q) = %t, want %t", c.grant, c.right, c.zone, got, c.want)
+		}
+	}
+}
+
 // Each call is listed with the roles that may make it, apart from those that only admins may make.
 func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
@@ -121,6 +144,21 @@ func TestARefusalNamesTheGrantThatHelps(t *testing.T) {
 		}
 		for _, action := range policy.Actions() {
 			helps(func(g []*api.Grant) error { return policy.Permit("alice", g, action, zone) })
+		}
+	}
+}
+
+// A refusal names the zone of the request, or else the only zone that the operator sees.
+func TestARefusalNamesTheLikelyZone(t *testing.T) {
+	for _, c := range []struct{ grant, zone, want string }{
+		{"viewer:dev", "prod", "deployer:prod"},
+		{"viewer:dev", "", "deployer:dev"},
+		{"viewer:dev", "no zone", "deployer:dev"},
+		{"viewer:dev,prod", "", "deployer:ZONE"},
+	} {
+		err := policy.Permit("alice", []*api.Grant{grant(c.grant)}, api.Control_CreateService_FullMethodName, c.zone)
+		if err == nil || !strings.Contains(err.Error(), "the grant "+c.want+" is missing") {
+			t.Errorf("Permit(%s, zone %q) = %v, want that %s is missing", c.grant, c.zone, err, c.want)
 		}
 	}
 }
