@@ -36,3 +36,11 @@ func TestBadAnswersOfGraph(t *testing.T) {
 		}
 	}
 }
+
+func TestGroupsEndWithTheLastPageOfGraph(t *testing.T) {
+	p := oidctest.New("https://graph.example")
+	p.Fail(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"value":[{"id":"a"},{"id":"b"}]}`) })
+	if got, err := graphGroups(t.Context(), newClient(p, p.URL), p.URL, "access"); fmt.Sprint(got) != "[a b]" {
+		t.Errorf("graphGroups(one page) = %v, %v; want a and b", got, err)
+	}
+}

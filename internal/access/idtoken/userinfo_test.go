@@ -145,3 +145,19 @@ func TestALimitOfTheProviderIsWaitedOut(t *testing.T) {
 		})
 	}
 }
+
+func TestARequestIsRepeatedOnlyWithItsBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for body, want := range map[io.Reader]int{strings.NewReader("x"): limitedTries, io.MultiReader(strings.NewReader("x")): 1} {
+			var sent strings.Builder
+			request, _ := http.NewRequest(http.MethodPost, "https://id.example/token", body)
+			_, err := patient{roundTrip(func(q *http.Request) (*http.Response, error) {
+				io.Copy(&sent, q.Body)
+				return &http.Response{StatusCode: http.StatusTooManyRequests, Body: http.NoBody}, nil
+			})}.RoundTrip(request)
+			if err != nil || sent.Len() != want {
+				t.Errorf("RoundTrip(a body from a %T) = %v after %d bodies, want %d", body, err, sent.Len(), want)
+			}
+		}
+	})
+}

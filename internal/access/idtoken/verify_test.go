@@ -69,6 +69,7 @@ func TestBadTokens(t *testing.T) {
 		{"a job's", r.job(), "", ""},
 		{"a job's for this key", r.Token(target.boundAudience(), nil), "", ""},
 		{"a person's", person(map[string]any{"nonce": target.nonce()}), "", ""},
+		{"a person's", person(map[string]any{"nonce": target.nonce(), "azp": "cli"}), "", ""},
 		{"expired", with("exp", now-1), warden.CodeExpired, "expired at"},
 		{"without an expiry", with("exp", nil), warden.CodeExpired, "expired at"},
 		{"older than a day", with("iat", now-86_401), warden.CodeExpired, "expired at"},
@@ -217,6 +218,68 @@ func TestGivenKeys(t *testing.T) {
 	for _, set := range []string{string(private), `{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}`, `{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}`, "<html>"} {
 		if _, err := CompactKeys([]byte(set)); warden.CodeOf(err) != warden.CodeInvalid {
 			t.Errorf("CompactKeys(%.40s) = %v, want [invalid]", set, err)
+		}
+	}
+}
+
+func TestSizesOfRSAKeys(t *testing.T) {
+	for bits, want := range map[uint]bool{rsaBitsMin - 1: false, rsaBitsMin: true, 4096: true, rsaBitsMax + 1: false} {
+		modulus := new(big.Int).Lsh(big.NewInt(1), bits-1)
+		set := `{"keys":[{"kty":"RSA","e":"AQAB","n":"` + encode(modulus.Bytes()) + `"}]}`
+		if _, err := ParseKeys([]byte(set)); (err == nil) != want {
+			t.Errorf("ParseKeys(RSA with %d bits) = %v, want the key: %t", bits, err, want)
+		}
+	}
+}
+
+// A token that names a known key, but has another signature, is forged. Any other token may have a
+// key that the manager has not fetched yet.
+func TestWhetherATokenNamesAKnownKey(t *testing.T) {
+	known, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	other, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	for _, c := range []struct {
+		stated string
+		known  []string
+		want   bool
+	}{{"a", []string{"a"}, true}, {"a", []string{"a", ""}, true}, {"a", []string{"b", ""}, false}, {"", []string{"a", ""}, false}} {
+		var keys []jose.JSONWebKey
+		for _, id := range c.known {
+			keys = append(keys, jose.JSONWebKey{Key: known.Public(), KeyID: id})
+		}
+		signer, _ := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: other, KeyID: c.stated}}, nil)
+		signed, _ := signer.Sign([]byte("{}"))
+		text, _ := signed.CompactSerialize()
+		token, err := jose.ParseSignedCompact(text, algorithms)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found, named := signers(keys, token); found != nil || named != c.want {
+			t.Errorf("signers(%q, a token that states %q) = %v, %t; want no key, %t", c.known, c.stated, found, named, c.want)
+		}
+	}
+}
+
+func TestAWorkingProviderIsAskedSeldom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		ctx, stop := context.WithTimeout(t.Context(), refreshEvery+2*fetchPause)
+		defer stop()
+		r.verifier.Run(ctx, func() []*api.OIDCIssuer { return []*api.OIDCIssuer{r.issuer} }, slog.New(slog.DiscardHandler))
+		if n := r.Fetches.Load(); n != 2 {
+			t.Errorf("the provider had %d fetches, want 2", n)
+		}
+	})
+}
+
+func TestScopes(t *testing.T) {
+	for _, c := range []struct{ set, offered, want string }{
+		{"", "email", "email openid profile"},
+		{"", "email groups", "email groups openid profile"},
+		{"api", "email groups", "api openid"},
+	} {
+		got := scopes(&api.OIDCIssuer{Scopes: strings.Fields(c.set)}, metadata{Scopes: strings.Fields(c.offered)})
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("scopes(%q, with the offer %q) = %q, want %q", c.set, c.offered, got, c.want)
 		}
 	}
 }

@@ -84,6 +84,7 @@ func TestCheckIssuer(t *testing.T) {
 	for url, want := range map[string]bool{
 		"https://id.example/realms/a": true, "http://127.0.0.1:8080/": true, "http://localhost": true,
 		"http://id.example": false, "http://localhost.example": false, "id.example": false, "https://a:b@id.example": false,
+		"https:///a": false, "https://id.example/%": false,
 		"https://id.example?a": false, "https://id.example/.well-known/openid-configuration": false, "": false,
 	} {
 		if err := CheckIssuer(&api.OIDCIssuer{Name: "corp", Url: url}); (err == nil) != want {
@@ -92,9 +93,60 @@ func TestCheckIssuer(t *testing.T) {
 	}
 	for _, i := range []*api.OIDCIssuer{
 		{KeyTtlNs: int64(PersonTTL) + 1}, {KeyTtlNs: -1}, {ClientId: "c", RedirectUrl: "http://0.0.0.0/"}, {Scopes: []string{"a"}},
+		{PublicSecret: "s"}, {RedirectUrl: DefaultRedirect},
 	} {
 		if i.Name, i.Url = "corp", "https://id.example"; CheckIssuer(i) == nil {
 			t.Errorf("CheckIssuer(%v) = nil", i)
+		}
+	}
+	client := &api.OIDCIssuer{Name: "corp", Url: "https://id.example", ClientId: "c", PublicSecret: "s", RedirectUrl: DefaultRedirect,
+		Scopes: []string{"a"}}
+	if err := CheckIssuer(client); err != nil {
+		t.Errorf("CheckIssuer(%v) = %v, want nil", client, err)
+	}
+}
+
+func TestCheckBindings(t *testing.T) {
+	c := &api.Cluster{OidcIssuers: []*api.OIDCIssuer{{Name: "corp"}}}
+	for list, want := range map[string]warden.Code{
+		"corp:a=1 corp:b=1": "",
+		"corp:b=1 corp:a=1": warden.CodeInvalid,
+		"corp:a=1 corp:a=1": warden.CodeInvalid,
+		"corp:b=1,a=1":      warden.CodeInvalid,
+		"corp":              warden.CodeInvalid,
+		"other:a=1":         warden.CodeNotFound,
+	} {
+		if err := CheckBindings(c, strings.Fields(list)); warden.CodeOf(err) != want {
+			t.Errorf("CheckBindings(%s) = %v, want [%s]", list, err, want)
+		}
+	}
+}
+
+// A person with too many keys loses the oldest one. No login ends a key of somebody else, or of a
+// job.
+func TestALoginEndsOnlyAKeyOfTheSamePerson(t *testing.T) {
+	c := &api.Cluster{OidcIssuers: []*api.OIDCIssuer{{Name: "corp", Url: "u"}}}
+	login := func(issuer, subject string, browser bool) *api.OIDCLogin {
+		return &api.OIDCLogin{Binding: issuer + ":a=b", Subject: subject, Browser: browser, TokenHash: make([]byte, 32)}
+	}
+	person, job := login("corp", "7", true), login("corp", "7", false)
+	for _, tc := range []struct {
+		earlier, next *api.OIDCLogin
+		ends          bool
+	}{
+		{person, person, true},
+		{login("corp", "8", true), person, false},
+		{login("other", "7", true), person, false},
+		{job, person, false},
+		{person, job, false},
+	} {
+		o := &api.Operator{OidcBindings: []string{"corp:a=b"}}
+		for range warden.OperatorKeysMax {
+			o.Keys = append(o.Keys, &api.OperatorKey{Id: warden.NewID(), Oidc: tc.earlier, ExpiresNs: 1})
+		}
+		next, err := LogIn(c, o, &api.Actor{KeyId: "new"}, &api.AcceptIDToken{IssuerUrl: "u", TokenExpiresNs: 1, Login: tc.next}, 0)
+		if ends := next.Key(o.Keys[0].Id) == nil; err != nil || ends != tc.ends {
+			t.Errorf("LogIn(%v) after %v = %v, and ends the oldest key: %t, want %t", tc.next, tc.earlier, err, ends, tc.ends)
 		}
 	}
 }
@@ -142,6 +194,7 @@ func TestWhenAMailAddressCounts(t *testing.T) {
 		{Claims{"email_verified": "false"}, Claims{"email": address, "email_verified": true}, ""},
 		{Claims{}, Claims{"email": address, "email_verified": true}, always},
 		{Claims{}, Claims{"email": address, "email_verified": false}, ""},
+		{Claims{}, Claims{"email": "eve@example.org", "email_verified": false}, ""},
 		{Claims{}, Claims{"email": address}, "optional userinfo"},
 		{Claims{}, Claims{"email": "eve@example.org", "email_verified": true}, "optional"},
 		{Claims{}, Claims{"sub": "7"}, "optional"},

@@ -96,6 +96,30 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
+// Advice proposes to add a binding again only if the wide binding could match.
+func TestAdviceToWidenABinding(t *testing.T) {
+	asked, unasked := &api.OIDCIssuer{Name: "corp", ClientId: "c"}, &api.OIDCIssuer{Name: "corp", ClientId: "c", Keys: []byte("{}")}
+	groups, roles := bound("corp:groups=shop", false), bound("corp:roles=shop", false)
+	for name, c := range map[string]struct {
+		operators []*api.Operator
+		issuer    *api.OIDCIssuer
+		claims    Claims
+		want      bool
+	}{
+		"missing groups":                       {groups, asked, Claims{}, true},
+		"missing groups, then another binding": {append(groups, roles...), asked, Claims{}, true},
+		"missing groups that nobody fetches":   {groups, unasked, Claims{}, false},
+		"missing groups of a wide binding":     {bound("corp:groups=shop", true), asked, Claims{}, false},
+		"missing roles":                        {roles, asked, Claims{}, false},
+		"missing roles beside sent groups":     {bound("corp:groups=shop,roles=shop", false), asked, Claims{"groups": "shop"}, false},
+		"a binding that matches":               {groups, asked, Claims{"groups": "shop"}, false},
+	} {
+		if got := Advice(c.operators, c.issuer, c.claims); strings.Contains(got, Widening) != c.want {
+			t.Errorf("Advice(%s) = %q, want the advice to add the binding again: %t", name, got, c.want)
+		}
+	}
+}
+
 // At GitHub, everybody can get the token of a job.
 func TestJobsGetNoAdvice(t *testing.T) {
 	for _, binding := range []string{"forge:environment=prod,repository_id=42", "forge:groups=shop"} {
