@@ -70,3 +70,14 @@ func TestRenewalBeforeTheFirstSession(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAManagersRenewalNotesTheGenerationOfTheDEK(t *testing.T) {
+	for role, want := range map[api.Role]uint64{api.Role_ROLE_MANAGER: 7, api.Role_ROLE_WORKER: 0} {
+		n := &api.Node{Role: role, KeyHash: storetest.Hash(), LeafDekGeneration: 3}
+		r, proposed := withNode(t, n)
+		_, err := r.Renew(t.Context(), n.Id, [32]byte(n.KeyHash), check(ca.NewCSR(check(ca.NewKey()))), "it is due")
+		if len(*proposed) != 1 || (*proposed)[0].LeafDekGeneration != want {
+			t.Errorf("Renew(a %s) = %v, and proposes %v, want the generation %d", role.Word(), err, *proposed, want)
+		}
+	}
+}

@@ -122,8 +122,18 @@ func TestDialNobody(t *testing.T) {
 		t.Errorf("a silent manager: %v [%s]", err, warden.CodeOf(err))
 	}
 	address := l.Addr().String()
+	for name, ctx := range map[string]context.Context{"an ended context": ctx, "a connect that times out": overdue{t.Context()}} {
+		if _, err := door.Dial(ctx, address, warden.DoorNode, nil, door.Expect{}); warden.CodeOf(err) != warden.CodeTimeout {
+			t.Errorf("%s: %v [%s]", name, err, warden.CodeOf(err))
+		}
+	}
 	l.Close()
 	if _, err := door.Dial(t.Context(), address, warden.DoorNode, nil, door.Expect{}); warden.CodeOf(err) != warden.CodeUnavailable {
 		t.Errorf("a closed port: %v [%s]", err, warden.CodeOf(err))
 	}
 }
+
+// overdue is a context whose deadline has passed, but that has not ended.
+type overdue struct{ context.Context }
+
+func (overdue) Deadline() (time.Time, bool) { return time.Unix(1, 0), true }

@@ -126,6 +126,46 @@ func TestServeCountsAttempts(t *testing.T) {
 	})
 }
 
+// An attempt counts against its address only if its failure is the client's fault.
+func TestWhichAttemptsCountAsFailures(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		proves   bool
+		admitted warden.Code
+		want     warden.Code // of the next attempt
+	}{
+		{"a grant", true, "", ""},
+		{"a wrong proof", false, "", warden.CodeLimited},
+		{"a refusal", true, warden.CodeDenied, warden.CodeLimited},
+		{"a failure of the manager", true, warden.CodeUnavailable, ""},
+		{"a limit of the manager", true, warden.CodeLimited, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, none := newCluster(t), netip.Addr{} // A pipe has no address.
+			c.server.Limiter = join.NewLimiter()
+			for range 127 {
+				c.server.Limiter.Failed(none, time.Now())
+			}
+			if tt.admitted != "" {
+				c.server.Admit = func(context.Context, join.Admission) (*api.JoinGrant, error) {
+					return nil, warden.Errorf(tt.admitted, "", "not admitted")
+				}
+			}
+			joiner, manager := pipe(t, c)
+			r := &raw{joiner, exporterOf(t, joiner)}
+			request := r.valid(t, c.mint(t, tokens.Rule{}))
+			if !tt.proves {
+				clear(request.Proof)
+			}
+			go c.server.Serve(t.Context(), manager)
+			r.Write(frameOf(t, request))
+			readReply(t, r)
+			synctest.Wait()
+			wantCode(t, "Allow after "+tt.name, c.server.Limiter.Allow(none, time.Now()), tt.want)
+		})
+	}
+}
+
 // Many hosts behind one address can join at once, because an attempt stops counting against its
 // address once it has proven its token.
 func TestProvenAttemptsWaitTogether(t *testing.T) {

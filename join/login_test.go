@@ -3,6 +3,7 @@ package join_test
 import (
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -88,5 +89,38 @@ func TestInvitationServesNoNode(t *testing.T) {
 	wantCode(t, "a login that is also an approval", readReply(t, conn).GetError().Err(), warden.CodeInvalid)
 	if len(c.admitted) != 0 || len(refused) != 3 {
 		t.Errorf("%d requests reached Admit and %d were reported, want 0 and 3", len(c.admitted), len(refused))
+	}
+}
+
+func TestLoginWithAnIDTokenNeedsAVerifier(t *testing.T) {
+	c := newCluster(t)
+	_, err := join.AskIssuer(t.Context(), c.serve(t, c.manager(t)), c.authority.RootHash(), "corp", newRequest(t).Key, nil)
+	wantCode(t, "AskIssuer", err, warden.CodeUnsupported)
+}
+
+func TestTurnedAway(t *testing.T) {
+	answer := func(code warden.Code) error {
+		c := newCluster(t)
+		c.server.OIDC = func(context.Context, join.Admission, *api.OIDCRequest, func() error) (*api.JoinGrant, error) {
+			return nil, warden.Errorf(code, "", "refused")
+		}
+		_, err := join.AskIssuer(t.Context(), c.serve(t, c.manager(t)), c.authority.RootHash(), "corp", newRequest(t).Key, nil)
+		wantCode(t, "AskIssuer", err, code)
+		return err
+	}
+	failed := func(op string) error {
+		return warden.Recode(warden.CodeUnavailable, "", &net.OpError{Op: op, Err: net.ErrClosed})
+	}
+	for err, want := range map[error]bool{
+		answer(warden.CodeLimited):                        true,
+		answer(warden.CodeUnavailable):                    false,
+		failed("read"):                                    true,
+		failed("dial"):                                    false,
+		warden.Recode(warden.CodeUnavailable, "", io.EOF): true,
+		warden.Recode(warden.CodeTimeout, "", io.EOF):     false,
+	} {
+		if got := join.TurnedAway(err); got != want {
+			t.Errorf("TurnedAway(%v [%s]) = %t, want %t", err, warden.CodeOf(err), got, want)
+		}
 	}
 }

@@ -43,6 +43,11 @@ func TestParseRequest(t *testing.T) {
 		{"unknown availability", func(r *api.JoinRequest) { r.Availability = 99 }, warden.CodeInvalid},
 		{"version with blanks", func(r *api.JoinRequest) { r.Version = "0.1 beta" }, warden.CodeInvalid},
 		{"long version", func(r *api.JoinRequest) { r.Version = strings.Repeat("1", 65) }, warden.CodeInvalid},
+		{"login", func(r *api.JoinRequest) { r.Login, r.Hostname = true, "" }, ""},
+		{"login with a host name", func(r *api.JoinRequest) { r.Login = true }, warden.CodeInvalid},
+		{"login that withdraws", func(r *api.JoinRequest) { r.Login, r.Hostname, r.Withdraw = true, "", true }, warden.CodeInvalid},
+		{"login that answers", func(r *api.JoinRequest) { r.Login, r.Hostname, r.Answers = true, "", true }, warden.CodeInvalid},
+		{"login that advertises", func(r *api.JoinRequest) { r.Login, r.Hostname, r.Advertise = true, "", ":2377" }, warden.CodeInvalid},
 	} {
 		r := api.Clone(good)
 		tt.change(r)
@@ -51,6 +56,25 @@ func TestParseRequest(t *testing.T) {
 		if err == nil && !proto.Equal(got, r) {
 			t.Errorf("%s: ParseRequest = %v, want %v", tt.name, got, r)
 		}
+	}
+}
+
+func TestParseRequestWithAnIDToken(t *testing.T) {
+	for _, tt := range []struct {
+		name, issuer, operator string
+		csrBytes               int
+		want                   warden.Code
+	}{
+		{"any operator", "corp", "", 1, ""},
+		{"a named operator", "corp", "alice", warden.CSRBytesMax, ""},
+		{"no issuer", "", "", 1, warden.CodeInvalid},
+		{"a malformed operator", "corp", "a b", 1, warden.CodeInvalid},
+		{"no CSR", "corp", "", 0, warden.CodeInvalid},
+		{"a large CSR", "corp", "", warden.CSRBytesMax + 1, warden.CodeInvalid},
+	} {
+		r := &api.JoinRequest{Csr: make([]byte, tt.csrBytes), Oidc: &api.OIDCRequest{Issuer: tt.issuer, Operator: tt.operator}}
+		_, err := join.ParseRequest(must[[]byte](t)(proto.Marshal(r)))
+		wantCode(t, tt.name, err, tt.want)
 	}
 }
 
