@@ -115,3 +115,21 @@ func TestPastEventsKeepToZones(t *testing.T) {
 		t.Errorf("past events of a viewer = %q, want %q", got, want)
 	}
 }
+
+func TestDetailedPastEventsHaveTheirChanges(t *testing.T) {
+	w := newWorld(t)
+	storetest.Propose(t, w.store, store.Put(storetest.Service("web", "default"), 0))
+	r := &api.EventsRequest{Detailed: true, SinceIndex: w.store.View().Index()}
+	do[proto.Message](t, w.Server, "ScaleService", &api.ScaleServiceRequest{Reference: "web", Replicas: 7})
+	r.UntilNs = time.Now().UnixNano()
+	var got []string
+	err := w.As(root).Events(r, &stream[api.Event]{ctx: t.Context(), send: func(e *api.Event) error {
+		for _, c := range e.Changes {
+			got = append(got, c.Name+"="+c.After)
+		}
+		return nil
+	}})
+	if err != nil || !slices.Contains(got, "replicas=7") {
+		t.Errorf("Events(detailed) = %v with the changes %q, want the new number of replicas", err, got)
+	}
+}

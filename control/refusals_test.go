@@ -151,6 +151,14 @@ func TestAttemptOnAHiddenObject(t *testing.T) {
 	if ops := cmd.GetOperations(); len(ops) != 1 || ops[0].GetNote().Code != "not-found" || ops[0].GetNote().Objects[0].Id != far.Id {
 		t.Errorf("the notes are %v, want one about the hidden service", ops)
 	}
+	// A lookup is recorded as the call for which it was made.
+	for method, want := range map[string]string{api.Control_RemoveService_FullMethodName: "remove service", "": "inspect"} {
+		s.As(operatorNamed("alice")).List(t.Context(), &api.ListRequest{Kind: api.Kind_KIND_SERVICE, References: []string{"far"},
+			Purpose: &api.Purpose{Method: method}})
+		if ops := s.notes().GetOperations(); len(ops) != 1 || ops[0].GetNote().Action != want {
+			t.Errorf("the notes of a lookup for %q are %v, want one with the action %q", method, ops, want)
+		}
+	}
 }
 
 // A real call tells that a hidden service has a name, and the audit log records the attempt. A plan

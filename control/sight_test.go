@@ -268,6 +268,9 @@ func TestEventsFollowWhatIsVisible(t *testing.T) {
 			for _, m := range events() {
 				e := m.(*api.Event)
 				lines = append(lines, e.Action+" "+store.Noun(e.Kind)+" "+e.Name)
+				if strings.Contains(e.Detail, "it still exists") != (e.Action == "remove") {
+					t.Errorf("the event %v should say that the object still exists only if it is a removal", e)
+				}
 			}
 			if slices.Sort(lines); strings.Join(lines, ", ") != want {
 				t.Errorf("the events are %q, want %s", lines, want)

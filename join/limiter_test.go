@@ -130,15 +130,16 @@ func TestServeCountsAttempts(t *testing.T) {
 func TestWhichAttemptsCountAsFailures(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
-		proves   bool
+		change   func(*api.JoinRequest)
 		admitted warden.Code
 		want     warden.Code // of the next attempt
 	}{
-		{"a grant", true, "", ""},
-		{"a wrong proof", false, "", warden.CodeLimited},
-		{"a refusal", true, warden.CodeDenied, warden.CodeLimited},
-		{"a failure of the manager", true, warden.CodeUnavailable, ""},
-		{"a limit of the manager", true, warden.CodeLimited, ""},
+		{"a grant", nil, "", ""},
+		{"a malformed request", func(r *api.JoinRequest) { r.Proof = nil }, "", warden.CodeLimited},
+		{"a wrong proof", func(r *api.JoinRequest) { clear(r.Proof) }, "", warden.CodeLimited},
+		{"a refusal", nil, warden.CodeDenied, warden.CodeLimited},
+		{"a failure of the manager", nil, warden.CodeUnavailable, ""},
+		{"a limit of the manager", nil, warden.CodeLimited, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, none := newCluster(t), netip.Addr{} // A pipe has no address.
@@ -154,8 +155,8 @@ func TestWhichAttemptsCountAsFailures(t *testing.T) {
 			joiner, manager := pipe(t, c)
 			r := &raw{joiner, exporterOf(t, joiner)}
 			request := r.valid(t, c.mint(t, tokens.Rule{}))
-			if !tt.proves {
-				clear(request.Proof)
+			if tt.change != nil {
+				tt.change(request)
 			}
 			go c.server.Serve(t.Context(), manager)
 			r.Write(frameOf(t, request))

@@ -98,3 +98,15 @@ func TestWhichTokensOutlastAnEnd(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAPromotionOutlastsAnEnd(t *testing.T) {
+	worker, manager := &api.Node{DesiredRole: api.Role_ROLE_WORKER}, &api.Node{DesiredRole: api.Role_ROLE_MANAGER}
+	for _, old := range []*api.Node{worker, manager} {
+		for _, next := range []*api.Node{worker, manager} {
+			promotes := old == worker && next == manager
+			if err := (&End{Ns: 10}).Write(old, next); (err != nil) != promotes {
+				t.Errorf("Write(%v, %v) = %v, want a refusal: %t", old, next, err, promotes)
+			}
+		}
+	}
+}
