@@ -32,7 +32,7 @@ func (c *Charter) Draft() *Draft {
 
 // Empty reports whether the draft changes nothing.
 func (d *Draft) Empty() bool {
-	return d.entry.Rules == nil && proto.Size(d.entry.Add)+proto.Size(d.entry.Remove) == 0
+	return d.entry.Rules == nil && !hasLines(d.entry)
 }
 
 // SetRules replaces the zone's rules, unless they are the same.
@@ -74,8 +74,11 @@ func (d *Draft) AddValue(line *api.ValueLine, plaintext []byte) (stored []byte, 
 	line.Version = d.base.Value(line.Config, line.Name, 0).GetVersion() + 1
 	if line.Config {
 		stored = bytes.Clone(plaintext)
-	} else if stored, err = seal(d.base.zone, d.base.rules.GetKey(), line, plaintext); err != nil {
-		return nil, warden.Wrap("sealing secret "+line.Name, err)
+	} else {
+		stored, err = seal(d.base.zone, d.base.rules.GetKey(), line, plaintext)
+		if err != nil {
+			return nil, warden.Wrap("sealing secret "+line.Name, err)
+		}
 	}
 	line.Hash = Sum(stored).Bytes()
 	d.AddStored(line, stored)
@@ -91,15 +94,15 @@ func (d *Draft) AddStored(line *api.ValueLine, stored []byte) {
 // AddOrder changes nothing if the newest order already has this spec.
 func (d *Draft) AddOrder(spec *api.ServiceSpec) (*Order, error) {
 	spec = Unbound(spec)
-	o := &Order{Service: spec.Name}
-	var err error
-	if o.Encoded, err = (proto.MarshalOptions{Deterministic: true}).Marshal(spec); err != nil {
+	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(spec)
+	if err != nil {
 		return nil, warden.Recode(warden.CodeInvalid, "service "+spec.Name, err)
 	}
-	if o.Spec, err = parseSpec(d.base.zone, spec.Name, o.Encoded); err != nil {
+	parsed, err := parseSpec(d.base.zone, spec.Name, encoded)
+	if err != nil {
 		return nil, warden.Wrap("service "+spec.Name, err)
 	}
-	o.Hash = Sum(o.Encoded)
+	o := &Order{Service: spec.Name, Hash: Sum(encoded), Encoded: encoded, Spec: parsed}
 	listed := d.base.Orders(spec.Name)
 	if i := slices.IndexFunc(listed, func(l *Order) bool { return l.Hash == o.Hash || proto.Equal(l.Spec, spec) }); i == 0 {
 		return listed[0], nil

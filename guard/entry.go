@@ -58,8 +58,10 @@ func (c *Charter) append(signed *api.SignedEntry, complete bool) (_ *api.Charter
 	}
 	// This build cannot know who must sign an unknown line, so one signer's word is enough to
 	// report that the build is too old.
-	if err := checkKnown(entry); err != nil && (len(tally.Signed) > 0 || !complete) {
-		return nil, Tally{}, err
+	if len(tally.Signed) > 0 || !complete {
+		if err := checkKnown(entry); err != nil {
+			return nil, Tally{}, err
+		}
 	}
 	if complete && !tally.Complete() {
 		return nil, Tally{}, unauthentic("%s must sign the entry", tally.Lacks())
@@ -100,20 +102,34 @@ func (c *Charter) parse(signed *api.SignedEntry) (*api.CharterEntry, error) {
 	return entry, nil
 }
 
-// needs returns the rules that say who may sign the entry, and how many must sign. The first entry
-// is trusted because of a pin, so one of the owners that it names is enough.
+// needs returns the rules that say who may sign the entry, and how many must sign. Owners sign new
+// rules and the lines about protected services. Deployers sign all other lines.
 func (c *Charter) needs(entry *api.CharterEntry) (rules *api.CharterRules, need Tally) {
+	// The first entry is trusted because of a pin, so one of the owners that it names is enough.
 	if c.rules == nil {
 		return entry.Rules, Tally{Owners: 1}
 	}
-	protected, other := c.Concerns(entry)
-	if entry.Rules != nil || protected {
-		need.Owners = int(c.rules.Owners.Threshold)
+	owners, deployers := int(c.rules.Owners.Threshold), int(c.rules.Deployers.Threshold)
+	hasProtectedLines, hasOtherLines := c.Concerns(entry)
+	changesRules := entry.Rules != nil
+	switch {
+	case hasProtectedLines && hasOtherLines:
+		return c.rules, Tally{Owners: owners, Deployers: deployers}
+	case hasProtectedLines:
+		return c.rules, Tally{Owners: owners}
+	case changesRules && hasLines(entry):
+		return c.rules, Tally{Owners: owners, Deployers: deployers}
+	case changesRules:
+		return c.rules, Tally{Owners: owners}
 	}
-	if other || !protected && (entry.Rules == nil || proto.Size(entry.Add)+proto.Size(entry.Remove) > 0) {
-		need.Deployers = int(c.rules.Deployers.Threshold)
-	}
-	return c.rules, need
+	// The entry has only ordinary lines, or is empty.
+	return c.rules, Tally{Deployers: deployers}
+}
+
+// hasLines reports whether the entry adds or removes a line, even one that this build does not
+// know.
+func hasLines(entry *api.CharterEntry) bool {
+	return proto.Size(entry.Add)+proto.Size(entry.Remove) > 0
 }
 
 func checkRules(r *api.CharterRules) error {

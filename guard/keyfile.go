@@ -66,7 +66,8 @@ func ParseKeys(data []byte) (*Keys, error) {
 			return nil, invalid("line %d has the key of a second zone", number)
 		}
 		keys.zone = zone
-		if keys, err = keys.with(seed); err != nil {
+		keys, err = keys.with(seed)
+		if err != nil {
 			return nil, err
 		}
 		if !bytes.EqualFold(words[2], []byte(KeyID(keys.Public()))) {

@@ -20,17 +20,19 @@ import (
 //
 // The caller checks the zone's policy. Errors: CodeDenied.
 func (c *Charter) Match(service string, claimed *api.TaskSpec) (signed *api.TaskSpec, orders []*Order, err error) {
-	exact := false
+	foundEqual := false
 	for _, o := range c.Orders(service) {
 		bound := bind(o.Spec.GetTask(), claimed)
 		if bound == nil || api.Changed(bound, claimed) {
 			continue
 		}
 		orders = append(orders, o)
-		if !exact {
-			if exact = proto.Equal(bound, claimed); exact || signed == nil {
-				signed = bound
-			}
+		// The task gets the newest order that equals the claim, or else the newest that covers it.
+		if signed == nil {
+			signed = bound
+		}
+		if !foundEqual && proto.Equal(bound, claimed) {
+			signed, foundEqual = bound, true
 		}
 	}
 	if signed == nil {
@@ -59,7 +61,8 @@ func (c *Charter) MatchService(claimed *api.ServiceSpec) (*Order, error) {
 			continue
 		}
 		spec := api.Shallow(o.Spec)
-		if spec.Task, spec.Replicas = bound, claimed.GetReplicas(); !proto.Equal(spec, claimed) {
+		spec.Task, spec.Replicas = bound, claimed.GetReplicas()
+		if !proto.Equal(spec, claimed) {
 			continue
 		}
 		if err := cmp.Or(c.CheckReferences(bound), c.checkUses(o)); err != nil {
@@ -86,7 +89,11 @@ func bind(signed, claimed *api.TaskSpec) *api.TaskSpec {
 func bindFiles(signed, claimed []*api.SecretReference) bool {
 	for _, r := range signed {
 		i := slices.IndexFunc(claimed, func(c *api.SecretReference) bool { return c.GetTarget() == r.Target })
-		if i < 0 || claimed[i].GetSecretName() != r.SecretName || r.Version != 0 && claimed[i].GetVersion() != r.Version {
+		if i < 0 || claimed[i].GetSecretName() != r.SecretName {
+			return false
+		}
+		pinned := r.Version != 0
+		if pinned && claimed[i].GetVersion() != r.Version {
 			return false
 		}
 		r.SecretId, r.Version = claimed[i].GetSecretId(), claimed[i].GetVersion()

@@ -29,7 +29,13 @@ func (c *Charter) ProtectedUser(use api.Use) string {
 // Concerns says whether the lines of an entry concern protected services, and whether they concern
 // anything else. The entry must be the charter's next one.
 func (c *Charter) Concerns(e *api.CharterEntry) (protected, other bool) {
-	note := func(is bool) { protected, other = protected || is, other || !is }
+	note := func(lineIsProtected bool) {
+		if lineIsProtected {
+			protected = true
+		} else {
+			other = true
+		}
+	}
 	for _, lines := range []*api.CharterLines{e.GetRemove(), e.GetAdd()} {
 		for _, o := range lines.GetOrders() {
 			note(c.Protects(o.GetService()) || e.GetRules().GetTaskPolicy().Protects(o.GetService()))
@@ -52,7 +58,9 @@ func (c *Charter) Concerns(e *api.CharterEntry) (protected, other bool) {
 func (c *Charter) checkProtection(next *api.TaskPolicy) error {
 	now := c.rules.GetTaskPolicy()
 	for _, p := range slices.Concat(now.GetProtectedServices(), next.GetProtectedServices()) {
-		if service := p.GetName(); len(c.orders[service]) > 0 && (now.Protected(service) == nil) != (next.Protected(service) == nil) {
+		service := p.GetName()
+		wasProtected, willBeProtected := now.Protected(service) != nil, next.Protected(service) != nil
+		if wasProtected != willBeProtected && len(c.orders[service]) > 0 {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the protection of service %s cannot start or end while it has orders", service),
 				"remove the service, change its protection, and then create the service again")
 		}

@@ -24,7 +24,8 @@ type Review struct {
 func (c *Charter) Review(p *api.Proposal) (*Review, error) {
 	r := &Review{Before: c, After: c.Clone(), Values: map[Hash][]byte{}}
 	var err error
-	if r.Entry, r.Tally, err = r.After.append(p.GetEntry(), false); err != nil {
+	r.Entry, r.Tally, err = r.After.append(p.GetEntry(), false)
+	if err != nil {
 		return nil, err
 	}
 	for _, spec := range p.GetSpecs() {

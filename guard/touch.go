@@ -19,7 +19,8 @@ func NeedsTouch(key ssh.PublicKey) bool {
 // checkTouched refuses a signature that a FIDO token has made without a touch. All nodes must judge
 // a chain alike, so this rule is not left to the defaults of package ssh.
 func checkTouched(key ssh.PublicKey, sig *ssh.Signature) error {
-	if !NeedsTouch(key) || len(sig.Rest) > 0 && sig.Rest[0]&userPresent != 0 {
+	touched := len(sig.Rest) > 0 && sig.Rest[0]&userPresent != 0
+	if touched || !NeedsTouch(key) {
 		return nil
 	}
 	return warden.Hint(unauthentic("the FIDO token of key %s has signed without a touch, and such a signature does not count",

@@ -45,19 +45,48 @@ func checkVolumeLine(v *api.VolumeLine) error {
 	for _, r := range v.Recipients {
 		err = cmp.Or(err, warden.CheckText("a recipient", r, warden.BackupRecipientBytes))
 	}
-	backup := len(v.Recipients) > 0 && v.From+v.To == "" && len(v.Archive) == 0 && v.ExpiresNs == 0
-	once := len(v.Recipients) == 0 && v.To != "" && v.ExpiresNs > 0
-	restore, move := once && v.From == "" && len(v.Archive) == len(Hash{}), once && v.From != "" && v.From != v.To && len(v.Archive) == 0
-	if r := v.Replaced; r != nil {
-		if !once || v.From != "" || len(v.Archive) > 0 || r.Lists() {
-			return cmp.Or(err, invalid("the line about the replaced data of volume %s is malformed", v.Volume))
+	if err != nil {
+		return err
+	}
+	if v.Replaced != nil {
+		if !changesReplacedData(v) {
+			return invalid("the line about the replaced data of volume %s is malformed", v.Volume)
 		}
-		return cmp.Or(err, r.Check())
+		return v.Replaced.Check()
 	}
-	if err == nil && !backup && !restore && !move {
-		return invalid("the line about volume %s is neither a backup, a restore nor a move", v.Volume)
+	if isBackup(v) || isRestore(v) || isMove(v) {
+		return nil
 	}
-	return err
+	return invalid("the line about volume %s is neither a backup, a restore nor a move", v.Volume)
+}
+
+// isBackup reports whether the line has recipients and nothing else. Such a line does not expire.
+func isBackup(v *api.VolumeLine) bool {
+	namesHost := v.From != "" || v.To != ""
+	return len(v.Recipients) > 0 && !namesHost && len(v.Archive) == 0 && v.ExpiresNs == 0
+}
+
+// isOneTime reports whether the line allows one operation on one receiving host, until it expires.
+func isOneTime(v *api.VolumeLine) bool {
+	return len(v.Recipients) == 0 && v.To != "" && v.ExpiresNs > 0
+}
+
+// isRestore reports whether the data comes from an archive whose sum the line has.
+func isRestore(v *api.VolumeLine) bool {
+	return isOneTime(v) && v.From == "" && len(v.Archive) == len(Hash{})
+}
+
+// isMove reports whether the data comes from another host.
+func isMove(v *api.VolumeLine) bool {
+	fromOtherHost := v.From != "" && v.From != v.To
+	return isOneTime(v) && fromOtherHost && len(v.Archive) == 0
+}
+
+// changesReplacedData reports whether the line reverts to, or deletes, copies that the host has
+// kept. Such a line names the copies, and no source of new data.
+func changesReplacedData(v *api.VolumeLine) bool {
+	namesSource := v.From != "" || len(v.Archive) > 0
+	return isOneTime(v) && !namesSource && !v.Replaced.Lists()
 }
 
 // Volume returns the line that allows a restore or a move of the volume, or nil. The argument to is

@@ -29,11 +29,14 @@ func Permit(name string, grants []*api.Grant, action, zone string) error {
 	case n.Scope == callrule.Rule_AT_SOCKET:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "only a user at the node's own socket may %s", n.May),
 			"run the command on the node, or add `--host ssh://NODE`")
-	case n.Scope == callrule.Rule_ANY_OPERATOR, Holds(grants, right, ""),
-		n.Scope == callrule.Rule_IN_ZONE && len(ZonesWith(grants, right)) > 0:
+	case n.Scope == callrule.Rule_ANY_OPERATOR:
+		return nil
+	case Holds(grants, right, ""): // in the whole cluster
 		return nil
 	case n.Scope == callrule.Rule_IN_CLUSTER:
 		return Refuse(name, n.May, right, "")
+	case n.Scope == callrule.Rule_IN_ZONE && len(ZonesWith(grants, right)) > 0:
+		return nil // The call must still require the right in each zone that it touches.
 	}
 	if warden.CheckName("zone", zone) != nil {
 		zone = ""

@@ -84,6 +84,12 @@ func RoleNamed(name string) (Role, bool) {
 func Holds(grants []*api.Grant, right Right, zone string) bool {
 	return slices.ContainsFunc(grants, func(g *api.Grant) bool {
 		r, _ := RoleNamed(g.GetRole())
-		return slices.Contains(r.Rights, right) && (!r.Zoned || zone != "" && slices.Contains(g.GetZones(), zone))
+		if !slices.Contains(r.Rights, right) {
+			return false
+		}
+		if !r.Zoned {
+			return true // The grant applies to the whole cluster.
+		}
+		return zone != "" && slices.Contains(g.GetZones(), zone)
 	})
 }

@@ -49,7 +49,8 @@ func (e *Edit) SetService(spec *api.ServiceSpec) error {
 	servicespec.Normalize(spec, warden.GuardVersion)
 	if listed := e.charter.Orders(spec.Name); len(listed) > 0 {
 		scaled := guard.Unbound(spec)
-		if scaled.Replicas = listed[0].Spec.GetReplicas(); proto.Equal(scaled, listed[0].Spec) {
+		scaled.Replicas = listed[0].Spec.GetReplicas()
+		if proto.Equal(scaled, listed[0].Spec) {
 			return nil
 		}
 	}

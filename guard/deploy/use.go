@@ -76,7 +76,8 @@ func (e *Edit) outdated() (orders []*guard.Order, versions []*api.ValueLine) {
 	}
 	for _, service := range e.charter.Services() {
 		for i, o := range e.charter.Orders(service) {
-			if specs = append(specs, o.Spec.GetTask()); i > 0 && e.orders[service] != nil {
+			specs = append(specs, o.Spec.GetTask())
+			if i > 0 && e.orders[service] != nil {
 				orders = append(orders, o)
 			}
 		}
@@ -107,11 +108,19 @@ func (e *Edit) ordersOf(u *use) map[*guard.Order]bool {
 
 // readUses reads the services that change, and those with an order that names a concerned object.
 func (e *Edit) readUses(ctx context.Context, c api.ControlClient, concerned []removal) (uses []*use, err error) {
-	names := slices.DeleteFunc(e.charter.Services(), func(name string) bool {
-		return e.removes(name) || e.orders[name] == nil && !slices.ContainsFunc(e.charter.Orders(name), func(o *guard.Order) bool {
-			return slices.ContainsFunc(concerned, func(r removal) bool { return removal{object: r.object}.neededBy(o.Spec.GetTask()) })
-		})
-	})
+	namesConcerned := func(o *guard.Order) bool {
+		return slices.ContainsFunc(concerned, func(r removal) bool { return removal{object: r.object}.neededBy(o.Spec.GetTask()) })
+	}
+	var names []string
+	for _, name := range e.charter.Services() {
+		if e.removes(name) {
+			continue
+		}
+		changes := e.orders[name] != nil
+		if changes || slices.ContainsFunc(e.charter.Orders(name), namesConcerned) {
+			names = append(names, name)
+		}
+	}
 	if len(names) == 0 {
 		return nil, nil
 	}

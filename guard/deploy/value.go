@@ -42,10 +42,15 @@ func Record(zone string, line *api.ValueLine) *api.Secret {
 func (e *Edit) CreateValue(config bool, r *api.CreateSecretRequest) (*Value, error) {
 	o, listed := valueObject(config, r.Name), e.charter.Value(config, r.Name, 0)
 	v, err := e.SetValue(config, r)
-	if err == nil && listed != nil && (v.Line != listed || r.Generate != nil && listed.Recipe == nil) {
+	if err != nil || listed == nil {
+		return v, err
+	}
+	changesLine := v.Line != listed
+	generatesOverGivenValue := r.Generate != nil && listed.Recipe == nil
+	if changesLine || generatesOverGivenValue {
 		return nil, e.exists(o, "choose another name, or use `wardenctl "+noun(o.kind)+" rotate`")
 	}
-	return v, err
+	return v, nil
 }
 
 // SetValue gives a secret or config the value and the labels of the request. It adds a version
@@ -91,7 +96,8 @@ func (e *Edit) put(line *api.ValueLine, data []byte, asked *api.SecretRecipe, re
 	o := valueObject(line.Config, line.Name)
 	listed, remembered := e.charter.Value(line.Config, line.Name, 0), data
 	if asked != nil {
-		if line.Recipe, err = recipe.Complete(asked, listed.GetRecipe()); err != nil {
+		line.Recipe, err = recipe.Complete(asked, listed.GetRecipe())
+		if err != nil {
 			return nil, warden.Wrap(o.String(), err)
 		}
 		if line.Templated {
@@ -106,7 +112,8 @@ func (e *Edit) put(line *api.ValueLine, data []byte, asked *api.SecretRecipe, re
 		return e.keep(listed, line.Labels)
 	}
 	v = &Value{Line: line, Uncompared: !known, zone: e.charter.Zone()}
-	if v.stored, err = e.draft.AddValue(line, data); err != nil {
+	v.stored, err = e.draft.AddValue(line, data)
+	if err != nil {
 		return nil, err
 	}
 	if !line.Config {

@@ -189,7 +189,8 @@ func (l *Ledger) Report() *api.GuardReport {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.Length, r.Refusal, r.RefusedNs = l.charter.Length(), l.refusal, l.refused; r.Length > 0 {
+	r.Length, r.Refusal, r.RefusedNs = l.charter.Length(), l.refusal, l.refused
+	if r.Length > 0 {
 		r.Pin = l.charter.Pin().Bytes()
 	}
 	return r

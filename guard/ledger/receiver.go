@@ -35,7 +35,9 @@ func (r *Receiver) Take(part *api.CharterPart) (*api.CharterProgress, error) {
 		r.base, r.pending, r.entries = current, current.Clone(), nil
 	}
 	if err := r.pending.Take(part); err != nil {
-		if r.base = nil; warden.CodeOf(err) == warden.CodeUnsupported && r.pending.Contains(pin) {
+		r.base = nil
+		// Anybody can sign a chain without the pin, so such a chain says nothing about this build.
+		if warden.CodeOf(err) == warden.CodeUnsupported && r.pending.Contains(pin) {
 			l.mu.Lock()
 			l.tooOld = err
 			l.mu.Unlock()
@@ -44,7 +46,11 @@ func (r *Receiver) Take(part *api.CharterPart) (*api.CharterProgress, error) {
 	}
 	r.entries = append(r.entries, part.GetEntries()...)
 	progress := r.pending.Progress()
-	if len(r.entries) == 0 || len(progress.MissingSpecs) > 0 || !r.pending.Contains(pin) || !containsAll(r.pending, also) {
+	if len(r.entries) == 0 {
+		return progress, nil
+	}
+	whole := len(progress.MissingSpecs) == 0 && r.pending.Contains(pin) && containsAll(r.pending, also)
+	if !whole {
 		return progress, nil
 	}
 	r.base = nil // The next part must not change the charter that comes into force.

@@ -65,17 +65,32 @@ func (l *Ledger) Unbind(taskID string) {
 
 // Bound returns the records of the tasks that exist, by ID, and removes all other records.
 func (l *Ledger) Bound(exists func(taskID string) bool) map[string]Binding {
-	const n = len(guard.Hash{})
 	all := map[string]Binding{}
 	// The node stops a task without a record.
 	files, _ := os.ReadDir(filepath.Join(l.dir, tasksDir))
 	for _, file := range files {
-		id, task := file.Name(), &api.Task{}
+		id := file.Name()
 		if !exists(id) {
 			l.Unbind(id)
-		} else if data, err := os.ReadFile(filepath.Join(l.dir, tasksDir, id)); err == nil && len(data) > n && proto.Unmarshal(data[n:], task) == nil && task.Id == id {
-			all[id] = Binding{task, guard.HashOf(data[:n])}
+			continue
+		}
+		if binding, ok := l.readBinding(id); ok {
+			all[id] = binding
 		}
 	}
 	return all
+}
+
+// readBinding returns the record of a task, unless its file is damaged or is for another task.
+func (l *Ledger) readBinding(taskID string) (_ Binding, ok bool) {
+	const n = len(guard.Hash{})
+	data, err := os.ReadFile(filepath.Join(l.dir, tasksDir, taskID))
+	if err != nil || len(data) <= n {
+		return Binding{}, false
+	}
+	task := &api.Task{}
+	if proto.Unmarshal(data[n:], task) != nil || task.Id != taskID {
+		return Binding{}, false
+	}
+	return Binding{task, guard.HashOf(data[:n])}, true
 }

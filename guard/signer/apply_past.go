@@ -92,27 +92,34 @@ func (s *past) witnessed(service string) bool { return s.signed[service].GetNumb
 // has is the order of the stored service. Both may be nil.
 func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *guard.Order, name string) (*guard.Order, error) {
 	last, runs := newest(p.charter, name), s.runs[name]
-	var older *guard.Order
-	var why string
-	switch {
-	case runs == last || has == last && runs == nil || last.Err != nil:
-	case runs != nil && runs.Err == nil && s.witnessed(name):
-		older, why = runs, "the nodes run only that order, as after a rollback"
-	case has != last && has != nil && !p.charter.Newer(runs, has):
-		var err error
-		if why, err = s.whyOlder(ctx, p, stored, last); err != nil {
-			return nil, err
-		} else if why != "" {
-			older = has
-		}
-	}
-	if older == nil {
+	if runs == last || last.Err != nil {
 		return last, nil
 	}
+	nodesRunOlder := runs != nil && runs.Err == nil
+	if nodesRunOlder && s.witnessed(name) {
+		p.warnOfOlder(runs, "the nodes run only that order, as after a rollback")
+		return runs, nil
+	}
+	managersHaveOlder := has != nil && has != last
+	if !managersHaveOlder || p.charter.Newer(runs, has) {
+		return last, nil
+	}
+	why, err := s.whyOlder(ctx, p, stored, last)
+	if err != nil {
+		return nil, err
+	}
+	if why == "" {
+		return last, nil
+	}
+	p.warnOfOlder(has, why)
+	return has, nil
+}
+
+// warnOfOlder says why a service does not get its newest order.
+func (p *Plan) warnOfOlder(older *guard.Order, why string) {
 	p.warn("service %[1]s stays at the older order %[2]s, because %[3]s. "+
 		"`wardenctl service rollback --order %[2]s %[1]s` signs that choice, and `wardenctl service update %[1]s` deploys the newest order",
-		name, older.Hash.Short(), why)
-	return older, nil
+		older.Service, older.Hash.Short(), why)
 }
 
 // whyOlder says why a stored service keeps its older order instead of getting last, the newest one.
@@ -181,7 +188,9 @@ func (p *Plan) rolledBack(ctx context.Context, stored *api.Service, last *guard.
 		}
 	})
 	back := []api.UpdateState{api.UpdateState_UPDATE_ROLLING_BACK, api.UpdateState_UPDATE_ROLLBACK_PAUSED, api.UpdateState_UPDATE_ROLLED_BACK}
-	return slices.Contains(back, status.GetState()) && !other || tried && !guard.Covers(last.Spec.Task, stored.Spec.Task), err
+	statusShowsIt := slices.Contains(back, status.GetState()) && !other
+	tasksShowIt := tried && !guard.Covers(last.Spec.Task, stored.Spec.Task)
+	return statusShowsIt || tasksShowIt, err
 }
 
 // wasIdle reports whether a service should get no replicas, because it was scaled to 0 or is a job
@@ -217,7 +226,11 @@ func (s *past) warnOfStopped(p *Plan, steps []serviceStep) {
 	}
 	for _, step := range steps {
 		name, mode := step.order.Service, step.order.Spec.GetMode()
-		if _, chosen := p.Scale[name]; !chosen && step.stored != nil && step.replicas > 0 && !mode.Global() && !mode.Job() && !s.busy[name] {
+		if _, chosen := p.Scale[name]; chosen || mode.Global() || mode.Job() {
+			continue
+		}
+		hasReplicasInBackup := step.stored != nil && step.replicas > 0
+		if hasReplicasInBackup && !s.busy[name] {
 			p.warn("no node runs service %[1]s, but it has replicas in the backup, so it starts at the resume. "+
 				"If it was scaled to 0, push with `--scale %[1]s=0`", name)
 		}
@@ -250,10 +263,12 @@ func (s *past) warnOfGaps(p *Plan, steps []serviceStep) {
 	var started, newer []string
 	for _, step := range steps {
 		o := step.order
-		if o.Err != nil || step.stored != nil && !step.updates {
+		unchanged := step.stored != nil && !step.updates
+		if o.Err != nil || unchanged {
 			continue
 		}
-		if _, chosen := p.Scale[o.Service]; step.stored == nil && step.replicas > 0 && !o.Spec.Mode.Global() && !chosen {
+		createdWithReplicas := step.stored == nil && step.replicas > 0 && !o.Spec.Mode.Global()
+		if _, chosen := p.Scale[o.Service]; createdWithReplicas && !chosen {
 			started = append(started, o.Service)
 		}
 		if orders := p.charter.Orders(o.Service); len(orders) > 1 && orders[0] == o {

@@ -104,7 +104,7 @@ func (p *Plan) service(ctx context.Context, past *past, name string, stored *api
 		})
 		step.stored, stored = nil, nil
 	}
-	starts := stored == nil || step.updates && !guard.Covers(o.Spec.Task, stored.Spec.Task) || p.follows(stored)
+	starts := p.startsTasks(step)
 	if n, chosen := p.Scale[name]; chosen {
 		step.replicas = n
 	} else if starts && step.replicas > 0 && past.wasIdle(p, o, stored == nil, step.replicas) {
@@ -119,6 +119,15 @@ func (p *Plan) service(ctx context.Context, past *past, name string, stored *api
 		p.first = append(p.first, func(ctx context.Context) { p.scale(ctx, step) })
 	}
 	return step, nil
+}
+
+// startsTasks reports whether the service's tasks, if it has any, will be new ones after the step.
+func (p *Plan) startsTasks(step serviceStep) bool {
+	if step.stored == nil {
+		return true
+	}
+	changesTasks := step.updates && !guard.Covers(step.order.Spec.Task, step.stored.Spec.Task)
+	return changesTasks || p.follows(step.stored)
 }
 
 // inTheWay reports whether the stored service must be created anew. No update changes a mode, and a

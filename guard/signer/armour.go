@@ -74,8 +74,8 @@ func unarmour(data []byte, kinds ...string) (map[string][][]byte, error) {
 // textLines returns the trimmed lines of a text file, without the empty lines.
 func textLines(data []byte) (lines []string) {
 	for line := range bytes.FieldsFuncSeq(textfile.Decode(data), func(r rune) bool { return r == '\n' || r == '\r' }) {
-		if line = bytes.TrimSpace(line); len(line) > 0 {
-			lines = append(lines, string(line))
+		if trimmed := bytes.TrimSpace(line); len(trimmed) > 0 {
+			lines = append(lines, string(trimmed))
 		}
 	}
 	return lines

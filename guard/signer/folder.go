@@ -59,7 +59,11 @@ func Open(dir string) (*Folder, error) {
 	f := &Folder{dir: dir, zones: map[string]*Zone{}}
 	for _, child := range children {
 		name := child.Name()
-		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && !info.IsDir() || warden.CheckName("zone", name) != nil {
+		if warden.CheckName("zone", name) != nil {
+			continue
+		}
+		// A child that cannot be examined may be a zone, so only a known file is skipped.
+		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && !info.IsDir() {
 			continue
 		}
 		switch z, err := OpenZone(dir, name); {
@@ -67,7 +71,7 @@ func Open(dir string) (*Folder, error) {
 			return nil, err
 		case len(z.entries) > 0:
 			f.zones[name] = z
-		case exists(z.path(entriesDir)) || exists(z.path(specsDir)) || exists(z.path(valuesDir)) || exists(z.path(discardedDir)):
+		case z.hadEntries():
 			return nil, damaged(z.entryPath(1), errors.New("the file is missing"))
 		}
 	}
@@ -80,6 +84,11 @@ func Open(dir string) (*Folder, error) {
 	}
 	return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "the guard folder %s %s", dir, why),
 		"name the folder that the signers share with --guard-dir, or fill a new one with `wardenctl zone pull ZONE --pin PIN`")
+}
+
+// hadEntries reports whether the zone has a subfolder that exists only once an entry was stored.
+func (z *Zone) hadEntries() bool {
+	return slices.ContainsFunc([]string{entriesDir, specsDir, valuesDir, discardedDir}, func(sub string) bool { return exists(z.path(sub)) })
 }
 
 // Dir returns the path of the folder.

@@ -64,7 +64,8 @@ func OpenKey(ctx context.Context, path string, ask Passphrase) (_ *Key, err erro
 			return held, nil
 		}
 	case isLocked:
-		if k.private, err = decrypt(ctx, text, ask); err != nil {
+		k.private, err = decrypt(ctx, text, ask)
+		if err != nil {
 			return nil, err
 		}
 		k.Public = k.private.PublicKey()
@@ -105,7 +106,8 @@ func (k *Key) Signer() *api.Signer { return &api.Signer{Key: k.Public.Marshal(),
 // hardware token.
 func (k *Key) Sign(ctx context.Context, entry *api.SignedEntry, ask Passphrase) (err error) {
 	if k.private == nil && k.encrypted != nil {
-		if k.private, err = decrypt(ctx, k.encrypted, ask); err != nil {
+		k.private, err = decrypt(ctx, k.encrypted, ask)
+		if err != nil {
 			return err
 		}
 	}

@@ -48,7 +48,8 @@ func (z *Zone) PullPinned(ctx context.Context, control api.ControlClient, pin gu
 func fetch(ctx context.Context, control api.ControlClient, c *guard.Charter) (entries []*api.SignedEntry, err error) {
 	for {
 		reply, err := control.ReadCharter(ctx, &api.ReadCharterRequest{Zone: c.Zone(), After: c.Length()})
-		if isNotFound(err) || err == nil && reply.GetProgress().GetLength() == 0 {
+		emptyChain := err == nil && reply.GetProgress().GetLength() == 0
+		if isNotFound(err) || emptyChain {
 			return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "the managers say that zone %s is not guarded", c.Zone()),
 				"check that this is the right cluster; after a restore, or for a new cluster, run `wardenctl zone push "+c.Zone()+"`")
 		}
@@ -120,7 +121,8 @@ type wanted map[guard.Hash]bool
 
 func (w wanted) some() (hashes [][]byte) {
 	for h := range w {
-		if hashes = append(hashes, h.Bytes()); len(hashes) == hashesMax {
+		hashes = append(hashes, h.Bytes())
+		if len(hashes) == hashesMax {
 			break
 		}
 	}

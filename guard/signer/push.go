@@ -42,7 +42,8 @@ func (z *Zone) Push(ctx context.Context, control api.ControlClient, replace bool
 			return warden.Errorf(warden.CodeUnavailable, "", "the managers did not store the uploaded charter of zone %s", z.Name())
 		}
 		sent[first] = true
-		if progress, err = control.PushCharter(ctx, &api.PushCharterRequest{Zone: z.Name(), Part: part, Replace: replace}); err != nil {
+		progress, err = control.PushCharter(ctx, &api.PushCharterRequest{Zone: z.Name(), Part: part, Replace: replace})
+		if err != nil {
 			return err
 		}
 		replace = false
@@ -55,7 +56,8 @@ func (z *Zone) nextPart(p *api.CharterProgress) (part *api.CharterPart, first gu
 	if p.GetLength() < z.charter.Length() {
 		for _, entry := range z.entries[p.GetLength():] {
 			part.Entries = append(part.Entries, entry)
-			if size += proto.Size(entry); size >= guard.PartBytes {
+			size += proto.Size(entry)
+			if size >= guard.PartBytes {
 				break
 			}
 		}

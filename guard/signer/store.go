@@ -76,7 +76,9 @@ func (z *Zone) commit(ctx context.Context, w write) error {
 			}
 		}
 	}
-	if kept < z.charter.Length() || len(chain) > 1 && !exists(z.entryPath(1)) {
+	discardsEntries := kept < z.charter.Length()
+	fillsEmptyFolder := len(chain) > 1 && !exists(z.entryPath(1))
+	if discardsEntries || fillsEmptyFolder {
 		err = z.replaceChain(chain, kept)
 	} else {
 		err = writeEntries(z.path(entriesDir), kept, w.entries)
@@ -163,8 +165,12 @@ func (z *Zone) lock(ctx context.Context) (unlock func(), err error) {
 	if err != nil {
 		return nil, durable.InputError("locking the guard folder", err)
 	}
-	if unlock, err = filelock.Take(ctx, file, true); err != nil || exists(z.path(".gitignore")) {
-		return unlock, err
+	unlock, err = filelock.Take(ctx, file, true)
+	if err != nil {
+		return nil, err
+	}
+	if exists(z.path(".gitignore")) {
+		return unlock, nil
 	}
 	if err := writeFile(z.path(".gitignore"), []byte(".lock\n.*.tmp-*\n")); err != nil {
 		unlock()

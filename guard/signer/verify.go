@@ -121,7 +121,8 @@ func judge(c *guard.Charter, nonce []byte, reply *api.VerifyZoneReply) *Verdict 
 func describeTask(c *guard.Charter, t *api.StatedTask) (text string, current bool) {
 	current = true
 	mark := func(listed, newest bool) string {
-		switch current = current && listed && newest; {
+		current = current && listed && newest
+		switch {
 		case !listed:
 			return " (not listed)"
 		case !newest:
@@ -137,7 +138,8 @@ func describeTask(c *guard.Charter, t *api.StatedTask) (text string, current boo
 	for _, v := range t.Values {
 		line, name := c.Value(v.Config, v.Name, v.Version), fmt.Sprintf("%s@%d", v.Name, v.Version)
 		// Each reference that pins the version accounts for only one of the task's files.
-		if seen[ValueName(v)]++; line != nil && seen[ValueName(v)] <= pins(o, v) {
+		seen[ValueName(v)]++
+		if line != nil && seen[ValueName(v)] <= pins(o, v) {
 			values = append(values, name+" (pinned)")
 		} else {
 			values = append(values, name+mark(line != nil, line == c.Value(v.Config, v.Name, 0)))
