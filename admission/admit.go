@@ -180,15 +180,14 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 		return nil, warden.Wrap(op, serr)
 	}
 	first := joined(r.cfg.Store.View(), a.TokenID, a.KeyHash)
-	switch {
-	case first != nil:
-	case code == warden.CodeUsedUp:
-		return nil, warden.Wrap(op, err)
-	default:
-		return nil, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "the key of the request belongs to another node"),
-			"a node joins with a new key each time: run the join again")
+	if first != nil {
+		return r.grant(ctx, first, a) // Package join logs the join, or the loss of the reply.
 	}
-	return r.grant(ctx, first, a) // Package join logs the join, or the loss of the reply.
+	if code == warden.CodeUsedUp {
+		return nil, warden.Wrap(op, err)
+	}
+	return nil, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "the key of the request belongs to another node"),
+		"a node joins with a new key each time: run the join again")
 }
 
 // joiner returns the node as the author of the commands that its request at the join door causes.
@@ -222,12 +221,12 @@ func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*
 		if err != nil {
 			return nil, err
 		}
-		if n = v.Node(id); n == nil {
+		n = v.Node(id)
+		if n == nil {
 			return nil, warden.Errorf(warden.CodeEvicted, "admitting node "+id, "it was removed")
 		}
-		// No new leaf is needed if the leaf is from the current CA. Nor is one needed if the node
-		// has had a session or begun a renewal, which shows that it received its first leaf.
-		if n.LeafGeneration == v.Cluster().IssuingGeneration || n.Description != nil || len(n.NextKeyHash) > 0 || !bytes.Equal(n.KeyHash, a.KeyHash[:]) {
+		fromCurrentCA := n.LeafGeneration == v.Cluster().IssuingGeneration
+		if fromCurrentCA || receivedFirstLeaf(n, a.KeyHash) {
 			return &api.JoinGrant{
 				ClusterId: v.Cluster().Id, NodeId: n.Id, Chain: authority.Chain(n.Leaf), Role: n.LeafRole, Zone: n.LeafZone,
 				Lock: clusterkeys.LockStateOf(v.Cluster()), Managers: peers.List(v), Warnings: r.warnings(ctx, v, n),
@@ -245,6 +244,15 @@ func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*
 			return nil, err
 		}
 	}
+}
+
+// receivedFirstLeaf reports whether the node has shown that it got the leaf for the key of its
+// join.
+func receivedFirstLeaf(n *api.Node, joinKeyHash [32]byte) bool {
+	hadSession := n.Description != nil
+	beganRenewal := len(n.NextKeyHash) > 0
+	finishedRenewal := !bytes.Equal(n.KeyHash, joinKeyHash[:])
+	return hadSession || beganRenewal || finishedRenewal
 }
 
 // issueFirst issues the leaf that a node joins with, and sets it in n.
@@ -270,7 +278,8 @@ func (r *Registrar) issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR,
 	if err != nil {
 		return nil, err
 	}
-	if n.Leaf, err = authority.Issue(vetted); err != nil {
+	n.Leaf, err = authority.Issue(vetted)
+	if err != nil {
 		return nil, err
 	}
 	if v.ApplyVersion() >= warden.ServingVersion {

@@ -32,7 +32,8 @@ func (o *OIDC) claims(ctx context.Context, issuer *api.OIDCIssuer, token *idtoke
 		failure = o.withoutCause(issuer, "userinfo", failure)
 	}
 	claims := token.Claims.WithUserinfo(info)
-	if missing.email = oidcrule.CheckEmail(issuer, claims, info); missing.email != nil {
+	missing.email = oidcrule.CheckEmail(issuer, claims, info)
+	if missing.email != nil {
 		delete(claims, "email")
 		if forEmail {
 			missing.email = cmp.Or(failure, missing.email)

@@ -58,7 +58,8 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		next := api.Clone(n)
 		next.NextKeyHash = parsed.KeyHash[:]
 		next.LeafRole, next.LeafZone, next.LeafGeneration = n.EffectiveRole(), n.Zone, v.Cluster().IssuingGeneration
-		if next.LeafDekGeneration = 0; next.LeafRole == api.Role_ROLE_MANAGER {
+		next.LeafDekGeneration = 0
+		if next.LeafRole == api.Role_ROLE_MANAGER {
 			next.LeafDekGeneration = v.Cluster().DekGeneration
 		}
 		if _, err := r.issueInto(authority, next, parsed, v, knownVersion(n), time.Now()); err != nil {

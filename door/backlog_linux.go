@@ -21,7 +21,8 @@ const unsentMax = 32 << 10
 // kernel refuses the option, the connection works without it.
 func limitBacklog(c net.Conn, door string) {
 	t, ok := c.(*net.TCPConn)
-	if !ok || door != warden.DoorNode && door != warden.DoorPeer {
+	carriesHeartbeats := door == warden.DoorNode || door == warden.DoorPeer
+	if !ok || !carriesHeartbeats {
 		return
 	}
 	if raw, err := t.SyscallConn(); err == nil {

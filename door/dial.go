@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"net"
 	"slices"
 	"time"
@@ -58,7 +57,7 @@ func DialCurrent(ctx context.Context, addr, door string, current func() *tls.Cer
 		}
 	}
 	if err != nil {
-		if nerr, isNet := errors.AsType[net.Error](err); ctx.Err() != nil || isNet && nerr.Timeout() {
+		if ctx.Err() != nil || timedOut(err) {
 			return nil, warden.Recode(warden.CodeTimeout, op, err)
 		}
 		return nil, warden.Recode(warden.CodeUnavailable, op, err)

@@ -95,7 +95,8 @@ func (p DockerPort) read(c *Conn, chain []*x509.Certificate) (err error) {
 	case len(chain) == 0:
 		return errNoCertificate
 	case bytes.Equal(chain[0].RawIssuer, chain[0].RawSubject):
-		if c.Operator.KeyHash, err = ca.KeyHash(chain[0].PublicKey); err != nil {
+		c.Operator.KeyHash, err = ca.KeyHash(chain[0].PublicKey)
+		if err != nil {
 			return warden.Hint(warden.Errorf(warden.CodeDenied, "", "the client's certificate is self-signed, but not by an operator's key"), warden.HintOf(errNoCertificate))
 		}
 	default:

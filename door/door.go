@@ -218,8 +218,7 @@ func (s *Server) accept(ctx context.Context, l net.Listener, shaking *handshakes
 			if ctx.Err() != nil {
 				return nil
 			}
-			var ne net.Error
-			if errors.As(err, &ne) && ne.Timeout() || errors.Is(err, net.ErrClosed) {
+			if timedOut(err) || errors.Is(err, net.ErrClosed) {
 				return warden.Recode(warden.CodeUnavailable, "accepting", err)
 			}
 			// The process is probably out of file descriptors. Wait for some to be closed.
@@ -365,10 +364,21 @@ func broken(err error, door string) error {
 		return nil
 	case door == "":
 		return warden.Recode(warden.CodeInvalid, op, err)
-	case door != warden.DoorJoin && (gone(err) || errors.Is(err, io.ErrUnexpectedEOF) || alerted(err)):
+	case door != warden.DoorJoin && aborted(err):
 		return warden.Recode(warden.CodeUnavailable, op, fmt.Errorf("the client closed the connection: %w", err))
 	}
 	return warden.Recode(warden.CodeUnauthentic, op, err)
+}
+
+// timedOut reports whether err is a timeout of the network.
+func timedOut(err error) bool {
+	nerr, ok := errors.AsType[net.Error](err)
+	return ok && nerr.Timeout()
+}
+
+// aborted reports whether err means that the client has given up its handshake.
+func aborted(err error) bool {
+	return gone(err) || errors.Is(err, io.ErrUnexpectedEOF) || alerted(err)
 }
 
 // gone reports whether err means that the connection was closed.
@@ -426,7 +436,7 @@ func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, er
 	}
 	name := hello.SupportedProtos[0]
 	p, known := policies[name]
-	if _, open := s.cfg.Handlers[name]; !known || !open || name == warden.DoorControl && s.cfg.Operators == nil {
+	if !known || !s.serves(name) {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "no door has the ALPN protocol that the client offers")
 	}
 	c.Door = name
@@ -457,6 +467,15 @@ func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, er
 		cfg.VerifyConnection = func(cs tls.ConnectionState) error { return readOperatorKey(c, cs.PeerCertificates[0]) }
 	}
 	return cfg, nil
+}
+
+// serves reports whether the configuration has all that the door needs.
+func (s *Server) serves(door string) bool {
+	if door == warden.DoorControl && s.cfg.Operators == nil {
+		return false
+	}
+	_, hasHandler := s.cfg.Handlers[door]
+	return hasHandler
 }
 
 // present returns this manager's certificate, followed by the handovers that the client needs.
@@ -500,7 +519,8 @@ func (s *Server) verify(c *Conn, p policy, cs tls.ConnectionState) error {
 	if shown.Left && p.expired == 0 {
 		return ca.ErrRootLeft
 	}
-	c.ID, c.chain, c.root, c.RootLeft, c.Expired = id, cs.PeerCertificates, shown.Root, shown.Left, shown.Left || now.After(id.NotAfter) || now.Before(id.NotBefore)
+	c.ID, c.chain, c.root, c.RootLeft = id, cs.PeerCertificates, shown.Root, shown.Left
+	c.Expired = shown.Left || now.After(id.NotAfter) || now.Before(id.NotBefore)
 	c.turn.end() // release the CPU slot, because Judge may block
 	if err := s.judge(c); warden.CodeOf(err) != warden.CodeWrongKey {
 		return err

@@ -93,7 +93,8 @@ func (h *handshakes) remove(c *Conn) {
 	h.order.Remove(e)
 	delete(h.at, c)
 	of := e.Value.(*shaking).of
-	if of.n--; of.n == 0 {
+	of.n--
+	if of.n == 0 {
 		delete(h.sources, of.key)
 	}
 }

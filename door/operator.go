@@ -110,7 +110,8 @@ type entrance struct {
 func (s *Server) serveOperator(ctx context.Context, c *Conn, first *bounded, e entrance) {
 	leave := func() { s.operators.remove(c.Operator.Share(), c) }
 	defer leave()
-	if c.Refusal = s.enterOperator(c, e.admit); c.Refusal != nil {
+	c.Refusal = s.enterOperator(c, e.admit)
+	if c.Refusal != nil {
 		leave()
 		s.refused(c, c.Refusal)
 		first.left = refusalBytes

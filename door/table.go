@@ -19,7 +19,8 @@ type table struct {
 func (t *table) add(id string, c *Conn, ownMax, allMax int) (own, all int, added bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if own, all = len(t.live[id]), t.n; own >= ownMax || all >= allMax {
+	own, all = len(t.live[id]), t.n
+	if own >= ownMax || all >= allMax {
 		return own, all, false
 	}
 	if t.live == nil {

@@ -54,8 +54,10 @@ func LoginOIDC(ctx context.Context, addr string, root [32]byte, r *api.OIDCReque
 
 // parseOIDC is the part of ParseRequest for a login with an ID token. It drops the other fields.
 func parseOIDC(r *api.JoinRequest) (*api.JoinRequest, error) {
-	if as := r.Oidc.Operator; warden.CheckName("issuer", r.Oidc.Issuer) != nil || as != "" && warden.CheckName("operator", as) != nil ||
-		len(r.Csr) == 0 || len(r.Csr) > warden.CSRBytesMax {
+	badIssuer := warden.CheckName("issuer", r.Oidc.Issuer) != nil
+	badOperator := r.Oidc.Operator != "" && warden.CheckName("operator", r.Oidc.Operator) != nil
+	badCSR := len(r.Csr) == 0 || len(r.Csr) > warden.CSRBytesMax
+	if badIssuer || badOperator || badCSR {
 		return nil, warden.Errorf(warden.CodeInvalid, "parsing join request", "the issuer, the operator or the CSR is malformed")
 	}
 	return &api.JoinRequest{Csr: r.Csr, Oidc: r.Oidc}, nil
@@ -63,7 +65,8 @@ func parseOIDC(r *api.JoinRequest) (*api.JoinRequest, error) {
 
 // loginOIDC answers a request with the field oidc.
 func (s *Server) loginOIDC(ctx context.Context, t *attempt, r *api.JoinRequest) (*api.JoinGrant, error) {
-	if t.a.Login = true; s.OIDC == nil {
+	t.a.Login = true
+	if s.OIDC == nil {
 		return nil, errNoOIDC
 	}
 	csr, err := ca.ParseCSR(r.Csr)
@@ -84,6 +87,13 @@ func (s *Server) loginOIDC(ctx context.Context, t *attempt, r *api.JoinRequest) 
 // TurnedAway reports whether the error may come from a manager that has too many attempts. Such a
 // manager says so, or ends the connection before it answers.
 func TurnedAway(err error) bool {
-	dial, is := errors.AsType[*net.OpError](err)
-	return warden.CodeOf(err) == warden.CodeLimited || warden.CodeOf(err) == warden.CodeUnavailable && !Refused(err) && !(is && dial.Op == "dial")
+	switch warden.CodeOf(err) {
+	case warden.CodeLimited:
+		return true
+	case warden.CodeUnavailable:
+		failed, isNet := errors.AsType[*net.OpError](err)
+		neverConnected := isNet && failed.Op == "dial"
+		return !neverConnected && !Refused(err)
+	}
+	return false
 }

@@ -42,7 +42,7 @@ func ParseRequest(body []byte) (*api.JoinRequest, error) {
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "a CSR of %d bytes; the limit is %d", len(r.Csr), warden.CSRBytesMax)
 	case len(r.Proof) != proofSize:
 		return bad("the proof is malformed")
-	case r.Login && (r.Approve || r.Withdraw || r.Answers || r.Hostname != "" || r.Advertise != ""):
+	case r.Login && describesNode(r):
 		return bad("a login has fields that describe a node")
 	case !r.Login && hostname.Check(r.Hostname) != nil:
 		return nil, warden.Wrap(op, hostname.Check(r.Hostname))
@@ -60,4 +60,9 @@ func ParseRequest(body []byte) (*api.JoinRequest, error) {
 		}
 	}
 	return r, nil
+}
+
+// describesNode reports whether the request has a field that only a node may send.
+func describesNode(r *api.JoinRequest) bool {
+	return r.Approve || r.Withdraw || r.Answers || r.Hostname != "" || r.Advertise != ""
 }

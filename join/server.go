@@ -109,8 +109,21 @@ func (s *Server) Serve(ctx context.Context, conn *tls.Conn) error {
 		return s.refuse(t, err)
 	}
 	err := s.answer(ctx, t)
-	s.Limiter.end(t.a.IP, time.Now(), t.proven, err != nil && warden.CodeOf(err) != warden.CodeLimited && (!t.reached || warden.CodeOf(err).Refusal()))
+	s.Limiter.end(t.a.IP, time.Now(), t.proven, t.countsAsFailure(err))
 	return err
+}
+
+// countsAsFailure reports whether an attempt that has ended with err counts against its address.
+// The manager's own limits and faults do not count.
+func (t *attempt) countsAsFailure(err error) bool {
+	code := warden.CodeOf(err)
+	if err == nil || code == warden.CodeLimited {
+		return false
+	}
+	if t.reached {
+		return code.Refusal()
+	}
+	return true
 }
 
 // answer handles the request, and sends either a grant with its MAC or a refusal.
@@ -205,7 +218,8 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 		}
 		t.proven = true
 	}
-	if t.invited = rule.Operator != ""; r.Login {
+	t.invited = rule.Operator != ""
+	if r.Login {
 		return s.login(ctx, t, r)
 	}
 	now := s.now()
@@ -227,7 +241,8 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 			return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "admitting the node", "the token is for a manager, but a node joins by itself only as a worker"),
 				"use a token from `wardenctl swarm join-token worker`, or join with `wardenctl swarm join`")
 		}
-		if t.a.Advertise, err = (advertise.Host{Seen: t.a.IP}).Address(r.Advertise); err != nil {
+		t.a.Advertise, err = advertise.Host{Seen: t.a.IP}.Address(r.Advertise)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -254,7 +269,8 @@ func (s *Server) receive(ctx context.Context, t *attempt) (*api.JoinRequest, err
 		return nil, err
 	}
 	var err error
-	if t.export, err = exporter(&cs); err != nil {
+	t.export, err = exporter(&cs)
+	if err != nil {
 		return nil, err
 	}
 	n, err := readLength(t.conn, warden.JoinFrameMax)

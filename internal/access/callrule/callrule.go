@@ -27,7 +27,14 @@ func Of(files ...protoreflect.FileDescriptor) map[string]*Rule {
 }
 
 func (r *Rule) complete() bool {
-	needsRight := r.GetScope() == Rule_IN_CLUSTER || r.GetScope() == Rule_IN_ZONE
-	return r.GetScope() != Rule_NO_SCOPE && r.May != "" && needsRight == (r.Right != Rule_NO_RIGHT) &&
-		(r.Action != "" || r.Scope == Rule_AT_SOCKET)
+	if r.GetScope() == Rule_NO_SCOPE || r.May == "" {
+		return false
+	}
+	needsAction := r.Scope != Rule_AT_SOCKET
+	if needsAction && r.Action == "" {
+		return false
+	}
+	needsRight := r.Scope == Rule_IN_CLUSTER || r.Scope == Rule_IN_ZONE
+	hasRight := r.Right != Rule_NO_RIGHT
+	return hasRight == needsRight
 }

@@ -99,7 +99,8 @@ func refused(op, code, description string) error {
 func scopes(issuer *api.OIDCIssuer, about metadata) []string {
 	asked := issuer.Scopes
 	if len(asked) == 0 {
-		if asked = []string{"profile", "email"}; slices.Contains(about.Scopes, "groups") {
+		asked = []string{"profile", "email"}
+		if slices.Contains(about.Scopes, "groups") {
 			asked = append(asked, "groups")
 		}
 	}

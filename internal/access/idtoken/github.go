@@ -48,7 +48,10 @@ func getWithRetries(ctx context.Context, client *http.Client, address, bearer st
 		body, err := get(ctx, client, address, bearer)
 		status, pause := statusOf(err), githubPause<<try
 		final := status/100 == 4 && status != http.StatusRequestTimeout && status != http.StatusTooManyRequests
-		if err == nil || final || try == githubTries-1 || !warden.Sleep(ctx, pause/2+rand.N(pause)) {
+		if err == nil || final || try == githubTries-1 {
+			return body, err
+		}
+		if !warden.Sleep(ctx, pause/2+rand.N(pause)) {
 			return body, err
 		}
 	}

@@ -61,15 +61,18 @@ func graphGroups(ctx context.Context, client *http.Client, graph, accessToken st
 			Value []struct{ ID string }
 			Next  string `json:"@odata.nextLink"`
 		}
-		if json.Unmarshal(body, &page) != nil || page.Next != "" && !strings.HasPrefix(page.Next, graph+"/") {
+		err = json.Unmarshal(body, &page)
+		leadsElsewhere := page.Next != "" && !strings.HasPrefix(page.Next, graph+"/")
+		if err != nil || leadsElsewhere {
 			return nil, warden.Errorf(warden.CodeUnavailable, "", "the answer of Microsoft Graph is malformed, or leads to another host")
 		}
 		for _, group := range page.Value {
 			groups = append(groups, group.ID)
 		}
-		if address = page.Next; address == "" {
+		if page.Next == "" {
 			return groups, nil
 		}
+		address = page.Next
 	}
 	return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "", "Microsoft Graph lists more than %d groups", len(groups)),
 		"ask an admin to "+fewer)

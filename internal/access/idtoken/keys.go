@@ -67,7 +67,7 @@ func ParseKeys(data []byte) (keys []jose.JSONWebKey, err error) {
 		if !k.IsPublic() {
 			return nil, warden.Errorf(warden.CodeInvalid, "", "the key set contains a private key")
 		}
-		if r, is := k.Key.(*rsa.PublicKey); !is || r.N.BitLen() >= rsaBitsMin && r.N.BitLen() <= rsaBitsMax {
+		if hasUsableSize(k.Key) {
 			keys = append(keys, jose.JSONWebKey{Key: k.Key, KeyID: k.KeyID})
 		}
 	}
@@ -76,6 +76,15 @@ func ParseKeys(data []byte) (keys []jose.JSONWebKey, err error) {
 			rsaBitsMin, rsaBitsMax)
 	}
 	return keys, nil
+}
+
+// hasUsableSize reports whether the key is neither weak nor costly. Only RSA keys can be either.
+func hasUsableSize(key crypto.PublicKey) bool {
+	r, isRSA := key.(*rsa.PublicKey)
+	if !isRSA {
+		return true
+	}
+	return r.N.BitLen() >= rsaBitsMin && r.N.BitLen() <= rsaBitsMax
 }
 
 // CompactKeys returns a key set with only what ParseKeys uses. Certificates make up most of some
@@ -100,7 +109,9 @@ func signers(keys []jose.JSONWebKey, token *jose.JSONWebSignature) (found []cryp
 		if _, err := token.Verify(k.Key); err == nil {
 			return []crypto.PublicKey{k.Key}, true
 		}
-		named = named || id != "" && k.KeyID == id
+		if id != "" && k.KeyID == id {
+			named = true
+		}
 	}
 	return nil, named
 }
@@ -130,10 +141,11 @@ func (v *Verifier) keysFor(ctx context.Context, issuer *api.OIDCIssuer, token *j
 		return true
 	})
 	keys, failure := v.known(issuer.Url)
+	hasNewestKeys := fresh && failure == nil
 	switch found, named := signers(keys, token); {
 	case found != nil:
 		return found, nil
-	case named || fresh && failure == nil:
+	case named || hasNewestKeys:
 		return nil, forged("get a new token from the provider")
 	case failure != nil:
 		// The cause can name hosts of the managers' network, and the caller is a stranger.
@@ -184,7 +196,8 @@ func (v *Verifier) refresh(ctx context.Context, url string, due func(*keyFeed) b
 	keys, err := v.fetch(ctx, url)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if f.tried, f.failure = time.Now(), err; err == nil {
+	f.tried, f.failure = time.Now(), err
+	if err == nil {
 		f.keys, f.fetched = keys, f.tried
 	}
 	close(f.fetching)
@@ -228,7 +241,10 @@ func (v *Verifier) Run(ctx context.Context, issuers func() []*api.OIDCIssuer, lo
 			fetches.Go(func() {
 				before := v.Trouble(i.Url)
 				v.refresh(ctx, i.Url, func(f *keyFeed) bool {
-					return time.Since(f.tried) >= refreshEvery || f.failure != nil && time.Since(f.tried) >= fetchPause
+					if f.failure != nil {
+						return time.Since(f.tried) >= fetchPause
+					}
+					return time.Since(f.tried) >= refreshEvery
 				})
 				if err := v.Trouble(i.Url); err != nil && before == nil && ctx.Err() == nil {
 					logger.Warn("failed to fetch the keys of an OIDC issuer", "issuer", i.Name, "error", err)

@@ -21,9 +21,12 @@ type patient struct{ next http.RoundTripper }
 func (p patient) RoundTrip(r *http.Request) (*http.Response, error) {
 	for try := 1; ; try++ {
 		answer, err := p.next.RoundTrip(r)
-		repeatable := r.Body == nil || r.GetBody != nil
-		if err != nil || answer.StatusCode != http.StatusTooManyRequests || !repeatable || try == limitedTries {
+		if err != nil || answer.StatusCode != http.StatusTooManyRequests {
 			return answer, err
+		}
+		repeatable := r.Body == nil || r.GetBody != nil
+		if !repeatable || try == limitedTries {
+			return answer, nil
 		}
 		answer.Body.Close()
 		pause := max(backoff.RetryAfter(answer.Header, time.Now()), limitedPause/2+rand.N(limitedPause))
@@ -36,7 +39,8 @@ func (p patient) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		if r.Body != nil {
 			r = r.Clone(r.Context())
-			if r.Body, err = r.GetBody(); err != nil {
+			r.Body, err = r.GetBody()
+			if err != nil {
 				return nil, err
 			}
 		}

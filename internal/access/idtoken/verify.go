@@ -115,7 +115,8 @@ func (v *Verifier) Verify(ctx context.Context, issuer *api.OIDCIssuer, token str
 	case !t.Expires.After(now):
 		return nil, expired(t.Expires)
 	}
-	if t.Browser, err = checkTarget(id, t.Claims, issuer, target); err != nil {
+	t.Browser, err = checkTarget(id, t.Claims, issuer, target)
+	if err != nil {
 		return nil, err
 	}
 	return t, nil
@@ -130,7 +131,8 @@ func expired(at time.Time) error {
 // so a token for the client must have the nonce.
 func checkTarget(id *oidc.IDToken, c oidcrule.Claims, issuer *api.OIDCIssuer, t Target) (browser bool, err error) {
 	has := func(audience string) bool { return audience != "" && slices.Contains(id.Audience, audience) }
-	party, named := c["azp"]
+	party, namesParty := c["azp"]
+	forOtherClient := namesParty && party != issuer.ClientId
 	isJob := has(Audience(t.ClusterID)) || has(t.boundAudience())
 	switch {
 	case isJob && issuer.ClientId == "":
@@ -140,7 +142,7 @@ func checkTarget(id *oidc.IDToken, c oidcrule.Claims, issuer *api.OIDCIssuer, t 
 	case isJob:
 		return false, warden.Hint(warden.Errorf(warden.CodeDenied, "", "issuer %s has a client ID, so it logs in only people", issuer.Name),
 			"for CI jobs, an admin adds the provider under another name, without --client-id")
-	case !has(issuer.ClientId) || named && party != issuer.ClientId:
+	case !has(issuer.ClientId) || forOtherClient:
 		return false, warden.Hint(warden.Errorf(warden.CodeWrongCluster, "", "the ID token is for the audience %q",
 			warden.Clip(strings.Join(id.Audience, " "))), "a job must request its token with the audience "+Audience(t.ClusterID))
 	case id.Nonce != t.nonce():

@@ -25,11 +25,20 @@ func Advice(operators []*api.Operator, issuer *api.OIDCIssuer, c Claims) string 
 	}
 	unsent, narrow := map[string]bool{}, false
 	for b := range bindingsOf(issuer.Name, operators...) {
-		lists, rest := b.withoutUnsent(c)
-		if rest.wide = true; b.Matches(c) || len(rest.Claims) > 0 && !rest.Matches(c) {
+		if b.Matches(c) {
 			continue
 		}
-		narrow = narrow || !b.wide && (len(lists) == 0 || b.hasAny("groups") && c.LacksGroups() && mayFetchGroups(issuer))
+		lists, rest := b.withoutUnsent(c)
+		rest.wide = true
+		refusesAnyway := len(rest.Claims) > 0 && !rest.Matches(c)
+		if refusesAnyway {
+			continue
+		}
+		matchesIfWide := len(lists) == 0
+		fetchesIfWide := b.hasAny("groups") && c.LacksGroups() && mayFetchGroups(issuer)
+		if !b.wide && (matchesIfWide || fetchesIfWide) {
+			narrow = true
+		}
 		for _, list := range lists {
 			unsent[list] = true
 		}

@@ -125,7 +125,10 @@ func (b Binding) Matches(c Claims) bool {
 			claim = []any(groups)
 		}
 		equals := func(v any) bool {
-			return textOf(v) == want || b.wide && name == "email" && lowerASCII(textOf(v)) == lowerASCII(want)
+			if b.wide && name == "email" {
+				return lowerASCII(textOf(v)) == lowerASCII(want)
+			}
+			return textOf(v) == want
 		}
 		if !slices.ContainsFunc(listOf(claim), equals) {
 			return false

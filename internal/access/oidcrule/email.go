@@ -43,7 +43,12 @@ func (c Claims) sameEmail(info Claims) bool {
 // same subject. info may be nil.
 func (c Claims) WithUserinfo(info Claims) Claims {
 	all := maps.Clone(c)
-	if told, verified := info.emailVerdict(); c.NeedsUserinfo() && told && (!verified || c.sameEmail(info)) {
+	told, verified := info.emailVerdict()
+	if !c.NeedsUserinfo() || !told {
+		return all
+	}
+	// "Unverified" always counts. "Verified" counts only for the token's own address.
+	if !verified || c.sameEmail(info) {
 		all["email_verified"] = verified
 	}
 	return all

@@ -59,13 +59,14 @@ func CheckIssuer(i *api.OIDCIssuer) error {
 	badScope := func(s string) bool {
 		return s == "" || len(s) > textBytesMax || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 	}
+	hasClientSettings := i.GetPublicSecret() != "" || i.GetRedirectUrl() != "" || len(i.GetScopes()) > 0
 	switch ttl := time.Duration(i.GetKeyTtlNs()); {
 	case !Secure(i.GetUrl()) || strings.ContainsAny(i.GetUrl(), "?# ") || strings.Contains(i.GetUrl(), "/.well-known/"):
 		return warden.Hint(invalid("the issuer must be an HTTPS URL without a user, a query or /.well-known/"),
 			`give the value of the claim "iss" in the provider's tokens, such as https://id.example.org`)
 	case i.GetRedirectUrl() != "" && (!OnLoopback(i.GetRedirectUrl()) || strings.ContainsAny(i.GetRedirectUrl(), "?# ")):
 		return warden.Hint(invalid("the redirect must be an HTTP URL on a loopback address"), "write it like http://localhost:8250/callback")
-	case i.GetClientId() == "" && (i.GetPublicSecret() != "" || i.GetRedirectUrl() != "" || len(i.GetScopes()) > 0):
+	case i.GetClientId() == "" && hasClientSettings:
 		return warden.Hint(invalid("scopes, a redirect and a secret are settings of a client"), "add --client-id")
 	case len(i.GetScopes()) > scopesMax || slices.ContainsFunc(i.GetScopes(), badScope):
 		return invalid("an issuer has at most %d scopes, and each is one word", scopesMax)
@@ -79,8 +80,16 @@ func CheckIssuer(i *api.OIDCIssuer) error {
 
 // Secure reports whether nobody on the network can read or answer requests to the URL.
 func Secure(address string) bool {
+	return isHTTPS(address) || OnLoopback(address)
+}
+
+// isHTTPS reports whether the URL is HTTPS to a host, and has no user.
+func isHTTPS(address string) bool {
 	u, err := url.Parse(address)
-	return err == nil && u.User == nil && u.Scheme == "https" && u.Hostname() != "" || OnLoopback(address)
+	if err != nil || u.User != nil {
+		return false
+	}
+	return u.Scheme == "https" && u.Hostname() != ""
 }
 
 // OnLoopback reports whether the URL is plain HTTP to this host.
@@ -113,10 +122,11 @@ func CheckBindings(c *api.Cluster, bindings []string) error {
 		return warden.Errorf(warden.CodeTooLarge, "", "the operator would have %d bindings; the limit is %d", len(bindings), BindingsMax)
 	}
 	for i, text := range bindings {
+		sorted := i == 0 || bindings[i-1] < text
 		switch b, err := ParseBinding(text); {
 		case err != nil:
 			return err
-		case b.String() != text || i > 0 && bindings[i-1] >= text:
+		case b.String() != text || !sorted:
 			return invalid("the bindings are not sorted and in canonical form")
 		case c.OIDCIssuer(b.Issuer) == nil:
 			return NoIssuer(b.Issuer)

@@ -38,9 +38,15 @@ var ErrSpent = warden.Hint(warden.Errorf(warden.CodeUsedUp, "", "the ID token ha
 // No error tells whether that operator exists.
 // Errors: CodeDenied, CodeAmbiguous.
 func Match(operators []*api.Operator, issuer string, c Claims, as string) (found *api.Operator, binding string, err error) {
+	counts := func(o *api.Operator) bool {
+		if as != "" {
+			return o.GetName() == as
+		}
+		return len(o.GetGrants()) > 0
+	}
 	var names []string
 	for _, o := range operators {
-		if as != "" && o.GetName() != as || as == "" && len(o.GetGrants()) == 0 {
+		if !counts(o) {
 			continue
 		}
 		for b := range bindingsOf(issuer, o) {
@@ -50,7 +56,8 @@ func Match(operators []*api.Operator, issuer string, c Claims, as string) (found
 			}
 		}
 	}
-	switch slices.Sort(names); {
+	slices.Sort(names)
+	switch {
 	case len(names) > 1:
 		return nil, "", warden.Hint(warden.Errorf(warden.CodeAmbiguous, "", "the ID token matches the operators %s", strings.Join(names, ", ")),
 			"choose one with --as")
@@ -108,10 +115,12 @@ func LogIn(c *api.Cluster, o *api.Operator, actor *api.Actor, a *api.AcceptIDTok
 	var own []*api.OperatorKey
 	all := 0
 	for _, k := range next.Keys {
-		if l := k.GetOidc(); l != nil {
-			if all++; l.Browser && login.Browser && l.Issuer() == login.Issuer() && l.Subject == login.Subject {
-				own = append(own, k)
-			}
+		if k.GetOidc() == nil {
+			continue
+		}
+		all++
+		if samePerson(k.Oidc, login) {
+			own = append(own, k)
 		}
 	}
 	next.SpentIdTokens = unexpired(o.GetSpentIdTokens(), now)
@@ -130,6 +139,14 @@ func LogIn(c *api.Cluster, o *api.Operator, actor *api.Actor, a *api.AcceptIDTok
 	next.Keys = append(next.Keys, &api.OperatorKey{Id: actor.GetKeyId(), Hash: actor.GetKeyHash(), Static: true, Oidc: login,
 		IssuedNs: now, ExpiresNs: now + int64(KeyTTL(issuer, login.Browser))})
 	return next, nil
+}
+
+// samePerson reports whether one person has made both logins. A job is not a person.
+func samePerson(a, b *api.OIDCLogin) bool {
+	if !a.Browser || !b.Browser {
+		return false
+	}
+	return a.Issuer() == b.Issuer() && a.Subject == b.Subject
 }
 
 // CheckSubject refuses a claim "sub" that cannot name a person in the audit log.

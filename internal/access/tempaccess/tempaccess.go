@@ -62,19 +62,30 @@ func (e *End) Call(request any) error {
 // nil. The caller may have a deployer's lasting key, and a mount of the daemon's socket would make
 // that deployer an admin. Errors: CodeDenied.
 func (e *End) OpenZone(old, next *api.Zone) error {
-	was, now := old.GetTaskPolicy().Values(), next.GetTaskPolicy().Values()
 	switch {
 	case e == nil:
+		return nil
 	case !old.GetDeployOnManagers():
 		return e.refuse("allow deployers on managers")
-	case adds(was.BindMounts, now.BindMounts), adds(was.Capabilities(), now.Capabilities()),
-		was.Strict && !now.Strict, !runsHostPrograms(was) && runsHostPrograms(now),
-		!was.Setuid && now.Setuid, !was.HostSys && now.HostSys, !was.Propagation && now.Propagation,
-		api.ForbidsHostNetwork(old) && !api.ForbidsHostNetwork(next),
-		len(api.ChangeHostPorts(next.GetHostPorts(), old.GetHostPorts(), nil)) > 0:
+	case widensHostAccess(old, next):
 		return e.refuse("give tasks more access to their host in a zone that allows deployers on managers")
 	}
 	return nil
+}
+
+// widensHostAccess reports whether next lets tasks do anything to their host that old forbids.
+func widensHostAccess(old, next *api.Zone) bool {
+	was, now := old.GetTaskPolicy().Values(), next.GetTaskPolicy().Values()
+	addedPorts := api.ChangeHostPorts(next.GetHostPorts(), old.GetHostPorts(), nil)
+	return adds(was.BindMounts, now.BindMounts) ||
+		adds(was.Capabilities(), now.Capabilities()) ||
+		(was.Strict && !now.Strict) ||
+		(!runsHostPrograms(was) && runsHostPrograms(now)) ||
+		(!was.Setuid && now.Setuid) ||
+		(!was.HostSys && now.HostSys) ||
+		(!was.Propagation && now.Propagation) ||
+		(api.ForbidsHostNetwork(old) && !api.ForbidsHostNetwork(next)) ||
+		len(addedPorts) > 0
 }
 
 // runsHostPrograms reports whether tasks may have the image that reads the host's own files.
@@ -107,7 +118,8 @@ func (e *End) inRecord(old, next proto.Message) string {
 	switch next := next.(type) {
 	case *api.Token:
 		switch {
-		case old != nil: // A token can only be revoked.
+		case old != nil:
+			return "" // A stored token can only be revoked.
 		case next.GetOperatorId() != "":
 			return "invite operators"
 		case next.GetRole() != api.Role_ROLE_WORKER:
