@@ -29,6 +29,30 @@ func TestAbove(t *testing.T) {
 			t.Errorf("Above(case %d) = %d certificates, want another chain of %d", i, len(above), len(x.want))
 		}
 	}
-	_, err := ca.ParseAbove(slices.Repeat([][]byte{top.Raw}, 4*warden.CertBytesMax/len(top.Raw)+1))
+	most := 4 * warden.CertBytesMax / len(top.Raw)
+	_, err := ca.ParseAbove(slices.Repeat([][]byte{top.Raw}, most))
+	wantCode(t, "ParseAbove(as many bytes as may be)", err, "")
+	_, err = ca.ParseAbove(slices.Repeat([][]byte{top.Raw}, most+1))
 	wantCode(t, "ParseAbove(too many bytes)", err, warden.CodeTooLarge)
+}
+
+func TestWeighDNSName(t *testing.T) {
+	for _, x := range []struct {
+		permitted, excluded []string
+		needed, allowed     bool
+	}{
+		{nil, nil, false, true},
+		{[]string{"invalid"}, nil, true, true},
+		{[]string{"example.com", ".Cluster.invalid"}, nil, true, true},
+		{[]string{"example.com", "other.invalid"}, nil, true, false},
+		{[]string{"invalid"}, []string{"cluster.invalid"}, true, false},
+		{nil, []string{"example.com"}, false, true},
+		{nil, []string{".invalid"}, false, false},
+		{nil, []string{""}, true, false},
+	} {
+		path := []*x509.Certificate{{}, {PermittedDNSDomains: x.permitted, ExcludedDNSDomains: x.excluded}, {}}
+		if needed, allowed := ca.WeighDNSName("cluster", path); needed != x.needed || allowed != x.allowed {
+			t.Errorf("WeighDNSName(permitted %q, excluded %q) = %t, %t, want %t, %t", x.permitted, x.excluded, needed, allowed, x.needed, x.allowed)
+		}
+	}
 }

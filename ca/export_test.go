@@ -1,5 +1,10 @@
 package ca
 
+import "crypto/x509"
+
+// Template returns the certificate that Issue will sign.
+func (v *Vetted) Template() *x509.Certificate { return v.template }
+
 // ForgetIssuers makes Verify judge as in a new process.
 func ForgetIssuers() {
 	knownIssuers.mu.Lock()

@@ -121,6 +121,57 @@ func TestVerdictsAreNotRemembered(t *testing.T) {
 	}
 }
 
+// A peer may send any certificates beside a good chain. Of those, the cache learns only the
+// unconstrained issuing CAs that the root has signed.
+func TestWhichIssuersAreRemembered(t *testing.T) {
+	type cert = *x509.Certificate
+	id := warden.NewID()
+	template := caNamed("root")
+	template.Subject.Organization = []string{id} // and no limit on the path length
+	root, rootKey := caUnder(t, template, nil, nil)
+	namesake, namesakeKey := caUnder(t, template, nil, nil)
+	e := eraUnder(id, root.Raw, rootKey)
+	for _, tt := range []struct {
+		name       string
+		change     func(cert)
+		parent     cert
+		key        crypto.Signer
+		remembered bool
+	}{
+		{"a second issuing CA", nil, root, rootKey, true},
+		{"a CA that another key has signed", nil, namesake, namesakeKey, false},
+		{"a CA that names another issuer", nil, caNamed("other"), rootKey, false},
+		{"a CA with name constraints", func(c cert) { c.PermittedURIDomains = []string{id} }, root, rootKey, false},
+		{"a CA that may not sign certificates", func(c cert) { c.KeyUsage = x509.KeyUsageCRLSign }, root, rootKey, false},
+		{"a certificate that is no CA", func(c cert) { c.IsCA = false }, root, rootKey, false},
+	} {
+		beside := caNamed("beside")
+		if tt.change != nil {
+			tt.change(beside)
+		}
+		beside, _ = caUnder(t, beside, tt.parent, tt.key)
+		ca.ForgetIssuers()
+		_, err := ca.Verify(append(parseAll(e.chain), beside), root, ca.VerifyOptions{Now: time.Now()})
+		wantCode(t, tt.name, err, "")
+		want := 1 // the leaf's issuing CA
+		if tt.remembered {
+			want++
+		}
+		if known := ca.KnownIssuers(); known != want {
+			t.Errorf("KnownIssuers(after %s) = %d, want %d", tt.name, known, want)
+		}
+	}
+
+	// The cache would skip the constraints of a root.
+	template.PermittedURIDomains = []string{id}
+	root, rootKey = caUnder(t, template, nil, nil)
+	ca.ForgetIssuers()
+	_, err := ca.Verify(parseAll(eraUnder(id, root.Raw, rootKey).chain), root, ca.VerifyOptions{Now: time.Now()})
+	if known := ca.KnownIssuers(); err != nil || known != 0 {
+		t.Errorf("KnownIssuers(after a root with name constraints) = %d (%v), want 0", known, err)
+	}
+}
+
 // The cache of known issuing CAs stays bounded in a process that sees many clusters, and the
 // verdicts stay the same.
 func TestKnownIssuersAreBounded(t *testing.T) {
@@ -192,6 +243,22 @@ func TestIssueChecksItsSignature(t *testing.T) {
 		}
 		_, err = a.Issue(v)
 		wantCode(t, tt.name, err, warden.CodeInternal)
+	}
+}
+
+func TestIssueComparesTheLeafWithWhatWasVetted(t *testing.T) {
+	c := newCluster(t, now)
+	csr, _ := newCSR(t)
+	for name, change := range map[string]func(*x509.Certificate){
+		"a longer lifetime": func(l *x509.Certificate) { l.NotAfter = l.NotAfter.Add(time.Hour) },
+		"an unknown critical extension": func(l *x509.Certificate) {
+			l.ExtraExtensions = append(l.ExtraExtensions, pkix.Extension{Id: []int{2, 25, 1}, Critical: true})
+		},
+	} {
+		v := got(c.authority.Vet(ca.Request{CSR: csr, NodeID: warden.NewID(), Role: ca.RoleWorker, Zone: "default", TTL: time.Hour}, now))
+		change(v.Template())
+		_, err := c.authority.Issue(v)
+		wantText(t, "Issue("+name+")", err, "differs from what was vetted")
 	}
 }
 

@@ -69,7 +69,11 @@ func TestCheckIssuing(t *testing.T) {
 		{func(c cert) { c.NotAfter = now.Add(-time.Minute) }, nil, "was valid until"},
 		{func(c cert) { c.NotBefore = now.Add(73 * time.Hour) }, nil, "at least 3 days behind"},
 		{func(c cert) { c.IsCA = false }, nil, "may not sign certificates"},
+		{func(c cert) { c.KeyUsage = x509.KeyUsageCRLSign }, nil, "may not sign certificates"},
+		{func(c cert) { c.KeyUsage = 0 }, nil, ""},
+		{func(c cert) { c.Subject.Organization = []string{"Example Ltd"} }, nil, ""},
 		{func(c cert) { c.MaxPathLenZero = true }, nil, "path length 0"},
+		{nil, func(c cert) { c.Subject.CommonName = "Example Root" }, "nameConstraints"},
 		{func(c cert) { c.PermittedURIDomains = []string{"example.com"} }, nil, "not permitted"},
 		{nil, func(c cert) { c.NotAfter = now.Add(-time.Minute) }, "was valid until"},
 		{nil, func(c cert) { c.PermittedURIDomains = nil }, "nameConstraints"},
@@ -100,6 +104,28 @@ func TestOthersUnderTheRoot(t *testing.T) {
 	for i, chain := range [][][]byte{{direct}, {direct, e.issuing.Raw}, {direct, e.root.Raw}, {beside, sibling.Raw}, {beside, e.issuing.Raw, sibling.Raw}} {
 		_, err := ca.Verify(parseAll(chain), e.root, ca.VerifyOptions{Now: time.Now()})
 		wantCode(t, fmt.Sprint("chain ", i), err, warden.CodeUnauthentic)
+	}
+	nameless := parseAll(e.chain)
+	nameless[0].Subject.Organization = nil
+	_, err := ca.Verify(nameless, e.root, ca.VerifyOptions{Now: time.Now()})
+	wantCode(t, "a leaf that names no cluster", err, warden.CodeUnauthentic)
+}
+
+// The CAs for Docker's API and for workloads are their own trust anchors, and can sign no other CA.
+func TestCAsOutsideTheChain(t *testing.T) {
+	id := warden.NewID()
+	for name, create := range map[string]func() ([]byte, crypto.Signer, error){
+		"NewAPICA":      func() ([]byte, crypto.Signer, error) { return ca.NewAPICA(id) },
+		"NewWorkloadCA": func() ([]byte, crypto.Signer, error) { return ca.NewWorkloadCA(id, "example.org", now) },
+	} {
+		der, key, err := create()
+		if err != nil {
+			t.Fatalf("%s() = %v", name, err)
+		}
+		cert := got(x509.ParseCertificate(der))
+		if !ca.SelfSigned(cert) || !cert.MaxPathLenZero || !ca.SameKey(cert.PublicKey, key.Public()) {
+			t.Errorf("%s() = %s with path length %d, want a self-signed CA with path length 0, and its key", name, cert.Subject, cert.MaxPathLen)
+		}
 	}
 }
 

@@ -1,7 +1,13 @@
 package ca_test
 
 import (
+	"crypto"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"os/exec"
 	"slices"
 	"strings"
@@ -59,6 +65,44 @@ func TestPSSRequests(t *testing.T) {
 		if warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(warden.HintOf(err), hint) {
 			t.Errorf("ParseOutsideCSR(%s) = %v (hint: %s), want %s and a hint with %q", options, err, warden.HintOf(err), warden.CodeInvalid, hint)
 		}
+	}
+}
+
+// A request's signature does not cover the parameters of RSA-PSS, so each of them is checked.
+func TestPSSParameters(t *testing.T) {
+	type algorithm = pkix.AlgorithmIdentifier
+	type parameters struct {
+		Hash    algorithm `asn1:"explicit,tag:0"`
+		Mask    algorithm `asn1:"explicit,tag:1"`
+		Salt    int       `asn1:"explicit,tag:2"`
+		Trailer int       `asn1:"explicit,tag:3"`
+	}
+	with := func(id asn1.ObjectIdentifier, parameters any) algorithm {
+		return algorithm{Algorithm: id, Parameters: asn1.RawValue{FullBytes: got(asn1.Marshal(parameters))}}
+	}
+	pss, mgf1 := asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 10}, asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 1, 8}
+	hash, unknown := algorithm{Algorithm: []int{2, 16, 840, 1, 101, 3, 4, 2, 1}}, algorithm{Algorithm: []int{2, 25, 1}}
+	key := got(rsa.GenerateKey(rand.Reader, 2048))
+	for _, x := range []struct {
+		name       string
+		holder     crypto.Signer
+		parameters parameters
+		want       warden.Code
+	}{
+		{"good", key, parameters{hash, with(mgf1, hash), 20, 1}, ""},
+		{"a key that is not RSA", got(ca.NewKey()), parameters{hash, with(mgf1, hash), 20, 1}, warden.CodeInvalid},
+		{"an unknown hash", key, parameters{unknown, with(mgf1, unknown), 20, 1}, warden.CodeInvalid},
+		{"an unknown mask", key, parameters{hash, with(unknown.Algorithm, hash), 20, 1}, warden.CodeInvalid},
+		{"a negative salt", key, parameters{hash, with(mgf1, hash), -1, 1}, warden.CodeInvalid},
+		{"a salt longer than the key", key, parameters{hash, with(mgf1, hash), key.Size() + 1, 1}, warden.CodeInvalid},
+		{"another trailer", key, parameters{hash, with(mgf1, hash), 20, 2}, warden.CodeInvalid},
+	} {
+		content := got(x509.ParseCertificateRequest(request(t, x.holder, &x509.CertificateRequest{}))).RawTBSCertificateRequest
+		digest := sha256.Sum256(content)
+		signature := got(rsa.SignPSS(rand.Reader, key, crypto.SHA256, digest[:], &rsa.PSSOptions{SaltLength: 20}))
+		der := got(asn1.Marshal([]any{asn1.RawValue{FullBytes: content}, with(pss, x.parameters), asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}}))
+		_, err := ca.ParseOutsideCSR(der)
+		wantCode(t, "ParseOutsideCSR("+x.name+")", err, x.want)
 	}
 }
 

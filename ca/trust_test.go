@@ -175,3 +175,14 @@ func TestRenewedRoot(t *testing.T) {
 		}
 	}
 }
+
+// A root gets a new certificate for its key that expires before a leaf does. That leaf stays under
+// the old certificate.
+func TestShortenedRoot(t *testing.T) {
+	id, key := warden.NewID(), got(ca.NewKey())
+	old := eraUnder(id, orgRoot(key, nil), key)
+	short := eraUnder(id, orgRoot(key, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(2 * time.Hour) }), key)
+	if root := lineage(id, false, old, short).Read(parseAll(old.chain[:2])).Root; !root.Equal(old.root) {
+		t.Errorf("Read(a leaf that outlives the new root) chooses the root that expires at %s, want %s", root.NotAfter, old.root.NotAfter)
+	}
+}

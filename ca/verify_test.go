@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -159,7 +160,18 @@ func TestVerifyWantsTheProfile(t *testing.T) {
 		}, warden.CodeUnauthentic},
 		{"two URIs", func(l *x509.Certificate) { l.URIs = append(l.URIs, l.URIs[0]) }, warden.CodeUnauthentic},
 		{"DNS name", func(l *x509.Certificate) { l.DNSNames = []string{"localhost"} }, warden.CodeUnauthentic},
+		{"own DNS name", func(l *x509.Certificate) { l.DNSNames = []string{l.Subject.CommonName + "." + c.id + ".invalid"} }, ""},
+		{"IP address", func(l *x509.Certificate) { l.IPAddresses = []net.IP{{192, 0, 2, 1}} }, warden.CodeUnauthentic},
+		{"mail address", func(l *x509.Certificate) { l.EmailAddresses = []string{"a@example.org"} }, warden.CodeUnauthentic},
 		{"country in the subject", func(l *x509.Certificate) { l.Subject.Country = []string{"DE"} }, warden.CodeUnauthentic},
+		{"country for the cluster", func(l *x509.Certificate) { l.Subject.Country, l.Subject.Organization = []string{"DE"}, nil }, warden.CodeUnauthentic},
+		{"country for the role", func(l *x509.Certificate) { l.Subject.Country, l.Subject.OrganizationalUnit = []string{"DE"}, nil }, warden.CodeUnauthentic},
+		{"malformed node ID", func(l *x509.Certificate) {
+			l.Subject.CommonName, l.URIs = "node", parseURI(t, ca.SPIFFEID(c.id, "node"))
+		}, warden.CodeUnauthentic},
+		{"malformed cluster ID", func(l *x509.Certificate) {
+			l.Subject.Organization, l.URIs = []string{"cluster"}, parseURI(t, ca.SPIFFEID("cluster", l.Subject.CommonName))
+		}, warden.CodeUnauthentic},
 		{"any usage", func(l *x509.Certificate) { l.ExtKeyUsage = append(l.ExtKeyUsage, x509.ExtKeyUsageAny) }, warden.CodeUnauthentic},
 		{"CA bit", func(l *x509.Certificate) { l.IsCA = true; l.KeyUsage |= x509.KeyUsageCertSign }, warden.CodeUnauthentic},
 		{"long serial", func(l *x509.Certificate) { l.SerialNumber = l.SerialNumber.Lsh(serial(), 100) }, warden.CodeUnauthentic},

@@ -192,13 +192,18 @@ func TestParametersAreCheckedBeforeThePrompt(t *testing.T) {
 		{pbkdf2(10_000_001), 16, 16, "too costly"},
 		{pbkdf2(0), 16, 16, "damaged"},
 		{pbkdf2(1), 15, 16, "damaged"},
+		{pbkdf2(1), 8, 16, "damaged"},
+		{pbkdf2(1), 16, 0, "damaged"},
 		{pbkdf2(1), 16, 17, "damaged"},
 		{pbkdf2(1), 16, 10 << 10, "more than"},
 		{scrypt(1<<18, 8, 8), 16, 16, "prompted"},
 		{scrypt(1<<18, 8, 9), 16, 16, "too costly"},
 		{scrypt(1<<18, 9, 1), 16, 16, "too costly"},
 		{scrypt(1<<30, 1<<30, 1<<30), 16, 16, "too costly"},
-		{scrypt(2, 0, 0), 16, 16, "damaged"},
+		{scrypt(1, 1, 1), 16, 16, "damaged"},
+		{scrypt(3, 1, 1), 16, 16, "damaged"},
+		{scrypt(2, 0, 1), 16, 16, "damaged"},
+		{scrypt(2, 1, 0), 16, 16, "damaged"},
 	} {
 		aes := []any{oid{2, 16, 840, 1, 101, 3, 4, 1, 42}, make([]byte, c.iv)}
 		der, err := asn1.Marshal([]any{[]any{oid{1, 2, 840, 113549, 1, 5, 13}, []any{c.kdf, aes}}, make([]byte, c.data)})
@@ -206,6 +211,28 @@ func TestParametersAreCheckedBeforeThePrompt(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := pemfile.Key(der, func() ([]byte, error) { return nil, errors.New("prompted") }); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("Key(%v) = %v, want %q", c, err, c.want)
+		}
+	}
+}
+
+func TestTraditionalParametersAreCheckedBeforeThePrompt(t *testing.T) {
+	iv := strings.Repeat("00", 16)
+	for _, c := range []struct {
+		iv   string
+		data int
+		want string
+	}{
+		{iv, 16, "prompted"},
+		{iv + "0", 16, "damaged"},
+		{iv[:16], 16, "damaged"},
+		{iv, 0, "damaged"},
+		{iv, 17, "damaged"},
+	} {
+		headers := map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC," + c.iv}
+		file := pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Headers: headers, Bytes: make([]byte, c.data)})
+		_, err := pemfile.Key(file, func() ([]byte, error) { return nil, errors.New("prompted") })
+		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("Key(%v) = %v, want %q", c, err, c.want)
 		}
 	}
