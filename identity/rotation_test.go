@@ -117,6 +117,40 @@ func TestRotationsThatMeet(t *testing.T) {
 	}
 }
 
+// A stolen manager knew the key of the announced CA. A stolen worker did not, and neither did a
+// manager whose removal a rotation has answered already.
+func TestWhichTheftReplacesTheNextCA(t *testing.T) {
+	earlier := &api.Tombstone{Meta: &api.Meta{Index: 10}, WasManager: true}
+	for _, manager := range []bool{false, true} {
+		c, now := newWorld().cluster, time.Now()
+		w := c.WorkloadCa
+		must(0, identity.Rotate(c, &api.IdentityRotation{OverlapNs: int64(day)}, 11, now))
+		announced := w.NextCert
+		removed := []*api.Tombstone{earlier, {Meta: &api.Meta{Index: 12}, Compromised: true, HadIdentity: true, WasManager: manager}}
+		must(0, identity.Start(c, identity.Due(w, removed, now), removed, 12, now))
+		if replaced := !bytes.Equal(w.NextCert, announced); replaced != manager || !w.Rotation.Compromised {
+			t.Errorf("Start(a stolen node, manager: %t) replaces the next CA: %t, and gives %v, want %[1]t and urgency", manager, replaced, w.Rotation)
+		}
+	}
+}
+
+// An operator who reports a compromise gets a new CA, whichever step a rotation has reached.
+func TestACompromiseAlwaysAnnouncesACA(t *testing.T) {
+	for steps := range 2 {
+		c, now := newWorld().cluster, time.Now()
+		w := c.WorkloadCa
+		must(0, identity.Rotate(c, &api.IdentityRotation{OverlapNs: int64(day), Slowed: true}, 11, now))
+		announced := w.NextCert
+		for range steps {
+			identity.Step(w, now)
+		}
+		must(0, identity.Rotate(c, &api.IdentityRotation{Compromised: true}, 12, now))
+		if len(w.NextCert) == 0 || bytes.Equal(w.NextCert, announced) || !w.Rotation.Compromised || w.Rotation.Slowed {
+			t.Errorf("Rotate(a compromise after %d steps) gives %v, want an urgent rotation to another CA", steps, w.Rotation)
+		}
+	}
+}
+
 func TestAShortOverlapHurriesTheLastStep(t *testing.T) {
 	c, now := newWorld().cluster, time.Now()
 	must(0, identity.Rotate(c, &api.IdentityRotation{OverlapNs: int64(day)}, 11, now))

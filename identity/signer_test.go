@@ -115,6 +115,7 @@ func TestSignRefuses(t *testing.T) {
 		"a stopping task":       {func(w *world) { w.task.DesiredState = api.TaskState_TASK_SHUTDOWN }, warden.CodeConflict},
 		"an ended task":         {func(w *world) { w.task.Status = &api.TaskStatus{State: api.TaskState_TASK_FAILED} }, warden.CodeConflict},
 		"another zone":          {func(w *world) { w.node.Zone = "dmz" }, warden.CodeConflict},
+		"no zone":               {func(w *world) { w.zone, w.node.Zone = nil, "" }, warden.CodeConflict},
 		"a dot":                 {func(w *world) { w.task.ServiceName = "bank.example" }, warden.CodeInvalid},
 		"localhost":             {func(w *world) { w.task.ServiceName = "LocalHost" }, warden.CodeInvalid},
 		"a point off the curve": {func(w *world) { w.key.PublicKey[9]++ }, warden.CodeInvalid},

@@ -2,6 +2,7 @@ package identity_test
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 	"time"
 
@@ -64,5 +65,31 @@ func TestAMaintainerHasAShareOfUrgentRotations(t *testing.T) {
 	remove("mia")
 	if urgent("a removal on the next day", true); len(w.UrgentRemovals) != 1 {
 		t.Errorf("the record keeps %d removals, want 1", len(w.UrgentRemovals))
+	}
+}
+
+// When an admin's removal starts an urgent rotation, a maintainer pays only for a removal that
+// would have started it too, and only once.
+func TestWhoPaysForAnUrgentRotation(t *testing.T) {
+	c, now := newWorld().cluster, time.Now()
+	w := c.WorkloadCa
+	var removed []*api.Tombstone
+	remove := func(id, maintainer string, index uint64, hadIdentity bool) {
+		removed = append(removed, &api.Tombstone{Id: id, Meta: &api.Meta{Index: index}, RemovedNs: now.UnixNano(),
+			Compromised: true, HadIdentity: hadIdentity, Maintainer: maintainer})
+	}
+	for range identity.UrgentShare {
+		w.UrgentRemovals = append(w.UrgentRemovals, warden.NewID())
+		remove(w.UrgentRemovals[len(w.UrgentRemovals)-1], "mia", w.RemovalsIndex, true)
+	}
+	want := append(slices.Clone(w.UrgentRemovals), "first")
+	remove("beyond the share", "mia", 11, true)
+	remove("without SVIDs", "max", 12, false)
+	remove("first", "moe", 13, true)
+	remove("second", "moe", 14, true)
+	remove("by an admin", "", 15, true)
+	must(0, identity.Start(c, identity.Due(w, removed, now), removed, 15, now))
+	if !slices.Equal(w.UrgentRemovals, want) {
+		t.Errorf("Start() charges the removals %q, want %q", w.UrgentRemovals, want)
 	}
 }

@@ -9,7 +9,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"warden"
@@ -195,10 +198,132 @@ func TestBadAnswers(t *testing.T) {
 			t.Errorf("after %s, the task did not ask again", name)
 		}
 	}
+}
+
+func TestBadRequests(t *testing.T) {
+	type request = *api.IdentifyRequest
 	p := newPair()
-	p.req.Bundle = nil
-	if _, err := p.Identify(p.req, p.now()); warden.CodeOf(err) != warden.CodeInvalid {
-		t.Errorf("Identify(an empty bundle) = %v", err)
+	p.call()
+	leaf := must(x509.ParseCertificate(p.req.Svids[0].Cert))
+	tokenKeys := newTokenPair().req.TokenKeys
+	for name, change := range map[string]func(request){
+		"an empty bundle":         func(r request) { r.Bundle = nil },
+		"a signer outside it":     func(r request) { r.SignerKeyId = newPair().cert.SubjectKeyId },
+		"a signer that is no CA":  func(r request) { r.Bundle, r.SignerKeyId = append(r.Bundle, leaf.Raw), leaf.SubjectKeyId },
+		"too many CAs":            func(r request) { r.Bundle = slices.Repeat(r.Bundle, warden.IdentityBundleMax+1) },
+		"too many SVIDs":          func(r request) { r.Svids = slices.Repeat(r.Svids, warden.IdentityBatchMax+1) },
+		"no lifetime":             func(r request) { r.TtlNs = 0 },
+		"too long a lifetime":     func(r request) { r.TtlNs = int64(warden.IdentityTTLMax) + 1 },
+		"too many keys of tokens": func(r request) { r.TokenKeys = slices.Repeat(tokenKeys, warden.IdentityBundleMax+1) },
+		"too many tokens":         func(r request) { r.Tokens = make([]*api.TaskTokens, warden.IdentityBatchMax+1) },
+		"too many audiences":      func(r request) { r.Audiences = make([]string, warden.ZoneAudiencesMax+1) },
+		"too long an issuer":      func(r request) { r.Issuer = strings.Repeat("a", warden.IssuerBytes+1) },
+	} {
+		req := api.Clone(p.req)
+		change(req)
+		if _, err := p.Identify(req, p.now()); warden.CodeOf(err) != warden.CodeInvalid {
+			t.Errorf("Identify(%s) = %v, want [%s]", name, err, warden.CodeInvalid)
+		}
+	}
+}
+
+func TestAnSVIDFromTheFutureIsReplaced(t *testing.T) {
+	p := newPair()
+	p.serve()
+	p.req.TimeNs -= int64(2 * warden.LeafBackdate)
+	if reply := p.call(); len(reply.Keys) != 1 {
+		t.Errorf("Identify(a clock that has jumped back) = %v, want a new key", reply)
+	}
+}
+
+// A task that is not meant to run gets no new SVID. It holds up a rotation only while it has an
+// SVID from another CA.
+func TestAStoppingTask(t *testing.T) {
+	p := newPair()
+	p.task.Want(false)
+	if reply := p.serve(); !reply.Settled || p.deliver() != nil {
+		t.Errorf("Identify(a task without an SVID) = %v, want a settled node and no files", reply)
+	}
+	p.task.Drop()
+
+	p = newPair()
+	p.serve()
+	p.task.Want(false)
+	p.replaceCA()
+	if reply := p.serve(); reply.Settled {
+		t.Errorf("Identify(a task with an SVID from the old CA) = %v, want an unsettled node", reply)
+	}
+}
+
+func TestWhenFilesAreDeliveredAgain(t *testing.T) {
+	for name, change := range map[string]func(*pair){
+		"DeliverAgain": func(p *pair) { p.task.DeliverAgain() },
+		"a new issuer": func(p *pair) { p.req.Issuer = "https://example.org" },
+	} {
+		p := newPair()
+		p.serve()
+		p.deliver()
+		change(p)
+		p.serve()
+		if first, second := p.deliver() != nil, p.deliver() != nil; !first || second {
+			t.Errorf("after %s, two calls of Deliver give files: %t, %t, want true, false", name, first, second)
+		}
+	}
+}
+
+// A new daemon takes a task's SVID from the task's files, unless it has a newer SVID already.
+func TestResume(t *testing.T) {
+	old := newPair()
+	old.serve()
+	has := old.task.First()
+	restart := func() *pair {
+		p := &pair{req: old.req, cert: old.cert, key: old.key}
+		p.task = p.Add("t", true)
+		p.task.Want(true)
+		return p
+	}
+
+	p := restart()
+	must(0, p.task.Resume(has))
+	if p.deliver() != nil {
+		t.Error("the task got files before a manager has sent the bundle")
+	}
+	p.serve()
+	if p.deliver() == nil || p.signed != 0 {
+		t.Errorf("after Resume, %d SVIDs were signed, want a delivery of the old one", p.signed)
+	}
+
+	p = restart()
+	if reply := p.serve(); reply.Settled {
+		t.Errorf("Identify(an adopted task that lacks its new SVID) = %v, want an unsettled node", reply)
+	}
+	must(0, p.task.Resume(has))
+	if bytes.Equal(p.task.First().SVID, has.SVID) {
+		t.Error("Resume has replaced a newer SVID")
+	}
+}
+
+// A task that does not take its files holds up a rotation for one minute.
+func TestPatienceWithATask(t *testing.T) {
+	for name, hold := range map[string]func(*keeper.Task){
+		"a program that does not load its files": (*keeper.Task).AwaitLoad,
+		"a delivery that fails": func(task *keeper.Task) {
+			task.DeliverAgain()
+			task.Deliver(func(executor.IdentityFiles) error { return errors.New("no signal") })
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPair()
+			p.serve()
+			p.deliver()
+			hold(p.task)
+			time.Sleep(time.Minute)
+			within := p.serve().Settled
+			time.Sleep(time.Second)
+			if after := p.serve().Settled; within || !after {
+				t.Errorf("with %s, the node is settled within a minute: %t, and after it: %t, want false, true", name, within, after)
+			}
+		})
 	}
 }
 

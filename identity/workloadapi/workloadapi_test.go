@@ -3,9 +3,15 @@ package workloadapi
 import (
 	"bytes"
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -115,6 +121,33 @@ func TestMalformedFilesChangeNothing(t *testing.T) {
 			t.Errorf("Update(%s) = nil, want an error", name)
 		}
 		n.expect("web", files)
+	}
+}
+
+func TestAnSVIDHasOneSPIFFEID(t *testing.T) {
+	files, key := newFiles("web"), must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	encode := func(der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}) }
+	withURIs := func(uris ...*url.URL) []byte {
+		cert := &x509.Certificate{URIs: uris}
+		return encode(must(x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)))
+	}
+	id, web := &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/web"}, &url.URL{Scheme: "https", Host: "example.org"}
+	for name, c := range map[string]struct {
+		svid []byte
+		want bool
+	}{
+		"one ID":         {withURIs(id), true},
+		"no certificate": {nil, false},
+		"garbage":        {encode([]byte("x")), false},
+		"no URI":         {withURIs(), false},
+		"two IDs":        {withURIs(id, id), false},
+		"another scheme": {withURIs(web), false},
+	} {
+		// The files are the SVID, the bundle, no key set, no tokens, and a key.
+		_, err := parseCredentials(bytes.Join([][]byte{c.svid, files.Bundle, nil, nil, encode(nil)}, separator))
+		if (err == nil) != c.want {
+			t.Errorf("parseCredentials(%s) = %v, want success: %t", name, err, c.want)
+		}
 	}
 }
 
