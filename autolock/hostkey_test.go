@@ -77,6 +77,27 @@ func TestI9PlantedKeysAreRefused(t *testing.T) {
 	}
 }
 
+// A host key has both of its halves, and stands only in a locked file.
+func TestMalformedHostKeysAreRefused(t *testing.T) {
+	n, to := newNode(t, testCluster, "manager"), newUnlockKey(t).Recipient()
+	_, unlocked := write(t, n, nil)
+	_, locked := write(t, withHostKey(t, n), &to)
+
+	halved := blocks(t, locked)
+	host := len(halved) - 3 // before its box and the digest
+	halved[host].Bytes = halved[host].Bytes[:len(to)]
+
+	added := blocks(t, unlocked)
+	added[0].Headers["Version"] = "2"
+	added = append(added[:len(added)-1], blocks(t, locked)[host:]...)
+
+	for name, file := range map[string][]byte{"without its wrapped half": join(halved), "in an unlocked file": join(added)} {
+		if _, err := autolock.ParseKeyFile(file); warden.CodeOf(err) != warden.CodeCorrupt {
+			t.Errorf("ParseKeyFile(a host key %s) = %v, want [corrupt]", name, err)
+		}
+	}
+}
+
 // The file holds the identity of v1-sealed.key, and a host key.
 func TestFilesOfVersion2StayReadable(t *testing.T) {
 	read := func(name string) []byte {

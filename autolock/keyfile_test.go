@@ -348,6 +348,17 @@ func TestCrashLeavesTheOldFileOrTheNew(t *testing.T) {
 
 func TestWriteRefusesPartsThatDoNotBelongTogether(t *testing.T) {
 	to := newUnlockKey(t).Recipient()
+	naming := func(clusters, roles []string) func(*autolock.Identity) {
+		return func(id *autolock.Identity) {
+			leaf, err := x509.ParseCertificate(id.Chain[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			name := pkix.Name{CommonName: id.NodeID, Organization: clusters, OrganizationalUnit: roles}
+			issuer := &x509.Certificate{Subject: pkix.Name{CommonName: "root"}}
+			id.Chain[0] = certify(t, name, leaf.PublicKey, issuer, ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
+		}
+	}
 	for name, c := range map[string]struct {
 		role   string
 		to     *autolock.Recipient
@@ -358,6 +369,8 @@ func TestWriteRefusesPartsThatDoNotBelongTogether(t *testing.T) {
 		"another cluster":     {"manager", &to, func(id *autolock.Identity) { id.ClusterID = warden.NewID() }, warden.CodeForeign},
 		"another key":         {"manager", &to, func(id *autolock.Identity) { id.Key = newNode(t, testCluster, "worker").id.Key }, warden.CodeForeign},
 		"another role":        {"manager", nil, func(id *autolock.Identity) { id.Role, id.Keyring = "worker", nil }, warden.CodeForeign},
+		"two clusters":        {"worker", nil, naming([]string{testCluster, testCluster}, []string{"worker"}), warden.CodeForeign},
+		"two roles":           {"worker", nil, naming([]string{testCluster}, []string{"worker", "manager"}), warden.CodeForeign},
 		"no such role":        {"worker", nil, func(id *autolock.Identity) { id.Role = "operator" }, warden.CodeInvalid},
 		"no chain":            {"worker", nil, func(id *autolock.Identity) { id.Chain = nil }, warden.CodeInvalid},
 		"no keyring":          {"manager", &to, func(id *autolock.Identity) { id.Keyring = nil }, warden.CodeInvalid},

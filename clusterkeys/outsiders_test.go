@@ -191,6 +191,30 @@ func TestDNSNameUnderTheOldChain(t *testing.T) {
 	}
 }
 
+// A self-signed root has no CAs above it, so its whole chain is known. A chain that does not parse
+// is unknown.
+func TestDNSNameNeedsTheWholeChain(t *testing.T) {
+	c := newCluster(t)
+	c.rotate(newOrgCA(t, "Top", nil, nil, nil).withKey(t), "")
+	c.end()
+	c.rotate(&api.RotateCARequest{}, "")
+	for name, x := range map[string]struct {
+		change func(*api.Cluster)
+		want   bool
+	}{
+		"a self-signed old root":          {func(*api.Cluster) {}, true},
+		"a damaged root":                  {func(r *api.Cluster) { r.RootCert = []byte("x") }, false},
+		"a damaged cross-signed CA":       {func(r *api.Cluster) { r.CrossCert = []byte("x") }, false},
+		"a damaged CA above the old root": {func(r *api.Cluster) { r.RootRotation.LeavingChain = [][]byte{[]byte("x")} }, false},
+	} {
+		record := api.Clone(c.record())
+		x.change(record)
+		if got := LeavesNeedDNSName(record); got != x.want {
+			t.Errorf("LeavesNeedDNSName(%s) = %t, want %t", name, got, x.want)
+		}
+	}
+}
+
 // The port of a manager presents a leaf that released versions accept: one without a DNS name.
 func TestForAllVersions(t *testing.T) {
 	c := newCluster(t)

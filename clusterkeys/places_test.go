@@ -65,3 +65,26 @@ func BenchmarkPlaces(b *testing.B) {
 		})
 	}
 }
+
+// A cluster whose root key is offline takes its ID from the root, so Warden must have made that
+// root.
+func TestFirstCAWithAnOfflineRoot(t *testing.T) {
+	id, now := warden.NewID(), time.Now()
+	rootKey, key := must[crypto.Signer](t)(ca.NewKey()), must[crypto.Signer](t)(ca.NewKey())
+	root := must[[]byte](t)(ca.SignRoot(id, rootKey, now))
+	issuing := must[[]byte](t)(ca.SignIssuing(root, rootKey, id, 1, key.Public(), now))
+	keyDER := must[[]byte](t)(x509.MarshalPKCS8PrivateKey(key))
+	for name, x := range map[string]struct {
+		root, key []byte
+		wantID    string
+	}{
+		"Warden's root":          {root, keyDER, id},
+		"an organisation's root": {newOrgCA(t, "Top", nil, nil, nil).cert.Raw, keyDER, ""},
+		"a damaged key":          {root, []byte("x"), ""},
+	} {
+		got, _, err := FirstCA(t.Context(), &api.InitRequest{RootCert: x.root, IssuingCert: issuing, IssuingKey: x.key}, now)
+		if got != x.wantID || (err == nil) != (x.wantID != "") {
+			t.Errorf("FirstCA(%s) = %q, %v, want %q", name, got, err, x.wantID)
+		}
+	}
+}

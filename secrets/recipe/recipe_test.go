@@ -16,7 +16,7 @@ import (
 func TestParseAlphabet(t *testing.T) {
 	for text, want := range map[string]string{
 		"hex": "0123456789abcdef", " HEX\r\n": "0123456789abcdef", "set:hex": "ehx", "SET:b-dA-C": "ABCbcd",
-		"set:aab": "ab", "set:-a-c": "-abc", "set:a-c-": "-abc", "set:+-_": "+-_", "set:][": "[]",
+		"set:aab": "ab", "set:-a-c": "-abc", "set:a-c-": "-abc", "set:+-_": "+-_", "set:a-_": "-_a", "set:][": "[]",
 	} {
 		if got, err := ParseAlphabet(text); got != want || err != nil {
 			t.Errorf("ParseAlphabet(%q) = %q, %v, want %q", text, got, err, want)

@@ -165,6 +165,21 @@ func TestTheNeededKeyAmongOthers(t *testing.T) {
 	}
 }
 
+// The caller parses input without a share, unless Key must choose among several unlock keys.
+func TestInputWithoutAShareIsReturnedUnchecked(t *testing.T) {
+	first, _ := written(t, true)
+	second, _ := written(t, true)
+	for _, c := range []struct {
+		kind  keyio.Kind
+		input string
+	}{{keyio.Unlock, first}, {keyio.Unlock, "not a key"}, {keyio.Backup, first + "\n" + second}} {
+		text, err := keyio.Input{Stdin: strings.NewReader(c.input), Stderr: io.Discard}.Key(t.Context(), c.kind, "another ID")
+		if reveal(text) != c.input {
+			t.Errorf("Key(%s, %q) = %q, %v, want the input", c.kind.Purpose, c.input, reveal(text), err)
+		}
+	}
+}
+
 // typist is a standard error that types the next answer after each question.
 type typist struct {
 	bytes.Buffer
@@ -191,5 +206,26 @@ func TestSharesAtATerminal(t *testing.T) {
 	got, err := keyio.Input{Stdin: program, Stderr: screen}.Key(ctx, keyio.Unlock, "")
 	if want := `(?s)1 of 3.*share 1 was given already.*is empty.*2 of 3 shares \(numbers 1, 3\)`; reveal(got) != key || !regexp.MustCompile(want).Match(screen.Bytes()) {
 		t.Errorf("Key = %v with the screen %q, want the key and %s", err, screen, want)
+	}
+}
+
+// Key asks again only after a first answer that it has taken, and only while the terminal answers.
+func TestWhenTheQuestionsEnd(t *testing.T) {
+	_, out := written(t, true, "--shares=2", "--threshold=2")
+	s := strings.Fields(out)
+	for name, c := range map[string]struct {
+		answers []string
+		want    warden.Code
+	}{
+		"an empty first answer": {[]string{"\r"}, warden.CodeUsage},
+		"Ctrl-D after a share":  {[]string{s[0] + "\r", "\x04"}, warden.CodeUnavailable},
+	} {
+		user, program := ptytest.Open(t)
+		screen := &typist{keyboard: user, answers: append(c.answers, s[0]+"\r", s[1]+"\r")}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := (keyio.Input{Stdin: program, Stderr: screen}).Key(ctx, keyio.Unlock, ""); warden.CodeOf(err) != c.want {
+			t.Errorf("Key(%s) = %v, want [%s]", name, err, c.want)
+		}
 	}
 }
