@@ -141,12 +141,39 @@ func TestACompromiseAlwaysAnnouncesACA(t *testing.T) {
 		w := c.WorkloadCa
 		must(0, identity.Rotate(c, &api.IdentityRotation{OverlapNs: int64(day), Slowed: true}, 11, now))
 		announced := w.NextCert
+		must(identity.IssueExternal(c, &api.IssueIdentityRequest{Name: "erp", Csr: must(ca.NewCSR(must(ca.NewKey())))}, 11, now))
 		for range steps {
 			identity.Step(w, now)
 		}
 		must(0, identity.Rotate(c, &api.IdentityRotation{Compromised: true}, 12, now))
 		if len(w.NextCert) == 0 || bytes.Equal(w.NextCert, announced) || !w.Rotation.Compromised || w.Rotation.Slowed {
 			t.Errorf("Rotate(a compromise after %d steps) gives %v, want an urgent rotation to another CA", steps, w.Rotation)
+		}
+		if len(w.OldCerts) != steps {
+			t.Errorf("Rotate(a compromise after %d steps) keeps %d old CAs, want %[1]d: none stays for an outside host", steps, len(w.OldCerts))
+		}
+	}
+}
+
+func TestARotationStaysSlowedWhenAManagerLeaves(t *testing.T) {
+	for _, slowed := range []bool{false, true} {
+		c, now := newWorld().cluster, time.Now()
+		w := c.WorkloadCa
+		must(0, identity.Rotate(c, &api.IdentityRotation{OverlapNs: int64(day), Slowed: slowed}, 11, now))
+		removed := []*api.Tombstone{{Meta: &api.Meta{Index: 12}, WasManager: true}}
+		must(0, identity.Start(c, identity.Due(w, removed, now), removed, 12, now))
+		if w.Rotation.Slowed != slowed {
+			t.Errorf("Start(during a rotation that is slowed: %t) gives %v, want the same", slowed, w.Rotation)
+		}
+	}
+}
+
+func TestTheRangeOfAnOverlap(t *testing.T) {
+	const most = warden.IdentityOverlapMax
+	for overlap, want := range map[time.Duration]warden.Code{-1: warden.CodeInvalid, 0: "", most: "", most + 1: warden.CodeInvalid} {
+		err := identity.Rotate(newWorld().cluster, &api.IdentityRotation{OverlapNs: int64(overlap)}, 11, time.Now())
+		if warden.CodeOf(err) != want {
+			t.Errorf("Rotate(an overlap of %s) = %v, want [%s]", overlap, err, want)
 		}
 	}
 }
