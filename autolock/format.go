@@ -75,7 +75,8 @@ func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 			}
 			blocks = append(blocks, &pem.Block{Type: blockSealed, Bytes: sealed})
 			if h := id.HostKey; h != nil {
-				if sealed, err = seal(binding(id, *to), nodeKey, dek, h.recipient); err != nil {
+				sealed, err = seal(binding(id, *to), nodeKey, dek, h.recipient)
+				if err != nil {
 					return err
 				}
 				blocks = append(blocks, &pem.Block{Type: blockHost, Bytes: slices.Concat(h.recipient[:], h.wrapped)}, &pem.Block{Type: blockSealed, Bytes: sealed})
@@ -133,7 +134,8 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 		to = (*Recipient)(public)
 	}
 	var hostBox []byte
-	if n := len(blocks) - 2; to != nil && n > 0 && are(blocks[n:], blockHost, blockSealed) && len(blocks[n].Bytes) > keySize {
+	if to != nil && endsWithHostKey(blocks) {
+		n := len(blocks) - 2
 		id.HostKey = &HostKey{Recipient(blocks[n].Bytes), blocks[n].Bytes[keySize:]}
 		hostBox, blocks = blocks[n+1].Bytes, blocks[:n]
 	}
@@ -166,6 +168,17 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 		return nil, err
 	}
 	return file, nil
+}
+
+// endsWithHostKey reports whether the last two of several blocks are a host key and the box that is
+// sealed to that key. The block of a host key holds the public half, and then the wrapped half.
+func endsWithHostKey(blocks []*pem.Block) bool {
+	if len(blocks) <= 2 {
+		return false
+	}
+	last := blocks[len(blocks)-2:]
+	hasWrappedHalf := len(last[0].Bytes) > keySize
+	return are(last, blockHost, blockSealed) && hasWrappedHalf
 }
 
 // headers returns the headers of the first block.
@@ -208,7 +221,8 @@ func decode(data []byte) ([]*pem.Block, error) {
 	var blocks []*pem.Block
 	for rest := data; len(rest) > 0; {
 		var b *pem.Block
-		if b, rest = pem.Decode(rest); b == nil {
+		b, rest = pem.Decode(rest)
+		if b == nil {
 			return nil, warden.Errorf(warden.CodeCorrupt, opParse, "unexpected content after PEM block %d", len(blocks))
 		}
 		blocks = append(blocks, b)

@@ -46,7 +46,8 @@ func NewHostKey(w Wrapper) (*HostKey, error) {
 	err = key.private.Use(func(private []byte) (err error) {
 		text := hex.AppendEncode([]byte(hostKeyPrefix), private)
 		defer clear(text)
-		if h.wrapped, err = w.Wrap(text); err != nil {
+		h.wrapped, err = w.Wrap(text)
+		if err != nil {
 			return err
 		}
 		if len(h.wrapped) == 0 || bytes.Contains(h.wrapped, text[len(hostKeyPrefix):]) {

@@ -165,7 +165,8 @@ func (f *KeyFile) open(sealed []byte, key UnlockKey) (Identity, error) {
 	var plaintext []byte
 	err := key.private.Use(func(private []byte) error {
 		var ok bool
-		if plaintext, ok = box.OpenAnonymous(nil, sealed, (*[keySize]byte)(&key.recipient), (*[keySize]byte)(private)); !ok {
+		plaintext, ok = box.OpenAnonymous(nil, sealed, (*[keySize]byte)(&key.recipient), (*[keySize]byte)(private))
+		if !ok {
 			return warden.Errorf(warden.CodeCorrupt, op, "authentication failed")
 		}
 		return nil
@@ -286,8 +287,10 @@ func checkClear(id Identity) (*x509.Certificate, error) {
 		}
 	}
 	name := leaf.Subject
-	if name.CommonName != id.NodeID || len(name.Organization) != 1 || name.Organization[0] != id.ClusterID ||
-		len(name.OrganizationalUnit) != 1 || name.OrganizationalUnit[0] != id.Role {
+	namesNode := name.CommonName == id.NodeID
+	namesCluster := slices.Equal(name.Organization, []string{id.ClusterID})
+	namesRole := slices.Equal(name.OrganizationalUnit, []string{id.Role})
+	if !namesNode || !namesCluster || !namesRole {
 		return nil, warden.Errorf(warden.CodeForeign, op, "the certificate does not belong to %s %s in cluster %s", id.Role, id.NodeID, id.ClusterID)
 	}
 	return leaf, nil
@@ -328,7 +331,8 @@ func keysOf(id Identity, f func(nodeKey, dek []byte) error) error {
 	var dek []byte
 	if id.Keyring != nil {
 		var err error
-		if dek, err = id.Keyring.set.Bytes(); err != nil {
+		dek, err = id.Keyring.set.Bytes()
+		if err != nil {
 			return err
 		}
 		defer clear(dek)

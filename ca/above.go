@@ -3,7 +3,6 @@ package ca
 import (
 	"bytes"
 	"cmp"
-	"crypto"
 	"crypto/x509"
 	"errors"
 	"slices"
@@ -43,13 +42,15 @@ func ParseAbove(ders [][]byte) ([]*x509.Certificate, error) {
 	const op = "reading the CAs above the root"
 	above, size := make([]*x509.Certificate, len(ders)), 0
 	for i, der := range ders {
-		if size += len(der); size > aboveBytesMax {
+		size += len(der)
+		if size > aboveBytesMax {
 			return nil, warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "they have more than %d bytes", aboveBytesMax), "leave out the highest ones")
 		}
-		var err error
-		if above[i], err = parseCert(der); err != nil {
+		cert, err := parseCert(der)
+		if err != nil {
 			return nil, warden.Wrap(op, err)
 		}
+		above[i] = cert
 	}
 	return above, nil
 }
@@ -93,8 +94,8 @@ func (a *Authority) howToAllow(err error) string {
 
 // trialLeaves issues a leaf of each role for a throwaway key.
 func (a *Authority) trialLeaves(dnsName bool, now time.Time) (leaves []*x509.Certificate, err error) {
-	var key crypto.Signer
-	if key, err = NewKey(); err != nil {
+	key, err := NewKey()
+	if err != nil {
 		return nil, err
 	}
 	for _, role := range []string{RoleManager, RoleWorker} {

@@ -27,7 +27,8 @@ const APILeafTTL = 7 * 24 * time.Hour
 // nothing could renew the clients' copies. It can vouch only for servers.
 func NewAPICA(clusterID string) (certDER []byte, key crypto.Signer, err error) {
 	const op = "creating the API CA"
-	if key, err = NewKey(); err != nil {
+	key, err = NewKey()
+	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
 	t, err := caTemplate(APICAName, clusterID, key.Public(), time.Time{}, 0)

@@ -59,10 +59,13 @@ func New(clusterID string, rootDER, issuingDER []byte, issuingKey crypto.Signer)
 	if err != nil {
 		return nil, warden.Recode(warden.CodeCorrupt, op, err)
 	}
-	if cluster, err := ClusterOf(issuing); err == nil && cluster != clusterID || !issuesFor(issuing, root, clusterID) {
+	cluster, err := ClusterOf(issuing)
+	namesOtherCluster := err == nil && cluster != clusterID
+	if namesOtherCluster || !issuesFor(issuing, root, clusterID) {
 		return nil, warden.Errorf(warden.CodeWrongCluster, op, "the certificate %q does not belong to cluster %s", nameOf(issuing), clusterID)
 	}
-	if !root.IsCA || !issuing.IsCA || issuing.KeyUsage&x509.KeyUsageCertSign == 0 || issuing.CheckSignatureFrom(root) != nil {
+	maySignLeaves := issuing.IsCA && issuing.KeyUsage&x509.KeyUsageCertSign != 0
+	if !root.IsCA || !maySignLeaves || issuing.CheckSignatureFrom(root) != nil {
 		return nil, warden.Errorf(warden.CodeCorrupt, op, "the issuing CA is not signed by the root")
 	}
 	if !SameKey(issuing.PublicKey, issuingKey.Public()) {
@@ -132,7 +135,8 @@ func (a *Authority) Vet(r Request, now time.Time) (*Vetted, error) {
 	}
 	csr := r.Parsed
 	if csr == nil {
-		if csr, err = ParseCSR(r.CSR); err != nil {
+		csr, err = ParseCSR(r.CSR)
+		if err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 	} else if !csr.proven {
@@ -201,17 +205,26 @@ func (a *Authority) Issue(v *Vetted) (leafDER []byte, err error) {
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op2, err)
 	}
-	if got != v.want || !bytes.Equal(leaf.RawIssuer, a.issuing.RawSubject) || !bytes.Equal(leaf.AuthorityKeyId, a.issuing.SubjectKeyId) ||
-		len(leaf.UnhandledCriticalExtensions) != 0 || leaf.NotAfter.After(a.root.NotAfter) {
+	if got != v.want || !a.fitsChain(leaf) {
 		return nil, warden.Errorf(warden.CodeInternal, op2, "the leaf differs from what was vetted")
 	}
 	return der, nil
 }
 
+// fitsChain reports whether a verifier can link the leaf to this authority's chain for the leaf's
+// whole lifetime. It checks no signature.
+func (a *Authority) fitsChain(leaf *x509.Certificate) bool {
+	namesIssuingCA := bytes.Equal(leaf.RawIssuer, a.issuing.RawSubject) && bytes.Equal(leaf.AuthorityKeyId, a.issuing.SubjectKeyId)
+	hasUnknownCritical := len(leaf.UnhandledCriticalExtensions) > 0
+	outlivesRoot := leaf.NotAfter.After(a.root.NotAfter)
+	return namesIssuingCA && !hasUnknownCritical && !outlivesRoot
+}
+
 // IssueFor vets and issues a leaf for a key that this process holds. It creates the CSR itself, so
 // the caller leaves r.CSR empty.
 func (a *Authority) IssueFor(key crypto.Signer, r Request, now time.Time) (leafDER []byte, err error) {
-	if r.CSR, err = NewCSR(key); err != nil {
+	r.CSR, err = NewCSR(key)
+	if err != nil {
 		return nil, err
 	}
 	vetted, err := a.Vet(r, now)

@@ -33,8 +33,14 @@ func WeighDNSName(clusterID string, cas []*x509.Certificate) (needed, allowed bo
 	allowed = true
 	for _, c := range cas {
 		permitted, excluded := c.PermittedDNSDomains, c.ExcludedDNSDomains
-		needed = needed || len(permitted) > 0 || slices.Contains(excluded, "")
-		if len(permitted) > 0 && !slices.ContainsFunc(permitted, covers) || slices.ContainsFunc(excluded, covers) {
+		permitsOnlySome := len(permitted) > 0
+		excludesAll := slices.Contains(excluded, "")
+		if permitsOnlySome || excludesAll {
+			needed = true
+		}
+		permitsName := !permitsOnlySome || slices.ContainsFunc(permitted, covers)
+		excludesName := slices.ContainsFunc(excluded, covers)
+		if !permitsName || excludesName {
 			allowed = false
 		}
 	}

@@ -82,8 +82,8 @@ func (p Presented) followRoots() *x509.Certificate {
 		if sha256.Sum256(root.Raw) != at { // this node has already followed this handover
 			continue
 		}
-		if !bytes.Equal(handover.RawSubjectPublicKeyInfo, issuing.RawSubjectPublicKeyInfo) || isDistrusted(issuing, p.trust.Distrusted) ||
-			!issuesFor(issuing, root, leaf.ClusterID) || !signedBy(issuing, root) {
+		hasIssuingKey := bytes.Equal(handover.RawSubjectPublicKeyInfo, issuing.RawSubjectPublicKeyInfo)
+		if !hasIssuingKey || !p.trust.mayHandOver(issuing, root, leaf.ClusterID) {
 			return nil
 		}
 		next, ok := successor(handover, nextRootOID)
@@ -96,6 +96,15 @@ func (p Presented) followRoots() *x509.Certificate {
 		return last
 	}
 	return nil
+}
+
+// mayHandOver reports whether an issuing CA may name the successor of root. Cost: one signature
+// check.
+func (t Trust) mayHandOver(issuing, root *x509.Certificate, clusterID string) bool {
+	if isDistrusted(issuing, t.Distrusted) {
+		return false
+	}
+	return issuesFor(issuing, root, clusterID) && signedBy(issuing, root)
 }
 
 // Succeeds reports whether key is pinned, or the presented handovers lead to it from a pinned key.

@@ -70,7 +70,7 @@ func (k *issuers) find(issuing, root *x509.Certificate) *issuer {
 // learn caches each certificate that is an unconstrained issuing CA signed by root.
 func (k *issuers) learn(certs []*x509.Certificate, root *x509.Certificate) {
 	for _, c := range certs {
-		if !bytes.Equal(c.RawIssuer, root.RawSubject) || bytes.Equal(c.Raw, root.Raw) || !plainCA(c, 0) || !plainCA(root, 1) || c.CheckSignatureFrom(root) != nil {
+		if !cacheable(c, root) {
 			continue
 		}
 		i := &issuer{x509.NewCertPool()}
@@ -82,6 +82,16 @@ func (k *issuers) learn(certs []*x509.Certificate, root *x509.Certificate) {
 		k.known[issuerKey{sha256.Sum256(root.Raw), sha256.Sum256(c.Raw)}] = i
 		k.mu.Unlock()
 	}
+}
+
+// cacheable reports whether root has signed c as an issuing CA, and neither of them has
+// constraints. Cost: at most one signature check.
+func cacheable(c, root *x509.Certificate) bool {
+	if bytes.Equal(c.Raw, root.Raw) {
+		return false
+	}
+	unconstrained := plainCA(c, 0) && plainCA(root, 1)
+	return unconstrained && signedBy(c, root)
 }
 
 // plainExtensions are the extensions of the CA certificates that Warden creates under its own root.
@@ -101,5 +111,7 @@ func plainCA(c *x509.Certificate, below int) bool {
 			return false
 		}
 	}
-	return c.IsCA && c.BasicConstraintsValid && c.KeyUsage&x509.KeyUsageCertSign != 0 && (c.MaxPathLen < 0 || below <= c.MaxPathLen)
+	signsCertificates := c.KeyUsage&x509.KeyUsageCertSign != 0
+	allowsPath := c.MaxPathLen < 0 || below <= c.MaxPathLen // a negative length means no limit
+	return isCA(c) && signsCertificates && allowsPath
 }

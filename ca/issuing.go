@@ -19,7 +19,8 @@ import (
 // identifier, so that path building never has to try several candidates. Errors: CodeInvalid;
 // CodeWrongCluster if the root belongs to another cluster; CodeExpired if the root has expired.
 func NewIssuing(rootDER []byte, rootKey crypto.Signer, clusterID string, generation uint64, now time.Time) (certDER []byte, key crypto.Signer, err error) {
-	if key, err = NewKey(); err != nil {
+	key, err = NewKey()
+	if err != nil {
 		return nil, nil, err
 	}
 	certDER, err = SignIssuing(rootDER, rootKey, clusterID, generation, key.Public(), now)
@@ -59,16 +60,17 @@ func signIssuing(op string, rootDER []byte, rootKey crypto.Signer, clusterID str
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	cluster, foreign := ClusterOf(root)
+	cluster, err := ClusterOf(root)
+	madeByWarden := err == nil
 	switch {
-	case foreign == nil && cluster != clusterID:
+	case madeByWarden && cluster != clusterID:
 		return nil, warden.Errorf(warden.CodeWrongCluster, op, "the root belongs to another cluster")
 	case !SameKey(root.PublicKey, rootKey.Public()):
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the root key does not belong to the root certificate")
 	case now.After(root.NotAfter):
 		return nil, warden.Errorf(warden.CodeExpired, op, "the root certificate expired at %s; the time is %s", warden.FormatTime(root.NotAfter), warden.FormatTime(now))
 	}
-	if foreign != nil {
+	if !madeByWarden {
 		constrain(t, clusterID)
 	}
 	if t.NotAfter.After(root.NotAfter) {
@@ -123,10 +125,15 @@ func IssuingCSR(clusterID string, generation uint64, key crypto.Signer, now time
 // cluster. A root that Warden did not create also signs other CAs, possibly those of other
 // clusters. Under such a root, the CA must have a name constraint for this cluster.
 func issuesFor(issuing, root *x509.Certificate, clusterID string) bool {
-	if cluster, err := ClusterOf(root); err == nil {
-		return issuing.IsCA && cluster == clusterID
+	if !issuing.IsCA {
+		return false
 	}
-	return issuing.IsCA && slices.Equal(issuing.PermittedURIDomains, []string{clusterID}) && !bytes.Equal(issuing.RawSubject, root.RawSubject)
+	if cluster, err := ClusterOf(root); err == nil {
+		return cluster == clusterID
+	}
+	constrainedToCluster := slices.Equal(issuing.PermittedURIDomains, []string{clusterID})
+	hasRootsName := bytes.Equal(issuing.RawSubject, root.RawSubject)
+	return constrainedToCluster && !hasRootsName
 }
 
 // CheckIssuing returns nil if the cluster can use this root, issuing CA and key at the time now. It

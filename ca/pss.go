@@ -76,8 +76,12 @@ func verifyPSS(req *x509.CertificateRequest, parameters []byte) error {
 	}
 	hash, known := pssHashes[p.Hash.Algorithm.String()]
 	key, isRSA := req.PublicKey.(*rsa.PublicKey)
-	if err != nil || !known || !isRSA || !p.Mask.Algorithm.Equal(mgf1OID) || !maskHash.Algorithm.Equal(p.Hash.Algorithm) ||
-		p.Salt < 0 || p.Salt > key.Size() || p.Trailer != 1 {
+	if err != nil || !known || !isRSA {
+		return x509.ErrUnsupportedAlgorithm
+	}
+	masksWithSameHash := p.Mask.Algorithm.Equal(mgf1OID) && maskHash.Algorithm.Equal(p.Hash.Algorithm)
+	saltFitsKey := 0 <= p.Salt && p.Salt <= key.Size()
+	if !masksWithSameHash || !saltFitsKey || p.Trailer != 1 {
 		return x509.ErrUnsupportedAlgorithm
 	}
 	h := hash.New()

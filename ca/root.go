@@ -24,7 +24,8 @@ const (
 
 // NewRoot creates a self-signed root for the cluster, and its key. The root is valid for CATTL.
 func NewRoot(clusterID string, now time.Time) (certDER []byte, key crypto.Signer, err error) {
-	if key, err = NewKey(); err != nil {
+	key, err = NewKey()
+	if err != nil {
 		return nil, nil, err
 	}
 	certDER, err = SignRoot(clusterID, key, now)
@@ -66,8 +67,10 @@ func ParseRoot(der []byte, now time.Time) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	// A certificate without the extension keyUsage may be used for anything.
+	usageAllowsSigning := root.KeyUsage == 0 || root.KeyUsage&x509.KeyUsageCertSign != 0
 	switch {
-	case !root.IsCA || !root.BasicConstraintsValid || root.KeyUsage != 0 && root.KeyUsage&x509.KeyUsageCertSign == 0:
+	case !isCA(root) || !usageAllowsSigning:
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q may not sign certificates", nameOf(root)), "it needs basicConstraints CA:TRUE and keyUsage keyCertSign")
 	case root.MaxPathLen == 0:
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q has path length 0, so it may not sign an issuing CA", nameOf(root)), "use a CA with path length 1 or more")
@@ -98,6 +101,7 @@ func checkRootKey(pub crypto.PublicKey) error {
 			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the curve %s is not allowed", p.Name), hint)
 		}
 	case ed25519.PublicKey:
+		return nil // Ed25519 has only one size.
 	default:
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "this type of key is not allowed"), hint)
 	}
@@ -109,11 +113,15 @@ func ParseRootKey(der []byte) (crypto.Signer, error) { return parseKey(der, chec
 
 // ClusterOf returns the cluster ID in the subject of a CA that Warden made. Errors: CodeInvalid.
 func ClusterOf(c *x509.Certificate) (string, error) {
-	if !c.IsCA || !c.BasicConstraintsValid || len(c.Subject.Organization) != 1 || !warden.ValidID(c.Subject.Organization[0]) {
+	namesCluster := len(c.Subject.Organization) == 1 && warden.ValidID(c.Subject.Organization[0])
+	if !isCA(c) || !namesCluster {
 		return "", warden.Errorf(warden.CodeInvalid, "reading CA certificate", "it is not a Warden CA")
 	}
 	return c.Subject.Organization[0], nil
 }
+
+// isCA reports whether the certificate has the extension basicConstraints with CA:TRUE.
+func isCA(c *x509.Certificate) bool { return c.IsCA && c.BasicConstraintsValid }
 
 // nameOf returns the certificate's name for use in messages.
 func nameOf(c *x509.Certificate) string {

@@ -66,7 +66,11 @@ func (t Trust) Read(certs []*x509.Certificate) Presented {
 		return p
 	}
 	fits := func(root *x509.Certificate) bool {
-		return !leaf.NotAfter.Before(root.NotBefore) && !leaf.NotAfter.After(root.NotAfter) && (knownIssuers.find(issuing, root) != nil || signedBy(issuing, root))
+		validWhenLeafExpires := !leaf.NotAfter.Before(root.NotBefore) && !leaf.NotAfter.After(root.NotAfter)
+		if !validWhenLeafExpires {
+			return false
+		}
+		return knownIssuers.find(issuing, root) != nil || signedBy(issuing, root)
 	}
 	if fits(t.Root) {
 		return p

@@ -49,7 +49,7 @@ func Verify(chain []*x509.Certificate, root *x509.Certificate, o VerifyOptions) 
 	// A root that Warden did not create also signs other CAs. Accept only the path through an
 	// issuing CA that is constrained to the leaf's cluster.
 	if err != nil {
-		if len(chain) < 2 || len(leaf.Subject.Organization) != 1 || !bytes.Equal(leaf.RawIssuer, chain[1].RawSubject) || !issuesFor(chain[1], root, leaf.Subject.Organization[0]) {
+		if !hasConstrainedIssuer(chain, root) {
 			return Identity{}, warden.Errorf(warden.CodeUnauthentic, op, "the certificate is not from an issuing CA that is constrained to its cluster")
 		}
 		chain, cluster = chain[:2], leaf.Subject.Organization[0]
@@ -75,6 +75,20 @@ func Verify(chain []*x509.Certificate, root *x509.Certificate, o VerifyOptions) 
 		return Identity{}, err
 	}
 	return id, nil
+}
+
+// hasConstrainedIssuer reports whether the leaf chain[0] names one cluster, and names as its issuer
+// chain[1], which may issue leaves for that cluster. It checks no signature.
+func hasConstrainedIssuer(chain []*x509.Certificate, root *x509.Certificate) bool {
+	if len(chain) < 2 {
+		return false
+	}
+	leaf, issuing := chain[0], chain[1]
+	if len(leaf.Subject.Organization) != 1 {
+		return false
+	}
+	namesIssuingCA := bytes.Equal(leaf.RawIssuer, issuing.RawSubject)
+	return namesIssuingCA && issuesFor(issuing, root, leaf.Subject.Organization[0])
 }
 
 // verifyPath builds and verifies the whole path from leaf to root. It uses the certificates in
@@ -105,7 +119,7 @@ func verifyPath(op string, leaf *x509.Certificate, others []*x509.Certificate, r
 // proves nothing about the leaf, so pass the result to Verify. Errors: CodeWrongRoot.
 func FindPinned(chain []*x509.Certificate, rootHash [32]byte) (*x509.Certificate, error) {
 	for _, c := range chain {
-		if sha256.Sum256(c.Raw) == rootHash && c.IsCA && c.BasicConstraintsValid {
+		if sha256.Sum256(c.Raw) == rootHash && isCA(c) {
 			return c, nil
 		}
 	}
@@ -166,7 +180,7 @@ func profile(leaf *x509.Certificate) (Identity, error) {
 		return bad("it is not an end-entity certificate for signing")
 	}
 	s := leaf.Subject
-	if len(s.Names) != 3 || len(s.Organization) != 1 || len(s.OrganizationalUnit) != 1 || !warden.ValidID(s.CommonName) || !warden.ValidID(s.Organization[0]) {
+	if !isNodeSubject(s) {
 		return bad("the subject is not node, role and cluster")
 	}
 	id := Identity{ClusterID: s.Organization[0], NodeID: s.CommonName, Role: s.OrganizationalUnit[0],
@@ -178,21 +192,43 @@ func profile(leaf *x509.Certificate) (Identity, error) {
 	if !slices.Equal(leaf.ExtKeyUsage, want) || len(leaf.UnknownExtKeyUsage) != 0 {
 		return bad("the key usages are not those of role %s", id.Role)
 	}
-	if len(leaf.EmailAddresses)+len(leaf.IPAddresses) != 0 || len(leaf.URIs) != 1 || leaf.URIs[0].String() != SPIFFEID(id.ClusterID, id.NodeID) ||
-		len(leaf.DNSNames) > 0 && !slices.Equal(leaf.DNSNames, []string{dnsName(id.ClusterID, id.NodeID)}) {
+	if !hasOnlyOwnNames(leaf, id.ClusterID, id.NodeID) {
 		return bad("the node's SPIFFE ID must be the only alternative name, apart from its DNS name below %q", reservedDomain)
 	}
-	if id.Zone, err = zoneOf(leaf.Extensions); err != nil {
+	id.Zone, err = zoneOf(leaf.Extensions)
+	if err != nil {
 		return Identity{}, warden.Wrap(op, err)
 	}
 	if leaf.SerialNumber.Sign() <= 0 || leaf.SerialNumber.BitLen() > 8*SerialBytes {
 		return bad("the serial is not 128 bits")
 	}
 	id.Serial = serialText(leaf.SerialNumber)
-	if id.KeyHash, err = canonicalKey(leaf.PublicKey, leaf.RawSubjectPublicKeyInfo); err != nil {
+	id.KeyHash, err = canonicalKey(leaf.PublicKey, leaf.RawSubjectPublicKeyInfo)
+	if err != nil {
 		return Identity{}, warden.Wrap(op, err)
 	}
 	return id, nil
+}
+
+// isNodeSubject reports whether a subject consists of a node, a role and a cluster.
+func isNodeSubject(s pkix.Name) bool {
+	namesNode := warden.ValidID(s.CommonName)
+	namesRole := len(s.OrganizationalUnit) == 1
+	namesCluster := len(s.Organization) == 1 && warden.ValidID(s.Organization[0])
+	namesNothingElse := len(s.Names) == 3
+	return namesNode && namesRole && namesCluster && namesNothingElse
+}
+
+// hasOnlyOwnNames reports whether the alternative names of a leaf are the node's SPIFFE ID and, at
+// most, the node's DNS name.
+func hasOnlyOwnNames(leaf *x509.Certificate, clusterID, nodeID string) bool {
+	if len(leaf.EmailAddresses) > 0 || len(leaf.IPAddresses) > 0 {
+		return false
+	}
+	if len(leaf.URIs) != 1 || leaf.URIs[0].String() != SPIFFEID(clusterID, nodeID) {
+		return false
+	}
+	return len(leaf.DNSNames) == 0 || slices.Equal(leaf.DNSNames, []string{dnsName(clusterID, nodeID)})
 }
 
 // zoneOf returns the zone of a leaf. There must be exactly one zone extension, encoded as

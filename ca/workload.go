@@ -21,7 +21,8 @@ const workloadCATTL = 5 * 365 * 24 * time.Hour
 // NewWorkloadCA creates a self-signed CA for a trust domain, and its key.
 func NewWorkloadCA(clusterID, trustDomain string, now time.Time) (certDER []byte, key crypto.Signer, err error) {
 	const op = "creating the workload CA"
-	if key, err = NewKey(); err != nil {
+	key, err = NewKey()
+	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
 	t, err := caTemplate("Warden workload CA", clusterID, key.Public(), now, workloadCATTL)

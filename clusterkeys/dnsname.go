@@ -17,7 +17,11 @@ import (
 // name. A CA further up might forbid the name, and OpenSSL would then refuse the leaves. Pure.
 func LeavesNeedDNSName(c *api.Cluster) bool {
 	path, err := ca.ParseChain([][]byte{c.IssuingCert, c.RootCert})
-	if err != nil || c.RootChain == nil && !ca.SelfSigned(path[1]) {
+	if err != nil {
+		return false
+	}
+	knowsWholeChain := c.RootChain != nil || ca.SelfSigned(path[1])
+	if !knowsWholeChain {
 		return false
 	}
 	above, err := ca.ParseAbove(c.RootChain.GetCerts())
@@ -35,8 +39,15 @@ func crossNeedsDNSName(c *api.Cluster) bool {
 		return false
 	}
 	path, err := ca.ParseChain([][]byte{c.CrossCert, c.OldRoots[len(c.OldRoots)-1].Cert})
-	above, aboveErr := ca.ParseAbove(c.RootRotation.GetLeavingChain())
-	if err != nil || aboveErr != nil || len(above) == 0 && !ca.SelfSigned(path[1]) {
+	if err != nil {
+		return false
+	}
+	above, err := ca.ParseAbove(c.RootRotation.GetLeavingChain())
+	if err != nil {
+		return false
+	}
+	knowsWholeChain := len(above) > 0 || ca.SelfSigned(path[1])
+	if !knowsWholeChain {
 		return false
 	}
 	needed, allowed := ca.WeighDNSName(c.Id, append(path, above...))

@@ -107,7 +107,8 @@ func (k *Keys) RequestIssuing(c *api.Cluster) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if c.IssuingCsr, err = ca.IssuingCSR(c.Id, c.IssuingGeneration+1, key, time.Now()); err != nil {
+	c.IssuingCsr, err = ca.IssuingCSR(c.Id, c.IssuingGeneration+1, key, time.Now())
+	if err != nil {
 		return false, err
 	}
 	c.SealedNextKey, err = sealKey(ks, c.Id, key, sealedkeys.PurposeNext)

@@ -43,11 +43,13 @@ func FirstCA(ctx context.Context, r *api.InitRequest, now time.Time) (clusterID 
 	if err != nil {
 		return "", nil, err
 	}
-	if clusterID, err = ca.ClusterOf(root); err != nil {
+	clusterID, err = ca.ClusterOf(root)
+	if err != nil {
 		return "", nil, err
 	}
 	first = &CA{place: api.RootPlace_ROOT_PLACE_FILE, root: r.RootCert, issuing: r.IssuingCert, crl: r.RootCrl}
-	if first.issuingKey, err = ca.ParseKey(r.IssuingKey); err != nil {
+	first.issuingKey, err = ca.ParseKey(r.IssuingKey)
+	if err != nil {
 		return "", nil, err
 	}
 	return clusterID, first, first.check(clusterID, now)
@@ -97,7 +99,8 @@ func signedCA(c *api.Cluster, ks *secrets.Keyset, r *api.RotateCARequest, now ti
 			"have the output of `wardenctl swarm ca csr` signed")
 	}
 	a = &CA{place: r.Place, root: r.RootCert, issuing: r.IssuingCert}
-	if a.issuingKey, err = sealedkeys.OpenKey(ks, c.Id, c.SealedNextKey, sealedkeys.PurposeNext); err != nil {
+	a.issuingKey, err = sealedkeys.OpenKey(ks, c.Id, c.SealedNextKey, sealedkeys.PurposeNext)
+	if err != nil {
 		return nil, err
 	}
 	c.SealedNextKey, c.IssuingCsr = nil, nil

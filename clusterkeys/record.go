@@ -45,7 +45,8 @@ func NewRecord(clusterID string, mk Maker) (*api.Cluster, *ca.Authority, error) 
 	const op = "creating the keys of the cluster"
 	if mk.CA == nil {
 		var err error
-		if mk.CA, err = newCA(context.Background(), clusterID, 1, &api.RotateCARequest{}, mk.Now); err != nil {
+		mk.CA, err = newCA(context.Background(), clusterID, 1, &api.RotateCARequest{}, mk.Now)
+		if err != nil {
 			return nil, nil, warden.Wrap(op, err)
 		}
 	}
@@ -64,7 +65,8 @@ func NewRecord(clusterID string, mk Maker) (*api.Cluster, *ca.Authority, error) 
 	if err := keepRootList(c, mk.CA.crl, mk.Now); err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	if c.Keyset, err = ks.Bytes(); err != nil {
+	c.Keyset, err = ks.Bytes()
+	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
 	if err := CompleteRecord(c); err != nil {

@@ -198,7 +198,8 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 		}
 		for _, sv := range due {
 			next := api.Clone(sv)
-			if next.WrappedKey, err = secrets.Rewrap(ks, v.Cluster().Id, sv.SecretId, sv.Version, sv.WrappedKey); err != nil {
+			next.WrappedKey, err = secrets.Rewrap(ks, v.Cluster().Id, sv.SecretId, sv.Version, sv.WrappedKey)
+			if err != nil {
 				return versions, err
 			}
 			next.KeysetGeneration = v.Cluster().KeysetGeneration
@@ -207,6 +208,7 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 			case "":
 				versions++
 			case warden.CodeConflict, warden.CodeNotFound:
+				// The version has changed or is gone. The next pass reads it again.
 			default:
 				return versions, err
 			}
@@ -264,7 +266,8 @@ func hasOneKey(c *api.Cluster) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if ks, err = ks.OnlyPrimary(); err != nil {
+	ks, err = ks.OnlyPrimary()
+	if err != nil {
 		return false, err
 	}
 	primary, err := ks.Bytes()

@@ -47,17 +47,25 @@ func Create(c *api.Cluster, index uint64, now time.Time) error {
 // marked as compromised never gets an overlap. If an old CA lingers for longer than the new
 // overlap, Rotate only shortens that wait.
 func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time) error {
-	switch w, overlap := c.WorkloadCa, time.Duration(r.GetOverlapNs()); {
-	case overlap < 0 || overlap > warden.IdentityOverlapMax:
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "an overlap of %s is out of range", overlap), "give 0 to "+warden.FormatSpan(warden.IdentityOverlapMax))
-	case w == nil:
+	w, overlap := c.WorkloadCa, time.Duration(r.GetOverlapNs())
+	if overlap < 0 || overlap > warden.IdentityOverlapMax {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "an overlap of %s is out of range", overlap),
+			"give 0 to "+warden.FormatSpan(warden.IdentityOverlapMax))
+	}
+	if w == nil {
 		return Create(c, index, now)
-	case len(w.NextCert) > 0 && !r.GetCompromised():
+	}
+	if r.GetCompromised() {
+		return announce(c, r, now)
+	}
+	if len(w.NextCert) > 0 {
 		if !w.Rotation.Compromised {
 			w.Rotation.StepNs, w.Rotation.OverlapNs, w.Rotation.OvertimeNs = now.UnixNano(), r.GetOverlapNs(), 0
 		}
 		return nil
-	case !r.GetCompromised() && overlap < min(time.Duration(w.Rotation.GetOverlapNs()), lingerMax):
+	}
+	oldCALingers := min(time.Duration(w.Rotation.GetOverlapNs()), lingerMax)
+	if overlap < oldCALingers {
 		w.Rotation.OverlapNs = r.GetOverlapNs()
 		return nil
 	}
@@ -73,19 +81,22 @@ func announce(c *api.Cluster, r *api.IdentityRotation, now time.Time) (err error
 	if !r.Compromised && signedForOutsiders(w, w.NextCert) {
 		w.OldCerts = append(w.OldCerts, w.NextCert)
 	}
-	if w.NextCert, w.SealedNextKey, err = newCA(c, now); err != nil {
+	w.NextCert, w.SealedNextKey, err = newCA(c, now)
+	if err != nil {
 		return err
 	}
 	if len(w.TokenKey) > 0 {
-		if w.NextTokenKey, w.SealedNextTokenKey, err = newTokenKey(c); err != nil {
+		w.NextTokenKey, w.SealedNextTokenKey, err = newTokenKey(c)
+		if err != nil {
 			return err
 		}
 	}
 	r = api.Clone(r)
-	if r.Compromised = r.Compromised || w.Rotation.GetCompromised(); r.Compromised {
-		r.OverlapNs = 0
+	r.Compromised = r.Compromised || w.Rotation.GetCompromised()
+	r.Slowed = r.Slowed || w.Rotation.GetSlowed()
+	if r.Compromised {
+		r.OverlapNs, r.Slowed = 0, false
 	}
-	r.Slowed = !r.Compromised && (r.Slowed || w.Rotation.GetSlowed())
 	r.StepNs, w.Rotation = now.UnixNano(), r
 	w.OldCerts = w.OldCerts[max(0, len(w.OldCerts)+2-warden.IdentityBundleMax):]
 	w.OldTokenKeys = w.OldTokenKeys[max(0, len(w.OldTokenKeys)-len(w.OldCerts)):]
@@ -96,7 +107,14 @@ func announce(c *api.Cluster, r *api.IdentityRotation, now time.Time) (err error
 // Exposes reports whether a removed node calls for a new workload CA. A manager knew the CA's key.
 // A compromised worker may have given SVIDs away, and no revocation list exists for them.
 func Exposes(t *api.Tombstone) bool {
-	return t.GetWasManager() || t.GetCompromised() && t.GetHadIdentity()
+	svidsMayBeStolen := t.GetCompromised() && t.GetHadIdentity()
+	return t.GetWasManager() || svidsMayBeStolen
+}
+
+// awaitsRotation reports whether a removed node calls for a new workload CA, and no rotation has
+// answered its removal yet.
+func awaitsRotation(w *api.WorkloadCA, t *api.Tombstone) bool {
+	return t.GetMeta().GetIndex() > w.RemovalsIndex && Exposes(t)
 }
 
 // Due returns the rotation that the removed nodes or the CA's age call for, or nil.
@@ -107,8 +125,10 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 	var slowed *api.IdentityRotation
 	recent := recentUrgent(w, removed, now)
 	for _, t := range removed {
+		if !awaitsRotation(w, t) {
+			continue
+		}
 		switch {
-		case t.GetMeta().GetIndex() <= w.RemovalsIndex || !Exposes(t):
 		case t.Compromised && !mayStartUrgent(t, recent):
 			slowed = &api.IdentityRotation{Reason: "node " + t.Id + " was removed as compromised", OverlapNs: int64(warden.IdentityOverlap), Slowed: true}
 		case t.Compromised:
@@ -119,19 +139,29 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 	}
 	// A slowed rotation waits for the last step of another rotation. It would otherwise inherit
 	// that rotation's urgency, or keep the old CA in the bundle.
+	beforeLastStep := w.Rotation != nil && len(w.NextCert) == 0
 	if r != nil {
 		r.Slowed = slowed != nil
-	} else if len(w.NextCert) > 0 || w.Rotation == nil {
+	} else if !beforeLastStep {
 		r = slowed
 	}
 	bundle := w.Bundle()
-	switch newest, err := x509.ParseCertificate(bundle[len(bundle)-1]); {
-	case err != nil || now.Before(newest.NotBefore) || now.After(newest.NotAfter.Add(-ageOverlap-warden.IdentityTTLMax)):
+	newest, err := x509.ParseCertificate(bundle[len(bundle)-1])
+	if err != nil || !lastsThroughOverlap(newest, now) {
 		return &api.IdentityRotation{Reason: "the CA was not valid yet, or was at the end of its lifetime"}
-	case r == nil && now.After(newest.NotBefore.Add(newest.NotAfter.Sub(newest.NotBefore)/2)):
+	}
+	halfway := newest.NotBefore.Add(newest.NotAfter.Sub(newest.NotBefore) / 2)
+	if r == nil && now.After(halfway) {
 		return &api.IdentityRotation{Reason: "half of the CA's lifetime has passed", OverlapNs: int64(ageOverlap)}
 	}
 	return r
+}
+
+// lastsThroughOverlap reports whether a CA is valid now, and stays valid for ageOverlap and for the
+// lifetime of an SVID after that.
+func lastsThroughOverlap(cert *x509.Certificate, now time.Time) bool {
+	latest := cert.NotAfter.Add(-ageOverlap - warden.IdentityTTLMax)
+	return !now.Before(cert.NotBefore) && !now.After(latest)
 }
 
 // Start starts the rotation r that Due has returned. index is the raft index of the state from
@@ -139,15 +169,21 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 // removal keeps that CA. It ends the overlap, unless r is slowed.
 func Start(c *api.Cluster, r *api.IdentityRotation, removed []*api.Tombstone, index uint64, now time.Time) error {
 	w := c.WorkloadCa
-	keyKnown := slices.ContainsFunc(removed, func(t *api.Tombstone) bool { return t.GetWasManager() && t.GetMeta().GetIndex() > w.RemovalsIndex })
-	if r.Compromised && (len(w.NextCert) == 0 || !w.Rotation.Compromised) {
+	keyKnown := slices.ContainsFunc(removed, func(t *api.Tombstone) bool { return t.GetWasManager() && awaitsRotation(w, t) })
+	hasNextCA := len(w.NextCert) > 0
+	alreadyUrgent := hasNextCA && w.Rotation.GetCompromised()
+	if r.Compromised && !alreadyUrgent {
 		chargeUrgent(w, removed, now)
 	}
 	w.RemovalsIndex = index
-	switch {
-	case keyKnown || !r.Compromised && !r.Slowed || len(w.NextCert) == 0:
+	afterTheft := r.Compromised || r.Slowed
+	keepsNextCA := hasNextCA && afterTheft && !keyKnown
+	if !keepsNextCA {
 		return announce(c, r, now)
-	case w.Rotation.Compromised:
+	}
+	switch {
+	case alreadyUrgent:
+		return nil // The rotation has no overlap to end.
 	case r.Slowed:
 		w.Rotation.Slowed = true
 	default:
@@ -178,7 +214,9 @@ func StepTimes(c *api.Cluster) (earliest, latest time.Time) {
 // late.
 func MayStep(c *api.Cluster, settled, led time.Duration, now time.Time) bool {
 	earliest, latest := StepTimes(c)
-	return !now.Before(earliest) && settled >= reloadTime || !now.Before(latest) && led >= compromisedPatience
+	nodesAreReady := !now.Before(earliest) && settled >= reloadTime
+	patienceHasEnded := !now.Before(latest) && led >= compromisedPatience
+	return nodesAreReady || patienceHasEnded
 }
 
 // Step takes the next step of the rotation that is under way, and returns the action for the audit

@@ -39,7 +39,8 @@ func Open(c *api.Cluster) (*Signer, error) {
 		return s, err
 	}
 	s.TokenKey = string(w.TokenKey)
-	if s.tokens, err = openTokenKey(c); err != nil {
+	s.tokens, err = openTokenKey(c)
+	if err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -134,6 +135,9 @@ func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) (
 func entitled(op string, v Records, nodeID, taskID string) (*api.Task, *api.Zone, error) {
 	task, node := v.Task(taskID), v.Node(nodeID)
 	zone := v.Zone(task.GetSpec().GetZone())
+	// The desired state counts too, because only the node reports that a task has ended.
+	meantToRun := Holds(task) && task.GetDesiredState() == api.TaskState_TASK_RUNNING
+	inNodesZone := zone != nil && zone.GetName() == node.GetZone()
 	switch {
 	case node == nil || task.GetNodeId() != nodeID:
 		return nil, nil, warden.Errorf(warden.CodeForeign, op, "node %s has no such task", nodeID)
@@ -142,8 +146,7 @@ func entitled(op string, v Records, nodeID, taskID string) (*api.Task, *api.Zone
 	// Without HadIdentity, the removal of the node would start no rotation.
 	case !node.GetHadIdentity():
 		return nil, nil, warden.Errorf(warden.CodeDenied, op, "the task was placed before all managers were upgraded: replace it with `wardenctl service update --force`")
-	// The desired state counts too, because only the node reports that a task has ended.
-	case !Holds(task) || task.GetDesiredState() != api.TaskState_TASK_RUNNING || zone == nil || zone.GetName() != node.GetZone():
+	case !meantToRun || !inNodesZone:
 		return nil, nil, warden.Errorf(warden.CodeConflict, op, "the task has ended or must stop")
 	}
 	if err := taskspec.CheckIdentityName(task.GetServiceName()); err != nil {

@@ -55,7 +55,11 @@ func Audiences(zone *api.Zone) []string {
 func AddTokenKeys(c *api.Cluster) (err error) {
 	w := c.WorkloadCa
 	w.Sequence++
-	if w.TokenKey, w.SealedTokenKey, err = newTokenKey(c); err == nil && len(w.NextCert) > 0 {
+	w.TokenKey, w.SealedTokenKey, err = newTokenKey(c)
+	if err != nil {
+		return err
+	}
+	if len(w.NextCert) > 0 {
 		w.NextTokenKey, w.SealedNextTokenKey, err = newTokenKey(c)
 	}
 	return err

@@ -42,8 +42,10 @@ func mayStartUrgent(t *api.Tombstone, recent []*api.Tombstone) bool {
 func chargeUrgent(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) {
 	recent, charged := recentUrgent(w, removed, now), map[string]bool{"": true}
 	for _, t := range removed {
-		if t.GetMeta().GetIndex() > w.RemovalsIndex && Exposes(t) && !charged[t.Maintainer] && mayStartUrgent(t, recent) {
-			recent, charged[t.Maintainer] = append(recent, t), true
+		causesRotation := awaitsRotation(w, t) && mayStartUrgent(t, recent)
+		if causesRotation && !charged[t.Maintainer] {
+			charged[t.Maintainer] = true
+			recent = append(recent, t)
 		}
 	}
 	w.UrgentRemovals = nil

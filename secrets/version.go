@@ -32,10 +32,12 @@ func SealVersion(ks *Keyset, clusterID, secretID string, version uint64, value [
 		return nil, nil, warden.Wrap(op, err)
 	}
 	defer clear(clearKey)
-	if wrappedKey, err = ks.Seal(clearKey, words(purposeKey, clusterID, secretID, version)...); err != nil {
+	wrappedKey, err = ks.Seal(clearKey, words(purposeKey, clusterID, secretID, version)...)
+	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	if ciphertext, err = dataKey.Seal(value, binding(words(purposeValue, clusterID, secretID, version))); err != nil {
+	ciphertext, err = dataKey.Seal(value, binding(words(purposeValue, clusterID, secretID, version)))
+	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
 	return ciphertext, wrappedKey, nil

@@ -91,7 +91,8 @@ func (c *Collector) search(chosen, rest []Share) (key sensitive.Bytes, used []Sh
 		if s.Threshold != first.Threshold || slices.ContainsFunc(chosen, func(h Share) bool { return h.Number == s.Number }) {
 			continue
 		}
-		if key, used, err = c.search(append(chosen, s), rest[i+1:]); used != nil || err != nil {
+		key, used, err = c.search(append(chosen, s), rest[i+1:])
+		if used != nil || err != nil {
 			break
 		}
 	}

@@ -102,7 +102,9 @@ func Parse(text []byte) (Share, error) {
 	scalar := group.Ristretto255.NewScalar()
 	defer scalar.SetUint64(0)
 	value, err := warden.ParseBase36(string(text[start:end]), valueSize, valueWidth)
-	if err != nil || scalar.UnmarshalBinary(value) != nil || s.Number > warden.SharesMax || CheckCounts(warden.SharesMax, s.Threshold) != nil {
+	valueIsScalar := err == nil && scalar.UnmarshalBinary(value) == nil
+	countsInRange := s.Number <= warden.SharesMax && CheckCounts(warden.SharesMax, s.Threshold) == nil
+	if !valueIsScalar || !countsInRange {
 		return refuse("the share's number, threshold or value is out of range")
 	}
 	s.value, s.text, s.digest = sensitive.New(value), sensitive.New(bytes.Clone(text)), hash("digest", text)

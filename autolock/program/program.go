@@ -180,7 +180,8 @@ type capture struct {
 func (c *capture) Write(p []byte) (int, error) {
 	defer clear(p) // p is the copy buffer of os/exec, which nobody else would wipe.
 	n := copy(c.data[c.n:], p)
-	if c.n += n; n < len(p) {
+	c.n += n
+	if n < len(p) {
 		err := warden.Errorf(warden.CodeTooLarge, "", "the program printed more than %d bytes", outputMax)
 		c.abort(err)
 		return n, err

@@ -87,7 +87,8 @@ func (s *signer) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) ([]byt
 	}
 	r := protocol.Request{Action: protocol.Sign, Digest: digest, Hash: opts.HashFunc()}
 	if pss, ok := opts.(*rsa.PSSOptions); ok {
-		if r.PSSSalt = pss.SaltLength; r.PSSSalt <= 0 {
+		r.PSSSalt = pss.SaltLength
+		if r.PSSSalt <= 0 {
 			r.PSSSalt = len(digest)
 		}
 	}

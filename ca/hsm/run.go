@@ -100,7 +100,8 @@ func execute(ctx context.Context, path string, input []byte) (response protocol.
 	output.Close()
 	// A complete response is valid regardless of the exit status.
 	_ = cmd.Wait()
-	if err != nil || response.Code == "" && len(response.Result) == 0 {
+	isEmpty := response.Code == "" && len(response.Result) == 0
+	if err != nil || isEmpty {
 		return protocol.Response{Code: warden.CodeUnavailable, Hint: hintHSM, Cause: program + " ended without an answer (" + cmd.ProcessState.String() + ")"}
 	}
 	return response

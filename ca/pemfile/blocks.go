@@ -167,9 +167,9 @@ func (b *block) decode(body []byte) {
 	}
 	encoded := bytes.Join(bytes.Fields(body), nil)
 	defer clear(encoded)
-	var err error
-	b.damage = ""
-	if b.der, err = base64.StdEncoding.AppendDecode(nil, encoded); err != nil {
+	der, err := base64.StdEncoding.AppendDecode(nil, encoded)
+	b.der, b.damage = der, ""
+	if err != nil {
 		b.damage = "damaged: its text is not valid base64"
 	}
 }

@@ -60,7 +60,8 @@ func legacy(b block) (decrypter, error) {
 	if !ok {
 		return nil, unsupported(b, "cipher")
 	}
-	if iv, err := hex.DecodeString(ivText); err != nil || len(iv) != size || len(b.der) == 0 || len(b.der)%size != 0 {
+	iv, err := hex.DecodeString(ivText)
+	if err != nil || !fitsCBC(iv, b.der, size) {
 		return nil, damaged(b)
 	}
 	return func(passphrase []byte) ([]byte, error) {
@@ -93,7 +94,7 @@ func pbes2(b block) (decrypter, error) {
 	}
 	cipher := ciphers[i]
 	var iv []byte
-	if !parameters(scheme.Cipher, &iv) || len(iv) != cipher.IVSize() || len(info.Data) == 0 || len(info.Data)%len(iv) != 0 {
+	if !parameters(scheme.Cipher, &iv) || !fitsCBC(iv, info.Data, cipher.IVSize()) {
 		return nil, damaged(b)
 	}
 	derive, err := kdf(b, scheme.KDF, cipher.KeySize())
@@ -108,6 +109,12 @@ func pbes2(b block) (decrypter, error) {
 		defer clear(key)
 		return cipher.Decrypt(key, iv, info.Data)
 	}, nil
+}
+
+// fitsCBC reports whether iv is one block of a cipher, and ciphertext is one or more whole blocks.
+func fitsCBC(iv, ciphertext []byte, blockBytes int) bool {
+	wholeBlocks := len(ciphertext) > 0 && len(ciphertext)%blockBytes == 0
+	return len(iv) == blockBytes && wholeBlocks
 }
 
 // kdf checks the parameters of a KDF, and returns the function that derives a key of size bytes.
@@ -139,10 +146,16 @@ func kdf(b block, id pkix.AlgorithmIdentifier, size int) (func(passphrase []byte
 			Salt    []byte
 			N, R, P int
 		}
-		if !parameters(id, &p) || p.N < 2 || p.N&(p.N-1) != 0 || p.R < 1 || p.P < 1 {
+		if !parameters(id, &p) {
 			return nil, damaged(b)
 		}
-		if max(p.N, p.P) > scryptBytesMax/128/p.R || p.P > scryptWorkMax/p.N/p.R {
+		costIsPowerOfTwo := p.N >= 2 && p.N&(p.N-1) == 0
+		if !costIsPowerOfTwo || p.R < 1 || p.P < 1 {
+			return nil, damaged(b)
+		}
+		tooMuchMemory := max(p.N, p.P) > scryptBytesMax/128/p.R
+		tooMuchWork := p.P > scryptWorkMax/p.N/p.R
+		if tooMuchMemory || tooMuchWork {
 			return nil, fail(warden.CodeTooLarge, hintCost, "%s is too costly to decrypt: it asks for scrypt with N=%d, r=%d, p=%d", b, p.N, p.R, p.P)
 		}
 		return func(passphrase []byte) ([]byte, error) { return scrypt.Key(passphrase, p.Salt, p.N, p.R, p.P, size) }, nil

@@ -45,10 +45,12 @@ func parse(s string) (name [][]attribute, err error) {
 			return nil, fmt.Errorf("%q is not TYPE=VALUE", warden.Clip(s))
 		}
 		var a attribute
-		if a.oid, err = parseType(strings.TrimSpace(label)); err != nil {
+		a.oid, err = parseType(strings.TrimSpace(label))
+		if err != nil {
 			return nil, err
 		}
-		if a.value, end, s, err = parseValue(strings.TrimLeft(rest, " "), between); err != nil {
+		a.value, end, s, err = parseValue(strings.TrimLeft(rest, " "), between)
+		if err != nil {
 			return nil, err
 		}
 		name[len(name)-1] = append(name[len(name)-1], a)

@@ -45,7 +45,8 @@ func (k *Keeper) Identify(req *api.IdentifyRequest, now time.Time) (*api.Identif
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.documents = documents; !bytes.Equal(bundle, k.bundle) {
+	k.documents = documents
+	if !bytes.Equal(bundle, k.bundle) {
 		k.bundle = bundle
 	}
 	for _, answer := range req.Svids {
@@ -70,19 +71,24 @@ func (k *Keeper) Identify(req *api.IdentifyRequest, now time.Time) (*api.Identif
 
 // checkRequest checks the bounds of a request, and returns its bundle in PEM.
 func checkRequest(req *api.IdentifyRequest) (bundle []byte, err error) {
-	if ttl := time.Duration(req.GetTtlNs()); len(req.GetBundle()) > warden.IdentityBundleMax || len(req.GetSvids()) > warden.IdentityBatchMax || ttl <= 0 || ttl > warden.IdentityTTLMax {
+	ttl := time.Duration(req.GetTtlNs())
+	ttlInRange := 0 < ttl && ttl <= warden.IdentityTTLMax
+	tooMany := len(req.GetBundle()) > warden.IdentityBundleMax || len(req.GetSvids()) > warden.IdentityBatchMax
+	if tooMany || !ttlInRange {
 		return nil, warden.Errorf(warden.CodeInvalid, "", "the number of CAs, the number of SVIDs or the lifetime is out of range")
 	}
-	signs := false
+	hasSigner := false
 	for _, der := range req.Bundle {
 		cert, err := parseCert(der)
 		if err != nil {
 			return nil, err
 		}
-		signs = signs || cert.IsCA && bytes.Equal(cert.SubjectKeyId, req.SignerKeyId)
+		if cert.IsCA && bytes.Equal(cert.SubjectKeyId, req.SignerKeyId) {
+			hasSigner = true
+		}
 		bundle = append(bundle, certPEM(der)...)
 	}
-	if !signs {
+	if !hasSigner {
 		return nil, warden.Errorf(warden.CodeInvalid, "", "the CA that signs is not in the trust bundle")
 	}
 	return bundle, nil

@@ -31,10 +31,20 @@ func newSVID(cert *x509.Certificate, key sensitive.Bytes) *svid {
 // due at once if the signing CA or the lifetime has changed, or if the SVID is not valid yet.
 func (s *svid) due(req *api.IdentifyRequest) time.Time {
 	now, ttl := time.Unix(0, req.TimeNs), time.Duration(req.TtlNs)
-	if s == nil || !bytes.Equal(s.issuer, req.SignerKeyId) || s.expires.Sub(s.issued) != ttl || s.issued.Sub(now) > warden.LeafBackdate {
+	if s == nil {
+		return now
+	}
+	lifetimeChanged := s.expires.Sub(s.issued) != ttl
+	notValidYet := s.issued.Sub(now) > warden.LeafBackdate
+	if !s.fromSigningCA(req) || lifetimeChanged || notValidYet {
 		return now
 	}
 	return s.issued.Add(ttl/3 - ttl/100)
+}
+
+// fromSigningCA reports whether s is from the CA that the request names as the one that signs.
+func (s *svid) fromSigningCA(req *api.IdentifyRequest) bool {
+	return bytes.Equal(s.issuer, req.SignerKeyId)
 }
 
 // pendingKey is a key whose SVID has not arrived yet.
@@ -73,10 +83,11 @@ func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now ti
 	due, soon := t.svid.due(req), time.Unix(0, req.TimeNs+req.TtlNs/30)
 	if !t.wanted || due.After(soon) {
 		t.dropPending()
-		if t.trouble = nil; t.wanted {
+		t.trouble = nil
+		if t.wanted {
 			reply.DueNs = earlier(reply.DueNs, due)
 		}
-		reply.Settled = reply.Settled && (t.svid == nil || bytes.Equal(t.svid.issuer, req.SignerKeyId) && !t.awaited())
+		reply.Settled = reply.Settled && t.settled(req)
 		return nil
 	}
 	reply.Settled = false
@@ -90,12 +101,22 @@ func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now ti
 	}
 	// A key is sent again until its answer arrives, because a session can end at any moment.
 	if t.pending == nil {
-		if t.pending, err = newKey(); err != nil {
+		t.pending, err = newKey()
+		if err != nil {
 			return warden.Recode(warden.CodeInternal, "creating a key", err)
 		}
 	}
 	reply.Keys = append(reply.Keys, &api.TaskKey{TaskId: t.id, PublicKey: t.pending.public})
 	return nil
+}
+
+// settled reports whether the node may confirm a rotation's step, as far as this task is concerned.
+// No new SVID is due for the task. The caller holds Keeper.mu.
+func (t *Task) settled(req *api.IdentifyRequest) bool {
+	if t.svid == nil {
+		return true
+	}
+	return t.svid.fromSigningCA(req) && !t.awaited()
 }
 
 // checkClock returns CodeClock if this node's clock and the leader's clock differ too much for a
@@ -110,12 +131,16 @@ func checkClock(req *api.IdentifyRequest, now time.Time, has *svid) error {
 	if skew.Abs() <= warden.LeafBackdate {
 		return nil
 	}
-	if has != nil && skew.Abs() <= third && (skew > 0 || has.expires.Sub(leader) < third || !bytes.Equal(has.issuer, req.SignerKeyId)) {
-		return nil
+	isAhead := skew > 0
+	if has != nil && skew.Abs() <= third {
+		mustRenew := has.expires.Sub(leader) < third || !has.fromSigningCA(req)
+		if isAhead || mustRenew {
+			return nil
+		}
 	}
 	// The text has no exact skew, because each change of a task's status goes into the log.
 	side := "behind"
-	if skew > 0 {
+	if isAhead {
 		side = "ahead of"
 	}
 	return warden.Errorf(warden.CodeClock, "", "the node's clock is more than %s %s the leader's clock: correct the wrong clock", warden.FormatSpan(warden.LeafBackdate), side)
@@ -133,7 +158,8 @@ func (t *Task) install(answer *api.TaskSVID, now time.Time) {
 	case err == nil && !t.pending.matches(cert):
 		err = warden.Errorf(warden.CodeInvalid, "", "the manager sent a certificate for another key")
 	}
-	if t.trouble = err; err != nil {
+	t.trouble = err
+	if err != nil {
 		t.dropPending()
 		t.retry = now.Add(refusalPause)
 		return

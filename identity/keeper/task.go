@@ -68,7 +68,8 @@ func (t *Task) Drop() {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
 	delete(t.k.tasks, t.id)
-	if t.dropPending(); t.svid != nil {
+	t.dropPending()
+	if t.svid != nil {
 		t.svid.key.Wipe()
 	}
 	t.svid, t.tokens.set, t.given.tokens = nil, nil, nil
@@ -99,7 +100,8 @@ func (t *Task) Resume(has executor.IdentityFiles) error {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
 	t.tokens.set = cmp.Or(t.tokens.set, tokens)
-	if t.given = (files{svid: newSVID(cert, sensitive.Bytes{})}); t.svid == nil {
+	t.given = files{svid: newSVID(cert, sensitive.Bytes{})}
+	if t.svid == nil {
 		t.svid = newSVID(cert, has.Key.Clone())
 	}
 	t.wake()
@@ -194,9 +196,12 @@ func (t *Task) Loading() (loaded func()) {
 // for an SVID that is on its way, because the bundle may lack the CA of the present SVID. In the
 // same way, a new key set waits for tokens that are on their way.
 func (t *Task) deliverable() bool {
-	has := t.given
-	return t.svid != nil && t.k.bundle != nil && t.pending == nil && !t.tokens.asked &&
-		(t.again || has.svid != t.svid || !bytes.Equal(has.bundle, t.k.bundle) || has.tokens != t.tokens.set || has.documents != t.k.documents)
+	complete := t.svid != nil && t.k.bundle != nil
+	awaitsAnswer := t.pending != nil || t.tokens.asked
+	if !complete || awaitsAnswer {
+		return false
+	}
+	return t.again || !t.given.equal(t.newest())
 }
 
 // awaited reports whether the node must deliver files to the task before the node is settled. A
@@ -204,7 +209,11 @@ func (t *Task) deliverable() bool {
 func (t *Task) awaited() bool {
 	givenUp := !t.failing.IsZero() && time.Since(t.failing) > deliveryPatience
 	loading := !t.unloaded.IsZero() && time.Since(t.unloaded) <= deliveryPatience
-	return loading || ((t.adopted || t.given.svid != nil) && t.deliverable() && !givenUp)
+	if loading {
+		return true
+	}
+	hasFirstFiles := t.adopted || t.given.svid != nil
+	return hasFirstFiles && t.deliverable() && !givenUp
 }
 
 // wake signals news if there is any. The caller holds Keeper.mu.
@@ -214,6 +223,12 @@ func (t *Task) wake() {
 	}
 	t.told = t.problem()
 	chans.Notify(t.news)
+}
+
+// equal reports whether f and g are the same version. An SVID and a set of tokens never change, so
+// their addresses identify them.
+func (f files) equal(g files) bool {
+	return f.svid == g.svid && bytes.Equal(f.bundle, g.bundle) && f.tokens == g.tokens && f.documents == g.documents
 }
 
 func (f files) contents() executor.IdentityFiles {

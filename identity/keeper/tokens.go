@@ -87,13 +87,17 @@ func (s *tokenSet) without(audience string) *tokenSet {
 // empty.
 func (s *tokenSet) due(req *api.IdentifyRequest, allowed []string, ttl time.Duration) time.Time {
 	now := time.Unix(0, req.TimeNs)
-	if !s.covers(allowed) || s.keyID != req.TokenKeyId || s.claims.Issuer != req.Issuer || s.claims.Lifetime() != ttl {
+	if !s.covers(allowed) {
 		return now
 	}
-	if issued := time.Unix(s.claims.IssuedAt, 0); issued.Sub(now) <= warden.LeafBackdate {
-		return issued.Add(ttl/3 - ttl/100)
+	issued := time.Unix(s.claims.IssuedAt, 0)
+	signerChanged := s.keyID != req.TokenKeyId || s.claims.Issuer != req.Issuer
+	lifetimeChanged := s.claims.Lifetime() != ttl
+	notValidYet := issued.Sub(now) > warden.LeafBackdate
+	if signerChanged || lifetimeChanged || notValidYet {
+		return now
 	}
-	return now
+	return issued.Add(ttl/3 - ttl/100)
 }
 
 // tokens is the part of a Task that deals with tokens.
@@ -117,7 +121,8 @@ func (t *Task) WantTokens(audiences []string) {
 // because other hosts verify the tokens. The caller holds Keeper.mu.
 func (t *Task) reviewTokens(req *api.IdentifyRequest, reply *api.IdentifyReply, now time.Time) {
 	k := &t.tokens
-	if k.asked = false; !t.wanted {
+	k.asked = false
+	if !t.wanted {
 		return
 	}
 	allowed := k.restrict(req.Audiences)
@@ -168,7 +173,8 @@ func (k *tokens) install(answer *api.TaskTokens, now time.Time) {
 	if err == nil && set.keyID == "" {
 		err = warden.Errorf(warden.CodeDenied, "", "the manager refused: %s", answer.Refusal)
 	}
-	if k.refusal = err; err != nil {
+	k.refusal = err
+	if err != nil {
 		k.retry = now.Add(refusalPause)
 		return
 	}

@@ -27,7 +27,7 @@ func parseCredentials(files []byte) (*credentials, error) {
 	tokens, key, _ := bytes.Cut(rest, separator)
 	c := &credentials{chain: joinBlocks(svid), bundle: joinBlocks(bundle), replaced: make(chan struct{})}
 	chain, err := x509.ParseCertificates(c.chain)
-	if err != nil || len(chain) == 0 || len(chain[0].URIs) != 1 || chain[0].URIs[0].Scheme != "spiffe" {
+	if err != nil || len(chain) == 0 || !hasOneSPIFFEID(chain[0]) {
 		return nil, errors.New("the SVID is not a certificate with one SPIFFE ID")
 	}
 	if len(c.bundle) == 0 {
@@ -43,6 +43,10 @@ func parseCredentials(files []byte) (*credentials, error) {
 	id := chain[0].URIs[0]
 	c.id, c.domain, c.key = id.String(), "spiffe://"+id.Host, sensitive.New(block.Bytes)
 	return c, nil
+}
+
+func hasOneSPIFFEID(cert *x509.Certificate) bool {
+	return len(cert.URIs) == 1 && cert.URIs[0].Scheme == "spiffe"
 }
 
 // joinBlocks returns the contents of all PEM blocks, one after the other.

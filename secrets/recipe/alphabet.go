@@ -52,7 +52,7 @@ func ParseAlphabet(text string) (string, error) {
 	}
 	var all []byte
 	for len(set) > 0 {
-		if len(set) < 3 || set[1] != '-' || classOf(set[0]) == "" || classOf(set[2]) == "" {
+		if !startsWithRange(set) {
 			all, set = append(all, set[0]), set[1:]
 			continue
 		}
@@ -67,6 +67,14 @@ func ParseAlphabet(text string) (string, error) {
 	slices.Sort(all)
 	alphabet := string(slices.Compact(all))
 	return alphabet, checkAlphabet(alphabet)
+}
+
+// startsWithRange reports whether a set begins with a hyphen between two letters or digits.
+func startsWithRange(set string) bool {
+	if len(set) < 3 || set[1] != '-' {
+		return false
+	}
+	return classOf(set[0]) != "" && classOf(set[2]) != ""
 }
 
 // FormatAlphabet returns a text from which ParseAlphabet makes the alphabet.

@@ -48,7 +48,8 @@ func ParseURI(uri string) (attributes map[string]string, redacted string, err er
 			if _, twice := attributes[name]; twice {
 				return nil, "", InvalidURI("the URI has %s twice", name)
 			}
-			if attributes[name], err = decode(name, raw); err != nil {
+			attributes[name], err = decode(name, raw)
+			if err != nil {
 				return nil, "", err
 			}
 			if name != "pin-value" {
@@ -69,6 +70,7 @@ func decode(name, raw string) (string, error) {
 	case err != nil:
 		return "", InvalidURI("%s in the URI has a %% without two hexadecimal digits", name)
 	case name == "pin-value":
+		return value, nil // A PIN may contain any character.
 	case strings.Contains(raw, "=") || strings.Contains(strings.ToLower(value), "pin-value"):
 		return "", InvalidURI("a semicolon is missing after %s in the URI", name)
 	case name == "id":

@@ -39,14 +39,19 @@ func OldKey(c *guard.Charter, sealedTo func(*api.ValueLine) string) (warnings []
 	current := guard.KeyID(c.Rules().GetKey())
 	var newest, older []string
 	for _, v := range slices.Backward(c.Values()) { // A secret's newest version comes first.
-		if v.Config || len(newest) > 0 && newest[len(newest)-1] == v.Name {
+		alreadyNamed := len(newest) > 0 && newest[len(newest)-1] == v.Name
+		if v.Config || alreadyNamed {
 			continue
 		}
-		switch id := sealedTo(v); {
-		case id == "" || id == current:
-		case v == c.Value(false, v.Name, 0):
+		id := sealedTo(v)
+		sealedToReplacedKey := id != "" && id != current
+		if !sealedToReplacedKey {
+			continue
+		}
+		isNewest := v == c.Value(false, v.Name, 0)
+		if isNewest {
 			newest = append(newest, v.Name)
-		default:
+		} else {
 			older = append(older, fmt.Sprintf("%s@%d", v.Name, v.Version))
 		}
 	}

@@ -63,7 +63,8 @@ func (f *Flags) Check() error {
 	if !f.set.Changed("shares") {
 		f.count = len(f.to)
 	}
-	if !f.set.Changed("threshold") || !f.set.Changed("shares") && len(f.to) == 0 {
+	hasCount := f.set.Changed("shares") || len(f.to) > 0
+	if !hasCount || !f.set.Changed("threshold") {
 		return refuse(example, "splitting a key needs both --shares and --threshold")
 	}
 	if err := shares.CheckCounts(f.count, f.threshold); err != nil {

@@ -46,10 +46,14 @@ func (in Input) Key(ctx context.Context, kind Kind, keyID string) (sensitive.Byt
 		texts, err := in.read(ctx, what)
 		defer pasted.Wipe(texts)
 		// After the first answer, one holder's mistake must not discard the shares of the others.
-		if code := warden.CodeOf(err); err != nil && (first || code == warden.CodeUnavailable || code == warden.CodeInternal) {
+		code := warden.CodeOf(err)
+		terminalFailed := code == warden.CodeUnavailable || code == warden.CodeInternal
+		if err != nil && (first || terminalFailed) {
 			return sensitive.Bytes{}, err
 		}
-		if first && !slices.ContainsFunc(texts, shares.Is) && (len(texts) == 1 || kind.Purpose != shares.Unlock) {
+		hasShare := slices.ContainsFunc(texts, shares.Is)
+		mustChooseKey := kind.Purpose == shares.Unlock && len(texts) != 1
+		if first && !hasShare && !mustChooseKey {
 			return sensitive.New(bytes.Join(texts, []byte("\n"))), nil
 		}
 		for _, text := range texts {
@@ -61,7 +65,8 @@ func (in Input) Key(ctx context.Context, kind Kind, keyID string) (sensitive.Byt
 				continue
 			}
 			var done *shares.Combined
-			if done, err = collector.Add(text); done != nil {
+			done, err = collector.Add(text)
+			if done != nil {
 				for _, number := range done.Forged {
 					fmt.Fprintf(in.Stderr, "A share with the number %d is forged, and was left out.\n", number)
 				}
@@ -129,7 +134,8 @@ func (in Input) Read(ctx context.Context, kind Kind) ([][]byte, error) {
 func (in Input) read(ctx context.Context, what string) (texts [][]byte, err error) {
 	for _, path := range in.files() {
 		found, err := in.readOne(ctx, what, path)
-		if texts = append(texts, found...); len(texts) > textsMax {
+		texts = append(texts, found...)
+		if len(texts) > textsMax {
 			err = warden.Errorf(warden.CodeTooLarge, "reading the "+what, "the input has more than %d keys and shares", textsMax)
 		}
 		if err != nil {

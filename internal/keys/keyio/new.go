@@ -68,7 +68,8 @@ func (f *Flags) New(kind Kind) (_ *NewKey, err error) {
 		return k, err
 	}
 	var all []shares.Share
-	if k.Text, all, k.Record, err = shares.Split(kind.Kind, f.count, f.threshold); err != nil {
+	k.Text, all, k.Record, err = shares.Split(kind.Kind, f.count, f.threshold)
+	if err != nil {
 		return nil, err
 	}
 	k.ID = k.Record.KeyId
