@@ -33,7 +33,7 @@ func TestConfigs(t *testing.T) {
 	w.ok(put(w.s.View().Service(w.web.Id), serve))
 	w.ok(put(w.s.View().Config(app.Id), func(c *api.Secret) { c.CurrentVersion = 2 }), store.Put(content(app, 2, []byte("x")), 0))
 	if st := w.s.View().Service(w.web.Id).GetUpdateStatus().GetState(); st != api.UpdateState_UPDATE_UPDATING {
-		t.Errorf("after a new version its followers are %v", st)
+		t.Errorf("after a new version the services that use the current version are %v", st)
 	}
 	again, err := state.Read(bytes.NewReader(w.snapshot()))
 	if err != nil {

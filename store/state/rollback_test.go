@@ -62,7 +62,7 @@ func TestRollBack(t *testing.T) {
 // If that version was removed, the rollback must fail and say why.
 func TestRollBackOfARotation(t *testing.T) {
 	w := newWorld(t)
-	s := storetest.Service("follower", "default", follows(w.open))
+	s := storetest.Service("user", "default", follows(w.open))
 	w.ok(store.Put(s, 0))
 	service := func() *api.Service { return w.s.View().Service(s.Id) }
 	w.ok(storetest.Advance(service(), completed))

@@ -342,19 +342,19 @@ func TestRules(t *testing.T) {
 		{"secret: back to an older version", warden.CodeInvalid, func(w *world) ops {
 			return ops{put(w.s.View().Secret(w.open.Id), func(s *api.Secret) { s.CurrentVersion = 1 })}
 		}},
-		{"secret: rotated to what a follower can't hold", warden.CodeTooLarge, func(w *world) ops {
+		{"secret: rotated to what a service that follows it can't hold", warden.CodeTooLarge, func(w *world) ops {
 			w.fill(8)
 			v := storetest.SecretVersion(w.open, 3)
 			v.SizeBytes = warden.TaskSecretsMax - 8*warden.SecretBytesMax + 1
 			return rotation(w, w.open, v)
 		}},
-		{"secret: rotated to all that a follower can hold", "", func(w *world) ops {
+		{"secret: rotated to all that a service that follows it can hold", "", func(w *world) ops {
 			w.fill(8)
 			v := storetest.SecretVersion(w.open, 3)
 			v.SizeBytes = warden.TaskSecretsMax - 8*warden.SecretBytesMax
 			return rotation(w, w.open, v)
 		}},
-		{"secret: rotated after its zones left a follower out", warden.CodeWrongZone, func(w *world) ops {
+		{"secret: rotated after its zones left out a service that follows it", warden.CodeWrongZone, func(w *world) ops {
 			w.ok(service(func(s *api.Service) { s.Spec.Task.Secrets = []*api.SecretReference{follows(w.open)} })...)
 			w.ok(put(w.s.View().Secret(w.open.Id), func(s *api.Secret) { s.Zones = []string{"pci"} }))
 			return rotation(w, w.open, storetest.SecretVersion(w.open, 3))
@@ -405,7 +405,7 @@ func TestRules(t *testing.T) {
 			w.ok(storetest.Report(w.running, api.TaskState_TASK_COMPLETE))
 			return ops{remove(w.s.View().Service(w.web.Id)), remove(w.s.View().Task(w.webTask.Id)), remove(w.s.View().SecretVersion(w.open.Id, 1))}
 		}},
-		{"secret version: older than a follower's", "", func(w *world) ops {
+		{"secret version: older than the one that a service follows", "", func(w *world) ops {
 			w.ok(service(func(s *api.Service) { s.Spec.Task.Secrets = []*api.SecretReference{follows(w.open)} })...)
 			w.rotate(w.open, storetest.SecretVersion(w.open, 3))
 			return ops{remove(w.s.View().SecretVersion(w.open.Id, 2))}

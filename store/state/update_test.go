@@ -68,16 +68,16 @@ func TestUpdateStatus(t *testing.T) {
 // not prevent the removal of those versions.
 func TestRotationIsAnUpdate(t *testing.T) {
 	w := newWorld(t)
-	follower := storetest.Service("follower", "default", storetest.Reference(w.open), follows(w.open))
-	follower.Spec.Task.Secrets[1].Target = "other"
-	w.ok(store.Put(follower, 0))
-	for _, s := range []*api.Service{follower, w.web} {
+	user := storetest.Service("user", "default", storetest.Reference(w.open), follows(w.open))
+	user.Spec.Task.Secrets[1].Target = "other"
+	w.ok(store.Put(user, 0))
+	for _, s := range []*api.Service{user, w.web} {
 		w.ok(storetest.Advance(w.s.View().Service(s.Id), completed))
 	}
 	w.rotate(w.open, storetest.SecretVersion(w.open, 3))
-	s := w.s.View().Service(follower.Id)
+	s := w.s.View().Service(user.Id)
 	if s.UpdateStatus.State != updating || s.Meta.Version != 1 || !slices.Equal(s.Previous.GetSecretVersions(), []uint64{1, 2}) || s.Previous.SpecVersion != 1 {
-		t.Errorf("the follower: %v, previous %v", s.UpdateStatus, s.Previous)
+		t.Errorf("the service that uses the current version: %v, previous %v", s.UpdateStatus, s.Previous)
 	}
 	if s := w.s.View().Service(w.web.Id); s.UpdateStatus.State != completed || s.Previous != nil {
 		t.Errorf("what pins a version: %v, previous %v", s.UpdateStatus, s.Previous)
