@@ -169,7 +169,8 @@ func assignAddress(x *tx, h *holder) (string, error) {
 			most = b
 		}
 	}
-	if most == nil || !h.fixed && free(most)*4 <= most.usable() {
+	runsLow := most != nil && free(most)*4 <= most.usable()
+	if most == nil || (runsLow && !h.fixed) {
 		if b, err := addPoolBlock(x, h); err == nil {
 			most = b
 		} else if most == nil || free(most) == 0 {
@@ -181,7 +182,8 @@ func assignAddress(x *tx, h *holder) (string, error) {
 	}
 	at := most.first + most.record.GetNext()
 	for !most.contains(at) || !netrule.Gives(at) || h.taken[at] {
-		if at++; !most.contains(at) {
+		at++
+		if !most.contains(at) {
 			at = most.first
 		}
 	}
@@ -203,7 +205,8 @@ func addPoolBlock(x *tx, h *holder) (*block, error) {
 	if !x.usedUp {
 		first, ok = x.gap(x.txn, within, size)
 	}
-	if x.usedUp = !ok; x.usedUp {
+	if !ok {
+		x.usedUp = true
 		return nil, warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the address pools of the cluster are used up"),
 			"add another: `wardenctl swarm update --addr-pool-add PREFIX`")
 	}

@@ -278,10 +278,17 @@ func (x *tx) delete(d *api.Delete) error {
 // unknown reports whether the kind is newer than the apply version in force. Older managers refuse
 // such a kind, and all managers must give the same result.
 func (x *tx) unknown(kind api.Kind) bool {
-	return kind > api.Kind_KIND_EXPOSURE && x.version() < warden.NetworksVersion ||
-		kind > api.Kind_KIND_ADDRESS_BLOCK && x.version() < warden.ContainersVersion ||
-		kind > api.Kind_KIND_VOLUME && x.version() < warden.OperatorsVersion ||
-		kind > api.Kind_KIND_OPERATOR && x.version() < warden.GuardVersion
+	switch {
+	case kind > api.Kind_KIND_OPERATOR:
+		return x.version() < warden.GuardVersion
+	case kind > api.Kind_KIND_VOLUME:
+		return x.version() < warden.OperatorsVersion
+	case kind > api.Kind_KIND_ADDRESS_BLOCK:
+		return x.version() < warden.ContainersVersion
+	case kind > api.Kind_KIND_EXPOSURE:
+		return x.version() < warden.NetworksVersion
+	}
+	return false
 }
 
 // find returns the record, or nil.
@@ -324,7 +331,9 @@ func (x *tx) store(kind api.Kind, old, next Record) uint64 {
 		version, created = old.GetMeta().GetVersion()+1, old.GetMeta().GetCreatedNs()
 	}
 	// Records are immutable, so the many tasks of one command can share their metadata.
-	if m := x.meta; kind != api.Kind_KIND_TASK || m == nil || m.Version != version || m.CreatedNs != created || m.UpdatedNs != x.now {
+	last := x.meta
+	sameMeta := last != nil && last.Version == version && last.CreatedNs == created && last.UpdatedNs == x.now
+	if kind != api.Kind_KIND_TASK || !sameMeta {
 		x.meta = &api.Meta{Version: version, Index: x.index, CreatedNs: created, UpdatedNs: x.now}
 	}
 	setMeta(next, x.meta)

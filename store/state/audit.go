@@ -87,7 +87,8 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 		default:
 			// A change through mark gets no record. Examples are the end of Volume.Fresh and a
 			// change of Service.Counts.
-			if k.Kind != api.Kind_KIND_VOLUME && k.Kind != api.Kind_KIND_SERVICE || !x.quiet[k] {
+			hasBookkeeping := k.Kind == api.Kind_KIND_VOLUME || k.Kind == api.Kind_KIND_SERVICE
+			if !hasBookkeeping || !x.quiet[k] {
 				keys = append(keys, k)
 			}
 		}
@@ -145,7 +146,8 @@ func (x *tx) formerName(old, next Record) string {
 // removedTask returns the task whose removal is all that a command with an action asks for, or nil.
 func (x *tx) removedTask() *api.Task {
 	ops := x.cmd.GetOperations()
-	if x.version() < warden.RunVersion || x.cmd.GetAction() == "" || len(ops) != 1 || ops[0].GetDelete().GetKind() != api.Kind_KIND_TASK {
+	removesOneTask := len(ops) == 1 && ops[0].GetDelete().GetKind() == api.Kind_KIND_TASK
+	if x.version() < warden.RunVersion || x.cmd.GetAction() == "" || !removesOneTask {
 		return nil
 	}
 	return as[*api.Task](x.before(Key{api.Kind_KIND_TASK, ops[0].GetDelete().GetId()}))
@@ -268,8 +270,13 @@ func (x *tx) roundAction(o *api.Operation) string {
 func (x *tx) askedActions(asked map[Key]string) {
 	for _, o := range x.cmd.GetOperations() {
 		k, action := x.target(o)
-		if was := asked[k]; was == "" || was == reports || was == advances && action != reports {
+		switch asked[k] {
+		case "", reports:
 			asked[k] = action
+		case advances:
+			if action != reports {
+				asked[k] = action
+			}
 		}
 	}
 }
@@ -337,7 +344,8 @@ func (x *tx) refusalRecords(cause error) []*api.AuditRecord {
 	met, atBound := errors.AsType[boundError](cause)
 	// Warden repeats its own commands every few seconds, and would fill the log.
 	atBound = atBound && version >= warden.AuditDetailsVersion && x.cmd.GetActor().GetKind() != policy.KindSystem
-	if !slices.Contains(deniedCodes, code) && !atBound || version < warden.AuditVersion {
+	getsRecord := slices.Contains(deniedCodes, code) || atBound
+	if version < warden.AuditVersion || !getsRecord {
 		return nil
 	}
 	r := x.newRecord(x.cmd.GetActor(), x.cmd.GetAction())

@@ -46,9 +46,11 @@ func checkCluster(c *api.Cluster) error {
 func checkAutoUnlock(old, next *api.Cluster) error {
 	switch {
 	case next.GetApplyVersion() < warden.AutoUnlockVersion:
+		return nil
 	case next.GetAutoUnlock() && !next.GetAutolock():
 		return invalid("automatic unlock needs autolock")
 	case old == nil || old.GetAutoUnlock() == next.GetAutoUnlock():
+		return nil
 	case next.GetLockGeneration() == old.GetLockGeneration():
 		return invalid("allowing or forbidding automatic unlock needs a new lock generation")
 	case old.GetAutoUnlock() && next.GetAutolock() && next.GetDekGeneration() == old.GetDekGeneration():
@@ -69,7 +71,8 @@ func checkBackupRecipients(c *api.Cluster) error {
 	}
 	for i, r := range all {
 		same := func(other *api.BackupRecipient) bool {
-			return other.GetId() == r.GetId() || r.GetName() != "" && other.GetName() == r.GetName()
+			sameName := r.GetName() != "" && other.GetName() == r.GetName()
+			return other.GetId() == r.GetId() || sameName
 		}
 		switch {
 		case r.GetKey() == "" || len(r.GetKey()) > warden.BackupRecipientBytes || r.GetId() != api.BackupKeyID(r.GetKey()):
@@ -99,7 +102,9 @@ func checkRoot(old, next *api.Cluster) error {
 				return err
 			}
 		}
-		if bytes.Equal(o.GetCert(), next.GetRootCert()) || o.GetLeftNs() == 0 && !rotation.UnderWay() {
+		isCurrent := bytes.Equal(o.GetCert(), next.GetRootCert())
+		outlivesRotation := o.GetLeftNs() == 0 && !rotation.UnderWay()
+		if isCurrent || outlivesRotation {
 			return invalid("an old root is trusted only until its rotation ends")
 		}
 		for _, was := range old.GetOldRoots() {
@@ -111,11 +116,21 @@ func checkRoot(old, next *api.Cluster) error {
 	if bytes.Equal(old.GetRootCert(), next.GetRootCert()) {
 		return nil
 	}
-	if len(roots) == 0 || !bytes.Equal(roots[len(roots)-1].GetCert(), old.GetRootCert()) || roots[len(roots)-1].GetLeftNs() != 0 ||
-		next.GetIssuingGeneration() == old.GetIssuingGeneration() || rotation.GetGeneration() != next.GetIssuingGeneration() {
+	hasNewIssuer := next.GetIssuingGeneration() != old.GetIssuingGeneration()
+	rotatesToIssuer := rotation.GetGeneration() == next.GetIssuingGeneration()
+	if !trustsLast(roots, old.GetRootCert()) || !hasNewIssuer || !rotatesToIssuer {
 		return invalid("the root certificate changes only by a rotation, with a new issuing CA")
 	}
 	return nil
+}
+
+// trustsLast reports whether cert is the last of the old roots, and is still trusted.
+func trustsLast(roots []*api.OldRoot, cert []byte) bool {
+	if len(roots) == 0 {
+		return false
+	}
+	last := roots[len(roots)-1]
+	return bytes.Equal(last.GetCert(), cert) && last.GetLeftNs() == 0
 }
 
 // checkAPICA bounds the API CA in the cluster's record.
@@ -123,6 +138,7 @@ func checkAPICA(next *api.Cluster) error {
 	cert, key := len(next.GetApiCaCert()), len(next.GetSealedApiCaKey())
 	switch {
 	case next.GetApplyVersion() < warden.DockerTLSVersion:
+		return nil
 	case cert > warden.CertBytesMax || key > sealedKeyMax:
 		return invalid("the API CA is too long")
 	case (cert == 0) != (key == 0):

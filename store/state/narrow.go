@@ -180,7 +180,8 @@ func (l lens) lookup(i *index, key string) any {
 func (l lens) scan(q query) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		for record := range l.db.scan(q) {
-			if record = l.sight.pass(l.db, record); record != nil && !yield(record) {
+			seen := l.sight.pass(l.db, record)
+			if seen != nil && !yield(seen) {
 				return
 			}
 		}

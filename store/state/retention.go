@@ -91,7 +91,11 @@ func prunedTo(age *api.AuditAge, first uint64) *api.AuditAge {
 
 // checkRetention checks a changed retention. 0 stands for the default.
 func checkRetention(old, next *api.Cluster) error {
-	if next.GetApplyVersion() < warden.AuditVersion || next.GetAuditRetentionNs() == old.GetAuditRetentionNs() && old.GetApplyVersion() >= warden.AuditVersion {
+	if next.GetApplyVersion() < warden.AuditVersion {
+		return nil
+	}
+	wasChecked := old.GetApplyVersion() >= warden.AuditVersion
+	if wasChecked && next.GetAuditRetentionNs() == old.GetAuditRetentionNs() {
 		return nil
 	}
 	return api.CheckAuditRetention(next.AuditRetention())

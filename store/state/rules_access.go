@@ -115,7 +115,7 @@ func checkActing(a *api.Actor, o *api.Operator, now int64) error {
 	case o == nil:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "operator %s was removed", warden.Clip(a.GetName())), hint)
 	case o.HasSubject(a.GetKeyId()):
-		// The manager that received the call has checked the certificate.
+		return nil // The manager that received the call has checked the certificate.
 	case key == nil && strings.Contains(a.GetKeyId(), "="):
 		return warden.Errorf(warden.CodeDenied, "", "the certificate's subject is not bound to operator %s", o.GetName())
 	case key == nil:
@@ -146,12 +146,11 @@ func (g *guard) ifLimited(check func(*guard) error) error {
 // that does not exist, or that has another version, passes, because the operation's own rule
 // refuses it.
 func (g *guard) operation(op *api.Operation) error {
-	// Logins, renewals and exports have their own rules about the key. The note of a refusal
-	// changes nothing, and the missing key may be the reason for the refusal.
-	if op.GetAcceptInvitation() != nil || op.GetRenewKey() != nil || op.GetExportKey() != nil || op.GetNote().GetCode() != "" {
+	if g == nil || g.hasOwnKeyRule(op) {
 		return nil
 	}
-	if g != nil && op.GetAcceptIdToken() != nil && g.version() >= warden.OIDCVersion {
+	// The note of a refusal changes nothing, and the missing key may be the reason for the refusal.
+	if op.GetNote().GetCode() != "" {
 		return nil
 	}
 	if err := g.lasting(op); err != nil {
@@ -210,10 +209,23 @@ func (g *guard) operation(op *api.Operation) error {
 	})
 }
 
+// hasOwnKeyRule reports whether the operation is a login, a renewal or an export. The rule of such
+// an operation checks the actor's key itself.
+func (g *guard) hasOwnKeyRule(op *api.Operation) bool {
+	if op.GetAcceptIdToken() != nil {
+		return g.version() >= warden.OIDCVersion
+	}
+	return op.GetAcceptInvitation() != nil || op.GetRenewKey() != nil || op.GetExportKey() != nil
+}
+
 // lasting refuses an operation whose effect would outlast the actor's access.
 func (g *guard) lasting(op *api.Operation) error {
+	if g.gone != nil {
+		return nil // ifLimited refuses every operation.
+	}
+	accessEnds := g.end != nil
 	kind, next := Unwrap(op.GetPut().GetObject())
-	if g == nil || g.gone != nil || g.end == nil || next == nil {
+	if !accessEnds || next == nil {
 		return nil
 	}
 	old := g.find(kind, next.GetId())

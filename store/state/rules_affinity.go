@@ -53,7 +53,12 @@ func checkAntiAffinities(x *tx, node *api.Node, t *api.Task) error {
 	own := kin{t.GetServiceId(), t.GetSpec()}
 	protected := protection(x.txn, x.version(), node.GetZone()).Protected(t.GetServiceName()) != nil
 	for other, n := range x.kinOn(node) { // the order of the map does not affect the result
-		if n > 0 && (avoids(x, own, other) || !protected && avoids(x, other, own)) {
+		if n <= 0 {
+			continue
+		}
+		// The anti-affinity of another service cannot keep a protected service off a node.
+		conflicts := avoids(x, own, other) || (!protected && avoids(x, other, own))
+		if conflicts {
 			return warden.Errorf(warden.CodeNoFit, "", "node %s has a task that an anti-affinity keeps apart from service %s", node.GetHostname(), t.GetServiceName())
 		}
 	}
@@ -85,7 +90,9 @@ func checkAffinities(x *tx, node *api.Node, t *api.Task) error {
 		a := warden.CutAffinity(text)
 		met := matchesAffinity(x, a, kin{t.GetServiceId(), t.GetSpec()})
 		for other, n := range x.kinOn(node) { // the order of the map does not affect the result
-			met = met || n > 0 && matchesAffinity(x, a, other)
+			if !met && n > 0 {
+				met = matchesAffinity(x, a, other)
+			}
 		}
 		if !met {
 			return warden.Errorf(warden.CodeNoFit, "", "node %s has no task that matches the affinity %s", node.GetHostname(), warden.Clip(text))

@@ -18,26 +18,55 @@ func setAuthor(x *tx, old, next Record) {
 	if x.version() < warden.AuthorsVersion {
 		return
 	}
-	author := x.cmd.GetActor().Author()
 	switch r := next.(type) {
 	case *api.Service:
-		if r.Author = as[*api.Service](old).GetAuthor(); old == nil {
-			r.Author = author
-		}
-		r.DeployerWrote = as[*api.Service](old).GetDeployerWrote() || x.guard().limited()
-		setChangers(x, as[*api.Service](old), r)
+		setServiceAuthor(x, as[*api.Service](old), r)
 	case *api.Secret:
-		was := as[*api.Secret](old)
-		widened := slices.ContainsFunc(r.Zones, func(zone string) bool { return !slices.Contains(was.GetZones(), zone) })
-		if r.Author = was.GetAuthor(); old == nil || r.Login != nil && x.maker == nil && (r.CurrentVersion != was.GetCurrentVersion() || widened) {
-			r.Author = author
-		}
-		byJob := x.maker != nil && !protection(x.txn, x.version(), x.maker.GetSpec().GetZone()).Protects(x.maker.GetServiceName())
-		r.DeployerWrote = was.GetDeployerWrote() || r.CurrentVersion != was.GetCurrentVersion() && (byJob || x.guard().limited())
+		setSecretAuthor(x, as[*api.Secret](old), r)
 	case *api.Tombstone:
-		if r.Maintainer = as[*api.Tombstone](old).GetMaintainer(); old == nil && r.Compromised && x.guard().limited() {
-			r.Maintainer = author
-		}
+		setMaintainer(x, as[*api.Tombstone](old), r)
+	}
+}
+
+func setServiceAuthor(x *tx, old, next *api.Service) {
+	next.Author = old.GetAuthor()
+	if old == nil {
+		next.Author = x.cmd.GetActor().Author()
+	}
+	next.DeployerWrote = old.GetDeployerWrote() || x.guard().limited()
+	setChangers(x, old, next)
+}
+
+func setSecretAuthor(x *tx, old, next *api.Secret) {
+	hasNewValue := next.CurrentVersion != old.GetCurrentVersion()
+	hasNewZone := slices.ContainsFunc(next.Zones, func(zone string) bool { return !slices.Contains(old.GetZones(), zone) })
+	byJob := x.maker != nil
+	takesOverLogin := next.Login != nil && !byJob && (hasNewValue || hasNewZone)
+
+	next.Author = old.GetAuthor()
+	if old == nil || takesOverLogin {
+		next.Author = x.cmd.GetActor().Author()
+	}
+	next.DeployerWrote = old.GetDeployerWrote()
+	if hasNewValue && !next.DeployerWrote {
+		next.DeployerWrote = byUnprotectedJob(x) || x.guard().limited()
+	}
+}
+
+// byUnprotectedJob reports whether the command stores the values of a job that deployers can
+// change.
+func byUnprotectedJob(x *tx) bool {
+	if x.maker == nil {
+		return false
+	}
+	return !protection(x.txn, x.version(), x.maker.GetSpec().GetZone()).Protects(x.maker.GetServiceName())
+}
+
+func setMaintainer(x *tx, old, next *api.Tombstone) {
+	next.Maintainer = old.GetMaintainer()
+	removesCompromised := old == nil && next.Compromised
+	if removesCompromised && x.guard().limited() {
+		next.Maintainer = x.cmd.GetActor().Author()
 	}
 }
 

@@ -116,6 +116,13 @@ func removeCharter(x *tx, zone string) {
 
 // continuesChain reports whether a guarded zone is unchanged, except that its chain may have grown.
 func continuesChain(old, next *api.Zone) bool {
-	return old.GetGuard() != nil && next != nil && (proto.Equal(old.Guard, next.Guard) || next.Guard.GetLength() > old.Guard.GetLength()) &&
-		frozen(old, next, func(c *api.Zone) { c.Guard = old.Guard }) == nil
+	if old.GetGuard() == nil || next == nil {
+		return false
+	}
+	sameHead := proto.Equal(old.Guard, next.Guard)
+	grows := next.Guard.GetLength() > old.Guard.GetLength()
+	if !sameHead && !grows {
+		return false
+	}
+	return frozen(old, next, func(c *api.Zone) { c.Guard = old.Guard }) == nil
 }

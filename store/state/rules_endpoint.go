@@ -17,10 +17,9 @@ import (
 // and chooses the published ports that the spec leaves open.
 func ruleEndpoint(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
-	task, was := spec.GetTask(), old.GetSpec().GetTask()
+	task := spec.GetTask()
 	zone := x.zoneNamed(task.GetZone())
-	if api.RefusesHostNetwork(x.version(), zone, spec.GetName(), task) &&
-		(old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
+	if api.RefusesHostNetwork(x.version(), zone, spec.GetName(), task) && !keepsHostNetwork(x, old, next) {
 		return api.HostNetworkRefusal(zone.GetName(), zone, spec.GetName())
 	}
 	endpoint := spec.Endpoint()
@@ -36,6 +35,20 @@ func ruleEndpoint(x *tx, old, next *api.Service) error {
 		return err
 	}
 	return assignPorts(x, old, next)
+}
+
+// keepsHostNetwork reports whether a service may stay in the host's network although its zone
+// refuses that network. The service must already have that network in the same zone. From
+// warden.ContainersVersion on, the change must also start no task. old is nil for a new service.
+func keepsHostNetwork(x *tx, old, next *api.Service) bool {
+	was := old.GetSpec().GetTask()
+	if old == nil || !was.SharesHostNetwork() {
+		return false
+	}
+	if was.GetZone() != next.GetSpec().GetTask().GetZone() {
+		return false
+	}
+	return x.version() < warden.ContainersVersion || !starts(x, old, next)
 }
 
 // publishable refuses published ports if all networks of the service are internal, or if a port
@@ -89,7 +102,8 @@ func assignVirtualIPs(x *tx, old, next *api.Service) error {
 // range. As in Docker, a stopped container has no ports.
 func assignPorts(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
-	if next.Ports = nil; x.stopped(next) {
+	next.Ports = nil
+	if x.stopped(next) {
 		// At its start, the container would count as having had these ports.
 		for _, p := range spec.GetPorts() {
 			if err := portOwned(x, old, next, p); err != nil {
@@ -118,14 +132,17 @@ func assignPorts(x *tx, old, next *api.Service) error {
 	for _, p := range portchoice.Order(old.GetPorts(), next.GetPorts()) {
 		for _, had := range old.GetPorts() {
 			if portchoice.MayKeep(p, had) && !own[portKey(p.GetProtocol(), had.GetPublished())] {
-				if p.Published = had.GetPublished(); portFree(x, old, next, p) == nil {
+				p.Published = had.GetPublished()
+				if portFree(x, old, next, p) == nil {
 					break
 				}
 				p.Published = 0
 			}
 		}
 		take := func(port uint32) {
-			if p.Published = port; own[portKey(p.GetProtocol(), port)] || portFree(x, old, next, p) != nil || sharesPort(x, next, p) {
+			p.Published = port
+			taken := own[portKey(p.GetProtocol(), port)] || portFree(x, old, next, p) != nil || sharesPort(x, next, p)
+			if taken {
 				p.Published = 0
 			}
 		}
@@ -177,7 +194,9 @@ func portFree(x *tx, old, next *api.Service, p *api.PortConfig) error {
 			continue
 		}
 		for _, o := range s.GetPorts() {
-			if o.GetProtocol() != p.GetProtocol() || o.GetPublished() != p.GetPublished() || o.GetMode() == api.PublishMode_PUBLISH_HOST && p.GetMode() == o.GetMode() {
+			samePort := o.GetProtocol() == p.GetProtocol() && o.GetPublished() == p.GetPublished()
+			bothInHostMode := o.GetMode() == api.PublishMode_PUBLISH_HOST && p.GetMode() == api.PublishMode_PUBLISH_HOST
+			if !samePort || bothInHostMode {
 				continue
 			}
 			for _, z := range s.Answers(o) {

@@ -26,7 +26,8 @@ func HostCanHave(n *api.Node, t *api.Token) bool {
 // node or of a manager can have. The proposer cannot do this in full: it may lack the right to the
 // token with which a moved node joined, and each use of a token would make its command conflict.
 func revokeTokensOfHost(x *tx, n *api.Node, removal *api.Tombstone) {
-	if x.version() < warden.HostTokensVersion || !removal.GetCompromised() && !removal.GetWasManager() {
+	distrusted := removal.GetCompromised() || removal.GetWasManager()
+	if x.version() < warden.HostTokensVersion || !distrusted {
 		return
 	}
 	x.after = append(x.after, func(x *tx) error {

@@ -22,8 +22,10 @@ func loginsOf(txn source, registry string) []*api.Secret {
 // loginNamed reports whether a login has one of the names that it may have.
 func loginNamed(x *tx, s *api.Secret) bool {
 	registry := s.GetLogin().GetRegistry()
-	return s.GetName() == taskspec.LoginName(registry) ||
-		x.version() >= warden.ZoneLoginsVersion && s.GetName() == taskspec.FurtherLoginName(registry, s.GetId())
+	if s.GetName() == taskspec.LoginName(registry) {
+		return true
+	}
+	return x.version() >= warden.ZoneLoginsVersion && s.GetName() == taskspec.FurtherLoginName(registry, s.GetId())
 }
 
 // oneLoginPerZone refuses a command that leaves a zone with two logins for the registry.
@@ -56,12 +58,17 @@ func (g *guard) keepLogins(x *tx) error {
 			continue
 		}
 		old := first[*api.Secret](x.base, key.Kind, byID, key.ID)
-		if old.GetLogin() == nil || x.version() >= warden.MadeLoginsVersion && old.AwaitsLogin() {
+		if old.GetLogin() == nil {
+			continue
+		}
+		if x.version() >= warden.MadeLoginsVersion && old.AwaitsLogin() {
 			continue
 		}
 		registry := old.GetLogin().GetRegistry()
 		for _, zone := range old.GetZones() {
-			if now := api.LoginOfZone(loginsOf(x.txn, registry), zone); now != nil && len(now.GetZones()) == 0 && pullsFrom(x, registry, zone) {
+			successor := api.LoginOfZone(loginsOf(x.txn, registry), zone)
+			fallsBack := successor != nil && len(successor.GetZones()) == 0
+			if fallsBack && pullsFrom(x, registry, zone) {
 				what := fmt.Sprintf("remove the login of zone %s for registry %s, "+
 					"because the zone's services would then use the login without zones", zone, registry)
 				return warden.Hint(g.adminOnly(what), "first remove the services that have or had an image of that registry, or ask an admin")

@@ -128,9 +128,14 @@ func withUnlockKey(keys *api.ManagerKeys, id string) *api.ManagerKeys {
 // just removed. A version that still exists gets its exposures only after a theft; see
 // exposeToManager. s or v may be nil. It costs a pass over the nodes.
 func rememberRemoved(x *tx, s *api.Secret, v *api.SecretVersion) {
+	if x.version() < warden.HostHistoryVersion || s == nil || v == nil {
+		return
+	}
+	confidential := !s.GetConfig()
+	managersCanRead := !s.GetGuarded()
 	// A generated value with a rotation period is useless once no task has it.
 	endsByItself := s.GetRotateEveryNs() != 0 && !v.GetSupplied()
-	if x.version() < warden.HostHistoryVersion || s == nil || v == nil || s.GetConfig() || s.GetGuarded() || endsByItself {
+	if !confidential || !managersCanRead || endsByItself {
 		return
 	}
 	var managers []string

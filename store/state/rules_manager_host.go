@@ -58,8 +58,12 @@ func freeOfManagers(x *tx, old *api.Service, p *api.PortConfig, zones []string) 
 // move. It refuses if a service publishes one of the manager's ports there, or if a deployer's
 // subnet would change the manager's routes or hide its address.
 func ruleManagerEnters(x *tx, old, next *api.Node) error {
-	// A restore must get its manager in any case.
-	if x.version() < warden.ManagerPortsVersion || !isManager(next) || x.genesis || isHeld(x.cluster()) || x.catchesUp(old) {
+	if x.version() < warden.ManagerPortsVersion || !isManager(next) {
+		return nil
+	}
+	// A new cluster and a restore must get their manager in any case.
+	restoring := isHeld(x.cluster()) || x.catchesUp(old)
+	if x.genesis || restoring {
 		return nil
 	}
 	for _, zone := range zonesOf(next) {

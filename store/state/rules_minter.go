@@ -24,7 +24,11 @@ func noteMinter(x *tx, t *api.Token) {
 // checkApprover refuses the approval of a node with a token whose minter could not approve that
 // node. Tokens have minters only from warden.OperatorsVersion on.
 func checkApprover(x *tx, old, next *api.Node) error {
-	if x.version() < warden.OperatorsVersion || old == nil || next.GetApprovedNs() == 0 || next.GetApprovedNs() == old.GetApprovedNs() {
+	if x.version() < warden.OperatorsVersion || old == nil {
+		return nil
+	}
+	approves := next.GetApprovedNs() != 0 && next.GetApprovedNs() != old.GetApprovedNs()
+	if !approves {
 		return nil
 	}
 	for _, op := range x.cmd.GetOperations() {
@@ -46,12 +50,11 @@ func checkApprover(x *tx, old, next *api.Node) error {
 // again, because the operator, the key or the grant is gone.
 func revokeMinted(x *tx, operatorID string) {
 	o := x.operator(operatorID)
-	minter := &guard{operator: o}
 	for old := range every[*api.Token](x.txn, api.Kind_KIND_TOKEN) {
 		if old.GetMinterId() != operatorID || !mayAdmit(old, x.now) {
 			continue
 		}
-		if key := old.GetMinterKeyId(); (o.Key(key) != nil || o.HasSubject(key)) && (!minter.limited() || minter.token(old) == nil) {
+		if couldMintAgain(o, old) {
 			continue
 		}
 		next := api.Clone(old)
@@ -60,10 +63,25 @@ func revokeMinted(x *tx, operatorID string) {
 	}
 }
 
+// couldMintAgain reports whether the operator still has the key that minted the token, and the
+// right to mint such a token. o is nil for a removed operator.
+func couldMintAgain(o *api.Operator, t *api.Token) bool {
+	key := t.GetMinterKeyId()
+	hasKey := o.Key(key) != nil || o.HasSubject(key)
+	if !hasKey {
+		return false
+	}
+	minter := &guard{operator: o}
+	return !minter.limited() || minter.token(t) == nil
+}
+
 // mayAdmit reports whether the token is outstanding or can become so again. A join token that is
 // used up gets a use back when a node withdraws its join.
 func mayAdmit(t *api.Token, now int64) bool {
-	return isOutstanding(t, now) || t.GetOperatorId() == "" && t.GetRevokedNs() == 0 && t.GetExpiresNs() > now
+	if isJoinToken := t.GetOperatorId() == ""; isJoinToken {
+		return isInForce(t, now)
+	}
+	return isOutstanding(t, now)
 }
 
 // revokeAfterwards schedules revokeMinted for the end of the command.

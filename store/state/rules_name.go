@@ -67,7 +67,10 @@ func lowerName(record any) string { return strings.ToLower(nameOf(record)) }
 
 // sameName reports whether DNS takes a and b for one name.
 func (x *tx) sameName(a, b string) bool {
-	return a == b || x.version() >= warden.CapitalsVersion && strings.EqualFold(a, b)
+	if x.version() < warden.CapitalsVersion {
+		return a == b
+	}
+	return strings.EqualFold(a, b)
 }
 
 // namesFree refuses a service whose name is the alias of another service in the same network, or

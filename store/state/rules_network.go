@@ -30,10 +30,14 @@ func ruleNetwork(x *tx, old, next *api.Network) error {
 		}
 	}
 	if x.version() >= warden.ManagerPortsVersion {
-		next.DeployerSubnet = old.GetDeployerSubnet() || old == nil && next.GetSubnet() != "" && x.guard().limited()
+		next.DeployerSubnet = old.GetDeployerSubnet()
+		if old == nil && next.GetSubnet() != "" {
+			next.DeployerSubnet = x.guard().limited()
+		}
 	}
 	if x.version() >= warden.NetworkMTUVersion {
-		if next.Mtu = old.GetMtu(); old == nil {
+		next.Mtu = old.GetMtu()
+		if old == nil {
 			// An invalid value gives 0, which means no MTU. Clients warn about it.
 			next.Mtu, _ = api.ParseMTU(next.GetOptions()[api.MTUOption])
 		}

@@ -31,21 +31,17 @@ func ruleNode(x *tx, old, next *api.Node) error {
 		if err := checkAdmission(x, next); err != nil {
 			return err
 		}
-	} else {
-		switch {
-		case old.GetHostname() != next.GetHostname() || old.GetTokenId() != next.GetTokenId() ||
-			!bytes.Equal(old.GetJoinKeyHash(), next.GetJoinKeyHash()):
-			return invalid("the token and the first key of a node never change, and its host name changes only when the node reports another")
-		case !bytes.Equal(next.GetKeyHash(), old.GetKeyHash()) && !bytes.Equal(next.GetKeyHash(), old.GetNextKeyHash()) && !x.restored(old):
-			return warden.Errorf(warden.CodeWrongKey, "", "its key can only change to the key that was announced as its next key")
-		}
+	} else if err := checkSameNode(x, old, next); err != nil {
+		return err
 	}
 	if isManager(next) && !isManager(old) {
 		if n := len(idsOf(x.txn, api.Kind_KIND_NODE, byManager, yes)); n >= warden.ManagersMax {
 			return warden.Errorf(warden.CodeTooLarge, "", "there are %d managers, which is the limit", n)
 		}
 	}
-	next.WasManager = mayHaveManagerData(x, next) || old.GetWasManager() || x.catchesUp(old) && next.GetWasManager()
+	// A restore knows from the audit log whether the node became a manager after the backup.
+	promoted := x.catchesUp(old) && next.GetWasManager()
+	next.WasManager = mayHaveManagerData(x, next) || old.GetWasManager() || promoted
 	if x.version() >= warden.IdentityVersion {
 		next.HadIdentity = old.GetHadIdentity()
 	}
@@ -86,6 +82,21 @@ func ruleNode(x *tx, old, next *api.Node) error {
 	return nil
 }
 
+// checkSameNode refuses a change of what identifies a node. The node's key can change only to the
+// announced next key, unless the node has not been approved since a restore.
+func checkSameNode(x *tx, old, next *api.Node) error {
+	sameJoin := old.GetTokenId() == next.GetTokenId() && bytes.Equal(old.GetJoinKeyHash(), next.GetJoinKeyHash())
+	if !sameJoin || old.GetHostname() != next.GetHostname() {
+		return invalid("the token and the first key of a node never change, and its host name changes only when the node reports another")
+	}
+	keepsKey := bytes.Equal(next.GetKeyHash(), old.GetKeyHash())
+	takesAnnouncedKey := bytes.Equal(next.GetKeyHash(), old.GetNextKeyHash())
+	if keepsKey || takesAnnouncedKey || x.restored(old) {
+		return nil
+	}
+	return warden.Errorf(warden.CodeWrongKey, "", "its key can only change to the key that was announced as its next key")
+}
+
 // ruleApproval stamps a new approval with the time of the command. An approval is valid for one
 // key, so it is dropped when the node's key changes.
 func ruleApproval(x *tx, old, next *api.Node) {
@@ -106,7 +117,11 @@ func isManager(n *api.Node) bool {
 // From warden.WithdrawVersion on, a manager that joined with a token receives nothing until its
 // description from a first session is stored.
 func mayHaveManagerData(x *tx, n *api.Node) bool {
-	return isManager(n) && (x.version() < warden.WithdrawVersion || n.GetTokenId() == "" || n.GetDescription() != nil)
+	if !isManager(n) {
+		return false
+	}
+	awaitsFirstSession := n.GetTokenId() != "" && n.GetDescription() == nil
+	return x.version() < warden.WithdrawVersion || !awaitsFirstSession
 }
 
 // checkKeysUnused refuses a node if one of its keys belongs to another node or belonged to a
@@ -158,12 +173,24 @@ func checkAdmission(x *tx, n *api.Node) error {
 		return warden.Errorf(warden.CodeWrongRole, "", "the token is for a %s", token.GetRole().Word())
 	case n.GetZone() != zone:
 		return warden.Errorf(warden.CodeWrongZone, "", "the token is for zone %s, not %s", zone, n.GetZone())
-	case token.GetHostname() != "" && n.GetHostname() != token.GetHostname() && (x.version() < warden.HostnamesVersion || !strings.EqualFold(n.GetHostname(), token.GetHostname())):
+	case !admitsHost(x, token, n.GetHostname()):
 		return warden.Errorf(warden.CodeBinding, "", "the token is for host %s, not %s", token.GetHostname(), n.GetHostname())
 	case len(n.GetJoinKeyHash()) == 0:
 		return invalid("the hash of its first key is missing")
 	}
 	return nil
+}
+
+// admitsHost reports whether the token is for any host, or for the host of this name.
+func admitsHost(x *tx, token *api.Token, hostname string) bool {
+	switch bound := token.GetHostname(); {
+	case bound == "":
+		return true
+	case x.version() < warden.HostnamesVersion:
+		return hostname == bound
+	default:
+		return strings.EqualFold(hostname, bound)
+	}
 }
 
 // managersRemain refuses a command that leaves the cluster without a manager, because nobody could
@@ -226,12 +253,14 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 		h, _ := hex.DecodeString(text) // hashStrings has written the text.
 		next.KeyHashes = append(next.KeyHashes, h)
 	}
-	if next.Issued = nil; x.version() >= warden.ServingVersion {
+	next.Issued = nil
+	if x.version() >= warden.ServingVersion {
 		next.Issued = node.GetIssued()
 	}
 	// A restore knows from the audit log whether the node became a manager after the backup.
 	promoted := x.version() >= warden.RestoredExposuresVersion && x.catchesUp(node) && next.GetWasManager()
-	next.RemovedNs, next.WasManager = x.now, mayHaveManagerData(x, node) || node.GetWasManager() || promoted
+	next.WasManager = mayHaveManagerData(x, node) || node.GetWasManager() || promoted
+	next.RemovedNs = x.now
 	if x.version() >= warden.IdentityVersion {
 		next.HadIdentity = node.GetHadIdentity()
 	}
@@ -280,8 +309,10 @@ func withdrawJoin(x *tx, id string) error {
 // reports of other nodes.
 func describeNode(x *tx, d *api.DescribeNode) {
 	old := x.node(d.GetNodeId())
-	if old == nil || x.find(api.Kind_KIND_TOMBSTONE, d.GetNodeId()) != nil ||
-		checkDescription(d.GetDescription()) != nil || warden.CheckText("", d.GetIp(), ipMax) != nil {
+	if !x.isMember(d.GetNodeId()) {
+		return
+	}
+	if checkDescription(d.GetDescription()) != nil || warden.CheckText("", d.GetIp(), ipMax) != nil {
 		return
 	}
 	next := api.Shallow(old)
@@ -291,7 +322,9 @@ func describeNode(x *tx, d *api.DescribeNode) {
 		if x.version() >= warden.NetworksVersion {
 			cutReport(next.Description.GetNetwork())
 		}
-		if name := d.GetDescription().GetHostname(); name != "" && name != old.GetHostname() && x.version() >= warden.HostnamesVersion && !hostnameTaken(x.txn, d.GetNodeId(), name) {
+		name := d.GetDescription().GetHostname()
+		renames := x.version() >= warden.HostnamesVersion && name != "" && name != old.GetHostname()
+		if renames && !hostnameTaken(x.txn, d.GetNodeId(), name) {
 			next.Hostname = name
 		}
 	}
@@ -303,6 +336,11 @@ func describeNode(x *tx, d *api.DescribeNode) {
 	if !proto.Equal(old, next) {
 		x.store(api.Kind_KIND_NODE, old, next)
 	}
+}
+
+// isMember reports whether the node has a record and no tombstone.
+func (x *tx) isMember(nodeID string) bool {
+	return x.node(nodeID) != nil && x.find(api.Kind_KIND_TOMBSTONE, nodeID) == nil
 }
 
 // cutGeneric drops the generic resources from a node's description if they are invalid.
@@ -328,8 +366,14 @@ func hostnameTaken(txn source, id, name string) bool {
 // Described reports whether storing the description d and the IP address would leave the node's
 // record as it is. Unlike api.Node.Shows, it knows that a node cannot take the name of another.
 func (v *View) Described(n *api.Node, d *api.NodeDescription, ip string) bool {
-	return n.Shows(d, ip) || n.GetIp() == ip && proto.Equal(n.GetDescription(), d) &&
-		(v.ApplyVersion() < warden.HostnamesVersion || hostnameTaken(v.db, n.GetId(), d.GetHostname()))
+	if n.Shows(d, ip) {
+		return true
+	}
+	if n.GetIp() != ip || !proto.Equal(n.GetDescription(), d) {
+		return false
+	}
+	// Only the host name differs, so the record stays as it is if the node cannot get that name.
+	return v.ApplyVersion() < warden.HostnamesVersion || hostnameTaken(v.db, n.GetId(), d.GetHostname())
 }
 
 const (
@@ -367,7 +411,8 @@ func checkNode(n *api.Node) error {
 }
 
 func checkDescription(d *api.NodeDescription) error {
-	if d.GetNanoCpus() < 0 || d.GetNanoCpus() > resourceMax || d.GetMemoryBytes() < 0 || d.GetMemoryBytes() > resourceMax {
+	inRange := func(amount int64) bool { return 0 <= amount && amount <= resourceMax }
+	if !inRange(d.GetNanoCpus()) || !inRange(d.GetMemoryBytes()) {
 		return invalid("the resources that the node reports are out of range")
 	}
 	return cmp.Or(

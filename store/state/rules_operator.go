@@ -48,7 +48,8 @@ func ruleOperator(x *tx, old, next *api.Operator) error {
 	if old != nil {
 		revokeAfterwards(x, old.GetId())
 		return frozen(old, next, func(c *api.Operator) {
-			if c.Grants, c.Keys = old.GetGrants(), old.GetKeys(); docker {
+			c.Grants, c.Keys = old.GetGrants(), old.GetKeys()
+			if docker {
 				c.Subjects = old.GetSubjects()
 			}
 			if x.version() >= warden.OIDCVersion {
@@ -72,7 +73,7 @@ func checkGrants(x *tx, grants []*api.Grant) error {
 		switch {
 		case !known, x.version() < role.Since:
 			return invalid("there is no role %+q", warden.Clip(g.GetRole()))
-		case i > 0 && (grants[i-1].Compare(g) >= 0 || x.version() < warden.GrantsVersion && grants[i-1].GetRole() == g.GetRole()):
+		case i > 0 && !mayPrecede(x, grants[i-1], g):
 			return invalid("the grants are not sorted by role and end")
 		case role.Zoned != (len(g.GetZones()) > 0):
 			return invalid("the grant of the role %s must name zones exactly if the role applies to zones", role.Name)
@@ -87,6 +88,15 @@ func checkGrants(x *tx, grants []*api.Grant) error {
 		}
 	}
 	return nil
+}
+
+// mayPrecede reports whether grant a may stand before grant b. Before warden.GrantsVersion, an
+// operator has at most one grant of each role.
+func mayPrecede(x *tx, a, b *api.Grant) bool {
+	if x.version() < warden.GrantsVersion && a.GetRole() == b.GetRole() {
+		return false
+	}
+	return a.Compare(b) < 0
 }
 
 // ruleDeleteOperator removes the operator's invitations, which could otherwise add a key to a later
@@ -107,10 +117,11 @@ func checkPurpose(x *tx, t *api.Token) error {
 	if t.GetOperatorId() == "" || x.version() < warden.OperatorsVersion {
 		return checkRole("its role", t.GetRole())
 	}
+	describesNode := t.GetRole() != api.Role_ROLE_UNSPECIFIED || t.GetZone() != "" || t.GetHostname() != ""
 	switch {
 	case x.find(api.Kind_KIND_OPERATOR, t.GetOperatorId()) == nil:
 		return warden.Errorf(warden.CodeNotFound, "", "the invited operator does not exist")
-	case t.GetRole() != api.Role_ROLE_UNSPECIFIED || t.GetZone() != "" || t.GetHostname() != "" || t.GetUsesMax() != 1:
+	case describesNode || t.GetUsesMax() != 1:
 		return invalid("an invitation has one use, and no role, zone or host name")
 	case t.GetStaticNs() < 0 || t.GetStaticNs() > int64(warden.StaticKeyMax):
 		return invalid("the lifetime of the key is out of range")

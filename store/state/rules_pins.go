@@ -19,8 +19,13 @@ func keepPins(x *tx, old, next *api.Service) {
 	}
 	next.RollbackPins = nil
 	for _, p := range old.GetRollbackPins() {
-		had, has := hasPin(old.GetSpec(), p), hasPin(next.GetSpec(), p)
-		if (had && has) || (!has && hasPin(next.GetPrevious().GetSpec(), p)) {
+		var stays bool
+		if hasPin(next.GetSpec(), p) {
+			stays = hasPin(old.GetSpec(), p)
+		} else {
+			stays = hasPin(next.GetPrevious().GetSpec(), p)
+		}
+		if stays {
 			next.RollbackPins = append(next.RollbackPins, p)
 		}
 	}

@@ -18,7 +18,8 @@ func connectWaiting(x *tx) error {
 	for n := range every[*api.Node](x.txn, api.Kind_KIND_NODE) {
 		if n.GetNetwork() == nil && len(n.GetDescription().GetNetwork().GetKeys()) > 0 {
 			next := api.Shallow(n)
-			if connectNode(x, next); next.GetNetwork() != nil {
+			connectNode(x, next)
+			if next.GetNetwork() != nil {
 				x.store(api.Kind_KIND_NODE, n, next)
 			}
 		}
@@ -75,7 +76,9 @@ func connectNode(x *tx, next *api.Node) {
 	}
 	var keys []*api.TunnelKey
 	for _, k := range next.GetDescription().GetNetwork().GetKeys() {
-		if len(keys) < tunnelKeysMax && len(k.GetPublicKey()) == tunnelKeyBytes && k.GetPort() > 0 && k.GetPort() <= portMax && freeTunnelKey(x, next.GetId(), k) {
+		hasPort := k.GetPort() > 0 && k.GetPort() <= portMax
+		wellFormed := len(k.GetPublicKey()) == tunnelKeyBytes && hasPort
+		if wellFormed && len(keys) < tunnelKeysMax && freeTunnelKey(x, next.GetId(), k) {
 			keys = append(keys, k)
 		}
 	}

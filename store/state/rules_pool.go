@@ -136,7 +136,10 @@ func nodeAddresses(x *tx) func(yield func(*api.Node, netip.Addr) bool) {
 // effect.
 func beginNetworks(x *tx) error {
 	for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {
-		if spec := s.GetSpec(); spec.GetTask().GetNetwork() != nil || len(spec.GetPorts()) > 0 || spec.GetEndpointMode() != 0 || len(s.GetPorts()) > 0 || len(s.GetVirtualIps()) > 0 {
+		spec := s.GetSpec()
+		asksForNetwork := spec.GetTask().GetNetwork() != nil || len(spec.GetPorts()) > 0 || spec.GetEndpointMode() != 0
+		hasEndpoint := len(s.GetPorts()) > 0 || len(s.GetVirtualIps()) > 0
+		if asksForNetwork || hasEndpoint {
 			next := api.Clone(s)
 			next.Ports, next.VirtualIps, next.Spec.Ports, next.Spec.EndpointMode = nil, nil, nil, 0
 			if next.GetSpec().GetTask() != nil {

@@ -120,14 +120,21 @@ func checkAdminsWrote(s *api.Service, policy *api.TaskPolicy, file func(string) 
 			"remove the service, protect its name, and then create the service again")
 	}
 	for _, r := range task.Files() {
-		if f := file(r.GetSecretId()); f.GetDeployerWrote() || f.GetAuthor() == "" && len(f.GetZones()) > 0 {
+		f := file(r.GetSecretId())
+		// Older rules recorded no author, and a deployer can write only a file that names zones.
+		deployerMayHaveWritten := f.GetAuthor() == "" && len(f.GetZones()) > 0
+		if f.GetDeployerWrote() || deployerMayHaveWritten {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the protected service %s cannot use %s, because a deployer may have written it",
 				name, api.UseOfFile(f.GetConfig(), f.GetName())), "create a new one as an admin; without --zone, the team cannot even use it")
 		}
 	}
 	for _, r := range task.GetSecrets() {
 		job := maker(r.GetSecretName()).GetSpec()
-		if job != nil && (job.GetTask().GetZone() != task.GetZone() || policy.Protected(job.GetName()) == nil) {
+		if job == nil {
+			continue
+		}
+		protectedHere := job.GetTask().GetZone() == task.GetZone() && policy.Protected(job.GetName()) != nil
+		if !protectedHere {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the protected service %s uses secret %s, which an unprotected job makes",
 				name, r.GetSecretName()), "run that job in the same zone, and protect it too")
 		}

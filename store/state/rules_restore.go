@@ -55,7 +55,9 @@ func ruleRestoredExposure(x *tx, e *api.Exposure) error {
 // ruleReturn takes the place of ruleApproval for a node that has not been approved since a restore.
 // Only an approval ends that state, and the approval may come with a new key.
 func ruleReturn(x *tx, next *api.Node) {
-	if next.Restored = next.GetApprovedNs() == 0; !next.Restored {
+	approved := next.GetApprovedNs() != 0
+	next.Restored = !approved
+	if approved {
 		next.ApprovedNs = x.now
 	}
 }

@@ -37,7 +37,8 @@ func ruleRounds(x *tx, old, next *api.Service) error {
 	if err := spec.CheckTimeout(); err != nil && x.version() >= warden.JobLimitsVersion {
 		return err
 	}
-	if next.Rounds = nil; !spec.HasRounds() {
+	next.Rounds = nil
+	if !spec.HasRounds() {
 		return nil
 	}
 	if zone := spec.GetTask().GetZone(); x.zoneNamed(zone).GetGuard() != nil {
@@ -87,8 +88,10 @@ func ruleRenewal(x *tx, old, next *api.Secret) error {
 	if x.version() < warden.RoundsVersion {
 		return nil
 	}
-	if every := next.GetRotateEveryNs(); every < 0 || every > int64(warden.RenewalPeriodMax) ||
-		every > 0 && (next.GetRecipe() == nil || next.GetGuarded()) {
+	period := next.GetRotateEveryNs()
+	inRange := 0 <= period && period <= int64(warden.RenewalPeriodMax)
+	leaderGenerates := next.GetRecipe() != nil && !next.GetGuarded()
+	if !inRange || (period > 0 && !leaderGenerates) {
 		return invalid("only a secret that the leader generates can be rotated on a schedule, with a period of at most 10 years")
 	}
 	maker := makerOf(x.txn, next.GetName())
@@ -102,25 +105,36 @@ func ruleRenewal(x *tx, old, next *api.Secret) error {
 	return nil
 }
 
-// tryLogin requests a round of each maker that follows the secret, so that a login that does not
-// work is noticed at once. A value that another job has made is left out: that job has tried it,
-// and two jobs could otherwise start each other forever.
+// tryLogin runs when a secret gets a new version. A maker that uses the current version may log in
+// with it, so tryLogin requests a round of each such maker. A login that does not work is then
+// noticed at once.
 func tryLogin(x *tx, login *api.Secret) {
-	owner := makerOf(x.txn, login.GetName())
-	if x.version() < warden.MakerLoginsVersion || login.GetConfig() || owner != nil && x.cmd.GetActor().GetKind() == "system" {
+	if x.version() < warden.MakerLoginsVersion || login.GetConfig() {
 		return
 	}
-	for _, s := range followers(x, login.GetId()) {
-		if m := s.GetSpec().GetTask().GetMakes(); m != nil && s.GetId() != owner.GetId() && !s.GetSpec().Suspended() {
-			setRounds(x, s, s.GetRounds().Requested(api.RoundCause_ROUND_CAUSE_REQUEST, false, m, x.now))
+	// A job has already tried the value that it made. Two jobs could otherwise start each other
+	// forever.
+	owner := makerOf(x.txn, login.GetName())
+	madeByJob := owner != nil && x.cmd.GetActor().GetKind() == "system"
+	if madeByJob {
+		return
+	}
+	for _, s := range usersOfCurrent(x, login.GetId()) {
+		making := s.GetSpec().GetTask().GetMakes()
+		isOtherMaker := making != nil && s.GetId() != owner.GetId()
+		if !isOtherMaker || s.GetSpec().Suspended() {
+			continue
 		}
+		const newSeed = false
+		setRounds(x, s, s.GetRounds().Requested(api.RoundCause_ROUND_CAUSE_REQUEST, newSeed, making, x.now))
 	}
 }
 
 func setRounds(x *tx, s *api.Service, r *api.Rounds) {
 	if r != s.GetRounds() {
 		s = api.Shallow(s)
-		if s.Rounds = r; r.GetOpen() == 0 {
+		s.Rounds = r
+		if r.GetOpen() == 0 {
 			s.QuotaPeak = nil
 		}
 		x.amend(api.Kind_KIND_SERVICE, s)
@@ -134,8 +148,7 @@ func stepRound(x *tx, o *api.Operation) error {
 	s := x.service(roundService(o))
 	r, m := s.GetRounds(), s.GetSpec().GetTask().GetMakes()
 	switch {
-	case r == nil, begin != nil && (begin.GetSerial() != r.GetSerial() || r.GetOpen() != 0 || begin.GetId() == 0),
-		end != nil && (r.GetOpen() == 0 || end.GetId() != r.GetOpen()):
+	case !fitsRounds(o, r):
 		return warden.Errorf(warden.CodeConflict, "", "the job's rounds have changed meanwhile")
 	case request != nil && api.RoundCause_name[int32(request.GetCause())] == "":
 		return invalid("the cause of the round is unknown")
@@ -164,6 +177,21 @@ func stepRound(x *tx, o *api.Operation) error {
 	return nil
 }
 
+// fitsRounds reports whether a step can follow the job's rounds r as they are.
+func fitsRounds(step *api.Operation, r *api.Rounds) bool {
+	if r == nil {
+		return false
+	}
+	isOpen := r.GetOpen() != 0
+	if begin := step.GetBeginRound(); begin != nil {
+		return !isOpen && begin.GetSerial() == r.GetSerial() && begin.GetId() != 0
+	}
+	if end := step.GetEndRound(); end != nil {
+		return isOpen && end.GetId() == r.GetOpen()
+	}
+	return true
+}
+
 // roundService returns the ID of the job that a step of a round names.
 func roundService(o *api.Operation) string {
 	return cmp.Or(o.GetRequestRound().GetServiceId(), o.GetBeginRound().GetServiceId(), o.GetEndRound().GetServiceId())
@@ -172,8 +200,8 @@ func roundService(o *api.Operation) string {
 // takeValues checks that the task may end the maker's round, and that the command changes only the
 // secrets that the job makes. It records that the task's node knows the new values.
 func takeValues(x *tx, s *api.Service, t *api.Task) error {
-	if !s.InRound(t) || t.GetDesiredState() != api.TaskState_TASK_RUNNING || !api.Finished(t.GetSpec(), t) ||
-		x.node(t.GetNodeId()) == nil || x.find(api.Kind_KIND_TOMBSTONE, t.GetNodeId()) != nil {
+	complete := t.GetDesiredState() == api.TaskState_TASK_RUNNING && api.Finished(t.GetSpec(), t)
+	if !s.InRound(t) || !complete || !x.isMember(t.GetNodeId()) {
 		return warden.Errorf(warden.CodeConflict, "", "the values do not come from a complete task of the round")
 	}
 	x.maker = t
@@ -204,7 +232,7 @@ func (g *guard) made(t *api.TaskSpec) error {
 			continue
 		}
 		g.checking = append(g.checking, name)
-		if err := cmp.Or(g.file(secret), g.followers(secret)); err != nil {
+		if err := cmp.Or(g.file(secret), g.newVersion(secret)); err != nil {
 			g.checking = nil
 			return err
 		}

@@ -46,6 +46,7 @@ func ruleRun(x *tx, old, next *api.Service) error {
 	case old != nil && x.isContainer(old) != x.isContainer(next):
 		return invalid("a service cannot become a container, and a container cannot become an ordinary service")
 	case !x.isContainer(next):
+		return nil
 	case spec.GetMode().Word() != taskspec.ModeReplicated || spec.GetReplicas() != 1:
 		return warden.Hint(invalid("it is a container of `docker run`, which always has one replica"),
 			"use `docker stop "+spec.GetName()+"` and `docker start "+spec.GetName()+"`; for several replicas, create a service")
@@ -114,6 +115,7 @@ func checkStart(x *tx, t *api.Task) error {
 // of that service's task, and would then have to leave. The same holds for a port that is chosen
 // from a range in host mode.
 func sharesPort(x *tx, s *api.Service, p *api.PortConfig) bool {
-	alone := x.isContainer(s) || p.GetChooseTo() != 0 && p.GetMode() == api.PublishMode_PUBLISH_HOST
+	fromHostRange := p.GetChooseTo() != 0 && p.GetMode() == api.PublishMode_PUBLISH_HOST
+	alone := x.isContainer(s) || fromHostRange
 	return alone && first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) != nil
 }

@@ -65,8 +65,8 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 		// A version number must never be reused, because exposures refer to it.
 		return invalid("the current version cannot decrease")
 	case next.GetCurrentVersion() > old.GetCurrentVersion():
-		x.after = append(x.after, func(x *tx) error { return checkFollowers(x, kind, next.GetId()) })
-		updateFollowers(x, next.GetId())
+		x.after = append(x.after, func(x *tx) error { return checkUsersOfCurrent(x, kind, next.GetId()) })
+		updateUsersOfCurrent(x, next.GetId())
 		tryLogin(x, next)
 	}
 	return nil
@@ -92,13 +92,17 @@ func ruleRecipe(x *tx, old, next *api.Secret) error {
 // existing secret from gaining, losing or changing its registry.
 func ruleLogin(x *tx, kind api.Kind, old, next *api.Secret) error {
 	l := next.GetLogin()
-	if old != nil && old.GetLogin().GetRegistry() != l.GetRegistry() || old != nil && (old.GetLogin() == nil) != (l == nil) {
+	sameKind := (old.GetLogin() == nil) == (l == nil)
+	sameRegistry := old.GetLogin().GetRegistry() == l.GetRegistry()
+	if old != nil && (!sameKind || !sameRegistry) {
 		return invalid("an existing %s cannot become a registry login, stop being one, or change its registry", Noun(kind))
 	}
 	if l == nil {
 		return nil
 	}
-	if host, err := taskspec.RegistryHost(l.GetRegistry()); err != nil || host != l.GetRegistry() || !loginNamed(x, next) || next.GetConfig() {
+	host, err := taskspec.RegistryHost(l.GetRegistry())
+	isHost := err == nil && host == l.GetRegistry()
+	if !isHost || !loginNamed(x, next) || next.GetConfig() {
 		return invalid("the login for registry %s must be a secret that is named after the registry's host", warden.Clip(l.GetRegistry()))
 	}
 	if x.version() >= warden.ZoneLoginsVersion {
@@ -142,18 +146,25 @@ func secretKind(config bool) api.Kind {
 // because the values of configs are not confidential.
 var errMixed = invalid("a secret cannot be used as a config, nor a config as a secret")
 
-// followers returns the services that use the current version of the secret or config instead of a
-// pinned version.
-func followers(x *tx, secretID string) []*api.Service {
+// usersOfCurrent returns the services that use the current version of the secret or config instead
+// of a pinned version.
+func usersOfCurrent(x *tx, secretID string) []*api.Service {
 	return slices.DeleteFunc(list[*api.Service](x.txn, api.Kind_KIND_SERVICE, bySecret, secretID), func(s *api.Service) bool {
-		return !slices.ContainsFunc(s.GetSpec().GetTask().Files(), func(r *api.SecretReference) bool { return r.GetSecretId() == secretID && r.GetVersion() == 0 })
+		return !usesCurrent(s, secretID)
 	})
 }
 
-// checkFollowers refuses a new current version of a secret or config if a service that follows it
-// could not use that version.
-func checkFollowers(x *tx, kind api.Kind, secretID string) error {
-	for _, s := range followers(x, secretID) {
+// usesCurrent reports whether the service uses the current version of the secret or config.
+func usesCurrent(s *api.Service, secretID string) bool {
+	return slices.ContainsFunc(s.GetSpec().GetTask().Files(), func(r *api.SecretReference) bool {
+		return r.GetSecretId() == secretID && r.GetVersion() == 0
+	})
+}
+
+// checkUsersOfCurrent refuses a new current version of a secret or config if a service that follows
+// it could not use that version.
+func checkUsersOfCurrent(x *tx, kind api.Kind, secretID string) error {
+	for _, s := range usersOfCurrent(x, secretID) {
 		t := s.GetSpec().GetTask()
 		if err := filesMayEnter(x, t, t.GetZone()); err != nil {
 			return warden.Wrap("putting "+Noun(kind)+" "+secretID+", which service "+s.GetSpec().GetName()+" follows", err)
@@ -164,9 +175,11 @@ func checkFollowers(x *tx, kind api.Kind, secretID string) error {
 
 func ruleDeleteSecret(x *tx, kind api.Kind, old *api.Secret) error {
 	services := list[*api.Service](x.txn, api.Kind_KIND_SERVICE, bySecret, old.GetId())
-	if maker := makerOf(x.txn, old.GetName()); maker != nil && !old.GetConfig() && x.version() >= warden.RoundsVersion &&
-		!slices.Contains(services, maker) {
-		services = append(services, maker)
+	if x.version() >= warden.RoundsVersion && !old.GetConfig() {
+		maker := makerOf(x.txn, old.GetName())
+		if maker != nil && !slices.Contains(services, maker) {
+			services = append(services, maker)
+		}
 	}
 	if err := release(x, services, list[*api.Task](x.txn, api.Kind_KIND_TASK, bySecret, old.GetId())); err != nil {
 		return err
@@ -373,7 +386,8 @@ func forgetExposures(x *tx, exposures []*api.Exposure) {
 		}
 		compromised := as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())).GetCompromised()
 		stolenLogin := compromised && e.GetRegistry() != ""
-		if e.GetFingerprint() != nil || e.GetTheft() != nil || mayReturn(x, e) || stolenLogin {
+		thiefMayUse := e.GetTheft() != nil || mayReturn(x, e) || stolenLogin
+		if e.GetFingerprint() != nil || thiefMayUse {
 			continue
 		}
 		x.remove(api.Kind_KIND_EXPOSURE, e)

@@ -24,7 +24,9 @@ func ruleTheft(x *tx, old, next *api.Tombstone) {
 	if x.version() < warden.StolenValuesVersion {
 		return
 	}
-	if next.Theft = old.GetTheft(); !next.GetCompromised() || next.Theft != nil {
+	next.Theft = old.GetTheft()
+	becomesCompromised := next.GetCompromised() && next.Theft == nil
+	if !becomesCompromised {
 		return
 	}
 	next.Theft = &api.HostTheft{}
@@ -37,7 +39,8 @@ func ruleTheft(x *tx, old, next *api.Tombstone) {
 	}
 	for _, e := range list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, byNode, next.GetId()) {
 		e = api.Shallow(e)
-		if e.Theft = theftOf(x, e, next); e.Theft != nil {
+		e.Theft = theftOf(x, e, next)
+		if e.Theft != nil {
 			x.mark(api.Kind_KIND_EXPOSURE, e)
 		}
 	}
@@ -73,7 +76,9 @@ func exposeToManager(x *tx, t *api.Tombstone) {
 			e := managerExposure(t.GetId(), s, v)
 			lasting := x.version() >= warden.HostHistoryVersion && (v.GetSupplied() || !renewed)
 			certified := cmp.Or(v.GetLeaf().GetNotAfterNs(), v.GetNotAfterNs()) > x.now
-			if (i == 0 || i == supplied || certified || lasting) && x.find(api.Kind_KIND_EXPOSURE, e.Id) == nil {
+			newest := i == 0 || i == supplied
+			mayStillWork := newest || certified || lasting
+			if mayStillWork && x.find(api.Kind_KIND_EXPOSURE, e.Id) == nil {
 				x.store(api.Kind_KIND_EXPOSURE, nil, e)
 			}
 		}
@@ -89,10 +94,12 @@ func theftOf(x *tx, e *api.Exposure, t *api.Tombstone) *api.Theft {
 	job := makerOf(x.txn, s.GetName())
 	beforeJob := func(ns int64) bool { return ns != 0 && ns < job.GetMeta().GetCreatedNs() }
 	made := job != nil && !beforeJob(v.GetMeta().GetCreatedNs()) && !beforeJob(e.GetFirstNs())
-	theft := &api.Theft{Hostname: t.GetHostname(), RemovedNs: t.GetRemovedNs(), Leaf: v.GetLeaf(),
-		Supplied: v.GetSupplied() || s.GetRecipe() == nil && !made}
+	generated := s.GetRecipe() != nil
+	supplied := v.GetSupplied() || (!generated && !made)
+	theft := &api.Theft{Hostname: t.GetHostname(), RemovedNs: t.GetRemovedNs(), Leaf: v.GetLeaf(), Supplied: supplied}
 	// A secret with a period is shared only by tasks, so its value ends when no task has it.
-	if !theft.Supplied && s.GetRotateEveryNs() != 0 || endedByRounds(x, e, theft) {
+	endsByItself := !supplied && s.GetRotateEveryNs() != 0
+	if endsByItself || endedByRounds(x, e, theft) {
 		return nil
 	}
 	return theft
@@ -102,18 +109,24 @@ func theftOf(x *tx, e *api.Exposure, t *api.Tombstone) *api.Theft {
 // That system accepts the previous value too, so this takes two rounds. A certificate stays valid
 // after its replacement, and so may a value whose job has reported a problem.
 func endedByRounds(x *tx, e *api.Exposure, theft *api.Theft) bool {
-	s := as[*api.Secret](x.find(api.Kind_KIND_SECRET, e.GetSecretId()))
-	job := makerOf(x.txn, s.GetName())
-	if theft.GetSupplied() || theft.GetLeaf() != nil || job.GetSpec().GetTask().GetMakes().GetSeed() == "" || !job.GetRounds().Settled() {
+	if theft.GetSupplied() || theft.GetLeaf() != nil {
 		return false
 	}
-	if job.GetRounds().GetEvictionProblem() != "" {
+	s := as[*api.Secret](x.find(api.Kind_KIND_SECRET, e.GetSecretId()))
+	job := makerOf(x.txn, s.GetName())
+	rounds := job.GetRounds()
+	hasSeed := job.GetSpec().GetTask().GetMakes().GetSeed() != ""
+	if !hasSeed || !rounds.Settled() || rounds.GetEvictionProblem() != "" {
 		return false
+	}
+	if replacedTwice := e.GetVersion()+1 < s.GetCurrentVersion(); replacedTwice {
+		return true
 	}
 	// After a restore, the stolen version can have a higher number than its successor.
 	current := x.find(api.Kind_KIND_SECRET_VERSION, SecretVersionID(s.GetId(), s.GetCurrentVersion()))
 	replaced := e.GetVersion() < s.GetCurrentVersion() || metaOf(current).GetCreatedNs() > theft.GetRemovedNs()
-	return e.GetVersion()+1 < s.GetCurrentVersion() || replaced && job.GetRounds().GetEvictedNs() >= theft.GetRemovedNs()
+	ranEvictionRounds := rounds.GetEvictedNs() >= theft.GetRemovedNs()
+	return replaced && ranEvictionRounds
 }
 
 // endTheftsByRounds runs after a maker's round has succeeded.

@@ -10,6 +10,7 @@ import (
 func ruleShares(x *tx, old, next *api.Cluster) error {
 	switch {
 	case next.GetApplyVersion() < warden.SharesRequiredVersion:
+		return nil
 	case next.GetUnlockShares() != nil:
 		next.SharesDroppedNs = 0
 	case next.GetSharesRequired():

@@ -33,10 +33,10 @@ func ruleUpdate(x *tx, old, next *api.Service) {
 	}
 }
 
-// updateFollowers begins an update of each service whose tasks must be replaced because a secret or
-// config that it follows gets a new version. checkFollowers verifies separately that these services
-// can use the new version.
-func updateFollowers(x *tx, secretID string) {
+// updateUsersOfCurrent begins an update of each service whose tasks must be replaced because a
+// secret or config that it follows gets a new version. checkUsersOfCurrent verifies separately that
+// these services can use the new version.
+func updateUsersOfCurrent(x *tx, secretID string) {
 	if x.version() < warden.UpdatesVersion {
 		return
 	}
@@ -47,13 +47,15 @@ func updateFollowers(x *tx, secretID string) {
 		})
 	}
 	replaces := func(r *api.SecretReference) bool {
-		return r.GetSecretId() == secretID && r.GetVersion() == 0 && (x.version() < warden.RefreshVersion || !r.InPlace())
+		changesInPlace := x.version() >= warden.RefreshVersion && r.InPlace()
+		return r.GetSecretId() == secretID && r.GetVersion() == 0 && !changesInPlace
 	}
-	for _, s := range followers(x, secretID) {
+	for _, s := range usersOfCurrent(x, secretID) {
 		if s.GetRounds() != nil && x.cmd.GetActor().GetKind() != "system" {
 			setRounds(x, s, s.GetRounds().Mended(x.now))
 		}
-		if x.isContainer(s) || s.GetRounds() != nil || !slices.ContainsFunc(s.GetSpec().GetTask().Files(), replaces) {
+		hasUpdates := !x.isContainer(s) && s.GetRounds() == nil
+		if !hasUpdates || !slices.ContainsFunc(s.GetSpec().GetTask().Files(), replaces) {
 			continue
 		}
 		// A round can store several secrets at once. The service is updated once for all of them,
@@ -89,8 +91,15 @@ func beginUpdate(x *tx, old, next *api.Service) {
 // hasWorked reports whether the update to next may return to the spec of old.
 func hasWorked(x *tx, old, next *api.Service) bool {
 	status := old.GetUpdateStatus()
-	return status == nil || status.GetRebalances() ||
-		!status.GetState().Paused() && (status.GetSteady() || status.GetRenews() || proven(x, old) || mayFallBack(x, old, next))
+	switch {
+	case status == nil, status.GetRebalances():
+		return true
+	case status.GetState().Paused():
+		return false
+	case status.GetSteady(), status.GetRenews():
+		return true
+	}
+	return proven(x, old) || mayFallBack(x, old, next)
 }
 
 // proven reports whether a task has been running the service's current spec for the monitor period
@@ -101,7 +110,11 @@ func proven(x *tx, s *api.Service) bool {
 		return false
 	}
 	return slices.ContainsFunc(list[*api.Task](x.txn, api.Kind_KIND_TASK, byService, s.GetId()), func(t *api.Task) bool {
-		return t.GetSpecVersion() == s.GetSpecVersion() && t.Serves() && t.GetRunningNs() > 0 && x.now-t.GetRunningNs() >= int64(s.Policy().Monitor())
+		if t.GetSpecVersion() != s.GetSpecVersion() || !t.Serves() {
+			return false
+		}
+		since := t.GetRunningNs()
+		return since > 0 && x.now-since >= int64(s.Policy().Monitor())
 	})
 }
 
@@ -120,6 +133,7 @@ func mayFallBack(x *tx, old, next *api.Service) bool {
 	for _, t := range list[*api.Task](x.txn, api.Kind_KIND_TASK, byPresent, old.GetId()) {
 		switch {
 		case t.GetDesiredState() != api.TaskState_TASK_RUNNING || changed(t.GetSpec()):
+			continue
 		case t.GetRestarts() > 0, t.GetStatus().GetReasonClass() != "", t.GetStatus().GetState().Ended() && !api.Finished(spec, t):
 			troubled = true
 		case t.Serves():

@@ -48,12 +48,13 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 	}
 	node := x.node(next.GetNodeId())
 	claimed := x.version() >= warden.LostVolumesVersion && node.ClaimsVolume(next.GetName())
+	hasOwner := next.GetServiceName() != "" || next.GetSlot() != 0
 	switch {
 	case next.GetId() != VolumeID(next.GetNodeId(), next.GetName()):
 		return invalid("its ID does not match its node and name")
 	case node == nil || x.find(api.Kind_KIND_TOMBSTONE, next.GetNodeId()) != nil:
 		return warden.Errorf(warden.CodeNotFound, "", "there is no node %s", warden.Clip(next.GetNodeId()))
-	case next.GetRemoving() || !claimed && (next.GetServiceName() != "" || next.GetSlot() != 0):
+	case next.GetRemoving(), hasOwner && !claimed:
 		return invalid("a new volume cannot belong to a task or be marked as being removed")
 	}
 	next.Zone = node.GetZone()
@@ -113,7 +114,7 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 	for name, labels := range x.understood(t).Volumes() {
 		id := VolumeID(node.GetId(), name)
 		old := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, id))
-		follows := traced && x.service(t.GetServiceId()).Follows(t, name)
+		isReader := traced && x.service(t.GetServiceId()).Follows(t, name)
 		switch {
 		case old == nil:
 			if err := x.room(api.Kind_KIND_VOLUME, warden.VolumesMax); err != nil {
@@ -124,24 +125,26 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 			}
 			empty := traced && !node.ClaimsVolume(name)
 			x.store(api.Kind_KIND_VOLUME, nil, &api.Volume{Id: id, Name: name, NodeId: node.GetId(), Zone: node.GetZone(), Labels: labels,
-				ServiceName: t.GetServiceName(), Slot: t.GetSlot(), Fresh: tracked, BeganEmpty: empty, Unwritten: empty && follows})
+				ServiceName: t.GetServiceName(), Slot: t.GetSlot(), Fresh: tracked, BeganEmpty: empty, Unwritten: empty && isReader})
 		case old.GetZone() != node.GetZone():
 			return warden.Errorf(warden.CodeWrongZone, "", "volume %s of node %s has data of zone %s", name, node.GetHostname(), old.GetZone())
 		case old.GetHold() != nil && x.version() >= warden.VolumeTransferVersion:
 			return errHeld(warden.CodeNoFit, old)
 		case old.GetRemoving():
 			return warden.Errorf(warden.CodeNoFit, "", "volume %s of node %s is being removed", name, node.GetHostname())
-		case follows:
-		// The volume has no owner, the service that owned it was removed, or that service only
-		// follows.
+		case isReader:
+			continue // A reader never takes over a volume.
+		// The volume has no owner, the service that owned it was removed, or that service is only a
+		// reader.
 		case traced && old.GetUnwritten(),
 			!KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()), old, x.version()):
 			next := api.Shallow(old)
 			next.ServiceName, next.Slot = t.GetServiceName(), t.GetSlot()
-			next.Fresh = old.GetFresh() || tracked && old.GetServiceName() == ""
+			getsFirstOwner := tracked && old.GetServiceName() == ""
+			next.Fresh = old.GetFresh() || getsFirstOwner
 			next.Confirmed = old.GetConfirmed() && !tracked
-			if traced { // To its new owner, the volume of a removed service is data.
-				next.BeganEmpty = old.GetUnwritten() || !old.GetConfirmed() && (old.GetServiceName() == "" || old.GetFresh() && old.GetBeganEmpty())
+			if traced {
+				next.BeganEmpty = emptyForNewOwner(old)
 				next.Unwritten = false
 			}
 			x.amend(api.Kind_KIND_VOLUME, next)
@@ -154,24 +157,51 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 	return nil
 }
 
+// emptyForNewOwner reports whether the slot that takes over the volume begins without data. To that
+// slot, the volume of a removed service is data, unless no task has run with it.
+func emptyForNewOwner(v *api.Volume) bool {
+	switch {
+	case v.GetUnwritten():
+		return true
+	case v.GetConfirmed():
+		return false
+	case v.GetServiceName() == "":
+		return true
+	}
+	return v.GetFresh() && v.GetBeganEmpty()
+}
+
 // KeepsVolume reports whether the volume still belongs to s, the service that has the name in the
 // volume's record. s may be nil. From warden.OperatorsVersion on, a service in another zone counts
 // only if it is not younger than the volume, and so may have moved there. A deployer can therefore
 // not claim another zone's volume by taking the name of a removed service.
 func KeepsVolume(s *api.Service, v *api.Volume, applyVersion uint32) bool {
-	return s != nil && (applyVersion < warden.OperatorsVersion || s.GetSpec().GetTask().GetZone() == v.GetZone() ||
-		s.GetMeta().GetCreatedNs() <= v.GetMeta().GetCreatedNs())
+	if s == nil {
+		return false
+	}
+	if applyVersion < warden.OperatorsVersion {
+		return true
+	}
+	sameZone := s.GetSpec().GetTask().GetZone() == v.GetZone()
+	mayHaveMoved := s.GetMeta().GetCreatedNs() <= v.GetMeta().GetCreatedNs()
+	return sameZone || mayHaveMoved
 }
 
-// Borrows reports whether t only follows a volume that belongs to another service.
+// Borrows reports whether t is only a reader of a volume that belongs to another service.
 func (v *View) Borrows(t *api.Task, volume *api.Volume) bool {
 	return borrows(v.txn(), t, volume, v.ApplyVersion())
 }
 
 func borrows(db source, t *api.Task, v *api.Volume, version uint32) bool {
-	return version >= warden.DataElsewhereVersion && v.GetServiceName() != t.GetServiceName() &&
-		first[*api.Service](db, api.Kind_KIND_SERVICE, byID, t.GetServiceId()).Follows(t, v.GetName()) &&
-		KeepsVolume(first[*api.Service](db, api.Kind_KIND_SERVICE, byName, v.GetServiceName()), v, version)
+	if version < warden.DataElsewhereVersion || v.GetServiceName() == t.GetServiceName() {
+		return false
+	}
+	isReader := first[*api.Service](db, api.Kind_KIND_SERVICE, byID, t.GetServiceId()).Follows(t, v.GetName())
+	if !isReader {
+		return false
+	}
+	owner := first[*api.Service](db, api.Kind_KIND_SERVICE, byName, v.GetServiceName())
+	return KeepsVolume(owner, v, version)
 }
 
 // forgetVolumes removes the records of a node's volumes. Their data stays on the host.

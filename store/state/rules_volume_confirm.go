@@ -15,8 +15,14 @@ import (
 // operator can name the owner of a volume that has none, or whose service was removed. The operator
 // can repeat or correct that until a task gets the volume.
 func namesOwner(x *tx, old, next *api.Volume) bool {
-	return next.GetServiceName() != "" && !old.GetRemoving() && !next.GetRemoving() && (old.GetConfirmed() ||
-		!KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()), old, x.version()))
+	if next.GetServiceName() == "" || old.GetRemoving() || next.GetRemoving() {
+		return false
+	}
+	if old.GetConfirmed() {
+		return true
+	}
+	owner := first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName())
+	return !KeepsVolume(owner, old, x.version())
 }
 
 // ruleOwner checks and applies a change that names a volume's owner; see namesOwner.
@@ -48,8 +54,8 @@ func reopenLosses(x *tx, v *api.Volume) {
 	for o := range each[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byName, v.Name) {
 		host := first[*api.Node](x.txn, api.Kind_KIND_NODE, byID, o.NodeId).GetHostname()
 		if !o.Confirmed && slices.ContainsFunc(sent, func(l slotLoss) bool {
-			return owns(l.task, o) && l.loss.Cause != api.LossCause_LOSS_CAUSE_NODE_REMOVED &&
-				l.loss.Zone == o.Zone && l.loss.Hostname == host
+			samePlace := l.loss.Zone == o.Zone && l.loss.Hostname == host
+			return owns(l.task, o) && samePlace && l.loss.Cause != api.LossCause_LOSS_CAUSE_NODE_REMOVED
 		}) {
 			from = o.NodeId
 		}
@@ -75,7 +81,9 @@ func confirmVolume(x *tx, node *api.Node, v *api.Volume) error {
 			from := open[i].loss.NodeId
 			back = slices.DeleteFunc(open, func(l slotLoss) bool { return l.loss.NodeId != from })
 		}
-	} else if back, _ = heirs(x.txn, node, v.Name); len(back) > 0 {
+	} else {
+		back, _ = heirs(x.txn, node, v.Name)
+		// The first slot that is not a reader becomes the owner.
 		if i := slices.IndexFunc(back, func(l slotLoss) bool {
 			s := x.service(l.task.ServiceId)
 			return !s.Follows(&api.Task{ServiceName: l.task.ServiceName, Slot: l.task.Slot, Spec: s.GetSpec().GetTask()}, v.Name)
@@ -122,8 +130,11 @@ func checkOwner(db source, node *api.Node, v *api.Volume) error {
 func openLosses(db source, zone, name string) (open []slotLoss) {
 	for s := range every[*api.Service](db, api.Kind_KIND_SERVICE) {
 		for _, l := range s.GetLostVolumes() {
-			if l.Name == name && l.ReplacedOn == "" && s.GetSpec().GetTask().GetZone() == zone &&
-				!usableIn(db, zone, first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(l.NodeId, name))) {
+			if l.Name != name || l.ReplacedOn != "" || s.GetSpec().GetTask().GetZone() != zone {
+				continue
+			}
+			lost := first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(l.NodeId, name))
+			if !usableIn(db, zone, lost) {
 				open = append(open, slotLoss{&api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: l.Slot}, l})
 			}
 		}
@@ -133,7 +144,11 @@ func openLosses(db source, zone, name string) (open []slotLoss) {
 
 // usableIn reports whether the tasks of the zone can get the volume. v may be nil.
 func usableIn(db source, zone string, v *api.Volume) bool {
-	return v != nil && !v.Removing && v.Zone == zone && first[*api.Node](db, api.Kind_KIND_NODE, byID, v.NodeId).GetZone() == zone
+	if v == nil || v.Removing {
+		return false
+	}
+	node := first[*api.Node](db, api.Kind_KIND_NODE, byID, v.NodeId)
+	return v.Zone == zone && node.GetZone() == zone
 }
 
 // heirs returns the open losses that the node's volume ends if the operator names no slot. If some

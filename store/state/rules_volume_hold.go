@@ -46,19 +46,21 @@ func holdVolume(x *tx, h *api.HoldVolume) error {
 		x.remove(api.Kind_KIND_VOLUME, old)
 		return nil
 	case step == api.HoldVolume_RELEASE:
+		// Only the hold ends.
 	case step != api.HoldVolume_FINISH:
 		err = errUnknownOperation
 	case x.node(old.NodeId).GetZone() != old.Zone:
 		err = warden.Errorf(warden.CodeWrongZone, "", "the node has left zone %s", old.Zone)
 	case h.GetFromNodeId() != "":
 		err = moveVolume(x, next, h)
-	case old.Unwritten: // The follower that has created the volume does not own the restored data.
+	case old.Unwritten: // The reader that has created the volume does not own the restored data.
 		next.ServiceName, next.Slot = h.GetOwner().GetServiceName(), h.GetOwner().GetSlot()
 		err = confirmVolume(x, x.node(old.NodeId), next)
 	case !KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.ServiceName), old, x.version()):
 		// Restored data ends a loss in the same way as a confirmed claim.
 		next.ServiceName, next.Slot = h.GetOwner().GetServiceName(), h.GetOwner().GetSlot()
-		if err = confirmVolume(x, x.node(old.NodeId), next); next.ServiceName == "" {
+		err = confirmVolume(x, x.node(old.NodeId), next)
+		if next.ServiceName == "" {
 			next.ServiceName, next.Slot = old.ServiceName, old.Slot
 		}
 	}
@@ -143,7 +145,8 @@ func noteBackup(x *tx, old *api.Volume) error {
 // moveVolume finishes a move. It replaces the volume on h.FromNodeId with the new record, to.
 func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
 	from := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, VolumeID(h.GetFromNodeId(), to.Name)))
-	if !hasHold(from, h) || from.Hold.Incoming || from.Zone != to.Zone || from.Id == to.Id {
+	heldAsSource := hasHold(from, h) && !from.Hold.Incoming
+	if !heldAsSource || from.Zone != to.Zone || from.Id == to.Id {
 		return warden.Errorf(warden.CodeConflict, "", "volume %s is no longer held on the node that had the data", to.Name)
 	}
 	if err := inUse(volumeUsers(x, from)); err != nil {

@@ -22,8 +22,14 @@ func slotsOn(db source, node *api.Node, version uint32) map[string][]*api.Task {
 	}
 	users := make(map[string][]*api.Task)
 	add := func(s *api.Service, slot uint64, v *api.Volume) {
-		if s == nil || v == nil || v.GetRemoving() || v.GetZone() != node.GetZone() || v.GetZone() != s.GetSpec().GetTask().GetZone() ||
-			slices.ContainsFunc(users[v.Name], func(t *api.Task) bool { return t.ServiceId == s.Id && t.Slot == slot }) {
+		if s == nil || v == nil || v.GetRemoving() {
+			return
+		}
+		if v.GetZone() != node.GetZone() || v.GetZone() != s.GetSpec().GetTask().GetZone() {
+			return
+		}
+		isListed := slices.ContainsFunc(users[v.Name], func(t *api.Task) bool { return t.ServiceId == s.Id && t.Slot == slot })
+		if isListed {
 			return
 		}
 		t := &api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: slot, Spec: s.Spec.GetTask(), NodeId: node.Id, Node: node.Facts()}
@@ -61,11 +67,13 @@ func returnsTo(db source, t *api.Task, v *api.Volume) bool {
 		}
 	}
 	had := first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(last.GetNodeId(), v.Name))
-	if last.HasVolume(v.Name) && had != nil && had.MovedTo == "" && !had.Hold.GetIncoming() {
+	hasData := had != nil && had.MovedTo == "" && !had.Hold.GetIncoming()
+	if last.HasVolume(v.Name) && hasData {
 		return last.NodeId == v.NodeId
 	}
 	for o := range each[*api.Volume](db, api.Kind_KIND_VOLUME, byName, v.Name) {
-		if o.ServiceName == t.ServiceName && o.Slot == t.Slot && o.Zone == v.Zone && o.GetMeta().GetCreatedNs() > v.GetMeta().GetCreatedNs() {
+		isNewer := o.GetMeta().GetCreatedNs() > v.GetMeta().GetCreatedNs()
+		if owns(t, o) && o.Zone == v.Zone && isNewer {
 			return false
 		}
 	}
@@ -107,7 +115,7 @@ func losses(x *tx, node *api.Node, cause api.LossCause) (all []slotLoss) {
 	users := slotsOn(x.txn, node, x.version())
 	for v := range each[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byNode, node.GetId()) {
 		for _, t := range users[v.Name] {
-			// A follower goes where the owner finds its data again.
+			// A reader goes where the owner finds its data again.
 			if t.OnlyNode == "" && !borrows(x.txn, t, v, x.version()) {
 				all = append(all, slotLoss{t, newLoss(t, v.Name, node, cause)})
 			}
@@ -165,7 +173,8 @@ func ruleServiceVolumes(x *tx, old, next *api.Service) {
 	if x.version() < warden.LostVolumesVersion {
 		return
 	}
-	if next.LostVolumes = old.GetLostVolumes(); old == nil {
+	next.LostVolumes = old.GetLostVolumes()
+	if old == nil {
 		return
 	}
 	next.VolumesHeld = old.GetVolumesHeld()
@@ -198,13 +207,16 @@ func replaceVolumes(x *tx, node *api.Node, t *api.Task) error {
 		if why := s.VolumeWait(zone, t, name, v.GetNodeId()); why != "" {
 			return warden.Errorf(warden.CodeNoFit, "", "the task waits for an operator: %s", why)
 		}
-		// A follower leaves restored data without an owner, and must still notice if it is gone.
-		if v.GetServiceName() != "" && !v.GetFresh() || v.GetConfirmed() && !v.GetFresh() && s.Follows(t, name) {
+		// A reader leaves restored data without an owner, and must still notice if it is gone.
+		readsRestored := v.GetConfirmed() && s.Follows(t, name)
+		hasOwner := v.GetServiceName() != ""
+		if !v.GetFresh() && (hasOwner || readsRestored) {
 			t.ExpectedVolumes = append(t.ExpectedVolumes, name)
 		}
 		if i := s.LossOf(t, name); i >= 0 && s.LostVolumes[i].GetReplacedOn() == "" && s.LostVolumes[i].GetNodeId() != v.GetNodeId() {
 			loss := api.Shallow(s.LostVolumes[i])
-			loss.ReplacedOn, loss.Empty = node.GetHostname(), v == nil && !node.ClaimsVolume(name) || v.GetUnwritten()
+			isNew := v == nil && !node.ClaimsVolume(name)
+			loss.ReplacedOn, loss.Empty = node.GetHostname(), isNew || v.GetUnwritten()
 			setLoss(x, t, name, loss)
 		}
 	}
@@ -251,7 +263,8 @@ func reportVolumes(x *tx, old, next *api.Task) {
 		}
 		setLoss(x, next, name, loss)
 	}
-	if state == old.GetStatus().GetState() || state != api.TaskState_TASK_RUNNING && state != api.TaskState_TASK_COMPLETE || !next.GetSpec().KeepsVolumes() {
+	hasRun := state == api.TaskState_TASK_RUNNING || state == api.TaskState_TASK_COMPLETE
+	if state == old.GetStatus().GetState() || !hasRun || !next.GetSpec().KeepsVolumes() {
 		return
 	}
 	for name := range next.Volumes() {
@@ -284,7 +297,8 @@ func decideVolumes(x *tx, d *api.DecideVolumes) (uint64, error) {
 		return 0, warden.Errorf(warden.CodeNotFound, "deciding on the volumes of service "+warden.Clip(d.GetServiceId()), "it does not exist")
 	}
 	next := api.Shallow(old)
-	if next.VolumesHeld = d.GetHold(); !d.GetHold() {
+	next.VolumesHeld = d.GetHold()
+	if !d.GetHold() {
 		next.LostVolumes = nil
 		if x.version() >= warden.DataElsewhereVersion {
 			next.AcceptedEmpty = nil

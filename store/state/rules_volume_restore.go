@@ -90,7 +90,8 @@ func mayReturn(x *tx, e *api.Exposure) bool {
 // reopenTheft lists a stolen value again. A certificate stays revoked, whatever the volume holds.
 func reopenTheft(x *tx, e *api.Exposure) {
 	thief, next := as[*api.Tombstone](x.find(api.Kind_KIND_TOMBSTONE, e.GetNodeId())), api.Shallow(e)
-	if next.Theft = theftOf(x, e, thief); next.Theft != nil && next.Theft.Leaf == nil {
+	next.Theft = theftOf(x, e, thief)
+	if next.Theft != nil && next.Theft.Leaf == nil {
 		x.mark(api.Kind_KIND_EXPOSURE, next)
 	}
 }

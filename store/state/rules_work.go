@@ -100,8 +100,16 @@ func ruleService(x *tx, old, next *api.Service) error {
 // tasks must satisfy the current policy of their zone, even if older tasks that violate it are
 // still running. Other changes, such as fewer replicas, are always allowed.
 func starts(x *tx, old, next *api.Service) bool {
-	return old == nil || next.GetSpec().GetReplicas() > old.GetSpec().GetReplicas() || x.stopped(old) && !x.stopped(next) ||
-		x.changes(next.GetSpec().GetTask())(old.GetSpec().GetTask())
+	if old == nil {
+		return true
+	}
+	scalesUp := next.GetSpec().GetReplicas() > old.GetSpec().GetReplicas()
+	startsContainer := x.stopped(old) && !x.stopped(next)
+	if scalesUp || startsContainer {
+		return true
+	}
+	differsFromNext := x.changes(next.GetSpec().GetTask())
+	return differsFromNext(old.GetSpec().GetTask())
 }
 
 // changes is api.Changes under the rules in force. An older manager stores the fields that it does
@@ -127,7 +135,8 @@ func (x *tx) changes(want *api.TaskSpec) func(has *api.TaskSpec) bool {
 			s = api.Shallow(s)
 			s.Identity = nil
 		}
-		if x.version() < warden.ProgramsVersion && (s.GetEdition() != 0 || s.GetTemplates() || s.GetLogs() != nil || len(s.GetServiceLabels()) > 0) {
+		hasProgramFields := s.GetEdition() != 0 || s.GetTemplates() || s.GetLogs() != nil || len(s.GetServiceLabels()) > 0
+		if x.version() < warden.ProgramsVersion && hasProgramFields {
 			s = api.Shallow(s)
 			s.Edition, s.Templates, s.Logs, s.ServiceLabels = 0, false, nil, nil
 		}
@@ -191,7 +200,7 @@ func ruleTask(x *tx, old, next *api.Task) error {
 			return invalid("the stop grace period is out of range")
 		case next.GetDesiredState() < old.GetDesiredState():
 			return warden.Errorf(warden.CodeConflict, "", "the task was told to stop and cannot be started again")
-		case now < then || then.Ended() && now != then:
+		case now < then, then.Ended() && now != then:
 			return warden.Errorf(warden.CodeConflict, "", "its state is %s, and a state cannot go back", then.Word())
 		case old.GetNodeId() != "" && next.GetNodeId() != old.GetNodeId():
 			return warden.Errorf(warden.CodeConflict, "", "the task already has a node and cannot move")
@@ -230,8 +239,12 @@ func ruleTask(x *tx, old, next *api.Task) error {
 // versions to the node (invariant I6).
 func refreshTask(x *tx, old, next *api.Task) error {
 	next.Refreshes = old.GetRefreshes()
-	if old.GetNodeId() == "" || next.GetDesiredState() != api.TaskState_TASK_RUNNING || old.GetStatus().GetState().Ended() ||
-		proto.Equal(next.GetSpec(), old.GetSpec()) || !api.MayRefresh(old.GetSpec(), next.GetSpec()) {
+	placed := old.GetNodeId() != ""
+	goesOn := next.GetDesiredState() == api.TaskState_TASK_RUNNING && !old.GetStatus().GetState().Ended()
+	if !placed || !goesOn {
+		return nil
+	}
+	if proto.Equal(next.GetSpec(), old.GetSpec()) || !api.MayRefresh(old.GetSpec(), next.GetSpec()) {
 		return nil
 	}
 	if err := cmp.Or(checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec()),
@@ -309,7 +322,8 @@ func placeTask(x *tx, next *api.Task) error {
 	}
 	// An older node could not use a registry login, so it must not get the password.
 	if x.version() >= warden.ContainersVersion && node.GetDescription().GetApplyVersion() >= warden.ContainersVersion {
-		if next.Login = loginForImage(x, next.GetSpec().GetImage(), node.GetZone()); next.Login != nil {
+		next.Login = loginForImage(x, next.GetSpec().GetImage(), node.GetZone())
+		if next.Login != nil {
 			expose(x, next, next.Login)
 		}
 	}
@@ -341,7 +355,8 @@ func joinNetworks(x *tx, node *api.Node, next *api.Task) error {
 		return err
 	}
 	var err error
-	if next.Address, err = assignAddress(x, x.nodeHolder(node.GetId())); err != nil {
+	next.Address, err = assignAddress(x, x.nodeHolder(node.GetId()))
+	if err != nil {
 		return warden.Hint(warden.Errorf(warden.CodeNoFit, "", "node %s has no address for the task: %w", node.GetHostname(), err), warden.HintOf(err))
 	}
 	return nil

@@ -39,7 +39,7 @@ func (g *guard) write(old, next Record) error {
 			if old == nil || next == nil || old.GetCurrentVersion() == next.GetCurrentVersion() {
 				return nil
 			}
-			return g.followers(old)
+			return g.newVersion(old)
 		})
 	case *api.SecretVersion:
 		if old != nil && next != nil {
@@ -199,10 +199,12 @@ func (g *guard) network(n *api.Network) error {
 // could therefore cut a manager off from operators, registries or its KMS. ruleManagerEnters
 // applies the same rule when a manager enters a zone.
 func (g *guard) subnet(old, next *api.Network) error {
+	if old != nil && g.version() < warden.ManagerPortsVersion {
+		return nil // Older rules check only a new network.
+	}
 	p, err := netrule.PrivatePrefix(next.GetSubnet())
-	// ruleNetwork refuses a malformed subnet.
-	if old != nil && g.txn.cluster().GetApplyVersion() < warden.ManagerPortsVersion || err != nil {
-		return nil
+	if err != nil {
+		return nil // The network has no subnet of its own, or ruleNetwork refuses that subnet.
 	}
 	s := spanOf(p)
 	within, _ := pools(g.txn.cluster())
@@ -229,13 +231,13 @@ func (g *guard) shared(what string, zones []string) error {
 	return warden.Wrap(what+" belongs to several zones", err)
 }
 
-// followers checks a new version of a secret or config like an update of each service and task that
-// would get the version. A config can be a script or a template, and could otherwise read the other
-// secrets of a task.
-func (g *guard) followers(file *api.Secret) error {
+// newVersion checks a new version of a secret or config like an update of each service and task
+// that would get the version. A config can be a script or a template, and could otherwise read the
+// other secrets of a task.
+func (g *guard) newVersion(file *api.Secret) error {
 	id := file.GetId()
 	for s := range each[*api.Service](g.txn, api.Kind_KIND_SERVICE, bySecret, id) {
-		if !slices.ContainsFunc(s.GetSpec().GetTask().Files(), func(r *api.SecretReference) bool { return r.GetSecretId() == id && r.GetVersion() == 0 }) {
+		if !usesCurrent(s, id) {
 			continue
 		}
 		if err := g.spec(s.GetSpec()); err != nil {
@@ -245,8 +247,12 @@ func (g *guard) followers(file *api.Secret) error {
 	var checked *api.Task // consecutive tasks usually belong to one service and share a spec
 	for t := range each[*api.Task](g.txn, api.Kind_KIND_TASK, bySecret, id) {
 		isChecked := t.GetSpec() == checked.GetSpec() && t.GetServiceName() == checked.GetServiceName()
-		if isChecked || t.GetDesiredState() != api.TaskState_TASK_RUNNING || t.GetStatus().GetState().Ended() ||
-			!slices.ContainsFunc(t.GetSpec().Files(), func(r *api.SecretReference) bool { return r.GetSecretId() == id && r.InPlace() }) {
+		goesOn := t.GetDesiredState() == api.TaskState_TASK_RUNNING && !t.GetStatus().GetState().Ended()
+		if isChecked || !goesOn {
+			continue
+		}
+		inPlace := func(r *api.SecretReference) bool { return r.GetSecretId() == id && r.InPlace() }
+		if !slices.ContainsFunc(t.GetSpec().Files(), inPlace) {
 			continue
 		}
 		if err := g.task(t); err != nil {
@@ -285,10 +291,16 @@ func (g *guard) token(t *api.Token) error {
 // nodeRight returns the right that the change of a node needs. nodeChange refuses a change of the
 // fields that no limited operator may set.
 func nodeRight(old, next *api.Node) policy.Right {
-	if next == nil || maps.Equal(old.GetLabels(), next.Labels) && old.GetNextZone() == next.NextZone && old.GetApprovedNs() == next.ApprovedNs {
+	if next == nil {
 		return policy.Drain
 	}
-	return policy.Maintain
+	relabels := !maps.Equal(old.GetLabels(), next.Labels)
+	moves := old.GetNextZone() != next.NextZone
+	changesApproval := old.GetApprovedNs() != next.ApprovedNs
+	if relabels || moves || changesApproval {
+		return policy.Maintain
+	}
+	return policy.Drain
 }
 
 // worker requires that the node is a worker, and the right in its zones before and after a move. A
@@ -345,7 +357,8 @@ func (g *guard) tombstone(t *api.Tombstone) error {
 	foreign := func(h []byte) bool {
 		return !bytes.Equal(h, n.GetKeyHash()) && !bytes.Equal(h, n.GetNextKeyHash()) && !bytes.Equal(h, n.GetJoinKeyHash())
 	}
-	if t.GetZone() != n.GetZone() || t.GetRole() != n.GetRole() || !strings.EqualFold(t.GetHostname(), n.GetHostname()) || slices.ContainsFunc(t.GetKeyHashes(), foreign) {
+	describesNode := t.GetZone() == n.GetZone() && t.GetRole() == n.GetRole() && strings.EqualFold(t.GetHostname(), n.GetHostname())
+	if !describesNode || slices.ContainsFunc(t.GetKeyHashes(), foreign) {
 		// The node may also have changed since the removal was planned.
 		return warden.Errorf(warden.CodeConflict, "", "the tombstone does not match node %s", n.GetHostname())
 	}

@@ -63,11 +63,13 @@ func (v *View) Write(w io.Writer) error {
 	buf := bufio.NewWriterSize(w, 64<<10)
 	var body []byte
 	put := func(m proto.Message) (err error) {
-		if body, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(body[:0], m); err == nil {
-			// An error comes again.
-			buf.Write(binary.AppendUvarint(buf.AvailableBuffer(), uint64(len(body))))
-			_, err = buf.Write(body)
+		body, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(body[:0], m)
+		if err != nil {
+			return err
 		}
+		// If this write fails, the next one returns the same error.
+		buf.Write(binary.AppendUvarint(buf.AvailableBuffer(), uint64(len(body))))
+		_, err = buf.Write(body)
 		return err
 	}
 	if err := put(header); err != nil {
@@ -129,7 +131,8 @@ func Read(r io.Reader) (*State, error) {
 	s.index, s.time, s.stored = h.GetIndex(), h.GetTimeNs(), int(h.GetResults())
 	s.cursors = cursors{h.GetNextBlock(), h.GetNextNodeNumber(), h.GetNextPort(), h.GetLastBackupNs()}
 	var err error
-	if s.log, err = readAuditLog(h); err != nil {
+	s.log, err = readAuditLog(h)
+	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	to := newRestorer(s)
@@ -187,8 +190,9 @@ func decoded(r *bufio.Reader, n uint64) iter.Seq[objects] {
 			for left := n; left > 0; {
 				var p objects
 				for range min(left, 256) {
-					var o *api.Object
-					if o, p.err = next(); p.err != nil {
+					o, err := next()
+					if err != nil {
+						p.err = err
 						break
 					}
 					p.objects = append(p.objects, o)

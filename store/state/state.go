@@ -89,7 +89,8 @@ func (s *State) ApplyWithCause(index uint64, data []byte) (_ *api.Result, _ []Ke
 	txn := s.db.edit()
 	x := newTx(s, txn, index, s.time, cmd)
 	result, keys := &api.Result{Index: index}, []Key(nil)
-	if cause = x.run(); cause != nil {
+	cause = x.run()
+	if cause != nil {
 		txn = s.db.edit()
 		result = failed(index, cause)
 		s.record(describe.WithoutKeys(x.refusalRecords(cause), x.version()))

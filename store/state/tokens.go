@@ -22,7 +22,8 @@ func (v *View) RevocableTokens(now int64) (out []*api.Token) {
 		}
 	}
 	for _, t := range v.Tokens() {
-		if isOutstanding(t, now) || returnable[t.GetId()] && t.GetRevokedNs() == 0 && t.GetExpiresNs() > now {
+		mayReturn := returnable[t.GetId()] && isInForce(t, now)
+		if isOutstanding(t, now) || mayReturn {
 			out = append(out, t)
 		}
 	}
@@ -34,6 +35,13 @@ func mayWithdraw(n *api.Node) bool {
 	return n.GetTokenId() != "" && n.GetDescription() == nil && !n.GetWasManager()
 }
 
+// isOutstanding reports whether the token can be used at now.
 func isOutstanding(t *api.Token, now int64) bool {
-	return t.GetRevokedNs() == 0 && t.GetExpiresNs() > now && (t.GetUsesMax() == 0 || t.GetUses() < t.GetUsesMax())
+	hasUseLeft := t.GetUsesMax() == 0 || t.GetUses() < t.GetUsesMax()
+	return isInForce(t, now) && hasUseLeft
+}
+
+// isInForce reports whether the token is neither revoked nor expired at now.
+func isInForce(t *api.Token, now int64) bool {
+	return t.GetRevokedNs() == 0 && t.GetExpiresNs() > now
 }

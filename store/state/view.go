@@ -72,7 +72,8 @@ func (v *View) ApplyVersion() uint32 { return v.Cluster().GetApplyVersion() }
 // that manager would judge commands differently from the others. version is the newest apply
 // version that the manager knows. The first release reports no version, so 0 counts as 1.
 func (v *View) KnowsRules(version uint32) error {
-	if version = max(1, version); version >= v.ApplyVersion() {
+	version = max(1, version)
+	if version >= v.ApplyVersion() {
 		return nil
 	}
 	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "",

@@ -29,7 +29,8 @@ func (f *Facts) put(name string, values []string) {
 
 // Add adds a field with the values.
 func (f *Facts) Add(name string, values ...string) {
-	if len(values) > 1 || len(values) == 1 && values[0] != "" {
+	isEmpty := len(values) == 0 || (len(values) == 1 && values[0] == "")
+	if !isEmpty {
 		// With a copy, the caller's list can stay on the stack.
 		f.put(name, append(f.scratch.texts.take(len(values))[:0], values...))
 	}

@@ -86,7 +86,11 @@ func (list parts) changed(names []string, old, next proto.Message, version uint3
 	}
 	a, b := old.ProtoReflect(), next.ProtoReflect()
 	for _, p := range list {
-		if version >= p.since && (a.Has(p.field) || b.Has(p.field)) && !a.Get(p.field).Equal(b.Get(p.field)) {
+		if version < p.since {
+			continue
+		}
+		isSet := a.Has(p.field) || b.Has(p.field)
+		if isSet && !a.Get(p.field).Equal(b.Get(p.field)) {
 			names = append(names, p.name)
 		}
 	}
@@ -127,7 +131,8 @@ func sameValue(a, b reflect.Value) bool {
 		case map[string]string:
 			return maps.Equal(x, b.Interface().(map[string]string))
 		}
-		return a.Kind() == reflect.Map && a.Len()+b.Len() == 0 || reflect.DeepEqual(a.Interface(), b.Interface())
+		bothEmpty := a.Kind() == reflect.Map && a.Len()+b.Len() == 0
+		return bothEmpty || reflect.DeepEqual(a.Interface(), b.Interface())
 	}
 	return a.Equal(b)
 }

@@ -63,8 +63,10 @@ func (d decoder) task(b []byte) *api.Task {
 	if d[t.ServiceId] == nil {
 		d[t.ServiceId] = map[string]*api.TaskSpec{}
 	}
-	if t.Spec = d[t.ServiceId][string(spec)]; t.Spec == nil {
-		if t.Spec = new(api.TaskSpec); proto.Unmarshal(spec, t.Spec) != nil {
+	t.Spec = d[t.ServiceId][string(spec)]
+	if t.Spec == nil {
+		t.Spec = new(api.TaskSpec)
+		if proto.Unmarshal(spec, t.Spec) != nil {
 			return nil
 		}
 		d[t.ServiceId][string(spec)] = t.Spec

@@ -63,7 +63,8 @@ func (s *Specs) Intern(old, next *api.Task) {
 		return
 	}
 	var err error
-	if s.buf, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(s.buf[:0], next.Spec); err != nil {
+	s.buf, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(s.buf[:0], next.Spec)
+	if err != nil {
 		return
 	}
 	for _, known := range all {

@@ -16,9 +16,13 @@ type Record interface {
 
 // Admits reports whether the record is a token that is not revoked, or a node with an approval.
 func Admits(r Record) bool {
-	t, isToken := r.(*api.Token)
-	n, _ := r.(*api.Node)
-	return isToken && t.GetRevokedNs() == 0 || n.GetApprovedNs() != 0
+	switch r := r.(type) {
+	case *api.Token:
+		return r.GetRevokedNs() == 0
+	case *api.Node:
+		return r.GetApprovedNs() != 0
+	}
+	return false
 }
 
 // Back returns a copy of the record in which each field of PastTimes is mapped through the
