@@ -77,8 +77,11 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 				row.Text = strings.TrimSuffix(row.Text+": "+services[id].Rounds.Why, ": ")
 			}
 		case k == finding.StolenUsable:
-			// The page gets the key too.
+			// The row's key reaches the page too.
 			row.Text, key = withoutJobQuote(row.Text), withoutJobQuote(key)
+		case k.Code != found.Code: // The text of an unknown kind may quote a task's output.
+			row.Text = "a manager of a newer release reports [" + found.Code + "]; `wardenctl status` has the details"
+			key = found.About[finding.Node] + " " + id
 		case k == finding.NodeKeyCopied:
 			copied[row.Node] = true
 		case row.Node != "" && copied[row.Node]: // The node's address may be the thief's.
@@ -114,8 +117,7 @@ func (s *scene) findingOf(found *api.Finding, service string) findingRow {
 	case k == finding.IssuingExposed, k == finding.IssuingExpiring:
 		row.Steps = []step{s.rotateIssuing()}
 	case len(row.Steps) < len(k.Remedies) && hasPlainAdvice(k):
-		// The advice stands in for the missing steps. An unknown code has no remedies, so its
-		// advice, which may quote a task, stays out.
+		// The advice stands in for the missing steps.
 		row.Text += found.Advice
 	}
 	if len(row.Steps) == 0 && found.Severity != finding.Note {

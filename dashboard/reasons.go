@@ -15,9 +15,9 @@ import (
 
 // This file decides what a page gets of the texts that may quote a task: its error, the message of
 // an update or a round, and some findings. A task's output may hold a password, and a page is often
-// seen by others. So a reason comes from the fields of the task's status where they suffice. Of a
-// text, a page gets only the beginning that a list below recognises. A new sentence of a manager or
-// a node therefore stays hidden until it is listed here.
+// seen by others. So a reason comes from the fields of the task's status where they suffice.
+// Otherwise the page gets only the beginning of the text, and only if a list below recognises it. A
+// new sentence of a manager or a node therefore stays hidden until it is listed here.
 
 // beginnings returns a pattern that matches a text which begins with one of the forms. A form ends
 // in ".*" only if its writer never reads what a task has printed.
@@ -110,7 +110,7 @@ func neverRan(t *api.Task) bool {
 	case api.TaskState_TASK_REJECTED:
 		return t.GetRunningNs() == 0
 	case api.TaskState_TASK_FAILED:
-		// as in all releases
+		// The nodes of all releases send this message.
 		return t.GetRunningNs() == 0 && st.GetMessage() == "could not be started"
 	}
 	return false
@@ -187,10 +187,11 @@ func withoutJobQuote(text string) string {
 var plainPlaceholders = []string{"How", "Command", "N", "Reference",
 	finding.Node, finding.Service, finding.Zone, finding.Secret, finding.Operator, finding.Key, finding.Token, finding.Issuer}
 
-// hasPlainAdvice reports whether the advice of the kind has no place for a quote.
+// hasPlainAdvice reports whether the kind's detail, hint and advice have only plain placeholders,
+// so that they cannot quote a task.
 func hasPlainAdvice(k *finding.Kind) bool {
 	isPlain := true
-	os.Expand(k.Advice, func(name string) string {
+	os.Expand(k.Detail+" "+k.Hint+" "+k.Advice, func(name string) string {
 		isPlain = isPlain && slices.Contains(plainPlaceholders, name)
 		return ""
 	})

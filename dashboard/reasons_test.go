@@ -125,15 +125,30 @@ func TestFindingsQuoteNoTask(t *testing.T) {
 	for found, want := range map[*api.Finding]string{
 		stolen("job changer has not finished replacing it, because its round has failed (exit code 3: CANARY). The job tries again"): "" +
 			"stolen from w1: job changer has not finished replacing it, because its round has failed; `wardenctl status`",
-		stolen("job changer has reported a problem (a). CANARY). To try again"): "job changer has reported a problem; `wardenctl status`",
-		stolen("job changer says CANARY"):                                       "stolen from w1: `wardenctl status`",
-		stolen("job changer has kept this value. Change it at its source"):      "job changer has kept this value. Change it at its source",
-		stolen("revoke the stolen value at its issuer"):                         "stolen from w1: revoke the stolen value at its issuer",
+		stolen("job changer has reported a problem (a). CANARY). To try again"):               "job changer has reported a problem; `wardenctl status`",
+		stolen("job changer says CANARY"):                                                     "stolen from w1: `wardenctl status`",
+		stolen("job changer has kept this value. Change it at its source"):                    "job changer has kept this value. Change it at its source",
+		stolen("revoke the stolen value at its issuer"):                                       "stolen from w1: revoke the stolen value at its issuer",
+		{Code: "of-a-later-release", Severity: finding.Problem, Text: "web.1 printed CANARY"}: "reports [of-a-later-release]",
+		{Code: "of-a-later-release", Severity: finding.Note, Text: "web.1 printed CANARY"}:    "reports [of-a-later-release]",
 		reload: "the reload command has failed in web.1: exit code 1",
 	} {
 		s := &scene{records: records{cluster: &api.Cluster{}, status: &api.StatusReply{Findings: finding.List{found}}}}
 		if got := text(s.findingRows(nil)); strings.Contains(got, "CANARY") || !strings.Contains(got, want) {
 			t.Errorf("findingRows(%q) = %s, want %q and no quote", finding.Line(found), got, want)
+		}
+	}
+}
+
+func TestWhichAdviceIsPlain(t *testing.T) {
+	for k, want := range map[*finding.Kind]bool{
+		{Detail: "$How", Hint: "$Command", Advice: "Restart $Service"}: true,
+		{Detail: "$Why"}: false,
+		{Hint: "$Why"}:   false,
+		{Advice: "$Why"}: false,
+	} {
+		if got := hasPlainAdvice(k); got != want {
+			t.Errorf("hasPlainAdvice(detail %q, hint %q, advice %q) = %t, want %t", k.Detail, k.Hint, k.Advice, got, want)
 		}
 	}
 }
