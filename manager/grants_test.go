@@ -2,6 +2,7 @@ package manager
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,5 +52,15 @@ func TestTheEndOfAGrantCutsTheConnection(t *testing.T) {
 	}
 	if o, err := judgeSubject(s.View(), voucher, end); err != nil || o.Grants != "auditor" {
 		t.Errorf("a new connection has the grants %q, %v, want auditor", o.Grants, err)
+	}
+}
+
+// An admin pastes the hint, and the client's certificate chooses the subject.
+func TestTheHintAboutAnUnboundSubjectQuotesIt(t *testing.T) {
+	cluster := storetest.Cluster(warden.NewID())
+	s := storetest.Configured(t, store.Config{ClusterID: cluster.Id, NodeID: warden.NewID()}, store.Wrap(cluster))
+	_, err := judgeSubject(s.View(), door.Voucher{Subject: "CN=O'Neil"}, time.Now())
+	if got, want := warden.HintOf(err), `'CN=O'\''Neil'`; strings.Count(got, want) != 2 {
+		t.Errorf("judgeSubject(CN=O'Neil) has the hint %q, want %s in both commands", got, want)
 	}
 }

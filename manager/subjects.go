@@ -9,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/door"
+	"warden/internal/shellword"
 	"warden/store"
 )
 
@@ -27,7 +28,8 @@ func judgeSubject(v *store.View, voucher door.Voucher, now time.Time) (door.Oper
 	record := v.OperatorBySubject(voucher.Subject)
 	if record == nil {
 		return door.Operator{}, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the certificate is valid, but no operator has its subject %s", voucher.Subject),
-			fmt.Sprintf("ask an admin to run `wardenctl operator create NAME --role ROLE --subject '%s'`, or for an existing operator `wardenctl operator update NAME --subject-add '%[1]s'`", voucher.Subject))
+			fmt.Sprintf("ask an admin to run `wardenctl operator create NAME --role ROLE --subject %s`, "+
+				"or for an existing operator `wardenctl operator update NAME --subject-add %[1]s`", shellword.Quote(voucher.Subject)))
 	}
 	o := door.Operator{ID: record.Id, Name: record.Name, KeyID: voucher.Subject, Voucher: voucher, Grants: grantsAt(record, now)}
 	_, err := judgeConnection(v, o, now)

@@ -15,7 +15,7 @@ import (
 // error must not advise deleting the volume, and the advice that it does give must work.
 func TestZoneFileCutShort(t *testing.T) {
 	needsRoot(t)
-	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
+	node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "my volumes")}
 	in := func(zone string) taskspec.Mount {
 		return taskspec.Mount{Type: taskspec.MountVolume, Source: "data", Target: "/data", Cluster: "one", Zone: zone}
 	}
@@ -35,7 +35,7 @@ func TestZoneFileCutShort(t *testing.T) {
 		for _, zone := range []string{"default", "pci"} {
 			sources, err := node.Open(t.Context(), []taskspec.Mount{in(zone)}, t.TempDir())
 			sources.Close()
-			if want := "`printf one/" + zone + " >" + file + "`"; warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(err.Error(), want) {
+			if want := "`printf one/" + zone + " >'" + file + "'`"; warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(err.Error(), want) {
 				t.Errorf("Open() for zone %s with the file %s = %v, want [corrupt] and %s", zone, name, err, want)
 			}
 		}

@@ -129,7 +129,8 @@ func admit(path string, m taskspec.Mount) error {
 	// The owner is unknown. The advice below, to delete the volume, could destroy this zone's own
 	// data.
 	if zone == "" {
-		return warden.Errorf(warden.CodeCorrupt, "", "the file that names the zone of volume %s is damaged: if zone %s may have the volume's data, run `printf %s >%s` on the node", m.Source, m.Zone, mine, file)
+		return warden.Errorf(warden.CodeCorrupt, "", "the file that names the zone of volume %s is damaged: "+
+			"if zone %s may have the volume's data, run `printf %s >%s` on the node", m.Source, m.Zone, mine, shellword.Quote(file))
 	}
 	if cluster != m.Cluster {
 		zone += " of another cluster"

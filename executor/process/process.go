@@ -85,6 +85,7 @@ import (
 	"warden/internal/running/hosttasks"
 	"warden/internal/running/lease"
 	"warden/internal/running/protection"
+	"warden/internal/shellword"
 	"warden/internal/thread"
 	"warden/taskspec"
 	"warden/tmpfsmount"
@@ -732,7 +733,8 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 	if err != nil {
 		if locked(t.dir) {
 			return nil, warden.Hint(warden.Errorf(warden.CodeCorrupt, "adopting task "+id, "its supervisor runs, but %s is missing or damaged: %w", filepath.Join(t.dir, recordFile), err),
-				"end the task with `fuser -k "+filepath.Join(t.dir, lockFile)+"`, or reboot the host. Then start the daemon again: the service replaces the task")
+				"end the task with `fuser -k "+shellword.Quote(filepath.Join(t.dir, lockFile))+"`, or reboot the host. "+
+					"Then start the daemon again: the service replaces the task")
 		}
 		return nil, t.wipe()
 	}

@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -102,6 +103,10 @@ func TestSubjects(t *testing.T) {
 	alice.keyID = "CN=alice"
 	wantOutcome(t, "binding", bind(alice, "CN=alice"), "", "")
 	wantOutcome(t, "binding twice", bind(bob, "CN=alice"), warden.CodeExists, "operator alice")
+	wantOutcome(t, "binding an apostrophe", bind(alice, "CN=O'Neil", "CN=alice"), "", "")
+	if hint, want := bind(bob, "CN=O'Neil").GetHint(), `--subject-rm 'CN=O'\''Neil'`; !strings.Contains(hint, want) {
+		t.Errorf("binding a subject with an apostrophe twice gives the hint %q, want %s in it", hint, want)
+	}
 	var many []string
 	for i := range 17 {
 		many = append(many, fmt.Sprintf("CN=%02d", i))

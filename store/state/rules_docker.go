@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/shellword"
 	"warden/policy"
 )
 
@@ -40,7 +41,8 @@ func checkSubjects(x *tx, o *api.Operator) error {
 		}
 		if other := first[*api.Operator](x.txn, api.Kind_KIND_OPERATOR, bySubject, subject); other != nil && other.GetId() != o.GetId() {
 			return warden.Hint(warden.Errorf(warden.CodeExists, "", "the subject %s is bound to operator %s", subject, other.GetName()),
-				fmt.Sprintf("a subject has one operator: first run `wardenctl operator update %s --subject-rm '%s'`", other.GetName(), subject))
+				fmt.Sprintf("a subject has one operator: first run `wardenctl operator update %s --subject-rm %s`",
+					other.GetName(), shellword.Quote(subject)))
 		}
 	}
 	return nil
