@@ -36,7 +36,7 @@ var (
 	ManagerBehind = declare(Note, "manager-behind", Kind{
 		Text: "this manager lags behind the leader (missing log entries: $Count), so its status may lack the latest changes. " +
 			"Ask again, or ask another manager",
-		Manual: "start/troubleshooting.md#read-the-status"})
+		Remedies: []Remedy{see("Ask again in a few seconds", "wardenctl status")}})
 	ManagersUnreachable = declare(Problem, "managers-unreachable", Kind{Alert: "WardenManagerUnreachable",
 		Text:     "$Count; unreachable: $Hosts",
 		Advice:   "$How",
@@ -55,11 +55,13 @@ var (
 		Text:     "$Host ($Node): joined as a manager, but has never connected. It does not count towards the majority",
 		Remedies: []Remedy{AskDaemon, inLine(asAdmin("If it will never connect, remove it for good", "wardenctl node rm $Node"))}})
 	NoVote = declare(Note, "manager-without-vote", Kind{Alert: "WardenManagerWithoutVote",
-		Text:   "$Host ($Node): has no vote yet, so it does not count towards a majority",
-		Manual: "operate/nodes.md#replace-a-manager"})
+		Text: "$Host ($Node): has no vote yet, so it does not count towards a majority",
+		Means: "A new manager does not count towards a majority yet. " +
+			"It gets its vote once it runs, has caught up with the leader's log, and its clock agrees with the leader's.",
+		Remedies: []Remedy{seeNodes, AskDaemon}})
 	CannotWrite = declare(Problem, "manager-cannot-write", Kind{
 		Text:     "$Host ($Node): $Text",
-		Means:    "A manager cannot write its raft log, so it does not count towards a majority.",
+		Means:    "A manager cannot write its raft log, so it does not count towards a majority. Its disk may be full.",
 		Remedies: []Remedy{askWhy},
 		Manual:   "operate/failures.md#disk-space"})
 	AuditFailing = declare(Problem, "audit-failing", Kind{Alert: "WardenAuditFailing",

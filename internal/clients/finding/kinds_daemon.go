@@ -45,11 +45,13 @@ var (
 		Manual:   "secure/ca.md#back-after-a-long-absence"})
 	NotYetValid = declare(Problem, "daemon-certificate-early", Kind{
 		Text: "this node's certificate is valid from $Begin, but this host's clock says $Now: correct the clock",
-		Remedies: []Remedy{inLine(asAdmin("If it is right and was ahead before, reset the time on a manager, "+
+		Remedies: []Remedy{inLine(asAdmin("If the clock is right and was ahead before, reset the time on a manager, "+
 			"which revokes all join tokens and invitations", "wardenctl swarm reset-time"))},
 		Manual: "operate/failures.md#reset-the-time"})
 	Expired = declare(Problem, "daemon-certificate-expired", Kind{Alert: "WardenCertificateExpires",
-		Text:   "this node's certificate expired at $End; this host's clock says $Now",
+		Text: "this node's certificate expired at $End; this host's clock says $Now",
+		Means: "This node's certificate has expired, or the host's clock is ahead. Check the clock, and that the node reaches a manager. " +
+			"The node then renews the certificate by itself, or after more than 90 days waits for approval.",
 		Manual: "secure/ca.md#back-after-a-long-absence"})
 	SVIDExpired = declare(Problem, "daemon-svid-expired", Kind{Alert: "WardenSVIDExpires",
 		Text:   "the SVID of a task on this node expired at $End; its renewal needs a session with a manager that has a leader",

@@ -73,7 +73,7 @@ var (
 		Text:     "secret $Secret: its certificate $Expires",
 		Means:    "The certificate in a secret expires soon, or has expired.",
 		Remedies: []Remedy{do(policy.Deploy, "Store a new certificate", "wardenctl secret rotate $Secret $File")},
-		Manual:   "run/renewal.md#watching"})
+		Manual:   "reference/secrets.md#expiries"})
 	PinnedExpiring = declare(Problem, "secret-pinned-expiring", Kind{Expiry: true, Alert: "WardenSecretExpires",
 		Text:  "secret $Secret@$N, pinned by $Services: its certificate $Expires",
 		Takes: []string{Service},

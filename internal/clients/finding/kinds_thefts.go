@@ -23,7 +23,7 @@ var (
 	StolenUsable = declare(Warning, "stolen-usable", Kind{Hidden: true,
 		Text: "a thief can still use $What: $How",
 		Means: "A secret or a key that a compromised node had may still work, or tasks may still trust a stolen workload CA. " +
-			"The finding has the commands that end it.",
+			"Take the step that the finding names: it makes the stolen value useless, or records that you have revoked the value.",
 		Manual: "operate/nodes.md#what-a-thief-can-still-use"})
 	// This is a problem, because such a pin has undone a rotation or escaped one.
 	StolenPinned = declare(Problem, "stolen-pinned", Kind{Hidden: true,

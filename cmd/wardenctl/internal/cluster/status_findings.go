@@ -95,7 +95,8 @@ func findingLines(f *api.Finding, hint string) []string {
 			lines = append(lines, "    "+r.Text+r.Where()+": "+command)
 		}
 	}
-	// A hidden kind tells of an attack, which one command does not settle.
+	// Name the manual if no command was printed. A hidden kind may mean an attack, so it gets the
+	// manual beside its commands.
 	k := finding.KindOf(f)
 	needsManual := len(lines) == 1 || k.Hidden
 	if finding.IsProblem(f) && needsManual && k != finding.Other && k.Manual != "" {
