@@ -64,8 +64,8 @@ func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time
 		}
 		return nil
 	}
-	oldCALingers := min(time.Duration(w.Rotation.GetOverlapNs()), lingerMax)
-	if overlap < oldCALingers {
+	lingerTime := min(time.Duration(w.Rotation.GetOverlapNs()), lingerMax)
+	if overlap < lingerTime {
 		w.Rotation.OverlapNs = r.GetOverlapNs()
 		return nil
 	}
@@ -139,10 +139,10 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 	}
 	// A slowed rotation waits for the last step of another rotation. It would otherwise inherit
 	// that rotation's urgency, or keep the old CA in the bundle.
-	beforeLastStep := w.Rotation != nil && len(w.NextCert) == 0
+	awaitsLastStep := w.Rotation != nil && len(w.NextCert) == 0
 	if r != nil {
 		r.Slowed = slowed != nil
-	} else if !beforeLastStep {
+	} else if !awaitsLastStep {
 		r = slowed
 	}
 	bundle := w.Bundle()

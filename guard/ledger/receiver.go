@@ -36,7 +36,8 @@ func (r *Receiver) Take(part *api.CharterPart) (*api.CharterProgress, error) {
 	}
 	if err := r.pending.Take(part); err != nil {
 		r.base = nil
-		// Anybody can sign a chain without the pin, so such a chain says nothing about this build.
+		// Anybody can sign a chain that lacks the pin. An unknown line in such a chain therefore
+		// does not show that this build is too old.
 		if warden.CodeOf(err) == warden.CodeUnsupported && r.pending.Contains(pin) {
 			l.mu.Lock()
 			l.tooOld = err

@@ -62,7 +62,7 @@ func Open(dir string) (*Folder, error) {
 		if warden.CheckName("zone", name) != nil {
 			continue
 		}
-		// A child that cannot be examined may be a zone, so only a known file is skipped.
+		// Skip files. If Stat fails, the child may still be a zone, so it is not skipped.
 		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && !info.IsDir() {
 			continue
 		}

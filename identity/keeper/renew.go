@@ -111,7 +111,7 @@ func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now ti
 }
 
 // settled reports whether the node may confirm a rotation's step, as far as this task is concerned.
-// No new SVID is due for the task. The caller holds Keeper.mu.
+// The caller holds Keeper.mu, and has found that no new SVID is due for the task.
 func (t *Task) settled(req *api.IdentifyRequest) bool {
 	if t.svid == nil {
 		return true

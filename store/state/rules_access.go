@@ -221,7 +221,7 @@ func (g *guard) hasOwnKeyRule(op *api.Operation) bool {
 // lasting refuses an operation whose effect would outlast the actor's access.
 func (g *guard) lasting(op *api.Operation) error {
 	if g.gone != nil {
-		return nil // ifLimited refuses every operation.
+		return nil // The operator cannot act at all, so ifLimited refuses the operation.
 	}
 	accessEnds := g.end != nil
 	kind, next := Unwrap(op.GetPut().GetObject())

@@ -83,7 +83,7 @@ func ruleNode(x *tx, old, next *api.Node) error {
 }
 
 // checkSameNode refuses a change of what identifies a node. The node's key can change only to the
-// announced next key, unless the node has not been approved since a restore.
+// announced next key. After a restore, a node that still waits for approval may get any key.
 func checkSameNode(x *tx, old, next *api.Node) error {
 	sameJoin := old.GetTokenId() == next.GetTokenId() && bytes.Equal(old.GetJoinKeyHash(), next.GetJoinKeyHash())
 	if !sameJoin || old.GetHostname() != next.GetHostname() {

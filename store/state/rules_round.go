@@ -177,7 +177,7 @@ func stepRound(x *tx, o *api.Operation) error {
 	return nil
 }
 
-// fitsRounds reports whether a step can follow the job's rounds r as they are.
+// fitsRounds reports whether the step is valid for r, the present state of the job's rounds.
 func fitsRounds(step *api.Operation, r *api.Rounds) bool {
 	if r == nil {
 		return false

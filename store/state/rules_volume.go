@@ -157,8 +157,8 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 	return nil
 }
 
-// emptyForNewOwner reports whether the slot that takes over the volume begins without data. To that
-// slot, the volume of a removed service is data, unless no task has run with it.
+// emptyForNewOwner reports whether the slot that takes over the volume begins without data. The
+// volume of a removed service counts as data, unless it began empty and no task has run with it.
 func emptyForNewOwner(v *api.Volume) bool {
 	switch {
 	case v.GetUnwritten():

@@ -209,7 +209,7 @@ func TestSharesAtATerminal(t *testing.T) {
 	}
 }
 
-// Key asks again only after a first answer that it has taken, and only while the terminal answers.
+// Key asks again only if it has accepted the first answer, and the terminal still works.
 func TestWhenTheQuestionsEnd(t *testing.T) {
 	_, out := written(t, true, "--shares=2", "--threshold=2")
 	s := strings.Fields(out)

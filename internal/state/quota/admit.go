@@ -179,7 +179,7 @@ func (cmd Command) roomOfService(old, next *api.Service, r Rise) room {
 	was, is := r.partOf(old), r.partOf(next)
 	switch {
 	case is <= was || old.GetSpec() == next.Spec:
-		// A rotation updates the services that use the current version.
+		// The rotation of a secret updates the services that use it, but keeps their specs.
 		return anyRoom
 	case cmd.Rollback && (cmd.Admin || r.quota() != r.resource || r.resource == Stored && is <= smallObject):
 		return anyRoom
