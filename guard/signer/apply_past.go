@@ -101,7 +101,9 @@ func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *gua
 		return runs, nil
 	}
 	managersHaveOlder := has != nil && has != last
-	if !managersHaveOlder || p.charter.Newer(runs, has) {
+	// The managers' order cannot be a rollback's if the nodes run a later one.
+	nodesAreAhead := p.charter.Newer(runs, has)
+	if !managersHaveOlder || nodesAreAhead {
 		return last, nil
 	}
 	why, err := s.whyOlder(ctx, p, stored, last)

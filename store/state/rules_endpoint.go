@@ -127,56 +127,11 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
-	var probes portchoice.Probes
-	var tried uint32 // the last of the zone's own ports that was tried
+	chooser := portChooser{x: x, old: old, next: next, own: own}
 	for _, p := range portchoice.Order(old.GetPorts(), next.GetPorts()) {
-		for _, had := range old.GetPorts() {
-			if portchoice.MayKeep(p, had) && !own[portKey(p.GetProtocol(), had.GetPublished())] {
-				p.Published = had.GetPublished()
-				if portFree(x, old, next, p) == nil {
-					break
-				}
-				p.Published = 0
-			}
+		if err := chooser.choose(p); err != nil {
+			return err
 		}
-		take := func(port uint32) {
-			p.Published = port
-			taken := own[portKey(p.GetProtocol(), port)] || portFree(x, old, next, p) != nil || sharesPort(x, next, p)
-			if taken {
-				p.Published = 0
-			}
-		}
-		for port := p.GetChooseFrom(); p.GetChooseTo() != 0 && p.GetPublished() == 0; port++ {
-			if err := probes.Next(p, port); err != nil {
-				return err
-			}
-			if port != warden.PassPort || p.GetProtocol() != api.Protocol_PROTOCOL_UDP {
-				take(port)
-			}
-		}
-		p.ChooseFrom, p.ChooseTo = 0, 0
-		for port := range x.zoneNamed(spec.GetTask().GetZone()).GetOwned().Choices(tried) {
-			if p.GetPublished() != 0 || x.version() < warden.OwnedVersion {
-				break
-			}
-			tried = port
-			take(port)
-		}
-		const choice = warden.ChosenPortMax - warden.ChosenPortMin + 1
-		for range choice {
-			if p.GetPublished() != 0 {
-				break
-			}
-			if x.nextPort < warden.ChosenPortMin || x.nextPort > warden.ChosenPortMax {
-				x.nextPort = warden.ChosenPortMin
-			}
-			take(x.nextPort)
-			x.nextPort++
-		}
-		if p.GetPublished() == 0 {
-			return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "none of the ports %d to %d is free", warden.ChosenPortMin, warden.ChosenPortMax), "choose a port with published=")
-		}
-		own[portKey(p.GetProtocol(), p.GetPublished())] = true
 	}
 	return nil
 }

@@ -19,13 +19,10 @@ func keepPins(x *tx, old, next *api.Service) {
 	}
 	next.RollbackPins = nil
 	for _, p := range old.GetRollbackPins() {
-		var stays bool
-		if hasPin(next.GetSpec(), p) {
-			stays = hasPin(old.GetSpec(), p)
-		} else {
-			stays = hasPin(next.GetPrevious().GetSpec(), p)
-		}
-		if stays {
+		hasIt := hasPin(next.GetSpec(), p)
+		isKept := hasIt && hasPin(old.GetSpec(), p)
+		rollbackRestoresIt := !hasIt && hasPin(next.GetPrevious().GetSpec(), p)
+		if isKept || rollbackRestoresIt {
 			next.RollbackPins = append(next.RollbackPins, p)
 		}
 	}
