@@ -13,7 +13,7 @@ import (
 // keys and the replicated state. Security teams read this code before they trust it.
 var deciding = []string{
 	"admission", "autolock", "ca", "clusterkeys", "door", "guard", "identity", "internal/access", "internal/keys",
-	"join", "policy", "secrets", "shares", "store/state", "tokens",
+	"internal/state", "join", "policy", "secrets", "shares", "store/state", "tokens",
 }
 
 // TestDecisionsArePlain forbids two forms in these folders that a reviewer has to read twice.

@@ -164,7 +164,8 @@ type stateReader struct {
 
 func (s *stateReader) Read(p []byte) (int, error) {
 	if len(s.piece) == 0 && s.err == nil {
-		if _, s.piece, s.err = s.frames.next(FrameState); s.err == nil && len(s.piece) == 0 {
+		_, s.piece, s.err = s.frames.next(FrameState)
+		if s.err == nil && len(s.piece) == 0 {
 			s.err = io.EOF
 		}
 	}

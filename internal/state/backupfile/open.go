@@ -55,7 +55,8 @@ func Open(r io.ReadSeeker, keys ...age.Identity) (*File, error) {
 	if proto.Unmarshal(manifest, f.Manifest) != nil {
 		return nil, inconsistent("the manifest does not parse")
 	}
-	if f.State, err = readState(frames); err != nil {
+	f.State, err = readState(frames)
+	if err != nil {
 		return nil, err
 	}
 	v := f.State.View()
@@ -76,9 +77,11 @@ func Open(r io.ReadSeeker, keys ...age.Identity) (*File, error) {
 
 // begin starts a pass over the file, and reads the frame of the manifest.
 func (f *File) begin() (frames *frameReader, manifest []byte, err error) {
-	if frames, err = decrypt(f.from, f.fileKey); err == nil {
-		_, manifest, err = frames.next(FrameManifest)
+	frames, err = decrypt(f.from, f.fileKey)
+	if err != nil {
+		return nil, nil, err
 	}
+	_, manifest, err = frames.next(FrameManifest)
 	return frames, manifest, err
 }
 

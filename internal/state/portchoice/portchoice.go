@@ -51,7 +51,8 @@ func (n *Probes) Next(p *api.PortConfig, port uint32) error {
 	if port > p.GetChooseTo() {
 		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "none of the ports %s is free", p.RangeText()), "choose another range")
 	}
-	if *n++; *n > ProbesMax {
+	*n++
+	if *n > ProbesMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the search in the ranges of ports has ended after %d tries", ProbesMax),
 			"choose ranges that begin with free ports, and that overlap less")
 	}

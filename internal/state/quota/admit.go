@@ -116,7 +116,8 @@ func (cmd Command) Admit(r Rise, c *api.Cluster, z *api.Zone) error {
 			allowed = min(allowed, cmd.roomOf(change, r))
 		}
 	}
-	if allowed == anyRoom || allowed == upToReserve && r.after <= 2*limit {
+	fitsReserve := allowed == upToReserve && r.after <= 2*limit
+	if allowed == anyRoom || fitsReserve {
 		return nil
 	}
 	return r.refusal(limit, allowed)
@@ -136,7 +137,8 @@ func (cmd Command) roomOf(change Change, r Rise) room {
 	if _, network := change.Next.(*api.Network); network && enters && r.resource == Addresses {
 		return upToLimit
 	}
-	if is.resource != r.resource || !enters && is.amount <= was.amount {
+	takesMore := enters || is.amount > was.amount
+	if is.resource != r.resource || !takesMore {
 		return anyRoom
 	}
 	switch next := change.Next.(type) {
@@ -165,11 +167,19 @@ func (cmd Command) roomOf(change Change, r Rise) room {
 func (cmd Command) roomOfVersion(v *api.SecretVersion) room {
 	versions, sum, last := cmd.Records.SecretVersions(v.SecretId), int64(0), int64(0)
 	for _, other := range versions { // oldest first
-		if sum += VersionBytes(other); other != v {
+		sum += VersionBytes(other)
+		if other != v {
 			last = VersionBytes(other)
 		}
 	}
-	if sum <= smallObject || !v.Config && (cmd.Admin || len(versions) <= fewVersions && VersionBytes(v) <= last) {
+	if sum <= smallObject {
+		return anyRoom
+	}
+	if v.Config {
+		return upToReserve
+	}
+	isPlainRotation := len(versions) <= fewVersions && VersionBytes(v) <= last
+	if cmd.Admin || isPlainRotation {
 		return anyRoom
 	}
 	return upToReserve
@@ -177,20 +187,30 @@ func (cmd Command) roomOfVersion(v *api.SecretVersion) room {
 
 func (cmd Command) roomOfService(old, next *api.Service, r Rise) room {
 	was, is := r.partOf(old), r.partOf(next)
-	switch {
-	case is <= was || old.GetSpec() == next.Spec:
-		// The rotation of a secret updates the services that use it, but keeps their specs.
+	// The rotation of a secret updates the services that use it, but keeps their specs.
+	keepsSpec := old.GetSpec() == next.Spec
+	if is <= was || keepsSpec {
 		return anyRoom
-	case cmd.Rollback && (cmd.Admin || r.quota() != r.resource || r.resource == Stored && is <= smallObject):
-		return anyRoom
-	case cmd.Rollback:
+	}
+	isSmallRecord := r.resource == Stored && is <= smallObject
+	if cmd.Rollback {
+		onlyLacksReservation := r.quota() != r.resource
+		if cmd.Admin || onlyLacksReservation || isSmallRecord {
+			return anyRoom
+		}
 		return upToReserve
-	case old == nil || zoneOf(old.Spec) != zoneOf(next.Spec) || old.Spec.GetReplicas() < next.Spec.GetReplicas() && r.resource != Stored:
+	}
+	entersZone := old == nil || zoneOf(old.Spec) != zoneOf(next.Spec)
+	scalesUp := old.GetSpec().GetReplicas() < next.Spec.GetReplicas()
+	switch {
+	case entersZone:
 		return upToLimit
-	case r.resource == Stored && is <= smallObject:
+	case isSmallRecord:
 		return anyRoom
 	case r.resource == Stored:
 		return upToReserve
+	case scalesUp:
+		return upToLimit
 	}
 	// If the spec asks for no more, the rise comes from an earlier spec that the update may return
 	// to.
@@ -212,7 +232,8 @@ func (l Ledger) KeepsLabels(c *api.Cluster, z *api.Zone, labels map[string]strin
 // partOf returns how much of the rise's resource a service uses in the rise's zone.
 func (r Rise) partOf(s *api.Service) int64 {
 	var b serviceBill
-	switch b.fill(s); r.Zone {
+	b.fill(s)
+	switch r.Zone {
 	case b.zone:
 		return b.own.on(r.nodes, r.resource)
 	case b.left:

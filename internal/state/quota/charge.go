@@ -236,5 +236,11 @@ func costOf(record any, in Records) cost {
 // Lacks reports whether the spec has tasks that name no amount of r, which is CPUs or Memory.
 func Lacks(spec *api.ServiceSpec, r Resource) bool {
 	c := asked(spec, spec.GetReplicas())
-	return r == CPUs && c.on(1, tasksWithoutCPUs) > 0 || r == Memory && c.on(1, tasksWithoutMemory) > 0
+	switch r {
+	case CPUs:
+		return c.on(1, tasksWithoutCPUs) > 0
+	case Memory:
+		return c.on(1, tasksWithoutMemory) > 0
+	}
+	return false
 }

@@ -9,7 +9,12 @@ import "warden/api"
 func Peak(old, next *api.Service) *api.QuotaPeak {
 	was, is, before := old.GetSpec(), next.GetSpec(), old.GetQuotaPeak()
 	changes := old.GetSpecVersion() != next.GetSpecVersion() || was.GetMaxConcurrent() != is.GetMaxConcurrent()
-	if before == nil && !changes || zoneOf(was) != zoneOf(is) || is.GetRun().GetStopped() || next.GetRounds() != nil && next.Rounds.Open == 0 {
+	if before == nil && !changes {
+		return nil
+	}
+	leavesZone := zoneOf(was) != zoneOf(is)
+	isBetweenRounds := next.GetRounds() != nil && next.Rounds.Open == 0
+	if leavesZone || is.GetRun().GetStopped() || isBetweenRounds {
 		return nil
 	}
 	p := &api.QuotaPeak{NanoCpus: before.GetNanoCpus(), MemoryBytes: before.GetMemoryBytes(), Tasks: before.GetTasks()}
@@ -19,9 +24,14 @@ func Peak(old, next *api.Service) *api.QuotaPeak {
 	if !is.GetMode().Global() {
 		p.Tasks = min(p.Tasks, is.GetReplicas())
 	}
+	reservesNothing := p.NanoCpus == 0 && p.MemoryBytes == 0
+	if p.Tasks == 0 || reservesNothing {
+		return nil
+	}
 	// The next change adds the new spec, so a peak within that spec is not needed.
-	if cpus, memory := reserved(is); p.Tasks == 0 || p.NanoCpus == 0 && p.MemoryBytes == 0 ||
-		p.NanoCpus <= cpus && p.MemoryBytes <= memory && p.Tasks <= atOnce(is, is.GetReplicas()) {
+	cpus, memory := reserved(is)
+	isWithinSpec := p.NanoCpus <= cpus && p.MemoryBytes <= memory && p.Tasks <= atOnce(is, is.GetReplicas())
+	if isWithinSpec {
 		return nil
 	}
 	return p

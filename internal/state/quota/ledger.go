@@ -165,7 +165,8 @@ func (l *Ledger) book(c *charge, sign int64, zones ...string) {
 		}
 		a := &account{zone, l.accounts[i].charge}
 		a.add(c, sign)
-		if l.accounts[i] = a; a.charge == (charge{}) {
+		l.accounts[i] = a
+		if a.charge == (charge{}) {
 			l.accounts = slices.Delete(l.accounts, i, i+1)
 		}
 	}
