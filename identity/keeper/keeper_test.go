@@ -164,6 +164,9 @@ func TestWrongClock(t *testing.T) {
 		if renews := p.deliver() != nil; starts != want.starts || renews != want.renews || !starts && warden.CodeOf(trouble) != warden.CodeClock {
 			t.Errorf("with a skew of %s: starts %t (%v), renews %t, want %+v", skew, starts, trouble, renews, want)
 		}
+		if saysAhead := strings.Contains(fmt.Sprint(trouble), "ahead of"); !starts && saysAhead != (skew > 0) {
+			t.Errorf("with a skew of %s: the trouble %q names the wrong side", skew, trouble)
+		}
 	}
 }
 

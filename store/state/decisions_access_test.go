@@ -323,7 +323,8 @@ func TestDecidesOnDeployers(t *testing.T) {
 		{"a change of an admin's network", false, func() { old = &api.Network{} }},
 		{"a change of a deployer's network", true, func() { old = &api.Network{DeployerSubnet: true} }},
 	})
-	// The task has a secret that names no zone, so the deployer must not change what the task reads.
+	// The task has a secret that names no zone, so the deployer must not change what the task
+	// reads.
 	s.try("write", func() {
 		s.byOperator()
 		s.add(&api.Secret{Id: "open", Name: "open"})

@@ -120,6 +120,12 @@ func TestDecidesWhatANewOwnerGets(t *testing.T) {
 		{"a claimed volume with which no task has run", false, func() { v.Fresh = true }},
 		{"a volume with which a task has run", false, func() { v.BeganEmpty = true }},
 	})
+	noRecord := func() { s.mountVolume(); s.others = nil }
+	s.try("Unwritten", noRecord, func() any { return take().Unwritten }, []variant{
+		{"a new volume of a writer", false, nil},
+		{"a new volume of a reader", true, s.onlyRead},
+		{"a volume that the reader's node has claimed", false, func() { s.onlyRead(); s.claimVolume() }},
+	})
 }
 
 func TestDecidesOnLosses(t *testing.T) {
@@ -239,5 +245,27 @@ func TestDecidesOnMoves(t *testing.T) {
 		{"a volume that is arriving", warden.CodeConflict, func() { from.Hold.Incoming = true }},
 		{"another zone", warden.CodeConflict, func() { to.Zone = "pci" }},
 		{"the same volume", warden.CodeConflict, func() { to.Id = from.Id }},
+	})
+}
+
+func TestDecidesWhoOwnsRestoredData(t *testing.T) {
+	s := &scene{t: t}
+	var v *api.Volume
+	var finish *api.HoldVolume
+	s.try("holdVolume", func() {
+		v, s.task = s.mountVolume(), nil
+		v.Hold = &api.VolumeHold{Id: "hold"}
+		finish = &api.HoldVolume{Step: api.HoldVolume_FINISH, NodeId: "node", Name: "data", Hold: v.Hold}
+	}, func() any {
+		x := s.begin()
+		if err := holdVolume(x, finish); err != nil {
+			t.Fatal(err)
+		}
+		return volumeIn(x).ServiceName
+	}, []variant{
+		{"a volume with an owner", "db", nil},
+		{"a volume that only a reader had", "", func() { v.Unwritten = true }},
+		{"the volume of a removed service", "removed", func() { v.ServiceName = "removed" }},
+		{"such a volume, and a slot that has lost its data", "db", func() { v.ServiceName = "removed"; s.lose("gone") }},
 	})
 }
