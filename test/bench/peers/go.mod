@@ -112,3 +112,7 @@ require (
 )
 
 replace warden => ../../..
+
+// In the workspace, this version would provide packages that have since moved to modules of their
+// own.
+exclude google.golang.org/genproto v0.0.0-20220706185917-7780775163c4
