@@ -151,7 +151,8 @@ OWN_SESSION := setsid --fork --wait setpriv --pdeathsig INT timeout 0
 # (GOMAXPROCS). Dozens of those programs run at once, and with more threads the idle ones would
 # waste processor time searching for work. Tests build without cgo by default, to reuse `make
 # build`.
-GOTEST = -exec "$(OWN_SESSION) env GOMAXPROCS=1 CGO_ENABLED=0" $(GO) test -json -vet=off -count=1 -shuffle=$(SEED) -timeout 60m -cpu 2 -parallel 4
+GOTEST = -exec "$(OWN_SESSION) env -u GOGC -u GOMEMLIMIT GOMAXPROCS=1 CGO_ENABLED=0" \
+	$(GO) test -json -vet=off -count=1 -shuffle=$(SEED) -timeout 60m -cpu 2 -parallel 4
 # Without these options, a program that is built with -race sleeps for a second before it exits, and
 # maps new memory for each large allocation.
 RACE_OPTIONS := atexit_sleep_ms=0,clear_shadow_mmap_threshold=1073741824
