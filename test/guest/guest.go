@@ -56,6 +56,9 @@ type Guest struct {
 	// Disk is a folder on a tmpfs that keeps the changes of a container for its next boot. Such a
 	// guest has no jobs, and runs until it is turned off.
 	Disk string
+	// TimerSlackNs is how late the guest's kernel may end a sleep. Run sets it to that of the test,
+	// because each wake-up is costly in a guest; see tools/testreport.
+	TimerSlackNs int
 }
 
 // Job is a program to run. Its output goes to NAME.out in the shared folder, as it comes.
@@ -89,6 +92,7 @@ func Missing() string {
 // what its kernel and systemd said; the journal of systemd is in the folder. failed has why a job
 // failed, by name. err is about the guest, not its jobs.
 func (g Guest) Run(ctx context.Context, dir string) (failed map[string]string, console []byte, err error) {
+	g.TimerSlackNs, _ = unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err := g.write(dir); err != nil {
 		return nil, nil, err
 	}

@@ -62,7 +62,7 @@ func (c command) run(env []string, out io.Writer) error {
 		cmd.Stderr = cmd.Stdout
 	}
 	if err == nil {
-		err = cmd.Start()
+		err = startWithSlack(cmd)
 	}
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -24,5 +25,13 @@ func TestStart(t *testing.T) {
 	}
 	if err, want := wait(), "running b: exit status 3\nrunning check: exit status 4\n        finding"; err == nil || err.Error() != want {
 		t.Errorf("wait() = %v, want %s", err, want)
+	}
+}
+
+func TestDescendantsGetTheTimerSlack(t *testing.T) {
+	var got strings.Builder
+	err := command{argv: []string{"sh", "-c", "cat /proc/self/timerslack_ns; true"}}.run(nil, &got)
+	if want := fmt.Sprintln(timerSlack.Nanoseconds()); err != nil || got.String() != want {
+		t.Errorf("run() = %v with a slack of %q ns, want %q", err, got.String(), want)
 	}
 }

@@ -49,8 +49,11 @@ func boot(dir string) error {
 	if err != nil {
 		return err
 	}
+	runtime.LockOSThread() // which becomes systemd, or starts the jobs
+	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(g.TimerSlackNs), 0, 0, 0); err != nil {
+		return os.NewSyscallError("setting the timer slack", err)
+	}
 	if g.Own {
-		runtime.LockOSThread() // which becomes systemd
 		if err := unix.Unshare(unix.CLONE_NEWCGROUP); err != nil {
 			return os.NewSyscallError("unshare", err)
 		}
