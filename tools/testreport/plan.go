@@ -23,15 +23,18 @@ type mode struct {
 
 const defaultMode = "units"
 
-// Three lanes run side by side, so that the processors have work while clusters wait for timers.
-// More tests at once would not shorten the run, and would make daemons miss their deadlines. Each
-// lane runs its modes in the order of this list.
+// Three lanes run side by side. Each lane runs its modes in the order of this list.
+//
+// A cluster uses processor time as long as it exists, for heartbeats, polls and a test's traffic.
+// More clusters at once would make each last longer, and so cost more in all. Only two lanes have
+// clusters, therefore. The first lane mostly compiles and computes, and fills the time in which the
+// clusters wait.
 var modes = []mode{
 	{quick, 0, "-short -p 6", "0"},
-	{"greedy", 0, "-race -p 1", "1"},
-	{"clusters", 1, "-p 2", "0"},
-	{defaultMode, 1, "-race -p 4", "1"},
+	{defaultMode, 0, "-race -p 3", "1"},
+	{"clusters", 1, "-p 1", "0"},
 	{"guests", 2, "-p 2", "0"},
+	{"greedy", 2, "-race -p 1", "1"},
 	{"plain", 2, "", "0"},
 	{"cgo", 2, "", "1"},
 	{"short", 2, "-short", "0"},
