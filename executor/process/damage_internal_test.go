@@ -37,9 +37,9 @@ func TestBlankCutShort(t *testing.T) {
 // TestDamagedRecordOfARunningTask checks that the daemon does not adopt a running task whose record
 // is damaged, and that it tells the operator what to do.
 func TestDamagedRecordOfARunningTask(t *testing.T) {
-	e, id := &Executor{dir: t.TempDir()}, warden.NewID()
+	e, id := &Executor{dir: filepath.Join(t.TempDir(), "my state")}, warden.NewID()
 	dir := filepath.Join(e.dir, id)
-	if err := os.Mkdir(dir, 0o700); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	lock, err := lockDir(dir) // A running supervisor would hold this lock.
@@ -50,7 +50,9 @@ func TestDamagedRecordOfARunningTask(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, recordFile), []byte(`{"TaskID":`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.Adopt(t.Context()); warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(warden.HintOf(err), lock.Name()) {
-		t.Errorf("Adopt() = %v, hint %q; want [corrupt] and how to end the task", err, warden.HintOf(err))
+	_, err = e.Adopt(t.Context())
+	command := "fuser -k '" + lock.Name() + "'"
+	if warden.CodeOf(err) != warden.CodeCorrupt || !strings.Contains(warden.HintOf(err), command) {
+		t.Errorf("Adopt() = %v, hint %q; want [corrupt] and the command %s", err, warden.HintOf(err), command)
 	}
 }
