@@ -101,7 +101,8 @@ func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *gua
 		return runs, nil
 	}
 	managersHaveOlder := has != nil && has != last
-	// The managers' order cannot be a rollback's if the nodes run a later one.
+	// If the nodes run a later order than the managers have, the managers' order does not come from
+	// a rollback.
 	nodesAreAhead := p.charter.Newer(runs, has)
 	if !managersHaveOlder || nodesAreAhead {
 		return last, nil

@@ -15,7 +15,9 @@ type portChooser struct {
 	lastOwned uint32 // the last of the zone's own ports that was tried
 }
 
-// choose gives the entry a published port. The first of the four sources that has a free one wins.
+// choose gives the entry a published port. It tries the entry's earlier port first. An entry with a
+// range then gets a port of that range, or an error. Any other entry gets one of the zone's ports,
+// or else one of the cluster's.
 func (c *portChooser) choose(p *api.PortConfig) error {
 	c.keepEarlier(p)
 	if err := c.takeFromRange(p); err != nil {
@@ -42,7 +44,8 @@ func (c *portChooser) keepEarlier(p *api.PortConfig) {
 	}
 }
 
-// takeFromRange fails if the entry has a range without a free port.
+// takeFromRange gives the entry the first free port of its range, if it has a range and no port
+// yet. It fails if none is free, or after too many tries.
 func (c *portChooser) takeFromRange(p *api.PortConfig) error {
 	if p.GetChooseTo() == 0 {
 		return nil

@@ -56,8 +56,9 @@ type Guest struct {
 	// Disk is a folder on a tmpfs that keeps the changes of a container for its next boot. Such a
 	// guest has no jobs, and runs until it is turned off.
 	Disk string
-	// TimerSlackNs is how late the guest's kernel may end a sleep. Run sets it to that of the test,
-	// because each wake-up is costly in a guest; see tools/testreport.
+	// TimerSlackNs is how late the guest's kernel may end a sleep. Run overwrites it with the
+	// test's own slack; see tools/testreport/slack.go. A larger slack saves wake-ups, which are
+	// costly in a guest.
 	TimerSlackNs int
 }
 

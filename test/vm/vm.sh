@@ -20,7 +20,7 @@ mkdir "$work/job"
 cat >"$work/job/run" <<RUN
 #!/bin/bash
 export PATH=${PATH@Q} HOME=${HOME@Q} TMPDIR=/scratch
-echo $(cat /proc/self/timerslack_ns) >/proc/self/timerslack_ns # the slack outside; see tools/testreport
+echo $(cat /proc/self/timerslack_ns) >/proc/self/timerslack_ns # the slack of the caller; see tools/testreport/slack.go
 modprobe -a tun loop # udev makes their device files on a real host
 cd ${PWD@Q}
 { ${@@Q} </dev/null; echo \$? >/job/status; sleep 1; echo o >/proc/sysrq-trigger; } 2>&1 | cat >\$(echo /dev/vport*)

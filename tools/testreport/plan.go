@@ -26,9 +26,9 @@ const defaultMode = "units"
 // Three lanes run side by side. Each lane runs its modes in the order of this list.
 //
 // A cluster uses processor time as long as it exists, for heartbeats, polls and a test's traffic.
-// More clusters at once would make each last longer, and so cost more in all. Only two lanes have
-// clusters, therefore. The first lane mostly compiles and computes, and fills the time in which the
-// clusters wait.
+// Running more clusters at once makes each last longer, which costs more in total. So in the tiers,
+// only the second and third lanes run the stories. The first lane mostly compiles and runs unit
+// tests, and uses the processors while the clusters wait.
 var modes = []mode{
 	{quick, 0, "-short -p 6", "0"},
 	{defaultMode, 0, "-race -p 3", "1"},

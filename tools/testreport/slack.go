@@ -8,13 +8,14 @@ import (
 )
 
 // timerSlack is how late the kernel may end a sleep of a test's process; see PR_SET_TIMERSLACK in
-// prctl(2). The default is 50 µs. With it, the monitor thread of each working Go program wakes
+// prctl(2). With the default of 50 µs, the monitor thread of each busy Go program wakes
 // thousands of times a second, and a run has hundreds of such programs.
 const timerSlack = 2 * time.Millisecond
 
 // startWithSlack starts the command with timerSlack, which all its descendants inherit.
 func startWithSlack(cmd *exec.Cmd) error {
-	// The slack belongs to a thread, and a child gets that of the thread that has made it.
+	// The slack belongs to a thread, and a child process inherits it from the thread that starts
+	// the child.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	// If the kernel refuses, the tests only cost more.

@@ -6,7 +6,7 @@ import (
 	"warden/api"
 )
 
-// reserving returns a service whose tasks each reserve so much processor time and memory.
+// reserving returns a service whose tasks each reserve the given processor time and memory.
 func reserving(replicas uint64, cpus, memory int64) *api.Service {
 	task := &api.TaskSpec{Zone: "team", Resources: &api.Resources{ReserveNanoCpus: cpus, ReserveMemoryBytes: memory}}
 	return &api.Service{Spec: &api.ServiceSpec{Name: "web", Replicas: replicas, Task: task}}

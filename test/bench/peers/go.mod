@@ -113,6 +113,6 @@ require (
 
 replace warden => ../../..
 
-// In the workspace, this version would provide packages that have since moved to modules of their
-// own.
+// This old genproto contains packages that are also in the modules genproto/googleapis/api and rpc.
+// In the workspace, their imports would be ambiguous.
 exclude google.golang.org/genproto v0.0.0-20220706185917-7780775163c4

@@ -49,7 +49,8 @@ func boot(dir string) error {
 	if err != nil {
 		return err
 	}
-	runtime.LockOSThread() // which becomes systemd, or starts the jobs
+	// The timer slack belongs to this thread, which becomes systemd or starts the jobs.
+	runtime.LockOSThread()
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(g.TimerSlackNs), 0, 0, 0); err != nil {
 		return os.NewSyscallError("setting the timer slack", err)
 	}
