@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -189,7 +188,7 @@ func admitsHost(x *tx, token *api.Token, hostname string) bool {
 	case x.version() < warden.HostnamesVersion:
 		return hostname == bound
 	default:
-		return strings.EqualFold(hostname, bound)
+		return sameHostname(hostname, bound)
 	}
 }
 

@@ -156,7 +156,7 @@ func usableIn(db source, zone string, v *api.Volume) bool {
 // returns nothing if the losses that count were on several nodes.
 func heirs(db source, node *api.Node, name string) (all []slotLoss, sameHost bool) {
 	all = openLosses(db, node.GetZone(), name)
-	elsewhere := func(l slotLoss) bool { return foldedKey(l.loss.Hostname) != foldedKey(node.GetHostname()) }
+	elsewhere := func(l slotLoss) bool { return !sameHostname(l.loss.Hostname, node.GetHostname()) }
 	if here := slices.DeleteFunc(slices.Clone(all), elsewhere); len(here) > 0 {
 		all, sameHost = here, true
 	}

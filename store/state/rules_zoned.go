@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"warden"
 	"warden/api"
@@ -357,7 +356,7 @@ func (g *guard) tombstone(t *api.Tombstone) error {
 	foreign := func(h []byte) bool {
 		return !bytes.Equal(h, n.GetKeyHash()) && !bytes.Equal(h, n.GetNextKeyHash()) && !bytes.Equal(h, n.GetJoinKeyHash())
 	}
-	describesNode := t.GetZone() == n.GetZone() && t.GetRole() == n.GetRole() && strings.EqualFold(t.GetHostname(), n.GetHostname())
+	describesNode := t.GetZone() == n.GetZone() && t.GetRole() == n.GetRole() && sameHostname(t.GetHostname(), n.GetHostname())
 	if !describesNode || slices.ContainsFunc(t.GetKeyHashes(), foreign) {
 		// The node may also have changed since the removal was planned.
 		return warden.Errorf(warden.CodeConflict, "", "the tombstone does not match node %s", n.GetHostname())

@@ -6,8 +6,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
-	"strings"
-	"unicode"
 
 	"google.golang.org/protobuf/proto"
 
@@ -352,17 +350,6 @@ func setMeta(r Record, m *api.Meta) {
 	case *api.CharterItem:
 		r.Meta = m
 	}
-}
-
-// foldedKey returns a key that two names share exactly if strings.EqualFold takes them for equal.
-func foldedKey(name string) string {
-	return strings.Map(func(r rune) rune {
-		least := r
-		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
-			least = min(least, other)
-		}
-		return least
-	}, name)
 }
 
 // nodeKeys returns the hashes of the node's current key, its next key and the key that it joined
