@@ -45,7 +45,7 @@ const IDLength = 25
 // IDLength characters. Safe for concurrent use.
 func NewID() string {
 	var b [16]byte
-	rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)
+	rand.Read(b[:]) // never fails
 	return Base36(b[:], IDLength)
 }
 

@@ -22,7 +22,7 @@ import (
 func newSerial() *big.Int {
 	var b [SerialBytes]byte
 	for {
-		rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)
+		rand.Read(b[:]) // never fails
 		if n := new(big.Int).SetBytes(b[:]); n.Sign() > 0 {
 			return n
 		}

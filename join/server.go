@@ -289,7 +289,7 @@ func (s *Server) receive(ctx context.Context, t *attempt) (*api.JoinRequest, err
 // random key, so that the time taken and the error are the same as for a wrong secret.
 func (s *Server) prove(t *attempt, r *api.JoinRequest) (tokens.Rule, error) {
 	var nobody [32]byte
-	rand.Read(nobody[:]) // never fails (crypto/rand since Go 1.24)
+	rand.Read(nobody[:]) // never fails
 	key, rule, ok := s.Token(r.TokenId)
 	if !ok {
 		key = nobody

@@ -1,19 +1,18 @@
 module warden/kms
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/miekg/pkcs11 v1.1.2
-	go.step.sm/crypto v0.91.1
-	golang.org/x/sys v0.49.0
-	golang.org/x/term v0.47.0
+	github.com/eclipse-keypont/pkcs11-go v1.6.3
+	go.step.sm/crypto v0.96.1
+	golang.org/x/sys v0.51.0
+	golang.org/x/term v0.49.0
 	warden v0.0.0
 )
 
 require (
-	github.com/ThalesGroup/crypto11 v1.6.2 // indirect
+	github.com/eclipse-keypont/crypto11/v2 v2.0.3 // indirect
 	github.com/pkg/errors v0.9.1 // indirect
-	github.com/thales-e-security/pool v0.0.2 // indirect
 	go.uber.org/goleak v1.3.0 // indirect
 )
 

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto"
+	"crypto/ecdsa"
 	"crypto/rand"
+	"crypto/rsa"
 	"encoding/hex"
 	"errors"
 	"net/url"
@@ -12,7 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	p11 "github.com/miekg/pkcs11"
+	p11 "github.com/eclipse-keypont/pkcs11-go/cryptoki"
 	"go.step.sm/crypto/kms/apiv1"
 	"go.step.sm/crypto/kms/pkcs11"
 	"go.step.sm/crypto/kms/uri"
@@ -84,7 +86,14 @@ func keyName(object, id string) string {
 
 func (s *session) key() (crypto.Signer, error) {
 	key, err := s.kms.CreateSigner(&apiv1.CreateSignerRequest{SigningKey: keyName(s.object, s.id)})
-	return key, explain("look for the key", err)
+	if err != nil {
+		return nil, explain("look for the key", err)
+	}
+	switch key.Public().(type) {
+	case *rsa.PublicKey, *ecdsa.PublicKey:
+		return key, nil
+	}
+	return nil, errKeyType
 }
 
 // create generates a key that cannot leave the token. An RSA key gets 3072 bits.
@@ -133,6 +142,10 @@ func explain(attempt string, err error) error {
 		return protocol.Errorf(warden.CodeNotFound, "check object and id in the URI; the token must hold the private and the public key under one id", "the token has no such key")
 	case strings.Contains(text, "could not find PKCS#11 token"):
 		return protocol.Errorf(warden.CodeUnavailable, "check the token's name in the URI, and that the HSM is connected to this host", "the token is not present")
+	case strings.Contains(text, "more than one PKCS#11 token matches"):
+		return protocol.Errorf(warden.CodeInvalid, "name the token in the URI by its serial", "several tokens have this name")
+	case strings.Contains(text, "more than one key matches"):
+		return protocol.Errorf(warden.CodeInvalid, "name the key in the URI by both object and id", "several keys in the token match the URI")
 	case strings.Contains(text, "unsupported key type"), strings.Contains(text, "unsupported elliptic curve"):
 		return errKeyType
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	p11 "github.com/miekg/pkcs11"
+	p11 "github.com/eclipse-keypont/pkcs11-go/cryptoki"
 	"go.step.sm/crypto/kms/apiv1"
 
 	"warden"
@@ -34,14 +34,15 @@ func newKey(t *testing.T) (key crypto.Signer, remove func()) {
 
 func TestKeyCannotBeExported(t *testing.T) {
 	newKey(t)
-	module := p11.New(softhsm.Module)
+	module, err := p11.New(softhsm.Module)
+	must(t, err)
 	defer module.Destroy()
 	slots, err := module.GetSlotList(true)
 	must(t, err)
 	s, err := module.OpenSession(slots[0], p11.CKF_SERIAL_SESSION)
 	must(t, err)
 	must(t, module.FindObjectsInit(s, []*p11.Attribute{p11.NewAttribute(p11.CKA_NEVER_EXTRACTABLE, true), p11.NewAttribute(p11.CKA_ALWAYS_SENSITIVE, true)}))
-	keys, _, err := module.FindObjects(s, 2)
+	keys, err := module.FindObjects(s, 2)
 	if len(keys) != 1 {
 		t.Fatalf("keys that were never extractable = %v, %v, want one", keys, err)
 	}

@@ -71,7 +71,7 @@ func Mint(rootHash [32]byte) (Token, error) {
 		return Token{}, warden.Errorf(warden.CodeInternal, "minting join token", "%w", err)
 	}
 	secret := make([]byte, secretSize)
-	rand.Read(secret) // never fails (crypto/rand since Go 1.24)
+	rand.Read(secret) // never fails
 	return Token{RootHash: rootHash, ID: warden.Base36(n.Bytes(), IDLength), secret: sensitive.New(secret)}, nil
 }
 

@@ -140,6 +140,30 @@ func TestTokenChangesUnderASigner(t *testing.T) {
 
 // A PIN file may have a byte order mark and CRLF. A URI with a bad PIN, syntax or module is refused
 // with its cause.
+// A URI that matches two keys or two tokens is refused, and the message says which.
+func TestAmbiguousURIs(t *testing.T) {
+	uri, _ := token(t)
+	run := func(script string) {
+		t.Helper()
+		cmd := exec.Command("sh", "-ec", script)
+		cmd.Dir = t.TempDir()
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s = %v: %s", script, err, out)
+		}
+	}
+	run(`for id in 3031 3032; do
+		openssl genpkey -out key -algorithm EC -pkeyopt ec_paramgen_curve:P-256
+		softhsm2-util --import key --label own --id $id --token ` + softhsm.Label + " --pin " + softhsm.PIN + "; done")
+	_, err := hsm.Ensure(t.Context(), uri("own"))
+	refused(t, err, warden.CodeInvalid, "several keys")
+	_, err = hsm.Open(t.Context(), strings.Replace(uri("own"), "object=own", "object=own;id=3032", 1))
+	must(t, err)
+
+	run("softhsm2-util --init-token --free --so-pin officer --label " + softhsm.Label + " --pin " + softhsm.PIN)
+	_, err = hsm.Open(t.Context(), uri("own"))
+	refused(t, err, warden.CodeInvalid, "several tokens")
+}
+
 func TestURIs(t *testing.T) {
 	uri, _ := token(t)
 	dir, pin := t.TempDir(), "pin-value="+softhsm.PIN

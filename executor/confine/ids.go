@@ -30,7 +30,7 @@ func DrawIDs(foreign []Range, used func(base uint32) bool) (base uint32) {
 	for {
 		n, err := rand.Int(rand.Reader, big.NewInt(IDSlots))
 		if err != nil {
-			panic(err) // crypto/rand never fails (since Go 1.24)
+			panic(err) // crypto/rand never fails
 		}
 		first := IDFirst + n.Int64()*IDsPerTask
 		if !used(uint32(first)) && !slices.ContainsFunc(foreign, func(r Range) bool { return r.overlaps(first, IDsPerTask) }) {

@@ -3,6 +3,7 @@ package typed
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -37,13 +38,18 @@ var cronFields = [...]struct {
 	weekdayField: {"weekday", "0 to 7 or sun to sat", 0, 7, "week"},
 }
 
+var cronNames = [len(cronFields)][]string{
+	monthField:   {"jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"},
+	weekdayField: {"sun", "mon", "tue", "wed", "thu", "fri", "sat"},
+}
+
 var longCronName = lazy.Regexp(`\b((sun|mon|tues|wednes|thurs|fri|satur)day|tues|thurs?|` +
 	`january|february|march|april|june|july|august|sept|september|october|november|december)\b`)
 
 // Cron parses a schedule as managers store it. It must accept no more than release 0.4, because any
 // manager may become the leader. Clients call StoredCron first.
 func Cron(text string) (*cron.SpecSchedule, error) {
-	parsed, _ := cronParser.Parse(text) // The rest of the function finds the cause of an error.
+	parsed, _ := cronParser.Parse(insideFields(text)) // The rest of the function finds the cause of an error.
 	if times, ok := parsed.(*cron.SpecSchedule); ok {
 		return times, nil
 	}
@@ -70,8 +76,70 @@ func Cron(text string) (*cron.SpecSchedule, error) {
 
 // fitsField reports whether an item of a list is valid in the field at position i.
 func fitsField(i int, item string) bool {
-	_, err := cronParser.Parse(strings.Repeat("* ", i) + item + strings.Repeat(" *", weekdayField-i))
+	_, err := cronParser.Parse(strings.Repeat("* ", i) + insideField(i, item) + strings.Repeat(" *", weekdayField-i))
 	return err == nil
+}
+
+// insideFields applies insideField to each item of a schedule.
+func insideFields(text string) string {
+	fields := strings.Fields(text)
+	if len(fields) != len(cronFields) || len(text) > cron.MaxSpecLength {
+		return text
+	}
+	for i := range fields {
+		items := strings.Split(fields[i], ",")
+		for j, item := range items {
+			items[j] = insideField(i, item)
+		}
+		fields[i] = strings.Join(items, ",")
+	}
+	return strings.Join(fields, " ")
+}
+
+// insideField rewrites a range that starts after the last value of the field at position i, or ends
+// before the first. The hours "24-6" become "0-6", and the days "25-0" become "25-31". Stored
+// schedules may have such ranges, but the library refuses them.
+func insideField(i int, item string) string {
+	first, count := cronFields[i].first, cronFields[i].count
+	if i == weekdayField {
+		count++ // Sunday is both 0 and 7.
+	}
+	last := first + count - 1
+	span, step, hasStep := strings.Cut(item, "/")
+	from, to, hasEnd := strings.Cut(span, "-")
+	if !hasEnd && !hasStep {
+		return item
+	}
+	if hasStep {
+		step = "/" + step
+	}
+	start, end := cronValue(i, from), last
+	if hasEnd {
+		end = cronValue(i, to)
+	}
+	inside := func(value int) bool { return first <= value && value <= last }
+	startsLate := start > last && inside(end) && start-count <= end
+	endsEarly := inside(start) && first == 1 && end == 0
+	switch {
+	case startsLate:
+		start -= count
+	case endsEarly:
+		end = last
+	default:
+		return item
+	}
+	return fmt.Sprintf("%d-%d%s", start, end, step)
+}
+
+// cronValue returns the value of a number or a name in the field at position i, or -1.
+func cronValue(i int, word string) int {
+	if number, err := strconv.Atoi(word); err == nil {
+		return number
+	}
+	if at := slices.Index(cronNames[i], lower(word)); at >= 0 {
+		return cronFields[i].first + at
+	}
+	return -1
 }
 
 // cutStep splits an item such as "*/5". The step is 0 if it is missing or no number.

@@ -111,6 +111,29 @@ func TestSchedulesKeepTheirMeaning(t *testing.T) {
 	}, func(s string) (string, error) { _, err := Cron(StoredCron(s)); return StoredCron(s), err })
 }
 
+// Releases 0.4 and 0.5 stored ranges that reach outside their field, with these meanings.
+func TestRangesOutsideTheirFieldKeepTheirMeaning(t *testing.T) {
+	for stored, meaning := range map[string]string{
+		"0 24-6 * * *":      "0 0-6 * * *",
+		"0 12,25-7/2 * * *": "0 1,3,5,7,12 * * *",
+		"60/20 * * * *":     "0,20,40 * * * *",
+		"0 0 25-0 * *":      "0 0 25-31 * *",
+		"0 0 1 nov-0 *":     "0 0 1 11,12 *",
+		"0 0 * * 8-tue":     "0 0 * * 0-2",
+	} {
+		got, err := Cron(stored)
+		want, _ := Cron(meaning)
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("Cron(%q) = %v, %v, want the same as %q", stored, got, err, meaning)
+		}
+	}
+	for _, text := range []string{"0 24 * * *", "0 24-25 * * *", "0 0 0-5 * *", "0 0 0-0 * *"} {
+		if _, err := Cron(text); err == nil {
+			t.Errorf("Cron(%q) succeeds, but the releases refuse it", text)
+		}
+	}
+}
+
 func TestEveryStepSelectsWhatCronSelects(t *testing.T) {
 	for first := range 24 {
 		for last := first; last < 24; last++ {

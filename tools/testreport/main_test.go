@@ -18,8 +18,8 @@ func TestMain(m *testing.M) {
 
 // tree has two packages that share the names of tests, and a second module.
 var tree = map[string]string{
-	"go.mod":   "module m\ngo 1.26\n",
-	"b/go.mod": "module other\ngo 1.26\n",
+	"go.mod":   "module m\ngo 1.27\n",
+	"b/go.mod": "module other\ngo 1.27\n",
 	"a_test.go": `package m
 import ("fmt"; "os"; "os/exec"; "testing")
 func TestA(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 func TestCheck(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.CopyFS(".", fstest.MapFS{
-		"go.mod":           {Data: []byte("module m\ngo 1.26\n")},
+		"go.mod":           {Data: []byte("module m\ngo 1.27\n")},
 		"m.go":             {Data: []byte(`package m; import _ "m/lib"`)},
 		"lib/a_darwin.go":  {Data: []byte("package lib")},
 		"lib/a_windows.go": {Data: []byte("package lib; func f() { missing() }")},
