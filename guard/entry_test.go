@@ -106,7 +106,7 @@ func TestBadRules(t *testing.T) {
 	wantCode(t, "GenerateKey", err, "")
 	weak, err := ssh.NewSignerFromKey(short)
 	wantCode(t, "NewSignerFromKey", err, "")
-	cert := &ssh.Certificate{Key: z.Signer.PublicKey(), CertType: ssh.UserCert}
+	cert := &ssh.Certificate{Key: z.Signer.PublicKey(), CertType: ssh.UserCert, ValidPrincipals: []string{"alice"}}
 	wantCode(t, "SignCert", cert.SignCert(rand.Reader, z.Signer), "")
 	for cause, change := range map[string]func(*api.CharterRules){
 		"would have no owner":     func(r *api.CharterRules) { r.Owners = nil },

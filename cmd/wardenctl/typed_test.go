@@ -41,7 +41,7 @@ func TestTypedValues(t *testing.T) {
 		"service logs --since 30":                                       "seconds since 1970",
 		"service create --mode glo\u00adbal":                            `\u00ad is a soft hyphen`,
 		"status --timeout 5":                                            "flag: want a duration",
-		"status --help=x":                                               "flag: want true or false",
+		"status --help=x":                                               "flag: must be true or false",
 		`service create --makes a"b`:                                    "flag: want a list",
 	} {
 		var out, errs strings.Builder

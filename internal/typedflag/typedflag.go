@@ -70,12 +70,8 @@ func Adopt(cmd *cobra.Command, warn func(string), names ...string) {
 	}
 }
 
-// Plain rewords the errors of the values that pflag still parses itself: lists with commas, and the
-// switches that cobra adds while it runs, such as --help.
+// Plain rewords the errors of lists with commas, which pflag parses itself.
 func Plain(err error) error {
-	if cause, ok := errors.AsType[*strconv.NumError](err); ok && cause.Func == "ParseBool" {
-		return errors.New(strings.TrimSuffix(err.Error(), cause.Error()) + "want true or false")
-	}
 	if cause, ok := errors.AsType[*csv.ParseError](err); ok {
 		return errors.New(strings.TrimSuffix(err.Error(), cause.Error()) + "want a list with commas, and quotes only around a whole item")
 	}

@@ -25,8 +25,11 @@ func command() *cobra.Command {
 
 func TestFlagsKeepTheirMeaningAndHelp(t *testing.T) {
 	old, cmd := command(), command()
-	if Adopt(cmd, func(string) {}); cmd.UsageString() != old.UsageString() {
-		t.Errorf("the help is\n%s\nwant\n%s", cmd.UsageString(), old.UsageString())
+	Adopt(cmd, func(string) {})
+	// pflag adds [=true|false] only to its own switches. Warden's help never shows it.
+	want := strings.Replace(old.UsageString(), "[=true|false]", "", 1)
+	if got := cmd.UsageString(); !slices.Equal(strings.Fields(got), strings.Fields(want)) {
+		t.Errorf("the help is\n%s\nwant\n%s", got, want)
 	}
 	texts := rapid.StringMatching(`[+-]?(0[xob]?)?\d{1,20}(_\d|e|\.\dh|ms)?|T|false`)
 	for seed := range 3000 {
