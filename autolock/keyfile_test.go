@@ -406,7 +406,7 @@ func TestI10IdentityDoesNotPrint(t *testing.T) {
 		t.Fatal(err)
 	}
 	dek := blocks(t, file)[4].Bytes
-	for _, verb := range strings.Split("v +v #v s q x X d", " ") {
+	for verb := range strings.SplitSeq("v +v #v s q x X d", " ") {
 		out := strings.ToLower(fmt.Sprintf("%"+verb, []any{id, &id, f, *f, id.Keyring, *id.Keyring}))
 		for name, secret := range map[string][]byte{"node key": n.key[36:60], "DEK": dek[len(dek)-28 : len(dek)-12]} {
 			for _, s := range []string{string(secret), hex.EncodeToString(secret), strings.Trim(fmt.Sprint(secret), "[]"),

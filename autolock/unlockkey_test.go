@@ -117,7 +117,7 @@ func TestI10UnlockKeyDoesNotPrint(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	for _, verb := range strings.Split("v +v #v s q x X d c U p T", " ") {
+	for verb := range strings.SplitSeq("v +v #v s q x X d c U p T", " ") {
 		for _, v := range []any{key, &key, []any{key}, struct{ in autolock.UnlockKey }{key}, key.Text()} {
 			fmt.Fprintf(&out, "%"+verb+"\n", v)
 		}

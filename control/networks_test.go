@@ -96,7 +96,7 @@ func TestUpdateZone(t *testing.T) {
 	bridged.Spec.Task.Image = "redis"
 	w := newWorld(t, shares, bridged)
 	udp, tcp := &api.HostPort{Protocol: api.Protocol_PROTOCOL_UDP, Port: 53}, &api.HostPort{Protocol: api.Protocol_PROTOCOL_TCP, Port: 22}
-	ask := &api.UpdateZoneRequest{Reference: "pci", HostNetworkForbidden: proto.Bool(true), HostPortsAdd: []*api.HostPort{udp, tcp, udp}}
+	ask := &api.UpdateZoneRequest{Reference: "pci", HostNetworkForbidden: new(true), HostPortsAdd: []*api.HostPort{udp, tcp, udp}}
 	reply := do[*api.ChangeReply](t, w.Server, "UpdateZone", ask)
 	if z := w.store.View().Zone("pci"); !z.HostNetworkForbidden || len(z.HostPorts) != 2 || z.HostPorts[0].Port != 22 {
 		t.Errorf("the zone is %v", z)

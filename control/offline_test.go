@@ -20,7 +20,7 @@ func TestOfflineLimit(t *testing.T) {
 	do[*api.ChangeReply](t, w.Server, "CreateZone", &api.CreateZoneRequest{Name: "shops", OfflineLimitNs: int64(time.Hour)})
 	set := func(d time.Duration) *api.ChangeReply {
 		t.Helper()
-		reply := do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "shops", OfflineLimitNs: proto.Int64(int64(d))})
+		reply := do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "shops", OfflineLimitNs: new(int64(d))})
 		if got := time.Duration(w.store.View().Zone("shops").OfflineLimitNs); got != d {
 			t.Errorf("the limit is %s, want %s", got, d)
 		}
@@ -32,7 +32,7 @@ func TestOfflineLimit(t *testing.T) {
 	if reply := set(2 * time.Hour); len(reply.Warnings) > 0 {
 		t.Errorf("warnings %q without nodes", reply.Warnings)
 	}
-	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "shops", HostNetworkForbidden: proto.Bool(true)})
+	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "shops", HostNetworkForbidden: new(true)})
 	if got := time.Duration(w.store.View().Zone("shops").OfflineLimitNs); got != 2*time.Hour {
 		t.Errorf("another change of the zone made the limit %s", got)
 	}

@@ -16,7 +16,7 @@ import (
 
 // typedGrants parses grants as users type them, such as "viewer:a,b admin".
 func typedGrants(text string) (grants []*api.Grant) {
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		role, zones, _ := strings.Cut(word, ":")
 		grants = append(grants, &api.Grant{Role: role, Zones: strings.FieldsFunc(zones, func(r rune) bool { return r == ',' })})
 	}

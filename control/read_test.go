@@ -80,7 +80,7 @@ func TestList(t *testing.T) {
 // is thought about.
 func TestListShowsNoUnknownBytes(t *testing.T) {
 	public := map[string]bool{}
-	for _, f := range strings.Fields(`Cluster.root_cert Cluster.issuing_cert Cluster.unlock_recipient Cluster.distrusted_issuers Node.key_hash
+	for f := range strings.FieldsSeq(`Cluster.root_cert Cluster.issuing_cert Cluster.unlock_recipient Cluster.distrusted_issuers Node.key_hash
 		Node.next_key_hash Node.leaf Node.join_key_hash Tombstone.key_hashes Token.root_hash Cluster.issuing_csr Cluster.cross_cert Cluster.distrusted_keys Cluster.old_root_keys
 		Cluster.root_crl Cluster.cross_crl Cluster.api_ca_cert`) {
 		public[f] = true

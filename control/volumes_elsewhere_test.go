@@ -18,7 +18,7 @@ import (
 func mounting(name, words string) *api.Service {
 	s := storetest.Service(name, "default")
 	s.Spec.Replicas = 1
-	for _, word := range strings.Fields(words) {
+	for word := range strings.FieldsSeq(words) {
 		switch source, reads := strings.CutSuffix(word, ":ro"); {
 		case word == "global":
 			s.Spec.Mode, s.Spec.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 0

@@ -110,8 +110,8 @@ func askFor(v reflect.Value) {
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	case reflect.Struct:
-		for i := range v.NumField() {
-			askFor(v.Field(i))
+		for _, field := range v.Fields() {
+			askFor(field)
 		}
 	default:
 		v.Set(reflect.ValueOf(7).Convert(v.Type()))

@@ -282,7 +282,7 @@ func (c *controlled) destination() string {
 func updateZone(c *controlled) proto.Message {
 	r := &api.UpdateZoneRequest{Reference: c.ref(api.Kind_KIND_ZONE), HostPortsAdd: c.hostPorts(), HostPortsRemove: c.hostPorts()}
 	if n := c.in.pick(8); n < 4 { // forbidden now and then: services need it
-		r.HostNetworkForbidden, r.ExecForbidden = proto.Bool(n == 0), proto.Bool(n == 1)
+		r.HostNetworkForbidden, r.ExecForbidden = new(n == 0), new(n == 1)
 	}
 	r.Confinement = api.Confinement([]int32{0, 0, 2, 2, 2, 1, 3, 0}[c.in.pick(8)])
 	if c.in.pick(4) == 0 {
@@ -753,7 +753,7 @@ func (c *controlled) recipient() []byte {
 func updateCluster(c *controlled) proto.Message {
 	r := &api.UpdateClusterRequest{LeafTtlNs: []int64{0, int64(warden.LeafTTLMin), int64(warden.LeafTTLMax), 0, 0, 1, -1, 1<<63 - 1}[c.in.pick(8)]}
 	if n := c.in.pick(4); n < 3 {
-		r.Autolock, r.UnlockRecipient = proto.Bool(n > 0), c.recipient()
+		r.Autolock, r.UnlockRecipient = new(n > 0), c.recipient()
 	} else {
 		r.TrustDomain, r.IdentityTtlNs = []string{"", "a.example", "b.example", "spiffe://"}[c.in.pick(4)], []int64{0, int64(time.Hour), -1}[c.in.pick(3)]
 	}

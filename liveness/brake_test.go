@@ -28,7 +28,7 @@ func newFleet(names string) *fleet {
 }
 
 func (f *fleet) set(names string, cut bool) {
-	for _, name := range strings.Fields(names) {
+	for name := range strings.FieldsSeq(names) {
 		f.cut[name] = cut
 	}
 }

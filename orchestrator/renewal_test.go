@@ -70,7 +70,7 @@ func (r *releases) step(event string) bool {
 
 // play returns the release and the secret's version of the first task after the events.
 func (r *releases) play(events string) string {
-	for _, event := range strings.Fields(events) {
+	for event := range strings.FieldsSeq(events) {
 		if !r.step(event) {
 			return event + " is refused"
 		}

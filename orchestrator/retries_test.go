@@ -75,7 +75,7 @@ func (l *logins) run(seconds int) {
 
 // play plays events such as "rotate db=- 10s db=2", and then five more minutes.
 func (l *logins) play(events string) {
-	for _, event := range strings.Fields(events + " 300s") {
+	for event := range strings.FieldsSeq(events + " 300s") {
 		s, actor, ops := api.Clone(l.record()), &api.Actor{Kind: "uid", Name: "0"}, []*api.Operation(nil)
 		if d, err := time.ParseDuration(event); err == nil {
 			l.run(int(d / time.Second))

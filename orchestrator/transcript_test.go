@@ -32,7 +32,7 @@ func TestUpdates(t *testing.T) {
 	}
 	intro, rest, _ := strings.Cut(string(b), "\n== ")
 	want := map[string]string{}
-	for _, block := range strings.Split(rest, "\n== ") {
+	for block := range strings.SplitSeq(rest, "\n== ") {
 		name, lines, _ := strings.Cut(block, "\n")
 		want[name] = strings.TrimRight(lines, "\n") + "\n"
 	}

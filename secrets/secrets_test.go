@@ -193,7 +193,7 @@ func TestI10ErrorsAndVerbsShowNothing(t *testing.T) {
 	if parseErr == nil || openErr == nil {
 		t.Fatalf("ParseKeyset = %v and OpenVersion = %v, want two errors to print", parseErr, openErr)
 	}
-	for _, verb := range strings.Fields("%v %+v %#v %s %q %x %X %d") {
+	for verb := range strings.FieldsSeq("%v %+v %#v %s %q %x %X %d") {
 		out := fmt.Sprintf(verb, []any{ks, *ks, value, parseErr, openErr})
 		for _, hidden := range [][]byte{[]byte("canary-value"), secret} {
 			asByVerb := strings.Trim(strings.TrimPrefix(fmt.Sprintf(verb, hidden), "[]byte"), `[]{}"`)

@@ -4,8 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"warden/api"
 	"warden/convergence"
 )
@@ -16,7 +14,7 @@ func watched(id string, status *api.UpdateStatus) *api.Service {
 
 func line(service, id string, desired, state api.TaskState, message string) *api.Line {
 	t := &api.Task{Id: id, ServiceId: service, Slot: 1, DesiredState: desired, Status: &api.TaskStatus{State: state, Message: message}}
-	return &api.Line{Object: &api.Object{Of: &api.Object_Task{Task: t}}, Current: proto.Bool(true)}
+	return &api.Line{Object: &api.Object{Of: &api.Object_Task{Task: t}}, Current: new(true)}
 }
 
 func running(service string) *api.Line {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -423,9 +424,7 @@ func (f *fake) UpdateNode(_ context.Context, r *api.UpdateNodeRequest) (*api.Cha
 	if n.Labels == nil {
 		n.Labels = map[string]string{}
 	}
-	for k, v := range r.GetLabelsAdd() {
-		n.Labels[k] = v
-	}
+	maps.Copy(n.Labels, r.GetLabelsAdd())
 	for _, k := range r.GetLabelsRemove() {
 		delete(n.Labels, k)
 	}

@@ -141,13 +141,13 @@ func parsePackages(status []byte) packages {
 			continue
 		}
 		needs := [][]string{}
-		for _, need := range strings.Split(fields["Pre-Depends"]+","+fields["Depends"], ",") {
+		for need := range strings.SplitSeq(fields["Pre-Depends"]+","+fields["Depends"], ",") {
 			if need = strings.ReplaceAll(version.ReplaceAllString(need, ""), " ", ""); need != "" {
 				needs = append(needs, strings.Split(need, "|"))
 			}
 		}
 		all[fields["Package"]] = needs
-		for _, name := range strings.Split(version.ReplaceAllString(fields["Provides"], ""), ",") {
+		for name := range strings.SplitSeq(version.ReplaceAllString(fields["Provides"], ""), ",") {
 			if name = strings.TrimSpace(name); name != "" && all[name] == nil {
 				all[name] = [][]string{{fields["Package"]}}
 			}

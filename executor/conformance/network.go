@@ -242,7 +242,7 @@ func testNetworkOwn(t *testing.T, s suite) {
 			t.Errorf("%s: %q, want %q", key, said[key], want)
 		}
 	}
-	for _, device := range strings.Fields(said["sys"]) {
+	for device := range strings.FieldsSeq(said["sys"]) {
 		if device != "lo" && device != "eth0" {
 			t.Errorf("/sys shows device %s of the host", device)
 		}

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -234,8 +235,8 @@ func (l *lab) remove() {
 	for _, id := range l.killed {
 		_, _ = l.cli.ContainerRemove(context.Background(), "warden-"+id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
 	}
-	for i := len(l.images) - 1; i >= 0; i-- {
-		if _, err := l.cli.ImageRemove(context.Background(), l.images[i], client.ImageRemoveOptions{Force: true, PruneChildren: true}); err != nil {
+	for _, name := range slices.Backward(l.images) {
+		if _, err := l.cli.ImageRemove(context.Background(), name, client.ImageRemoveOptions{Force: true, PruneChildren: true}); err != nil {
 			fmt.Fprintln(os.Stderr, "left an image behind:", err)
 		}
 	}

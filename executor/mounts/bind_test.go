@@ -53,7 +53,7 @@ func TestLinksOfOthers(t *testing.T) {
 		{"home/bob/site", "home/bob/site", "does not allow"}, // the link's owner can change it
 	} {
 		m := taskspec.Mount{Type: taskspec.MountBind, Source: at(c.source), Target: "/x"}
-		for _, path := range strings.Fields(c.allowed) {
+		for path := range strings.FieldsSeq(c.allowed) {
 			m.Allowed = append(m.Allowed, at(path))
 		}
 		sources, err := mounts.Node{}.Open(t.Context(), []taskspec.Mount{m}, "")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -116,9 +117,7 @@ func editRecord(t *testing.T, dir string, fields map[string]any) {
 	if err == nil {
 		err = json.Unmarshal(b, &record)
 	}
-	for name, value := range fields {
-		record[name] = value
-	}
+	maps.Copy(record, fields)
 	if err == nil {
 		b, err = json.Marshal(record)
 	}

@@ -161,7 +161,7 @@ func Children(pid int) (pids []int, err error) {
 		if err != nil {
 			continue // the thread has ended
 		}
-		for _, word := range strings.Fields(string(b)) {
+		for word := range strings.FieldsSeq(string(b)) {
 			if n, err := strconv.Atoi(word); err == nil {
 				pids = append(pids, n)
 			}

@@ -89,7 +89,7 @@ func Explain(message string) string {
 		return escape
 	}
 	var b strings.Builder
-	for _, character := range strings.Split(message, "") { // Invalid bytes stay as they are.
+	for character := range strings.SplitSeq(message, "") { // Invalid bytes stay as they are.
 		if r := []rune(character)[0]; r == '\r' || Name(r) != "" && !unicode.IsControl(r) {
 			character = note(r)
 		}

@@ -199,7 +199,7 @@ func TestI10NoVerbPrintsAKey(t *testing.T) {
 	}
 	value := ks.Key[0].KeyData.Value
 	secret := value[len(value)-32:]
-	for _, verb := range strings.Split("v +v #v s q x X d c U", " ") {
+	for verb := range strings.SplitSeq("v +v #v s q x X d c U", " ") {
 		out := fmt.Sprintf("%"+verb, []any{set, &set, struct{ in keyset.Set }{set}})
 		for _, s := range []string{string(secret), fmt.Sprintf("%x", secret), fmt.Sprintf("%X", secret), strings.Trim(fmt.Sprint(secret), "[]")} {
 			if strings.Contains(out, s) {

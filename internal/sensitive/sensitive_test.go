@@ -48,7 +48,7 @@ func newHolder() holder {
 func TestI10NoVerbPrintsTheBytes(t *testing.T) {
 	h := newHolder()
 	for _, v := range []any{h.Exported, &h.Exported, h, &h, []any{h}, map[string]holder{"h": h}} {
-		for _, verb := range strings.Split("v +v #v s q x X d o b c U e g t p T 20s", " ") {
+		for verb := range strings.SplitSeq("v +v #v s q x X d o b c U e g t p T 20s", " ") {
 			if out := fmt.Sprintf("%"+verb, v); leaks(out) {
 				t.Errorf("Sprintf(%%%s, %T) = %q shows the bytes", verb, v, out)
 			}

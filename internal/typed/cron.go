@@ -49,7 +49,8 @@ var longCronName = lazy.Regexp(`\b((sun|mon|tues|wednes|thurs|fri|satur)day|tues
 // Cron parses a schedule as managers store it. It must accept no more than release 0.4, because any
 // manager may become the leader. Clients call StoredCron first.
 func Cron(text string) (*cron.SpecSchedule, error) {
-	parsed, _ := cronParser.Parse(insideFields(text)) // The rest of the function finds the cause of an error.
+	// The rest of the function finds the cause of an error.
+	parsed, _ := cronParser.Parse(insideFields(text))
 	if times, ok := parsed.(*cron.SpecSchedule); ok {
 		return times, nil
 	}

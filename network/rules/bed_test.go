@@ -337,8 +337,7 @@ func enslave(t testing.TB, netns, port string) {
 
 // unwrap returns the error number of a system call.
 func unwrap(err error) error {
-	var number syscall.Errno
-	if errors.As(err, &number) {
+	if number, ok := errors.AsType[syscall.Errno](err); ok {
 		return number
 	}
 	return err

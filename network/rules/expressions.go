@@ -175,5 +175,5 @@ func goTo(chain string) exprs { return exprs{&expr.Verdict{Kind: expr.VerdictGot
 func jump(chain string) exprs { return exprs{&expr.Verdict{Kind: expr.VerdictJump, Chain: chain}} }
 
 func hook(name string, kind nftables.ChainType, at *nftables.ChainHook, priority int32) *nftables.Chain {
-	return &nftables.Chain{Name: name, Type: kind, Hooknum: at, Priority: nftables.ChainPriorityRef(nftables.ChainPriority(priority))}
+	return &nftables.Chain{Name: name, Type: kind, Hooknum: at, Priority: new(nftables.ChainPriority(priority))}
 }

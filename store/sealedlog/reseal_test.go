@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync"
@@ -517,9 +518,7 @@ func TestAResealingOfSnapshotsThatIsKilledIsResumed(t *testing.T) {
 	with := func(parts ...map[string][]byte) map[string][]byte {
 		all := map[string][]byte{}
 		for _, p := range parts {
-			for k, v := range p {
-				all[k] = v
-			}
+			maps.Copy(all, p)
 		}
 		return all
 	}

@@ -139,7 +139,7 @@ func rootOf(t *testing.T, program string) []byte {
 		add(library[1:], library)
 	}
 	if program == "busybox" {
-		for _, applet := range strings.Fields("sh cat false hostname httpd ls sleep stat stty true wget") {
+		for applet := range strings.FieldsSeq("sh cat false hostname httpd ls sleep stat stty true wget") {
 			err = errors.Join(err, w.WriteHeader(&tar.Header{Name: "bin/" + applet, Typeflag: tar.TypeSymlink, Linkname: "busybox"}))
 		}
 	}

@@ -204,7 +204,7 @@ func TestEvictedNodeIsCutOff(t *testing.T) {
 	targets := map[string]string{} // tasks of others to addresses
 	testcluster.Await(t, limit, func() error {
 		found, err := evil.Ask("look tasks.web")
-		for _, address := range strings.Fields(found) {
+		for address := range strings.FieldsSeq(found) {
 			a, callErr := evil.Call("tcp", address+":80")
 			if callErr != nil {
 				return fmt.Errorf("a task of %s calls %s: %w", victim.Name, address, callErr)

@@ -121,7 +121,7 @@ var secretModel = model(secretState{}, func(s secretState, c call) (secretState,
 	case c.Verb == "rm-version":
 		var left strings.Builder
 		prefix := fmt.Sprintf("%d:", c.Version)
-		for _, v := range strings.Fields(s.Versions) {
+		for v := range strings.FieldsSeq(s.Versions) {
 			if !strings.HasPrefix(v, prefix) {
 				left.WriteString(v + " ")
 			}

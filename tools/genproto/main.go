@@ -65,7 +65,7 @@ func run(args []string) error {
 		return err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == fieldRulesFile })
-	req := &pluginpb.CodeGeneratorRequest{FileToGenerate: names, Parameter: proto.String("module=warden")}
+	req := &pluginpb.CodeGeneratorRequest{FileToGenerate: names, Parameter: new("module=warden")}
 	seen := map[string]bool{fieldRulesFile: true}
 	var add func(fd protoreflect.FileDescriptor)
 	add = func(fd protoreflect.FileDescriptor) {

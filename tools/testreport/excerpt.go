@@ -88,8 +88,8 @@ func cut(l string) string { return l[:min(len(l), saidBytes)] }
 
 // reason returns the last message of a skipped test.
 func reason(lines []string) string {
-	for i := len(lines) - 1; i >= 0; i-- {
-		l := strings.TrimSpace(lines[i])
+	for _, line := range slices.Backward(lines) {
+		l := strings.TrimSpace(line)
 		if l != "" && !strings.HasPrefix(l, "---") && !strings.HasPrefix(l, "===") {
 			return l
 		}

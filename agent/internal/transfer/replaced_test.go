@@ -220,7 +220,7 @@ func TestABackupMayUseTheWholeDisk(t *testing.T) {
 func TestAnArchiveThatCannotFitDeletesNoCopy(t *testing.T) {
 	a, large := newHost(t, "a", nil), newHost(t, "large", nil)
 	large.write("")
-	for _, name := range strings.Fields("a b c d e f g h i") {
+	for name := range strings.FieldsSeq("a b c d e f g h i") {
 		must(t, os.WriteFile(filepath.Join(large.node.Volumes, "data/data", name), []byte(strings.Repeat(name, 1<<20)), 0o600))
 	}
 	file, err := large.backUp()

@@ -451,7 +451,7 @@ func (p *page) judge(line *api.Line) (outdated bool) {
 		p.of(o.Task.GetServiceId())
 		outdated = p.stale(o.Task)
 		if p.behind != nil {
-			line.Current = proto.Bool(!p.behind(o.Task))
+			line.Current = new(!p.behind(o.Task))
 		}
 	}
 	return outdated

@@ -121,7 +121,7 @@ func server(b *testing.B, h *bed.Host, name, prefix string) (at place, address s
 			return fmt.Errorf("%s does not run on %s", name, h.Name)
 		}
 		out, err := at.run("ip", "-4", "-o", "addr")
-		for _, word := range strings.Fields(out) {
+		for word := range strings.FieldsSeq(out) {
 			if a, _, isAddress := strings.Cut(word, "/"); isAddress && strings.HasPrefix(a, prefix) {
 				address = a
 				return nil
