@@ -19,6 +19,7 @@ import (
 	"warden/advertise"
 	"warden/ca"
 	"warden/internal/durable"
+	"warden/internal/tcpport"
 )
 
 // addresses determines the address at which other nodes reach this node. Data that must survive a
@@ -86,7 +87,7 @@ const comesBackMax = 3 * time.Second
 // comesBack checks an address that no interface of this host has. It dials the address, and returns
 // an error unless the connection arrives back at this host, for example through a NAT.
 func (a addresses) comesBack(ctx context.Context, address string) error {
-	l, err := net.Listen("tcp", a.listen())
+	l, err := tcpport.Listen(a.listen())
 	if err != nil {
 		return nil // The code that needs the port reports this error.
 	}
@@ -245,7 +246,7 @@ func (a addresses) portFree() error {
 }
 
 func (a addresses) openPort() (net.Listener, error) {
-	l, err := net.Listen("tcp", a.listen())
+	l, err := tcpport.Listen(a.listen())
 	if err != nil {
 		hint := "start the daemon with another --listen, or set WARDEN_LISTEN in /etc/warden/environment and restart the daemon"
 		if a.chosen.Load() != nil {

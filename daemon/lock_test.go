@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -83,10 +82,6 @@ func (c child) run() {
 	panic(err)
 }
 
-// spawning lets only one process start at a time. Until its exec, a child shares the port of a
-// daemon that a parallel test has just stopped. That test must not start its own child until then.
-var spawning sync.Mutex
-
 // spawn runs the place's daemon in a process of its own. ended is closed when it has ended.
 func (p *place) spawn(killAt int) (ended <-chan struct{}, kill func()) {
 	p.t.Helper()
@@ -96,10 +91,7 @@ func (p *place) spawn(killAt int) (ended <-chan struct{}, kill func()) {
 	}
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), childEnv+"="+string(told))
-	spawning.Lock()
-	err = cmd.Start()
-	spawning.Unlock()
-	if err != nil {
+	if err := cmd.Start(); err != nil {
 		p.t.Fatal(err)
 	}
 	done := make(chan struct{})

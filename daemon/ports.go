@@ -15,6 +15,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/internal/running/hosttasks"
+	"warden/internal/tcpport"
 	"warden/metrics"
 )
 
@@ -118,10 +119,7 @@ func (p *ports) whyKilled(taskID string) string {
 }
 
 func isInUse(at *net.TCPAddr) bool {
-	// A child that was forked meanwhile would keep the listener open until its exec.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	l, err := net.ListenTCP("tcp", at)
+	l, err := tcpport.Listen(at.String())
 	if err == nil {
 		l.Close()
 	}

@@ -37,6 +37,7 @@ import (
 	"warden/door"
 	"warden/image"
 	"warden/internal/access/idtoken"
+	"warden/internal/tcpport"
 	"warden/join"
 	"warden/liveness"
 	"warden/membership"
@@ -173,7 +174,7 @@ func Start(cfg Config) (*Manager, error) {
 		cfg: cfg, logger: cfg.Logger, lost: make(chan struct{}), done: make(chan struct{}), callMemory: newCallMemory(),
 	}
 	// Package door enables the keepalive of long-lived connections.
-	listener, err := (&net.ListenConfig{KeepAlive: -1}).Listen(context.Background(), "tcp", cfg.Listen)
+	listener, err := tcpport.Listen(cfg.Listen)
 	if err != nil {
 		return nil, warden.Hint(warden.Recode(warden.CodeUnavailable, "opening the port "+cfg.Listen, err),
 			"another program uses the port, or this host does not have the address: "+

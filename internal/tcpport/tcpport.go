@@ -1,0 +1,37 @@
+// Package tcpport opens a TCP port that is free again as soon as its listener is closed.
+//
+// A child process shares all sockets between its fork and its exec. A listener that is only closed
+// keeps its port for that time, and the next attempt to open the port fails.
+package tcpport
+
+import (
+	"context"
+	"net"
+
+	"golang.org/x/sys/unix"
+)
+
+// Listen opens the port at address. Its connections have no keepalive.
+func Listen(address string) (net.Listener, error) {
+	config := net.ListenConfig{KeepAlive: -1}
+	l, err := config.Listen(context.Background(), "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return listener{l.(*net.TCPListener)}, nil
+}
+
+type listener struct{ *net.TCPListener }
+
+// Close also ends the listening of every copy of the socket. It does so last, through a copy of its
+// own, so that a waiting Accept returns net.ErrClosed.
+func (l listener) Close() error {
+	copied, err := l.File()
+	if err != nil {
+		return l.TCPListener.Close()
+	}
+	defer copied.Close()
+	err = l.TCPListener.Close()
+	_ = unix.Shutdown(int(copied.Fd()), unix.SHUT_RDWR) // If this fails, the port is free a moment later.
+	return err
+}
