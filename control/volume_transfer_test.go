@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -155,6 +156,23 @@ func withGroup(t *testing.T) *copyWorld {
 	w1, db := copier("w1"), storetest.Mount(storetest.Service("db", "default"), "data")
 	db.Spec.Task.Mounts = append(db.Spec.Task.Mounts, &api.Mount{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "logs", Target: "/logs"})
 	return copying(t, w1, copier("w2"), db, volumeOn(w1, "data", "db", 1), volumeOn(w1, "logs", "db", 1))
+}
+
+// A script may move a volume as soon as `swarm join` has ended.
+func TestAMoveWaitsForTheDescriptionOfANewNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w1, joined := copier("w1"), worker("joined")
+		joined.Description = nil
+		w := copying(t, w1, joined, &api.Volume{Id: store.VolumeID(w1.Id, "data"), NodeId: w1.Id, Name: "data", Zone: w1.Zone})
+		moved := make(chan error)
+		go func() { moved <- w.move("joined", "data") }()
+		time.Sleep(time.Second)
+		described := describe(joined.Id, "joined")
+		described.GetDescribeNode().Description.ApplyVersion = warden.VolumeTransferVersion - 1
+		storetest.Propose(t, w.store, described)
+		// Only the description tells that this node is too old.
+		wantError(t, "the move", <-moved, warden.CodeUnsupported, "upgrade the node")
+	})
 }
 
 func TestStatusSaysWhoCopiesAVolume(t *testing.T) {

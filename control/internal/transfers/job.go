@@ -23,6 +23,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
+	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/guard"
 	"warden/internal/placing/volumehint"
@@ -90,6 +91,7 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 		err = j.awaitOtherHolds()
 	}
 	if err == nil {
+		j.awaitNewNodes()
 		err = work(j)
 	}
 	close(j.out)
@@ -103,6 +105,17 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 		return context.Cause(j.ctx)
 	}
 	return err
+}
+
+// awaitNewNodes waits a while until the nodes that the request names have described themselves. A
+// join ends a moment earlier, and until then the node seems unable to run anything.
+func (j *job) awaitNewNodes() {
+	for _, ref := range []string{j.request.Node, j.request.To} {
+		j.poll(reachFor, func(v *store.View) bool {
+			node, _ := lookup.NodeOf(v, ref) // The handler reports errors.
+			return node == nil || node.Description != nil
+		})
+	}
 }
 
 // leave ends the job because its operator has left. It first waits a while for a decisive step, so
