@@ -17,6 +17,7 @@ import (
 	"warden/api"
 	"warden/backup"
 	"warden/store"
+	"warden/test/agetest"
 )
 
 // forge returns a backup of about size bytes. It calls record for each record of the state.
@@ -57,7 +58,7 @@ func volumeMounts(n int) (all []*api.Mount) {
 }
 
 func TestForgedBackupTakesLittleMemory(t *testing.T) {
-	key, long := must(age.GenerateX25519Identity()), strings.Repeat("x", 1<<20)
+	key, long := must(agetest.ClassicKey()), strings.Repeat("x", 1<<20)
 	task := func(id, service, node string, mounts []*api.Mount) store.Record {
 		return &api.Task{Id: id, ServiceId: id, ServiceName: service, NodeId: node, Spec: &api.TaskSpec{Mounts: mounts},
 			DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING}}

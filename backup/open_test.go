@@ -24,6 +24,7 @@ import (
 	"warden/secrets"
 	"warden/store"
 	"warden/store/storetest"
+	"warden/test/agetest"
 	"warden/test/backuptest"
 )
 
@@ -80,7 +81,7 @@ func refusal(file []byte, key age.Identity) error {
 func TestBackupHoldsTheWholeState(t *testing.T) {
 	c := backuptest.Filled(t, 200, 100)
 	file := write(t, c.Source())
-	f := open(t, file, must(age.GenerateX25519Identity()), c.Key)
+	f := open(t, file, must(agetest.ClassicKey()), c.Key)
 	var got, want bytes.Buffer
 	check(t, f.State.View().Write(&got))
 	check(t, c.View().Write(&want))

@@ -15,10 +15,11 @@ import (
 	"warden/control"
 	"warden/store"
 	"warden/store/storetest"
+	"warden/test/agetest"
 )
 
 func newRecipient(t *testing.T) *api.AddBackupRecipientRequest {
-	key, err := age.GenerateX25519Identity()
+	key, err := agetest.ClassicKey()
 	if err != nil {
 		t.Fatal(err)
 	}

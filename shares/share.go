@@ -99,7 +99,7 @@ func Parse(text []byte) (Share, error) {
 	if text[end] != '-' || string(text[end+1:]) != checksum(text[:end+1]) {
 		return refuse("the share is mistyped: its checksum does not match")
 	}
-	scalar := group.Ristretto255.NewScalar()
+	scalar := scalars.NewScalar()
 	defer scalar.SetUint64(0)
 	value, err := warden.ParseBase36(string(text[start:end]), valueSize, valueWidth)
 	valueIsScalar := err == nil && scalar.UnmarshalBinary(value) == nil

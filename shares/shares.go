@@ -27,6 +27,12 @@ import (
 	"warden/internal/sensitive"
 )
 
+// scalars is the field in which a key is split. Shamir's scheme uses no point of the curve and
+// rests on no hard problem, so a quantum computer does not weaken it.
+//
+//lint:ignore SA1019 The library warns of quantum computers, and the field is a stored format.
+var scalars = group.Ristretto255
+
 // SecretSize is the number of bytes from which a Kind makes a key.
 const SecretSize = 32
 
@@ -69,7 +75,7 @@ func Split(kind Kind, count, threshold int) (key sensitive.Bytes, all []Share, r
 	if err := CheckCounts(count, threshold); err != nil {
 		return key, nil, nil, err
 	}
-	scalar := group.Ristretto255.RandomNonZeroScalar(rand.Reader)
+	scalar := scalars.RandomNonZeroScalar(rand.Reader)
 	defer scalar.SetUint64(0)
 	id, key, err := kind.derive(scalar)
 	if err != nil {
@@ -93,7 +99,7 @@ func Split(kind Kind, count, threshold int) (key sensitive.Bytes, all []Share, r
 func (k Kind) combine(some []Share) (id string, key sensitive.Bytes, err error) {
 	points := make([]secretsharing.Share, len(some))
 	for i, s := range some {
-		points[i] = secretsharing.Share{ID: group.Ristretto255.NewScalar().SetUint64(uint64(s.Number)), Value: group.Ristretto255.NewScalar()}
+		points[i] = secretsharing.Share{ID: scalars.NewScalar().SetUint64(uint64(s.Number)), Value: scalars.NewScalar()}
 		defer points[i].Value.SetUint64(0)
 		if err := s.value.Use(points[i].Value.UnmarshalBinary); err != nil {
 			return "", key, warden.Recode(warden.CodeInternal, "combining shares", err)

@@ -66,6 +66,7 @@ func ParseRecipient(text string) (r Recipient, err error) {
 
 func ageRecipient(text string) (Recipient, error) {
 	key := strings.ToLower(strings.Join(strings.Fields(text), ""))
+	//lint:ignore SA1019 Users bring classic keys, because the age of Debian 12 knows no others.
 	found, err := age.ParseRecipients(strings.NewReader(key))
 	if err != nil {
 		return Recipient{}, invalid("the age key is mistyped, or needs a plugin, which Warden does not run")
@@ -78,6 +79,7 @@ func sshRecipient(line string) (r Recipient, _ error) {
 	if err != nil {
 		return r, invalid("the key is mistyped, or is neither an age key nor an SSH public key")
 	}
+	//lint:ignore SA1019 Users bring SSH keys. The keys that Warden makes are post-quantum.
 	if r.Age, err = agessh.ParseRecipient(line); err != nil {
 		return r, invalid("age cannot encrypt to this %s key; age needs Ed25519, or RSA with at least 2048 bits", public.Type())
 	}

@@ -19,6 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/store"
 	"warden/taskspec"
+	"warden/test/agetest"
 	"warden/test/audittest"
 )
 
@@ -189,7 +190,7 @@ func TestEveryCommandRecordsItsAttempts(t *testing.T) {
 	m := audittest.New(t, nil)
 	wardenctl := asDana(t, m)
 	const stack = "services: {web: {image: host, command: [sleep, '1'], networks: [%[1]s]}}\nnetworks: {%[1]s: {external: true}}\n"
-	key, _ := age.GenerateX25519Identity()
+	key, _ := agetest.ClassicKey()
 	var archive strings.Builder
 	if _, err := age.Encrypt(&archive, key.Recipient()); err != nil {
 		t.Fatal(err)

@@ -32,6 +32,7 @@ func (l listener) Close() error {
 	}
 	defer copied.Close()
 	err = l.TCPListener.Close()
-	_ = unix.Shutdown(int(copied.Fd()), unix.SHUT_RDWR) // If this fails, the port is free a moment later.
+	// If this fails, the port is free a moment later.
+	_ = unix.Shutdown(int(copied.Fd()), unix.SHUT_RDWR)
 	return err
 }

@@ -9,13 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"filippo.io/age"
-
 	"warden"
 	"warden/api"
 	"warden/backup"
 	"warden/secrets"
 	"warden/store"
+	"warden/test/agetest"
 )
 
 // loot is the whole state of the cluster, with all its keys.
@@ -23,7 +22,7 @@ type loot struct{ *store.View }
 
 // plunder takes the state as root on a manager can: with a backup for a key of its own.
 func (s *siege) plunder(t *testing.T) loot {
-	key, err := age.GenerateX25519Identity()
+	key, err := agetest.ClassicKey()
 	check(t, err)
 	path := filepath.Join(t.TempDir(), "loot.age")
 	s.m.Ctl("backup", "recipient", "add", key.Recipient().String())

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
+	"warden/test/agetest"
 	"warden/test/testcluster"
 )
 
@@ -27,7 +27,7 @@ func volumePath(h *testcluster.Host, name string) string {
 
 // ageKey returns a new recipient, and the file with its private key.
 func ageKey(t testing.TB) (recipient, file string) {
-	key, err := age.GenerateX25519Identity()
+	key, err := agetest.ClassicKey()
 	file = filepath.Join(t.TempDir(), "backup.key")
 	if err := errors.Join(err, os.WriteFile(file, []byte(key.String()), 0o600)); err != nil {
 		t.Fatal(err)
@@ -172,7 +172,12 @@ func TestVolumeMoveSurvivesKills(t *testing.T) {
 			t.Logf("killing %s while %s", victim, step.name)
 			reached, resume := step.halt()
 			move := root.Start("volume", "move", "--to", to.Name, "data")
-			testcluster.Until(t, step.name, reached)
+			testcluster.Await(t, 2*limit, func() error {
+				if reached() {
+					return nil
+				}
+				return fmt.Errorf("the move has not reached this step, and has printed %q", move.Output())
+			})
 			if out, _, _ := m.Try("status"); i < 2 && !strings.Contains(out, "a move of volume data is under way") {
 				t.Errorf("status says nothing of the move:\n%s", out)
 			}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"filippo.io/age"
+	"warden/test/agetest"
 )
 
 // slip returns the begin function of an event that adds an episode with a tired operator's mistake.
@@ -115,7 +115,7 @@ func (s *story) finding(words ...string) (found string) {
 
 // wrongRestore returns a line that restores the backup of another volume to that of the database.
 func (s *story) wrongRestore() string {
-	key, err := age.GenerateX25519Identity()
+	key, err := agetest.ClassicKey()
 	s.must("", err)
 	s.must(s.typeIn("head -c 4M /dev/urandom >photo && tar -cz photo | wardenctl volume restore --node " + s.seen.dbHost().Name + " photos -"))
 	s.must(s.typeIn("wardenctl volume backup --recipient " + key.Recipient().String() + " photos photos.tar.age"))

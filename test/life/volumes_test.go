@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
+
+	"warden/test/agetest"
 )
 
 const (
@@ -59,7 +61,7 @@ func backUpDatabase(s *story, _ *rand.Rand) (end func()) {
 		return nil
 	}
 	s.note("event: the volume of the database is backed up")
-	key, err := age.GenerateX25519Identity()
+	key, err := agetest.ClassicKey()
 	s.must("", err)
 	s.archive = archive{key: key, rows: s.seen.acknowledged(), isNew: true}
 	args := []string{"volume", "backup", "--recipient", key.Recipient().String(), dbVolume, s.path(archiveFile)}

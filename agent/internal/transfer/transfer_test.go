@@ -20,6 +20,7 @@ import (
 	"warden/executor/mounts"
 	"warden/guard"
 	"warden/taskspec"
+	"warden/test/agetest"
 	"warden/test/guardtest"
 	"warden/test/leaktest"
 )
@@ -120,7 +121,7 @@ func (h *host) run(start *api.TransferStart, input func(*api.TransferOutput) []*
 	return c, t.Run(h.t.Context())
 }
 
-var operator, _ = age.GenerateX25519Identity()
+var operator, _ = agetest.ClassicKey()
 
 func (h *host) backUp() ([]byte, error) {
 	c, err := h.run(&api.TransferStart{Recipients: []string{operator.Recipient().String()}}, nil)
@@ -229,7 +230,7 @@ func TestGuardedBackupAndRestore(t *testing.T) {
 	_, err := a.backUp()
 	wantCode(t, "backUp(unsigned)", err, warden.CodeDenied)
 	allow(z, &api.VolumeLine{Recipients: []string{operator.Recipient().String()}}, 0)
-	manager, _ := age.GenerateX25519Identity()
+	manager, _ := agetest.ClassicKey()
 	_, err = a.run(&api.TransferStart{Recipients: []string{operator.Recipient().String(), manager.Recipient().String()}}, nil)
 	wantCode(t, "backUp(to a further recipient)", err, warden.CodeDenied)
 	monday, err := a.backUp()

@@ -7,13 +7,15 @@ import (
 
 	"filippo.io/age"
 	"golang.org/x/crypto/ssh"
+
+	"warden/test/agetest"
 )
 
 // ParseRecipients returns each age or SSH key once, despite comments, wrapped lines and Windows
 // line ends. It refuses typos, private keys, and a mix of post-quantum and other keys.
 func TestParseRecipients(t *testing.T) {
-	first, _ := age.GenerateX25519Identity()
-	second, _ := age.GenerateX25519Identity()
+	first, _ := agetest.ClassicKey()
+	second, _ := agetest.ClassicKey()
 	hybrid, _ := age.GenerateHybridIdentity()
 	public, _, _ := ed25519.GenerateKey(nil)
 	sshKey, _ := ssh.NewPublicKey(public)

@@ -11,12 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"filippo.io/age"
-
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/internal/state/backupfile"
+	"warden/test/agetest"
 	"warden/test/leaktest"
 )
 
@@ -64,7 +63,7 @@ func TestSaveLosesNoKeptFile(t *testing.T) {
 func TestWhichBackupsOfAClusterAreKept(t *testing.T) {
 	var keys []*api.BackupRecipient
 	for range 2 {
-		key, err := age.GenerateX25519Identity()
+		key, err := agetest.ClassicKey()
 		if err != nil {
 			t.Fatal(err)
 		}
