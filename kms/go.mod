@@ -3,17 +3,13 @@ module warden/kms
 go 1.27.0
 
 require (
+	github.com/eclipse-keypont/crypto11/v2 v2.0.3
 	github.com/eclipse-keypont/pkcs11-go v1.6.3
-	go.step.sm/crypto v0.96.1
 	golang.org/x/sys v0.51.0
 	golang.org/x/term v0.49.0
 	warden v0.0.0
 )
 
-require (
-	github.com/eclipse-keypont/crypto11/v2 v2.0.3 // indirect
-	github.com/pkg/errors v0.9.1 // indirect
-	go.uber.org/goleak v1.3.0 // indirect
-)
+require go.uber.org/goleak v1.3.0 // indirect
 
 replace warden => ../

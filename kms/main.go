@@ -21,7 +21,6 @@ import (
 	"strings"
 	"time"
 
-	"go.step.sm/crypto/kms/apiv1"
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
@@ -113,10 +112,10 @@ func answer(input io.Reader) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer s.kms.Close()
+	defer s.token.Close()
 	key, err := s.key()
 	if r.Action == protocol.Ensure && warden.CodeOf(err) == warden.CodeNotFound {
-		key, err = s.create(apiv1.ECDSAWithSHA256)
+		key, err = s.create(x509.ECDSA)
 	}
 	if err != nil {
 		return nil, err

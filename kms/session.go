@@ -2,22 +2,13 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"crypto"
-	"crypto/ecdsa"
-	"crypto/rand"
-	"crypto/rsa"
-	"encoding/hex"
 	"errors"
-	"net/url"
 	"os"
 	"strconv"
 	"strings"
 
+	"github.com/eclipse-keypont/crypto11/v2"
 	p11 "github.com/eclipse-keypont/pkcs11-go/cryptoki"
-	"go.step.sm/crypto/kms/apiv1"
-	"go.step.sm/crypto/kms/pkcs11"
-	"go.step.sm/crypto/kms/uri"
 
 	"warden"
 	"warden/ca/hsm/protocol"
@@ -25,12 +16,12 @@ import (
 
 // session is a login to a token, together with the name of one key in that token.
 type session struct {
-	kms        apiv1.KeyManager
-	object, id string
+	token  *crypto11.Context
+	object string
+	id     []byte
 }
 
-// login logs in to the token that a URI names. It passes the library a new URI with only the
-// checked values, so that the library cannot interpret the operator's URI differently.
+// login logs in to the token that a URI names.
 func login(text string) (*session, error) {
 	a, _, err := protocol.ParseURI(text)
 	if err != nil {
@@ -48,15 +39,15 @@ func login(text string) (*session, error) {
 	case hasValue && pin == "":
 		return nil, protocol.InvalidURI("pin-value in the URI is empty")
 	}
-	values := url.Values{}
+	var config crypto11.Config
 	// The library accepts only one of serial, token and slot-id.
-	switch _, slotErr := strconv.ParseUint(a["slot-id"], 10, 63); {
+	switch slot, slotErr := strconv.ParseUint(a["slot-id"], 10, 63); {
 	case a["serial"] != "":
-		values.Set("serial", a["serial"])
+		config.TokenSerial = a["serial"]
 	case a["token"] != "":
-		values.Set("token", a["token"])
+		config.TokenLabel = a["token"]
 	case slotErr == nil:
-		values.Set("slot-id", a["slot-id"])
+		config.SlotNumber = new(int(slot))
 	default:
 		return nil, protocol.InvalidURI("the URI names no token: it needs token, serial or a decimal slot-id")
 	}
@@ -67,56 +58,20 @@ func login(text string) (*session, error) {
 	if err := checkExports(module); err != nil {
 		return nil, err
 	}
-	values.Set("module-path", module)
 	if hasSource {
 		if pin, err = readPIN(cmp.Or(os.Getenv("WARDEN_KMS_PIN_DIR"), pinFolder), source); err != nil {
 			return nil, err
 		}
 	}
-	kms, err := pkcs11.New(context.Background(), apiv1.Options{URI: uri.New(pkcs11.Scheme, values).String(), Pin: pin})
+	config.Path, config.Pin = module, pin
+	token, err := crypto11.Configure(&config)
 	if err != nil {
 		return nil, explain("open the token", err)
 	}
-	return &session{kms: kms, object: a["object"], id: a["id"]}, nil
-}
-
-func keyName(object, id string) string {
-	return uri.New(pkcs11.Scheme, url.Values{"object": {object}, "id": {id}}).String()
-}
-
-func (s *session) key() (crypto.Signer, error) {
-	key, err := s.kms.CreateSigner(&apiv1.CreateSignerRequest{SigningKey: keyName(s.object, s.id)})
-	if err != nil {
-		return nil, explain("look for the key", err)
-	}
-	switch key.Public().(type) {
-	case *rsa.PublicKey, *ecdsa.PublicKey:
-		return key, nil
-	}
-	return nil, errKeyType
-}
-
-// create generates a key that cannot leave the token. An RSA key gets 3072 bits.
-func (s *session) create(algorithm apiv1.SignatureAlgorithm) (crypto.Signer, error) {
-	if s.object == "" {
-		return nil, protocol.InvalidURI("the token has no key with this id, and a new key needs an object name")
-	}
-	id := make([]byte, 16)
-	rand.Read(id)
-	_, err := s.kms.CreateKey(&apiv1.CreateKeyRequest{
-		Name:               keyName(s.object, cmp.Or(s.id, hex.EncodeToString(id))),
-		SignatureAlgorithm: algorithm,
-		Extractable:        false,
-	})
-	if err != nil {
-		return nil, explain("create the key", err)
-	}
-	return s.key()
+	return &session{token: token, object: a["object"], id: decodeID(a["id"])}, nil
 }
 
 var errWrongPIN = protocol.Errorf(warden.CodeDenied, "correct the PIN before you try again: a token locks after a few wrong ones", "the PIN is wrong")
-
-var errKeyType = protocol.Errorf(warden.CodeUnsupported, "name an RSA, P-256, P-384 or P-521 key", "the algorithm or curve of the key is not supported")
 
 // explain replaces a library's error by an error with a code, and keeps only the PKCS#11 return
 // value. It returns nil if err is nil. crypto11 does not export its errors, so some are recognised
@@ -138,14 +93,10 @@ func explain(attempt string, err error) error {
 		return protocol.Errorf(warden.CodeUnavailable, hint, "the HSM failed to %s (%v)", attempt, value)
 	}
 	switch text := err.Error(); {
-	case errors.Is(err, apiv1.NotFoundError{}):
-		return protocol.Errorf(warden.CodeNotFound, "check object and id in the URI; the token must hold the private and the public key under one id", "the token has no such key")
 	case strings.Contains(text, "could not find PKCS#11 token"):
 		return protocol.Errorf(warden.CodeUnavailable, "check the token's name in the URI, and that the HSM is connected to this host", "the token is not present")
 	case strings.Contains(text, "more than one PKCS#11 token matches"):
-		return protocol.Errorf(warden.CodeInvalid, "name the token in the URI by its serial", "several tokens have this name")
-	case strings.Contains(text, "more than one key matches"):
-		return protocol.Errorf(warden.CodeInvalid, "name the key in the URI by both object and id", "several keys in the token match the URI")
+		return protocol.Errorf(warden.CodeInvalid, "name the token in the URI by its serial", "several tokens match the URI")
 	case strings.Contains(text, "unsupported key type"), strings.Contains(text, "unsupported elliptic curve"):
 		return errKeyType
 	}

@@ -2,11 +2,11 @@ package main
 
 import (
 	"crypto"
+	"crypto/x509"
 	"errors"
 	"testing"
 
 	p11 "github.com/eclipse-keypont/pkcs11-go/cryptoki"
-	"go.step.sm/crypto/kms/apiv1"
 
 	"warden"
 	"warden/ca/hsm/protocol"
@@ -26,8 +26,8 @@ func newKey(t *testing.T) (key crypto.Signer, remove func()) {
 	softhsm.Setenv(t, env)
 	s, err := login(uri("root"))
 	must(t, err)
-	t.Cleanup(func() { s.kms.Close() })
-	key, err = s.create(apiv1.ECDSAWithSHA256)
+	t.Cleanup(func() { s.token.Close() })
+	key, err = s.create(x509.ECDSA)
 	must(t, err)
 	return key, remove
 }

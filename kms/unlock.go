@@ -6,10 +6,9 @@ import (
 	"crypto/rsa"
 	_ "crypto/sha1" // for oaepHashes
 	_ "crypto/sha256"
+	"crypto/x509"
 	"io"
 	"slices"
-
-	"go.step.sm/crypto/kms/apiv1"
 
 	"warden"
 	"warden/ca/hsm/protocol"
@@ -43,10 +42,10 @@ func unlock(action, uri string, input io.Reader) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer s.kms.Close()
+	defer s.token.Close()
 	key, err := s.key()
 	if action == "wrap" && warden.CodeOf(err) == warden.CodeNotFound {
-		key, err = s.create(apiv1.SHA256WithRSA)
+		key, err = s.create(x509.RSA)
 	}
 	if err != nil {
 		return nil, err

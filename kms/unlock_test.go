@@ -2,10 +2,9 @@ package main
 
 import (
 	"bytes"
+	"crypto/x509"
 	"strings"
 	"testing"
-
-	"go.step.sm/crypto/kms/apiv1"
 
 	"warden/test/softhsm"
 )
@@ -17,9 +16,9 @@ func TestWrapAndUnwrap(t *testing.T) {
 	softhsm.Setenv(t, env)
 	s, err := login(uri("root"))
 	must(t, err)
-	_, err = s.create(apiv1.ECDSAWithSHA256)
+	_, err = s.create(x509.ECDSA)
 	must(t, err)
-	must(t, s.kms.Close())
+	must(t, s.token.Close())
 	wrapped, err := unlock("wrap", uri("m1"), strings.NewReader("a host key"))
 	must(t, err)
 	changed := bytes.Clone(wrapped)

@@ -138,9 +138,7 @@ func TestTokenChangesUnderASigner(t *testing.T) {
 	refused(t, issue(key, 0), warden.CodeWrongKey, "does not match")
 }
 
-// A PIN file may have a byte order mark and CRLF. A URI with a bad PIN, syntax or module is refused
-// with its cause.
-// A URI that matches two keys or two tokens is refused, and the message says which.
+// A URI that matches two keys or two tokens is refused with its cause.
 func TestAmbiguousURIs(t *testing.T) {
 	uri, _ := token(t)
 	run := func(script string) {
@@ -164,6 +162,8 @@ func TestAmbiguousURIs(t *testing.T) {
 	refused(t, err, warden.CodeInvalid, "several tokens")
 }
 
+// A PIN file may have a byte order mark and CRLF. A URI with a bad PIN, syntax or module is refused
+// with its cause.
 func TestURIs(t *testing.T) {
 	uri, _ := token(t)
 	dir, pin := t.TempDir(), "pin-value="+softhsm.PIN
