@@ -170,7 +170,7 @@ func TestAMoveWaitsForTheDescriptionOfANewNode(t *testing.T) {
 		described := describe(joined.Id, "joined")
 		described.GetDescribeNode().Description.ApplyVersion = warden.VolumeTransferVersion - 1
 		storetest.Propose(t, w.store, described)
-		// Only the description tells that this node is too old.
+		// Only the description shows that this node is too old.
 		wantError(t, "the move", <-moved, warden.CodeUnsupported, "upgrade the node")
 	})
 }

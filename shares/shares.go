@@ -30,7 +30,7 @@ import (
 // scalars is the field in which a key is split. Shamir's scheme uses no point of the curve and
 // rests on no hard problem, so a quantum computer does not weaken it.
 //
-//lint:ignore SA1019 The library warns of quantum computers, and the field is a stored format.
+//lint:ignore SA1019 The warning about quantum computers does not apply, and stored shares need this field.
 var scalars = group.Ristretto255
 
 // SecretSize is the number of bytes from which a Kind makes a key.

@@ -66,7 +66,7 @@ func ParseRecipient(text string) (r Recipient, err error) {
 
 func ageRecipient(text string) (Recipient, error) {
 	key := strings.ToLower(strings.Join(strings.Fields(text), ""))
-	//lint:ignore SA1019 Users bring classic keys, because the age of Debian 12 knows no others.
+	//lint:ignore SA1019 Users bring X25519 keys, because Debian 12's age-keygen makes no others.
 	found, err := age.ParseRecipients(strings.NewReader(key))
 	if err != nil {
 		return Recipient{}, invalid("the age key is mistyped, or needs a plugin, which Warden does not run")

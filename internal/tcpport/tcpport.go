@@ -1,7 +1,8 @@
 // Package tcpport opens a TCP port that is free again as soon as its listener is closed.
 //
 // A child process shares all sockets between its fork and its exec. A listener that is only closed
-// keeps its port for that time, and the next attempt to open the port fails.
+// keeps its port for that time, and the next attempt to open the port fails. After this package's
+// Close, the port is free at once for a program that sets SO_REUSEADDR, as Go's listeners do.
 package tcpport
 
 import (
@@ -23,8 +24,8 @@ func Listen(address string) (net.Listener, error) {
 
 type listener struct{ *net.TCPListener }
 
-// Close also ends the listening of every copy of the socket. It does so last, through a copy of its
-// own, so that a waiting Accept returns net.ErrClosed.
+// Close closes the listener, and then shuts the socket down through a duplicate, so that no child's
+// copy keeps listening. In this order, a waiting Accept returns net.ErrClosed.
 func (l listener) Close() error {
 	copied, err := l.File()
 	if err != nil {

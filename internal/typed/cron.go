@@ -50,7 +50,7 @@ var longCronName = lazy.Regexp(`\b((sun|mon|tues|wednes|thurs|fri|satur)day|tues
 // manager may become the leader. Clients call StoredCron first.
 func Cron(text string) (*cron.SpecSchedule, error) {
 	// The rest of the function finds the cause of an error.
-	parsed, _ := cronParser.Parse(insideFields(text))
+	parsed, _ := cronParser.Parse(normalizeRanges(text))
 	if times, ok := parsed.(*cron.SpecSchedule); ok {
 		return times, nil
 	}
@@ -77,12 +77,12 @@ func Cron(text string) (*cron.SpecSchedule, error) {
 
 // fitsField reports whether an item of a list is valid in the field at position i.
 func fitsField(i int, item string) bool {
-	_, err := cronParser.Parse(strings.Repeat("* ", i) + insideField(i, item) + strings.Repeat(" *", weekdayField-i))
+	_, err := cronParser.Parse(strings.Repeat("* ", i) + normalizeRange(i, item) + strings.Repeat(" *", weekdayField-i))
 	return err == nil
 }
 
-// insideFields applies insideField to each item of a schedule.
-func insideFields(text string) string {
+// normalizeRanges applies normalizeRange to each item of a schedule.
+func normalizeRanges(text string) string {
 	fields := strings.Fields(text)
 	if len(fields) != len(cronFields) || len(text) > cron.MaxSpecLength {
 		return text
@@ -90,17 +90,17 @@ func insideFields(text string) string {
 	for i := range fields {
 		items := strings.Split(fields[i], ",")
 		for j, item := range items {
-			items[j] = insideField(i, item)
+			items[j] = normalizeRange(i, item)
 		}
 		fields[i] = strings.Join(items, ",")
 	}
 	return strings.Join(fields, " ")
 }
 
-// insideField rewrites a range that starts after the last value of the field at position i, or ends
-// before the first. The hours "24-6" become "0-6", and the days "25-0" become "25-31". Stored
+// normalizeRange rewrites a range that starts after the last value of the field at position i, or
+// ends before the first. The hours "24-6" become "0-6", and the days "25-0" become "25-31". Stored
 // schedules may have such ranges, but the library refuses them.
-func insideField(i int, item string) string {
+func normalizeRange(i int, item string) string {
 	first, count := cronFields[i].first, cronFields[i].count
 	if i == weekdayField {
 		count++ // Sunday is both 0 and 7.
@@ -121,7 +121,10 @@ func insideField(i int, item string) string {
 	inside := func(value int) bool { return first <= value && value <= last }
 	startsLate := start > last && inside(end) && start-count <= end
 	endsEarly := inside(start) && first == 1 && end == 0
+	selectsNothing := 0 <= end && end <= last && start-count > end
 	switch {
+	case selectsNothing && !hasStep:
+		return "" // The library skips an empty item of a list.
 	case startsLate:
 		start -= count
 	case endsEarly:

@@ -83,7 +83,7 @@ func TestLoopsMayChangeTheirTable(t *testing.T) {
 	wg.Wait()
 }
 
-// Older managers compare host names with the strings.EqualFold of their time, and all must agree.
+// Older managers compare host names with strings.EqualFold under Unicode 15.0, and all must agree.
 func TestFoldedIsEqualFold(t *testing.T) {
 	names := []string{"k", "K", "\u212a", "s", "ſ", "ß", "ẞ", "ss", "σ", "ς", "Σ", "i", "İ", "ı", "\xff", "\xfe", "\ufffd", ""}
 	for _, a := range names {

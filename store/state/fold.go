@@ -8,7 +8,8 @@ import (
 // A host name may have any letters, and each Go release brings its own version of Unicode. All
 // replicas must compare host names alike, so the rules ignore case exactly as Unicode 15.0 does.
 
-// foldedLater has the letters that got their other case after Unicode 15.0.
+// foldedLater covers at least one letter of each case pair that Unicode added after 15.0. These
+// letters match only themselves.
 var foldedLater = &unicode.RangeTable{
 	R16: []unicode.Range16{
 		{Lo: 0x1c89, Hi: 0x1c8a, Stride: 1},

@@ -107,8 +107,9 @@ func run(ctx context.Context, s *core.Call, purpose string, r *api.VolumeTransfe
 	return err
 }
 
-// awaitNewNodes waits a while until the nodes that the request names have described themselves. A
-// join ends a moment earlier, and until then the node seems unable to run anything.
+// awaitNewNodes waits up to reachFor for the description of each node that the request names. A
+// join ends just before the description is stored, and a node without one seems unable to run
+// anything.
 func (j *job) awaitNewNodes() {
 	for _, ref := range []string{j.request.Node, j.request.To} {
 		j.poll(reachFor, func(v *store.View) bool {
