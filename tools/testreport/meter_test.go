@@ -14,8 +14,10 @@ func TestMeter(t *testing.T) {
 	if m == nil {
 		t.Skip("needs root and a hierarchy of cgroups of version 2")
 	}
-	// The kernel kills the daemon after one second of processor time.
-	runIn(t, m.account("a/busy (units)"), `setsid --fork sh -c 'ulimit -t 1; while :; do :; done'`)
+	// The daemon works until fields 14 and 15 of its stat file add up to one second. `ulimit -t`
+	// would count sampled ticks, which are inexact on a busy machine.
+	const work = `while read -r stat </proc/$$/stat; set -- $stat; [ $((${14} + ${15})) -lt 100 ]; do :; done`
+	runIn(t, m.account("a/busy (units)"), "setsid --fork sh -c '"+work+"'")
 	runIn(t, m.account("a/idle (units)"), "true")
 
 	costs := m.costs()
