@@ -252,6 +252,10 @@ func (a *Agent) adopt(ctx context.Context) error {
 			t.making.deadline, t.failure = time.Now(), nextLost
 		}
 		a.tasks[t.id] = t
+		// Otherwise the first report would say that every server answers again.
+		if user, able := e.(executor.ShareUser); able {
+			t.noteSilentServers(user.SilentServers())
+		}
 		a.cfg.Logger.Info("adopted task", "task_id", t.id)
 	}
 	if a.cfg.Guard != nil {

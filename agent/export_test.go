@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"context"
+
 	"google.golang.org/grpc"
 
 	"warden/api"
@@ -33,4 +35,14 @@ func (a *Agent) HeldSecrets() int {
 	a.secrets.mu.Lock()
 	defer a.secrets.mu.Unlock()
 	return len(a.secrets.values)
+}
+
+// AdoptedStatus adopts the executor's tasks without running them, and returns the status of one.
+func (a *Agent) AdoptedStatus(ctx context.Context, taskID string) (*api.TaskStatus, error) {
+	if err := a.adopt(ctx); err != nil {
+		return nil, err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.tasks[taskID].status, nil
 }

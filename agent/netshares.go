@@ -22,17 +22,6 @@ func (t *task) followNetShares(ctx context.Context) {
 	if !able {
 		return
 	}
-	look := func() {
-		silent := user.SilentServers()
-		t.a.mu.Lock()
-		defer t.a.mu.Unlock()
-		if !slices.Equal(silent, t.silentServers) {
-			t.silentServers = silent
-			t.a.cfg.Logger.Warn("the silent servers of a task's shares have changed", "task_id", t.id, "silent", strings.Join(silent, " "))
-			t.retell()
-		}
-	}
-	look() // An adopted task is reported before it has its record.
 	hasShares := false
 	t.a.await(ctx, func() bool {
 		// A guarded node must not wait for a manager, which could withhold the record.
@@ -41,9 +30,22 @@ func (t *task) followNetShares(ctx context.Context) {
 		return record != nil
 	})
 	for hasShares && warden.Sleep(ctx, netSharesPause) {
-		look()
+		silent := user.SilentServers()
+		t.a.mu.Lock()
+		t.noteSilentServers(silent)
+		t.a.mu.Unlock()
 		t.obeyEgress(user)
 	}
+}
+
+// noteSilentServers puts the servers into the task's status. The caller holds t.a.mu.
+func (t *task) noteSilentServers(silent []string) {
+	if slices.Equal(silent, t.silentServers) {
+		return
+	}
+	t.silentServers = silent
+	t.a.cfg.Logger.Warn("the silent servers of a task's shares have changed", "task_id", t.id, "silent", strings.Join(silent, " "))
+	t.retell()
 }
 
 // obeyEgress stops the task if the zone's egress list forbids a share that the task has mounted.

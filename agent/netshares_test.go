@@ -42,6 +42,11 @@ func TestSilentServersAreReported(t *testing.T) {
 		version := c.store.View().Task(web.Id).GetMeta().GetVersion()
 		stop()
 		c.agent = c.newAgent()
+		// A session may open before the task's goroutines run.
+		first, err := c.agent.AdoptedStatus(t.Context(), web.Id)
+		if !slices.Equal(first.GetSilentServers(), []string{"nas"}) {
+			t.Errorf("the first status after a restart = %v, %v, want the silent server nas", first, err)
+		}
 		c.runAgent()
 		report([]string{"nas"}, "nas")
 		if now := c.store.View().Task(web.Id); now.GetMeta().GetVersion() != version {
