@@ -161,7 +161,7 @@ CHECK  = -check '$(MAKE) --no-print-directory check'
 
 # test/tiers.txt says which tests each tier has, and how they run.
 # `make test` compiles nothing that `make build` has compiled.
-test: build bin/tools/testreport ## the quick tests, in five minutes; installs nothing, and needs no root
+test: build bin/tools/testreport ## the quick tests, in five to six minutes; installs nothing, and needs no root
 	@$(SEEDS) WARDEN_TEST_BIN= WARDEN_TEST_RELEASE=$(CURDIR)/bin bin/tools/testreport -tiers quick $(GOTEST)
 	@echo '`make test-all` runs all tests, the race detector and `make check`.'
 

@@ -252,7 +252,7 @@ func (a *Agent) adopt(ctx context.Context) error {
 			t.making.deadline, t.failure = time.Now(), nextLost
 		}
 		a.tasks[t.id] = t
-		// Otherwise the first report would say that every server answers again.
+		// The first report must already name the share servers that do not answer.
 		if user, able := e.(executor.ShareUser); able {
 			t.noteSilentServers(user.SilentServers())
 		}

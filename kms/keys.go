@@ -61,7 +61,8 @@ func (s *session) key() (crypto.Signer, error) {
 	case err != nil:
 		return nil, explain("look for the key", err)
 	case len(found) == 0:
-		return nil, protocol.Errorf(warden.CodeNotFound, "check object and id in the URI; the token must hold the private and the public key under one id", "the token has no such key")
+		const hint = "check object and id in the URI; the token must hold the private and the public key under one id"
+		return nil, protocol.Errorf(warden.CodeNotFound, hint, "the token has no such key")
 	case len(found) > 1:
 		return nil, protocol.Errorf(warden.CodeInvalid, "name the key in the URI by both object and id", "several keys in the token match the URI")
 	}
@@ -72,7 +73,8 @@ func (s *session) key() (crypto.Signer, error) {
 	return nil, errKeyType
 }
 
-// find returns the keys with the session's name, among the private or the public objects.
+// find returns the keys that match the URI's object and id. It searches only the token's private
+// objects, or only its public ones.
 func (s *session) find(private bool) ([]crypto11.Signer, error) {
 	attributes := naming(s.object, s.id)
 	attributes[p11.CKA_PRIVATE] = p11.NewAttribute(p11.CKA_PRIVATE, private)

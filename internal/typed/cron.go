@@ -50,7 +50,7 @@ var longCronName = lazy.Regexp(`\b((sun|mon|tues|wednes|thurs|fri|satur)day|tues
 // manager may become the leader. Clients call StoredCron first.
 func Cron(text string) (*cron.SpecSchedule, error) {
 	// The rest of the function finds the cause of an error.
-	parsed, _ := cronParser.Parse(normalizeRanges(text))
+	parsed, _ := cronParser.Parse(mapItems(text, normalizeRange))
 	if times, ok := parsed.(*cron.SpecSchedule); ok {
 		return times, nil
 	}
@@ -81,8 +81,9 @@ func fitsField(i int, item string) bool {
 	return err == nil
 }
 
-// normalizeRanges applies normalizeRange to each item of a schedule.
-func normalizeRanges(text string) string {
+// mapItems rewrites each item of a schedule's lists. rewrite also gets the position of the item's
+// field. A text that cannot be a schedule stays as it is.
+func mapItems(text string, rewrite func(i int, item string) string) string {
 	fields := strings.Fields(text)
 	if len(fields) != len(cronFields) || len(text) > cron.MaxSpecLength {
 		return text
@@ -90,7 +91,7 @@ func normalizeRanges(text string) string {
 	for i := range fields {
 		items := strings.Split(fields[i], ",")
 		for j, item := range items {
-			items[j] = normalizeRange(i, item)
+			items[j] = rewrite(i, item)
 		}
 		fields[i] = strings.Join(items, ",")
 	}
@@ -157,26 +158,28 @@ func cutStep(item string) (span string, step int) {
 // "Monday", and steps such as "*/60", which select only the start of their range. Mistakes stay for
 // Cron to report.
 func StoredCron(text string) string {
-	fields := strings.Fields(lower(text))
-	if len(fields) != len(cronFields) || len(text) > cron.MaxSpecLength {
+	if len(text) > cron.MaxSpecLength {
 		return lower(text)
 	}
-	for i, f := range cronFields {
-		items := strings.Split(fields[i], ",")
-		for j, item := range items {
-			if fitsField(i, item) {
-				continue
-			}
-			items[j] = longCronName().ReplaceAllStringFunc(item, func(name string) string { return name[:3] })
-			if span, step := cutStep(items[j]); step > 1 && fitsField(i, span) && !fitsField(i, items[j]) {
-				if items[j], _, _ = strings.Cut(span, "-"); items[j] == "*" || items[j] == "?" {
-					items[j] = strconv.Itoa(f.first)
-				}
-			}
-		}
-		fields[i] = strings.Join(items, ",")
+	return mapItems(lower(text), respellItem)
+}
+
+// respellItem does the work of StoredCron for one item of the field at position i.
+func respellItem(i int, item string) string {
+	if fitsField(i, item) {
+		return item
 	}
-	return strings.Join(fields, " ")
+	item = longCronName().ReplaceAllStringFunc(item, func(name string) string { return name[:3] })
+	span, step := cutStep(item)
+	stepIsTooLong := step > 1 && fitsField(i, span) && !fitsField(i, item)
+	if !stepIsTooLong {
+		return item
+	}
+	start, _, _ := strings.Cut(span, "-")
+	if start == "*" || start == "?" {
+		return strconv.Itoa(cronFields[i].first)
+	}
+	return start
 }
 
 // CronDoubts returns the doubts about a schedule as it was typed.
