@@ -123,9 +123,12 @@ func normalizeRange(i int, item string) string {
 	startsLate := start > last && inside(end) && start-count <= end
 	endsEarly := inside(start) && first == 1 && end == 0
 	selectsNothing := 0 <= end && end <= last && start-count > end
+	// The releases refused a step above 1 if the range started directly after its end.
+	_, stride := cutStep(item)
+	stepWasValid := !hasStep || stride == 1 || (stride > 1 && start-count > end+1)
 	switch {
-	case selectsNothing && !hasStep:
-		return "" // The library skips an empty item of a list.
+	case selectsNothing && stepWasValid:
+		return "" // This removes the item, because the library skips empty items.
 	case startsLate:
 		start -= count
 	case endsEarly:

@@ -117,6 +117,7 @@ func TestRangesOutsideTheirFieldKeepTheirMeaning(t *testing.T) {
 		"0 24-6 * * *":      "0 0-6 * * *",
 		"0 12,25-7/2 * * *": "0 1,3,5,7,12 * * *",
 		"0 12,30-2 * * *":   "0 12 * * *",
+		"0 12,30-2/2 * * *": "0 12 * * *",
 		"60/20 * * * *":     "0,20,40 * * * *",
 		"0 0 25-0 * *":      "0 0 25-31 * *",
 		"0 0 1 nov-0 *":     "0 0 1 11,12 *",
@@ -128,7 +129,7 @@ func TestRangesOutsideTheirFieldKeepTheirMeaning(t *testing.T) {
 			t.Errorf("Cron(%q) = %v, %v, want the same as %q", stored, got, err, meaning)
 		}
 	}
-	for _, text := range []string{"0 24 * * *", "0 24-25 * * *", "0 30-2 * * *", "0 0 0-5 * *", "0 0 0-0 * *"} {
+	for _, text := range []string{"0 24 * * *", "0 24-25 * * *", "0 30-2 * * *", "0 12,27-2/2 * * *", "0 0 0-5 * *", "0 0 0-0 * *"} {
 		if _, err := Cron(text); err == nil {
 			t.Errorf("Cron(%q) succeeds, want a refusal", text)
 		}
