@@ -49,7 +49,7 @@ while read -r -u 3 -a row; do
 done
 # TABLE already has the benchmarks of the other rows of `make peers`.
 entry peers make --no-print-directory peers \
-  PEERS="-again 2 -only join,create1k,create10k,failover,secret,write1,write3,restart,memory,docker20 ${PEERS:-}"
+  PEERS="-again 2 -only join,create1k,create10k,failover,secret,write1,write3,restart,memory,docker20,pull ${PEERS:-}"
 entry cost make --no-print-directory peers PEERS="-again 2 -only cost -runs 3 -idle 2m -md= -svg= ${PEERS:-}"
 for target in scale peers-network; do
   entry $target make --no-print-directory $target

@@ -36,6 +36,7 @@ type labConfig struct {
 	Containers, Warm int
 	// Cost asks for the rows of costWork instead of the time that the containers take to start.
 	Cost *costConfig
+	Pull *pullConfig // asks for the rows of pullWork instead
 }
 
 // kit is what labs need.
@@ -232,6 +233,9 @@ func (l *lab) measure(ctx context.Context) ([]float64, error) {
 	}
 	if l.Cost != nil {
 		return l.measureCost(ctx)
+	}
+	if l.Pull != nil {
+		return l.measurePull(ctx)
 	}
 	took, err := l.measureStart(ctx)
 	return []float64{took.Seconds()}, err

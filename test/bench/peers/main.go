@@ -125,12 +125,13 @@ func run(ctx context.Context) error {
 		}
 		chosen = against(chosen, earlier)
 	}
-	if slices.ContainsFunc(chosen, func(w work) bool { return w.name == dockerWork || w.name == costWork }) {
+	inLabs := []string{dockerWork, pullWork, costWork}
+	if slices.ContainsFunc(chosen, func(w work) bool { return slices.Contains(inLabs, w.name) }) {
 		defer k.remove()
 		if err := k.build(ctx, o.dir); ctx.Err() != nil {
 			return errInterrupted
 		} else if err != nil {
-			return fmt.Errorf("preparing %s and %s, which -only can leave out: %w", dockerWork, costWork, err)
+			return fmt.Errorf("preparing %s, which -only can leave out: %w", strings.Join(inLabs, ", "), err)
 		}
 	}
 	err = o.measure(ctx, chosen, &r)

@@ -136,7 +136,7 @@ func TestQuick(t *testing.T) {
 	works := []string{"join", "create1k", "secret", "write1", "restart"}
 	if os.Geteuid() == 0 {
 		if _, err := exec.LookPath("dockerd"); err == nil {
-			works = append(works, dockerWork, costWork)
+			works = append(works, dockerWork, pullWork, costWork)
 		}
 	}
 	out := t.TempDir()

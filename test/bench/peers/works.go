@@ -36,6 +36,7 @@ type sizes struct {
 	joins      [3]int
 	writes     [3]int // by one client, by many, and by one again
 	settle     time.Duration
+	download   time.Duration // of an image in pullWork
 	tasks      int           // of costWork
 	idle       time.Duration // for how long costWork counts CPU time
 	before     string        // the folder of -before, or empty
@@ -45,9 +46,11 @@ type sizes struct {
 
 var (
 	full = sizes{warm: 50, nodes: 100, agents: 500, small: 1000, large: 10_000, secrets: 1000, containers: 20, records: 10_000_000,
-		repeats: 10, joins: [3]int{100, 500, 1000}, writes: [3]int{300, 3000, 3000}, settle: 10 * time.Second, tasks: 50, idle: 30 * time.Second}
+		repeats: 10, joins: [3]int{100, 500, 1000}, writes: [3]int{300, 3000, 3000}, settle: 10 * time.Second, tasks: 50, idle: 30 * time.Second,
+		download: 10 * time.Second}
 	quick = sizes{warm: 5, nodes: 10, agents: 50, small: 100, large: 500, secrets: 50, containers: 4, records: 20_000,
-		repeats: 1, joins: [3]int{20, 50, 100}, writes: [3]int{50, 300, 20}, settle: time.Second, tasks: 2, idle: time.Second}
+		repeats: 1, joins: [3]int{20, 50, 100}, writes: [3]int{50, 300, 20}, settle: time.Second, tasks: 2, idle: time.Second,
+		download: 2 * time.Second}
 )
 
 // clients of each part of a measurement.
@@ -101,10 +104,10 @@ func works(s sizes, k *kit) (all []work) {
 		containers.by = append(containers.by, other)
 		containers.rows = append(containers.rows, row{what: fmt.Sprintf("%d containers run on a Docker Engine", s.containers), unit: "s", against: other})
 	}
-	return append(all, containers, s.cost(k))
+	return append(all, containers, s.pull(k), s.cost(k))
 }
 
-// dockerWork needs a kit, like costWork.
+// dockerWork needs a kit, like pullWork and costWork.
 const dockerWork = "docker20"
 
 // docker has containers run on a real engine. Warden's value is in all rows.
