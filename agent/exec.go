@@ -89,7 +89,7 @@ func (s *session) Exec(stream execStream) error {
 	if failed != nil {
 		return failed
 	}
-	if exit.Error == "" && exit.OutOfMemory && exit.Code != 0 {
+	if exit.Error == "" && endedForMemory(exit) {
 		exit.Error = "the task reached its memory limit, and the kernel killed a process"
 	}
 	return stream.Send(&api.ExecOutput{Of: &api.ExecOutput_Exit{Exit: &api.ExecExit{Code: uint32(exit.Code), Error: reportable(exit.Error)}}})

@@ -105,6 +105,12 @@ func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Tas
 		t.end(executor.Exit{Code: 3})
 	case "oom":
 		t.end(executor.Exit{Code: 137, Signal: "SIGKILL", OutOfMemory: true})
+	case "oom-in-child":
+		t.end(executor.Exit{Code: 137, OutOfMemory: true})
+	case "oom-then-exit3":
+		t.end(executor.Exit{Code: 3, OutOfMemory: true})
+	case "oom-then-segv":
+		t.end(executor.Exit{Code: 139, Signal: "SIGSEGV", OutOfMemory: true})
 	}
 	return t, nil
 }

@@ -316,17 +316,25 @@ func TestSession(t *testing.T) {
 }
 
 // A task that the kernel killed at its memory limit reports that limit as the reason, and not only
-// the signal.
+// the signal. A task that has outlived a killed child reports its own end.
 func TestMemoryLimitIsNamed(t *testing.T) {
-	var task *api.Task
-	c := newCluster(t, func(c *cluster) []*api.Object {
-		task = c.task("oom")
-		return []*api.Object{store.Wrap(task)}
+	const memory = "it reached its memory limit, and the kernel killed a process (exit code 137)"
+	wants := map[string]string{"oom": memory, "oom-in-child": memory, "oom-then-exit3": "exit code 3", "oom-then-segv": "ended by SIGSEGV"}
+	tasks := map[string]*api.Task{}
+	c := newCluster(t, func(c *cluster) (objects []*api.Object) {
+		for image := range wants {
+			tasks[image] = c.task(image)
+			objects = append(objects, store.Wrap(tasks[image]))
+		}
+		return objects
 	})
 	c.run()
-	c.awaitState(task.Id, api.TaskState_TASK_FAILED)
-	if got := c.store.View().Task(task.Id).GetStatus().GetError(); !strings.Contains(got, "memory limit") {
-		t.Errorf("the task's error is %q, want the memory limit named", got)
+	for image, want := range wants {
+		c.awaitState(tasks[image].Id, api.TaskState_TASK_FAILED)
+		got := c.store.View().Task(tasks[image].Id).GetStatus()
+		if got.Error != want || got.OutOfMemory != (want == memory) {
+			t.Errorf("the status of %s = %v, want the error %q", image, got, want)
+		}
 	}
 }
 

@@ -409,8 +409,8 @@ func (t *task) finish(exit executor.Exit, err error) {
 		t.interrupted(exit)
 	case exit.Error != "":
 		t.setExit(api.TaskState_TASK_FAILED, "failed", exit.Error, exit)
-	case exit.OutOfMemory && (exit.Signal != "" || exit.Code != 0):
-		t.setExit(api.TaskState_TASK_FAILED, "failed", "it reached its memory limit, and the kernel killed a process", exit)
+	case endedForMemory(exit) && !t.killedByOperator():
+		t.setExit(api.TaskState_TASK_FAILED, "failed", memoryKill, exit)
 	case exit.Signal != "":
 		t.setExit(api.TaskState_TASK_FAILED, "failed", "ended by "+exit.Signal+after, exit)
 	case exit.Code != 0:
@@ -482,7 +482,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 		t.status.Silent, t.status.SilentServers = t.listening.GetSilent(), t.silentServers
 	}
 	t.status.ImageCommand, t.status.Reloading = imageCommand(t.exec), t.reloading(state)
-	t.status.OutOfMemory = exit.OutOfMemory && state == api.TaskState_TASK_FAILED
+	t.status.OutOfMemory = problem == memoryKill
 	t.status.LeaseEnded = exit.Error == executor.LeaseEnded
 	t.a.tell(t)
 	if state.Ended() {

@@ -24,7 +24,7 @@ var serviceFamilies = []family[*api.Line]{
 		func(l *api.Line) (float64, bool) { return float64(l.Readiness.GetReady()), true }},
 	{"warden_service_restarts_total", "Tasks that were started in place of tasks that had failed.",
 		func(l *api.Line) (float64, bool) { return float64(countsOf(l).GetRestarts()), true }},
-	{"warden_service_memory_kills_total", "Tasks that failed after the kernel had killed one of their processes for lack of memory.",
+	{"warden_service_memory_kills_total", "Tasks that the kernel has ended for lack of memory.",
 		func(l *api.Line) (float64, bool) { return float64(countsOf(l).GetMemoryKills()), true }},
 	{"warden_service_update_paused", "Whether the last update or rollback is paused.",
 		func(l *api.Line) (float64, bool) {

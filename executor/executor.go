@@ -92,7 +92,7 @@ type Exit struct {
 	Code        int       // the program's exit code, or 128 plus the signal's number
 	Signal      string    // the signal that killed the program, such as "SIGKILL", or ""
 	Error       string    // why the program never ran or was ended from outside, or ""
-	OutOfMemory bool      // whether a process was killed because of the memory limit
+	OutOfMemory bool      // whether the memory limit has killed a process at any time, even a child
 	At          time.Time // in UTC
 
 	// Interrupted is true if the host ended the task: by a shutdown, a loss of power, or a stop of
