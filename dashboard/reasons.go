@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/clients/finding"
+	"warden/internal/clients/outcome"
 	"warden/internal/lazy"
 )
 
@@ -93,27 +94,13 @@ func reasonOf(t *api.Task) string {
 		return t.Reason()
 	case st.GetHealth() != api.Health_HEALTH_UNSPECIFIED:
 		return "its health check has not succeeded, or its node has reported an error"
-	case t.Absent(), neverRan(t):
+	case t.Absent(), outcome.NeverRan(t):
 		return t.Reason()
 	}
 	if known := taskErrors().FindString(st.GetError()); known != "" {
 		return known
 	}
 	return "its node has reported an error, which `wardenctl service ps` shows"
-}
-
-// neverRan reports whether the node has refused the task or could not start it. Such a task has no
-// output. A missing start time proves nothing, because a task can end before its node reports that
-// it runs.
-func neverRan(t *api.Task) bool {
-	switch st := t.GetStatus(); st.GetState() {
-	case api.TaskState_TASK_REJECTED:
-		return t.GetRunningNs() == 0
-	case api.TaskState_TASK_FAILED:
-		// The nodes of all releases send this message.
-		return t.GetRunningNs() == 0 && st.GetMessage() == "could not be started"
-	}
-	return false
 }
 
 // whyUpdateFailed returns what a page gets of the message of the service's update.
@@ -157,12 +144,17 @@ func (s *scene) knownPart(sv *api.Service, message string, forms *regexp.Regexp)
 		return "the reason may quote a task; `wardenctl service inspect " + sv.GetSpec().GetName() + "` shows it"
 	}
 	subject, _, _ := strings.Cut(strings.TrimPrefix(known, "task "), " ")
-	for _, l := range s.tasks[sv.GetId()] {
-		if t := taskOf(l); t.Failed() && t.Name() == subject {
-			return strings.TrimSuffix(known+": "+reasonOf(t), ": ")
+	return s.withLastFailure(known, sv.GetId(), subject)
+}
+
+// withLastFailure adds to the text why the service's task with the name has last failed.
+func (s *scene) withLastFailure(text, serviceID, taskName string) string {
+	for _, l := range s.tasks[serviceID] {
+		if t := taskOf(l); t.Failed() && t.Name() == taskName {
+			return strings.TrimSuffix(text+": "+reasonOf(t), ": ")
 		}
 	}
-	return known
+	return text
 }
 
 // withoutJobQuote returns what a page gets of the text of the finding StolenUsable. Its step may

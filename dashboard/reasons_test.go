@@ -131,6 +131,8 @@ func TestFindingsQuoteNoTask(t *testing.T) {
 		stolen("revoke the stolen value at its issuer"):                                       "stolen from w1: revoke the stolen value at its issuer",
 		{Code: "of-a-later-release", Severity: finding.Problem, Text: "web.1 printed CANARY"}: "reports [of-a-later-release]",
 		{Code: "of-a-later-release", Severity: finding.Note, Text: "web.1 printed CANARY"}:    "reports [of-a-later-release]",
+		finding.CrashLoop.New("web", "web.1", 2, "unhealthy: CANARY"):                         "web.1 has failed 2 times in a row",
+		finding.StartLoop.New("web", "web.1", 2, "CANARY"):                                    "web.1 has failed 2 times in a row",
 		reload: "the reload command has failed in web.1: exit code 1",
 	} {
 		s := &scene{records: records{cluster: &api.Cluster{}, status: &api.StatusReply{Findings: finding.List{found}}}}

@@ -55,8 +55,9 @@ func (r *reconciler) perNode(w *want, slots []slot, used []*slot) (keep []*slot,
 
 // suits reports whether a global service should have a task on the node. It does not check for free
 // resources. The scheduler does that, and the task waits until the node has room.
-func (c *cluster) suits(w *want, n *host) bool {
-	g := c.wanted(w)
+func (c *cluster) suits(w *want, n *host) bool { return c.wanted(w).suits(n) }
+
+func (g *group) suits(n *host) bool {
 	fits, _ := scheduler.Belongs(n.Node, g.Group)
 	fits = fits && (len(g.Platforms) == 0 || n.Runs(g.Platforms))
 	return fits && n.Active && !n.Moving && !n.down && g.broken == "" && g.refused.Text == "" && n.Can&g.Needs == g.Needs

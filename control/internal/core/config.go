@@ -74,6 +74,8 @@ type Config struct {
 	LogIn func(ctx context.Context, registry string, c sensitive.Login) error
 	// Explain reports which nodes would accept a task of the service. It may be nil.
 	Explain func(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict
+	// Gaps says, by service ID, why the global services lack tasks. It may be nil.
+	Gaps func(v *store.View, liveness func(nodeID string) api.Liveness, services []*api.Service) map[string]string
 	// Forecast reports what the end of the hold would do to the tasks, and which ready nodes have
 	// not listed their tasks. If the field is nil, Resume reports no effects.
 	Forecast func(ctx context.Context, v *store.View) (effects *api.ResumeReply, silent []*api.Node)

@@ -60,6 +60,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 		in.logins = cluster.KeyAlarms(ctx, s, v)
 	}
 	in.logins.Join(cluster.IssuerTroubles(s, c))
+	in.gapsOf = gapsIn(s, v, r.Nodes)
 	out := report.Status{StatusReply: r, List: new(finding.List)}
 	find(out, v, in)
 	return out.Reply(v.SeesAllZones()), nil
@@ -110,6 +111,7 @@ type inputs struct {
 	lag                        uint64 // how many of the leader's log entries the view lacks
 	hasObstacle                bool   // the daemon knows why this manager has no leader
 	charters, renewals, logins finding.List
+	gapsOf                     gapsFunc
 }
 
 // find adds the counts and the findings to r. Causes come before what follows from them. Pure.
@@ -141,6 +143,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	r.Add(finding.Upgrading, oldManagers(v))
 	r.Join(networks.Faults(v, r.Nodes, now), networks.MissingBridges(v))
 	r.Join(fenced.Findings(v, r.Nodes, now))
+	r.Join(failureLoops(v, now), blockedServices(v, in.gapsOf))
 	reportTasks(r, v, now)
 	r.Join(pausedUpdates(v), networks.UnansweredPorts(v), silentServers(v, visible, r.Nodes), farFromWorkers(v))
 	r.Add(finding.SharedRoot, sharedRoots(v))

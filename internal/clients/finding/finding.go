@@ -103,6 +103,7 @@ func Line(f *api.Finding) string { return f.GetText() + f.GetAdvice() }
 const (
 	Node     = "Node" // an ID
 	Service  = "Service"
+	Task     = "Task" // a name, such as web.1
 	Zone     = "Zone"
 	Secret   = "Secret"
 	Operator = "Operator"
@@ -111,7 +112,7 @@ const (
 	Issuer   = "Issuer"
 )
 
-var subjects = []string{Node, Service, Zone, Secret, Operator, Key, Token, Issuer}
+var subjects = []string{Node, Service, Task, Zone, Secret, Operator, Key, Token, Issuer}
 
 // New returns a finding of the kind. It takes one argument for each placeholder of Text, Detail,
 // Hint and Advice, in the order in which the placeholders first appear, and then those of Takes:

@@ -9,6 +9,32 @@ var (
 		Means:    "Fewer tasks run than the services ask for.",
 		Remedies: []Remedy{SeeTasks, Explain},
 		Manual:   "start/troubleshooting.md#a-task-stays-pending"})
+	// The reason of a loop may quote a task, so it is a detail, which the dashboard leaves out.
+	CrashLoop = declare(Problem, "crash-loop", Kind{Alert: "WardenServiceRestarts",
+		Text:     "service $Service keeps failing: $Task has failed $N times in a row",
+		Detail:   "$Why",
+		Means:    "A task of a service fails again and again. It may be running at the moment.",
+		Remedies: []Remedy{inLine(ReadLogs), SeeTasks},
+		Manual:   "run/services.md#restarts"})
+	StartLoop = declare(Problem, "start-loop", Kind{Alert: "WardenServiceRestarts",
+		Text:     "service $Service does not start: $Task has failed $N times in a row",
+		Detail:   "$Why",
+		Means:    "A task of a service fails again and again before its program starts, so it has no logs.",
+		Remedies: []Remedy{inLine(SeeTasks)},
+		Manual:   "start/troubleshooting.md#an-image-cannot-be-pulled"})
+	GlobalUnplaced = declare(Problem, "global-unplaced", Kind{
+		Text:     "global service $Service $Lacks: $Reason",
+		Means:    "A global service fits no node, or the rules of its zone keep it off some nodes.",
+		Remedies: []Remedy{inLine(Explain)},
+		Manual:   "run/services.md#global-services-and-jobs"})
+	// This is only a warning, because another finding reports a problem as soon as a task is missing.
+	ZoneForbids = declare(Warning, "zone-forbids-service", Kind{
+		Text:     "service $Service cannot start another task: $Refusal",
+		Hint:     "$How",
+		Takes:    []string{Zone},
+		Means:    "A service breaks a rule of its zone. Its running tasks continue, but none is replaced.",
+		Remedies: []Remedy{seeZone, SeeTasks, ReadLogs},
+		Manual:   "operate/zones.md#what-may-run-in-a-zone"})
 	UpdatePaused = declare(Problem, "update-paused", Kind{Alert: "WardenUpdatePaused",
 		Text:     "the update of $Services is paused: $Why; $How",
 		Means:    "An update or a rollback is paused. The finding says how to go back or to continue.",
