@@ -160,6 +160,16 @@ func (o *Owned) Choices(after uint32) iter.Seq[uint32] {
 // StackLabel is the label that names the stack of a service, secret, config or network.
 const StackLabel = "com.docker.stack.namespace"
 
+// ImpliedJobLabel marks a service that a deploy runs before the services that wait for it to
+// complete. Its value belongs to package stack.
+const ImpliedJobLabel = "warden.implied-job"
+
+// IsImpliedJob reports whether the service has ImpliedJobLabel.
+func (s *ServiceSpec) IsImpliedJob() bool {
+	_, marked := s.GetLabels()[ImpliedJobLabel]
+	return marked
+}
+
 // Taken is what one record takes of the names that all zones share.
 type Taken struct {
 	// Names has the record's name, its aliases, and "STACK_*" if it belongs to a stack.

@@ -29,8 +29,9 @@ func Check(ctx context.Context, s *compose.Stack, ofFiles []compose.Problem) []P
 	p.planNetworks()
 	// These steps fail only in calls to managers, and make none here.
 	_, _ = p.planFiles(ctx, files, false), p.completeServices(ctx)
+	p.linkServices()
 	p.planRounds()
-	orderServices(p.services)
+	p.order()
 	p.checkAlone()
 	p.checkClashes()
 	return sorted(p.Problems)

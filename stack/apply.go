@@ -69,17 +69,17 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 	}
 	wave, awaited := 0, map[*serviceChange]bool{}
 	for _, s := range p.services {
-		version := s.stored.GetMeta().GetVersion()
 		update := func(spec *api.ServiceSpec) (*api.ChangeReply, error) {
-			return p.client.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.ID, Version: version, Spec: spec})
+			return p.client.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.ID, Version: s.version, Spec: spec})
 		}
 		if s.pinned != nil {
 			phases[0] = append(phases[0], job{do: func() error {
-				// Without the pins, a task may be replaced twice, which is no reason to give up.
 				reply, err := update(s.pinned)
-				if version = max(version, reply.GetVersion()); api.Transient(err) {
+				s.version, s.held = max(s.version, reply.GetVersion()), err == nil
+				if api.Transient(err) || p.delays(s) {
 					return err
 				}
+				// Without the pins, a task may be replaced twice, which is no reason to give up.
 				return nil
 			}})
 		}
@@ -87,18 +87,22 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			continue
 		}
 		if s.wave != wave {
-			wave, phases = s.wave, append(append(phases, p.waitsBefore(ctx, s.wave, awaited)...), nil)
+			wave = s.wave
+			phases = append(phases, p.dependenciesBefore(ctx, wave)...)
+			phases = append(append(phases, p.waitsBefore(ctx, wave, awaited)...), nil)
 		}
 		if s.Action == Keep {
 			phases[len(phases)-1] = append(phases[len(phases)-1], job{do: func() error { return p.hasten(ctx, s) }})
 			continue
 		}
 		phases[len(phases)-1] = append(phases[len(phases)-1], job{&s.Change, func() (err error) {
+			s.noteDependants(p.version)
 			switch {
 			case s.stored == nil:
 				err = s.made(p.client.CreateService(ctx, &api.CreateServiceRequest{Spec: s.spec}))
 			case s.writes:
 				err = s.made(update(s.spec))
+				s.held = s.held && err != nil
 			}
 			s.Warnings = slices.DeleteFunc(s.Warnings, s.hasWarned)
 			if err == nil {

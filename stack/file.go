@@ -280,6 +280,9 @@ func ofKind[Q, R any](kind api.Kind, secret, config func(context.Context, Q, ...
 // present spec, pinned to the current versions. That update replaces no task, and the rotations do
 // not affect a pinned service. The final update then brings the new spec and all new versions
 // together.
+//
+// A service that waits for others is pinned even for one rotation, and even if it takes the new
+// version in place. Its tasks thus keep the old versions until its turn has come.
 func (p *planner) followFiles() {
 	rotated := map[string]*fileChange{}
 	for _, f := range p.files {
@@ -295,12 +298,13 @@ func (p *planner) followFiles() {
 		if s.ReplacesTasks {
 			causes["its spec"] = true
 		}
+		holds := false
 		for _, r := range pinned.Task.Files() {
-			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && !r.InPlace() {
-				r.Version, causes[f.ID] = f.stored.CurrentVersion, true
+			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && (!r.InPlace() || p.delays(s)) {
+				r.Version, causes[f.ID], holds = f.stored.CurrentVersion, true, p.delays(s)
 			}
 		}
-		if len(causes) > 1 && !s.spec.HasRounds() {
+		if (len(causes) > 1 || holds) && !s.spec.HasRounds() {
 			s.pinned, s.writes = pinned, true
 		}
 		seen := map[string]bool{}
@@ -311,4 +315,15 @@ func (p *planner) followFiles() {
 			}
 		}
 	}
+}
+
+// followsRotation reports whether the service gets a new version of a secret or config. It goes by
+// names, because the records of a charter have no IDs.
+func (p *planner) followsRotation(s *serviceChange) bool {
+	for k, r := range references(s.spec.Task) {
+		if r.Version == 0 && slices.ContainsFunc(p.files, func(f *fileChange) bool { return f.rotates && k == key{f.Kind, f.Name} }) {
+			return true
+		}
+	}
+	return false
 }

@@ -18,7 +18,8 @@ import (
 // A stack in a guarded zone is planned in two passes. The first pass compares the files with the
 // charter, and drafts the entry. That pass calls only image registries, so no manager has a say in
 // what the entry adds. The second pass compares the result with the managers' records, and yields
-// the ordinary calls. Those records also decide which outdated lines the entry removes.
+// the ordinary calls. Those records also decide which outdated lines the entry removes, and whether
+// it repeats a job that has failed.
 
 var allKinds = []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_NETWORK}
 
@@ -105,6 +106,7 @@ func (p *planner) draft() {
 	for _, f := range p.files {
 		refuse(f.origin, p.draftFile(f))
 	}
+	p.planReruns()
 	for _, s := range p.services {
 		refuse(&s.declared.Origin, e.SetService(s.spec))
 		if s.spec.Task.Identity != nil {
@@ -167,6 +169,9 @@ func (p *planner) meetManagers(ctx context.Context, names map[api.Kind][]string)
 		p.checkMet(&s.declared.Origin, &s.Change, []string{s.stored.GetSpec().GetTask().GetZone()})
 		p.bind(s.spec.Task)
 		p.compareService(s)
+	}
+	if err := p.retryJobs(ctx); err != nil {
+		return err
 	}
 	return p.opt.Guarded.Finish(ctx, p.client)
 }

@@ -39,6 +39,9 @@ type Options struct {
 	// job owes no round. An error ends Apply. If a function is nil, Apply does not wait.
 	AwaitServices func(ctx context.Context, job *Change, services []*Change) error
 	AwaitRound    func(ctx context.Context, job *Change) error
+	// AwaitDependencies is called with each Change.WaitsFor, and returns once the services are in
+	// these states. An error ends Apply. If the function is nil, Apply does not wait.
+	AwaitDependencies func(ctx context.Context, all []Dependency) error
 }
 
 // Plan holds the changes that make a stack match its files.
@@ -49,6 +52,7 @@ type Plan struct {
 	Index uint64
 
 	client   api.ControlClient
+	version  uint32 // the apply version
 	opt      Options
 	removals []*Change
 	networks []*networkChange
@@ -72,7 +76,7 @@ func (p *Plan) Changes() []*Change {
 		all = append(all, &f.Change)
 	}
 	for _, s := range p.services {
-		all = append(all, &s.Change)
+		all = append(append(all, s.prunes...), &s.Change)
 	}
 	return all
 }
@@ -152,6 +156,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	if err := p.completeServices(ctx); err != nil {
 		return nil, err
 	}
+	p.linkServices()
 	if guarded {
 		if !p.failed() {
 			p.draft()
@@ -164,16 +169,24 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 			return nil, err
 		}
 	}
-	p.Index = p.now.index
+	p.Index, p.version = p.now.index, p.now.version
 	p.planRounds()
-	orderServices(p.services)
+	p.order()
 	if err := p.check(ctx); err != nil {
 		return nil, err
 	}
 	if err := p.warnOfStrangers(ctx); err != nil {
 		return nil, err
 	}
+	if !guarded { // The draft of the entry has these steps.
+		p.planReruns()
+		if err := p.retryJobs(ctx); err != nil {
+			return nil, err
+		}
+	}
 	p.followFiles()
+	p.planWaits()
+	p.delayRemovals()
 	p.Problems = sorted(p.Problems)
 	return p.Plan, nil
 }

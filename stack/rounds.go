@@ -128,9 +128,9 @@ func (p *planner) standInSteps() (steps []step) {
 	return steps
 }
 
-// Waits reports whether Apply may call Options.AwaitServices or Options.AwaitRound.
+// Waits reports whether Apply may call a function of Options that waits.
 func (p *Plan) Waits() bool {
-	return slices.ContainsFunc(p.services, func(s *serviceChange) bool { return s.begins })
+	return slices.ContainsFunc(p.services, func(s *serviceChange) bool { return s.begins || (p.keepsOrder() && len(s.WaitsFor) > 0) })
 }
 
 // waitsBefore returns a phase for each wait that precedes a wave. awaited holds the makers for

@@ -27,6 +27,13 @@ type serviceChange struct {
 	wave   int              // see orderServices
 	found  dockerspec.Findings
 	warned []string // the managers' warnings that the plan has reported
+	// version is that of the stored record. Apply updates it when it pins the service.
+	version uint64
+	held    bool // Apply has pinned the service, and has not updated it yet.
+
+	links    []link           // from depends_on
+	precedes []*serviceChange // of an implied job: the dependants that change
+	prunes   []*Change        // the removals that follow the wait for WaitsFor
 	makerChange
 }
 
@@ -51,7 +58,8 @@ func (p *planner) parseServices(files []*fileChange) {
 			s.ID, s.stored = stored.id, stored.object.GetService()
 		}
 		zone, placed := p.zoneOf(s, zones)
-		spec, found := dockerspec.ParseService(&v.Spec, s.stored.GetSpec(), dockerspec.Options{Zone: zone, ApplyVersion: version})
+		asked := dockerSpecOf(v, s.stored.GetSpec(), version)
+		spec, found := dockerspec.ParseService(asked, s.stored.GetSpec(), dockerspec.Options{Zone: zone, ApplyVersion: version})
 		s.found = withHostHint(found, v)
 		p.found(&v.Origin, found)
 		if !ours || !placed || spec.GetTask() == nil {
@@ -195,6 +203,7 @@ func (p *planner) bind(t *api.TaskSpec) {
 
 // compareService decides what happens to a service, apart from new versions of its files.
 func (p *planner) compareService(s *serviceChange) {
+	s.version = s.stored.GetMeta().GetVersion()
 	if s.stored == nil {
 		s.Action, s.writes = Create, true
 		return
@@ -221,41 +230,51 @@ func (p *planner) compareService(s *serviceChange) {
 	s.ReplacesTasks = !s.spec.HasRounds() && api.Changed(api.Resolve(s.spec.Task, current), api.Resolve(now.Task, current))
 }
 
-// orderServices sorts the services into waves, which are applied one after the other. A service
-// comes in a later wave than a service whose port it takes over, or could choose from a range. It
-// also comes later than a job whose first values it needs. A job that begins to make secrets
-// follows all services that do not wait for such a job. Services that wait for each other share the
-// last wave, and the managers refuse one of them.
-func orderServices(all []*serviceChange) {
+// predecessors returns, for each service, the services that must change first: those that it
+// depends on, those whose ports it takes over or could choose from a range, and the jobs whose first
+// values it needs.
+func predecessors(all []*serviceChange) map[*serviceChange][]*serviceChange {
 	frees := map[string][]*serviceChange{}
-	wants := map[*serviceChange][]string{}
 	for _, s := range all {
-		wants[s] = published(s.spec.Ports)
+		wants := published(s.spec.Ports)
 		for _, c := range published(s.stored.GetPorts()) {
-			if !slices.Contains(wants[s], c) {
+			if !slices.Contains(wants, c) {
 				frees[c] = append(frees[c], s)
 			}
 		}
 	}
-	// rivals holds, for a service with ranges, the other services that publish a port in them.
-	rivals := map[*serviceChange][]*serviceChange{}
+	before := map[*serviceChange][]*serviceChange{}
 	for _, s := range all {
+		before[s] = slices.Clone(s.awaits)
+		for _, l := range s.links {
+			before[s] = append(before[s], l.to)
+		}
+		for _, c := range published(s.spec.Ports) {
+			before[s] = append(before[s], frees[c]...)
+		}
 		if slices.ContainsFunc(s.spec.Ports, func(p *api.PortConfig) bool { return p.ChooseTo != 0 }) {
-			rivals[s] = slices.DeleteFunc(slices.Clone(all), func(o *serviceChange) bool {
+			before[s] = append(before[s], slices.DeleteFunc(slices.Clone(all), func(o *serviceChange) bool {
 				return o == s || !mayChoose(s.spec.Ports, o.spec.Ports)
-			})
+			})...)
 		}
 	}
-	waiting, writers := slices.Clone(all), firstWriters(all)
+	return before
+}
+
+// orderServices sorts the services into waves, which are applied one after the other. A service
+// comes in a later wave than its predecessors. A job that begins to make secrets
+// follows all services that do not wait for such a job. Services that wait for each other share the
+// last wave, and the managers refuse one of them.
+func orderServices(all []*serviceChange) {
+	waiting, writers, before := slices.Clone(all), firstWriters(all), predecessors(all)
 	for wave := 1; len(waiting) > 0; wave++ {
 		n := len(waiting)
 		later := func(o *serviceChange) bool { return o.wave == 0 || o.wave == wave }
 		// A service also follows the writers of its volumes, unless that leaves the wave empty.
 		for _, try := range []struct{ begins, follows bool }{{false, true}, {false, false}, {true, false}} {
 			waiting = slices.DeleteFunc(waiting, func(s *serviceChange) bool {
-				if s.begins != try.begins || try.follows && slices.ContainsFunc(writers[s], later) ||
-					slices.ContainsFunc(s.awaits, later) || slices.ContainsFunc(rivals[s], later) ||
-					slices.ContainsFunc(wants[s], func(c string) bool { return slices.ContainsFunc(frees[c], later) }) {
+				followsWriter := try.follows && slices.ContainsFunc(writers[s], later)
+				if s.begins != try.begins || followsWriter || slices.ContainsFunc(before[s], later) {
 					return false
 				}
 				s.wave = wave

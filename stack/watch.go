@@ -6,6 +6,7 @@ import (
 
 	"warden/api"
 	"warden/convergence"
+	"warden/stack/compose"
 )
 
 // retryFor is how long a Watch waits for the next attempt of a failing service, counted from when
@@ -27,17 +28,38 @@ type Watched struct {
 	convergence.Progress
 	Service *api.Service // nil before the first look, and if somebody has removed the service
 	Settled bool         // The verdict is final.
+	// Failed is the newest task of the current spec that has failed, or nil.
+	Failed *api.Task
+	// Unchecked is true if a running task has no health check.
+	Unchecked bool
 
-	watch convergence.Watch
+	until    compose.Condition // Started or Completed replace the usual goal, that all tasks are up.
+	lastWork time.Time         // when a task of an awaited job was last seen at work
+	watch    convergence.Watch
 }
 
 // NewWatch returns a Watch for the changes that a plan with the index has made.
 func NewWatch(changes []*Change, index uint64) *Watch {
 	w := &Watch{index: index}
 	for _, c := range changes {
-		if c.Kind == api.Kind_KIND_SERVICE && c.Action != Remove {
-			w.Services = append(w.Services, &Watched{Change: c})
+		if c.Kind != api.Kind_KIND_SERVICE || c.Action == Remove {
+			continue
 		}
+		s := &Watched{Change: c}
+		if c.completes {
+			s.until = compose.Completed
+		}
+		w.Services = append(w.Services, s)
+	}
+	return w
+}
+
+// NewDependencyWatch returns a Watch with an entry for each dependency of a plan with the index. An
+// entry converges when its condition holds.
+func NewDependencyWatch(all []Dependency, index uint64) *Watch {
+	w := &Watch{index: index}
+	for _, d := range all {
+		w.Services = append(w.Services, &Watched{Change: d.Service, until: d.Condition})
 	}
 	return w
 }
@@ -49,7 +71,7 @@ func (w *Watch) Open() (ids []string) {
 			ids = append(ids, s.ID)
 		}
 	}
-	return ids
+	return slices.Compact(slices.Sorted(slices.Values(ids)))
 }
 
 // Look judges the open services at the time now. tasks holds all their tasks, as Browse lists them.
@@ -71,6 +93,9 @@ func (w *Watch) Look(services []*api.Service, tasks []*api.Line, now time.Time) 
 			s.Settled, s.Verdict = true, convergence.Ended
 			continue
 		}
+		if s.until == compose.Completed {
+			s.Service = asJob(s.Service)
+		}
 		status := s.Service.GetUpdateStatus()
 		if first && status.GetIndex() > w.index && status.GetMessage() != "" && !status.GetState().Paused() {
 			// The update was rolled back before the first look. convergence.Watch notices a
@@ -78,6 +103,7 @@ func (w *Watch) Look(services []*api.Service, tasks []*api.Line, now time.Time) 
 			s.watch.Look(&api.Service{UpdateStatus: &api.UpdateStatus{Index: w.index}}, nil, now)
 		}
 		s.Progress = s.watch.Look(s.Service, tasksOf[s.ID], now)
+		s.judgeCondition(tasksOf[s.ID], now)
 		if first && s.Verdict == convergence.UnderWay && s.runsAsBefore(tasksOf[s.ID]) {
 			s.Settled, s.Verdict, s.Up, s.Verifying = true, convergence.Converged, s.Total, 0
 			continue
@@ -106,7 +132,8 @@ func (s *Watched) runsAsBefore(tasks []*api.Line) bool {
 func (w *Watch) Stuck(now time.Time) bool {
 	since := now.Sub(w.lastUp)
 	return !slices.ContainsFunc(w.Services, func(s *Watched) bool {
-		return !s.Settled && (s.Verdict == convergence.UnderWay || s.Verdict == convergence.Failing && s.Unchanged >= since && since < retryFor)
+		triesAgain := (s.Unchanged >= since && since < retryFor) || s.countsAttempts()
+		return !s.Settled && (s.Verdict == convergence.UnderWay || (s.Verdict == convergence.Failing && triesAgain))
 	})
 }
 

@@ -56,8 +56,27 @@ func (p *Plan) services(ctx context.Context) error {
 	}
 	past.warnOfStopped(p, steps)
 	past.warnOfGaps(p, steps)
+	p.warnOfOrder(steps)
 	p.deploy(steps)
 	return nil
+}
+
+// warnOfOrder names the implied jobs of the stacks whose services get other orders. No charter
+// records which services wait for a job.
+func (p *Plan) warnOfOrder(steps []serviceStep) {
+	stackOf := func(s serviceStep) string { return s.order.Spec.GetLabels()[api.StackLabel] }
+	changes := map[string]bool{} // by stack
+	for _, s := range steps {
+		if s.updates && !s.order.Spec.IsImpliedJob() {
+			changes[stackOf(s)] = true
+		}
+	}
+	for _, s := range steps {
+		if s.order.Spec.IsImpliedJob() && changes[stackOf(s)] {
+			p.warn("the push updates stack %s at once, even if job %s has not completed. "+
+				"To keep the order of depends_on, first repeat its `wardenctl stack deploy`", stackOf(s), s.order.Service)
+		}
+	}
 }
 
 // entrySteps returns the steps for the services whose newest order the entry changes. A stored

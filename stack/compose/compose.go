@@ -131,6 +131,13 @@ type Stack struct {
 type Service struct {
 	Origin
 	Spec swarm.ServiceSpec
+	// DependsOn holds the entries of depends_on.
+	DependsOn []Dependency
+	// Awaited is true if another service waits for this one to complete.
+	Awaited bool
+	// MayBeJob is true if the files name no mode, and ask for no restart after a success. Spec has
+	// the replicated mode even then, because an existing service keeps its mode; see AsJob.
+	MayBeJob bool
 
 	extensions []func(*api.ServiceSpec)
 }

@@ -103,7 +103,9 @@ func (b *builder) restartPolicy() *swarm.RestartPolicy {
 	switch {
 	case restart.empty():
 	case word == "no" && b.compose:
-		b.differs(restart, "tasks that end are not replaced")
+		if !b.Awaited { // Whoever waits for the service's end expects this.
+			b.differs(restart, "tasks that end are not replaced")
+		}
 		return &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
 	case word == "no":
 		b.warn(restart, "has no effect: as in docker stack deploy, tasks that end are still replaced", "set deploy.restart_policy.condition to none")

@@ -203,7 +203,7 @@ func serviceShape() *shape {
 		"volumes":  listOf(mountShape()).merged(mergeMounts),
 		"tmpfs":    oneOrMore.dropped("write it under volumes, with type: tmpfs and a target").merged(mergeTmpfs),
 		"secrets":  referencesShape(), "configs": referencesShape(),
-		"deploy":   deployShape(),
+		"deploy": deployShape(), "depends_on": dependsShape(),
 		"x-warden": serviceExtensionShape(),
 
 		"extends":  object(keys{"service": aName, "file": aText}).needing("service").spelled(longKey("service")).compose(),
@@ -224,7 +224,6 @@ func addIneffective(k keys) {
 		limits = "set deploy.resources instead"
 	)
 	k["build"] = ignored("a stack builds no images", "build and push the image before you deploy")
-	k["depends_on"] = ignored("all services start at once", "let the program retry until the other service answers")
 	k["container_name"] = ignored("tasks are named after their service", "for another DNS name, add an alias under networks")
 	k["expose"] = ignored("services of one network reach all ports of each other", removeHint)
 	k["links"] = ignored("services find each other through networks", byName)

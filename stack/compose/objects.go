@@ -24,10 +24,13 @@ type converter struct {
 	users map[[2]string]map[string]bool
 	// made maps the key of a secret to the node that names the secret in "makes" or in "seed".
 	made map[string]*node
+	// awaited has the keys of the services whose completion another service waits for.
+	awaited map[string]bool
 }
 
 func (l *loader) convert(name string, tree *node) *Stack {
 	c := &converter{loader: l, stack: name, tree: tree, users: map[[2]string]map[string]bool{}, made: map[string]*node{}}
+	c.awaited = awaitedKeys(tree.get("services"))
 	stack := &Stack{Name: name, tree: tree}
 	for _, key := range l.inactive {
 		stack.Inactive = append(stack.Inactive, name+"_"+key)

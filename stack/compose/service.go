@@ -70,7 +70,7 @@ func (c *converter) service(key string, n *node) *Service {
 	if c.stopped {
 		return nil
 	}
-	b := &builder{converter: c, Service: &Service{Origin: originOf(key, n)}, node: n}
+	b := &builder{converter: c, Service: &Service{Origin: originOf(key, n), Awaited: c.awaited[key]}, node: n}
 	spec := &b.Spec
 	spec.Name = c.stack + "_" + key
 	spec.Labels = b.labels(b.Origin, "Labels", n.get("deploy", "labels"))
@@ -90,6 +90,8 @@ func (c *converter) service(key string, n *node) *Service {
 		b.doubt(size, typed.SizeDoubt(size.str()))
 	}
 	b.extensionKeys()
+	b.dependencies()
+	b.MayBeJob = b.mayBeJob()
 	if spec.TaskTemplate.ContainerSpec.Image == "" {
 		return nil
 	}

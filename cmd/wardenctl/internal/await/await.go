@@ -66,12 +66,20 @@ func newWait(ctx context.Context, c *cli.Run) *Wait {
 	return w
 }
 
+// Waits reports whether the command should wait.
+func (a *Flags) Waits() bool {
+	if a.cmd.Flags().Changed("detach") {
+		return !a.detach
+	}
+	return !a.detach || newWait(a.cmd.Context(), a.C).Attended
+}
+
 // Begin starts a wait. It returns nil if the command should not wait.
 func (a *Flags) Begin(ctx context.Context, d *cli.Daemon) *Wait {
-	w := newWait(ctx, a.C)
-	if a.detach && (a.cmd.Flags().Changed("detach") || !w.Attended) {
+	if !a.Waits() {
 		return nil
 	}
+	w := newWait(ctx, a.C)
 	if a.Quiet {
 		w.Screen = nil
 	}

@@ -40,11 +40,10 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 	for _, s := range watch.Services {
 		if s.Verdict != convergence.Converged {
 			why, hint := whyNotUp(ctx, d, s)
-			code := warden.CodeUnavailable
-			if over != nil && !s.Settled {
-				code = warden.CodeTimeout
+			if s.Awaited() {
+				showLastLines(ctx, a.C, d, s)
 			}
-			failed = append(failed, warden.Hint(warden.Errorf(code, "waiting for service "+s.Name, "%s", why), hint))
+			failed = append(failed, warden.Hint(warden.Errorf(codeOfWait(s, over), "waiting for service "+s.Name, "%s", why), hint))
 			continue
 		}
 		a.WarnOfGaps(s.Name, s.Service, s.Progress)
@@ -55,6 +54,14 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "the deploy has failed for %d of %s", len(failed),
 		namelist.Plural(len(watch.Services), "service", "services"))
 	return ui.Join(append(failed, warden.Hint(sum, "the stack remains in the cluster: see `wardenctl stack ps "+name+"`"))...)
+}
+
+// codeOfWait returns the code for a service that has not converged. over is the result of follow.
+func codeOfWait(s *stack.Watched, over error) warden.Code {
+	if over != nil && !s.Settled {
+		return warden.CodeTimeout
+	}
+	return warden.CodeUnavailable
 }
 
 // follow shows the progress of the services until all have a verdict. If impatient is set, follow
@@ -107,6 +114,12 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 		return "somebody has removed it from the stack", "deploy the stack again"
 	case s.Service == nil:
 		return "no manager has answered", "see `wardenctl status`"
+	case s.Awaited() && s.Service.GetRounds() == nil && (verdict == convergence.Ended || verdict == convergence.Paused):
+		hint = "see " + logs
+		if !s.Service.GetSpec().IsImpliedJob() {
+			hint += "; a deploy runs it again only if it has changed, but `wardenctl service update --force " + s.Name + "` always does"
+		}
+		return s.Progress.String(), hint
 	case verdict == convergence.Paused, verdict == convergence.RebalancePaused:
 		hint = "the other tasks keep running; " + await.PauseHint(ctx, d, s.Service)
 		if verdict == convergence.Paused {

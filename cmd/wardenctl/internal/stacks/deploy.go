@@ -37,6 +37,7 @@ type stackDeploy struct {
 	dry       bool
 	withLogin bool
 	edit      *signing.Edit // nil unless the stack is in a guarded zone
+	index     uint64        // of the plan
 }
 
 func deployCommand(c *cli.Run) *cobra.Command {
@@ -60,6 +61,9 @@ At a terminal, or with --detach=false, the command waits, and fails unless all s
 At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C
 then stops only the waiting. In a script the command returns at once. With --detach=false it waits there, too, and gives up after
 a minute without progress. --timeout limits the whole command.
+
+A deploy that waits keeps the order of depends_on. If a service that others depend on fails, such as a migration, the deploy
+stops, and those services keep running as they are. A job that still runs counts as progress.
 
 A new job that makes secrets is created once the services in its networks are up. A service that needs a first value from that job
 is created after the job's first round. The command waits for both, even with --detach.`,
@@ -120,6 +124,11 @@ func (u *stackDeploy) plan(ctx context.Context, d *cli.Daemon, s *compose.Stack,
 	opt := u.opt
 	opt.Nodes, opt.OwnZone = d, func(ctx context.Context) (string, error) { return d.OwnZone(ctx, policy.Deploy) }
 	u.awaitMakers(d, s.Name, &opt)
+	if u.wait.Waits() {
+		opt.AwaitDependencies = func(ctx context.Context, all []stack.Dependency) error {
+			return u.awaitDependencies(ctx, d, s.Name, all)
+		}
+	}
 	var err error
 	if u.edit, err = editStack(ctx, u.c, d, s, opt.Zone); err != nil {
 		return nil, err
@@ -177,6 +186,7 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 	if err := u.checkLogins(ctx, d, s, plan); err != nil {
 		return err
 	}
+	u.sayUnordered(plan)
 	if u.edit != nil && !u.dry {
 		for _, ch := range plan.Changes() {
 			if ch.Action == stack.Update && slices.ContainsFunc(ch.Fields, func(f stack.Field) bool { return f.Name == "replicas" }) {
@@ -193,6 +203,9 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 	}
 	if u.dry {
 		for _, ch := range changes {
+			for _, dependency := range ch.WaitsFor {
+				c.Println(ui.Clean("would wait until " + dependency.String()))
+			}
 			c.Println(ui.Clean(changeLine(ch, true)))
 			for _, f := range ch.Fields {
 				c.Println(ui.Clean("  " + f.Name + ": " + f.Text))
@@ -201,10 +214,14 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 		return nil
 	}
 	made, applying := 0, ctx
+	u.index = plan.Index
 	if plan.Waits() {
 		applying = await.ForRounds(ctx, c, u.cmd, d).Ctx
 	}
 	if failed := plan.Apply(applying, func(ch *stack.Change) { made++; printChange(c, ch) }); len(failed) > 0 {
+		if held := plan.Held(); len(held) > 0 {
+			c.Warn("until the next deploy, these services stay at the old versions of their secrets and configs: %s", namelist.Some(held, 5))
+		}
 		return stopped(d, u.cmd, failed, op, fmt.Sprintf("%d of %d changes were made", made, len(changes)))
 	}
 	return awaitStack(ctx, &u.wait, d, s.Name, stack.NewWatch(plan.Changes(), plan.Index))
@@ -262,8 +279,8 @@ func stopped(d *cli.Daemon, cmd *cobra.Command, failed []error, op, progress str
 	var all []error
 	seen := map[string]bool{}
 	for _, err := range failed {
-		if round, ok := errors.AsType[roundError](err); ok {
-			all = append(all, round.error)
+		if wait, ok := errors.AsType[waitError](err); ok {
+			all = append(all, wait...)
 		} else if err = d.Explain(cmd.Context(), err); !seen[err.Error()] {
 			if api.Transient(err) {
 				// This drops the hint; the last error has one.
