@@ -271,4 +271,6 @@ const (
 	ExclusiveVersion = 15
 	// ManagerPinVersion lets an operator name a new manager to a node by the pin of its key.
 	ManagerPinVersion = 15
+	// RetryTasksVersion lets a deploy end the restart delays of failing tasks.
+	RetryTasksVersion = 15
 )

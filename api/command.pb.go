@@ -247,6 +247,7 @@ type Operation struct {
 	//	*Operation_RepeatTheft
 	//	*Operation_AnswerExposure
 	//	*Operation_ClearNode
+	//	*Operation_RetryTasks
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -550,6 +551,15 @@ func (x *Operation) GetClearNode() *ClearNode {
 	return nil
 }
 
+func (x *Operation) GetRetryTasks() *RetryTasks {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_RetryTasks); ok {
+			return x.RetryTasks
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -679,6 +689,10 @@ type Operation_ClearNode struct {
 	ClearNode *ClearNode `protobuf:"bytes,154,opt,name=clear_node,json=clearNode,proto3,oneof"`
 }
 
+type Operation_RetryTasks struct {
+	RetryTasks *RetryTasks `protobuf:"bytes,170,opt,name=retry_tasks,json=retryTasks,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -736,6 +750,8 @@ func (*Operation_RepeatTheft) isOperation_Of() {}
 func (*Operation_AnswerExposure) isOperation_Of() {}
 
 func (*Operation_ClearNode) isOperation_Of() {}
+
+func (*Operation_RetryTasks) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -1917,6 +1933,52 @@ func (x *NoteRepost) GetVersion() uint64 {
 	return 0
 }
 
+// RetryTasks sets Service.retried_ns to the time of the command. It does not change the service's
+// version.
+type RetryTasks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryTasks) Reset() {
+	*x = RetryTasks{}
+	mi := &file_command_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryTasks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryTasks) ProtoMessage() {}
+
+func (x *RetryTasks) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryTasks.ProtoReflect.Descriptor instead.
+func (*RetryTasks) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RetryTasks) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
 // CountNodes stores the number of nodes that are eligible for a global service. The store skips the
 // operation if the service is gone.
 type CountNodes struct {
@@ -1929,7 +1991,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1941,7 +2003,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1954,7 +2016,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{22}
+	return file_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -1983,7 +2045,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2057,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2070,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{23}
+	return file_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -2029,7 +2091,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[24]
+	mi := &file_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2103,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[24]
+	mi := &file_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2116,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{24}
+	return file_command_proto_rawDescGZIP(), []int{25}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -2075,7 +2137,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[25]
+	mi := &file_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2149,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[25]
+	mi := &file_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +2162,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{25}
+	return file_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2165,7 +2227,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[26]
+	mi := &file_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2177,7 +2239,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[26]
+	mi := &file_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2190,7 +2252,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{26}
+	return file_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -2280,7 +2342,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[27]
+	mi := &file_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2354,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[27]
+	mi := &file_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2367,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{27}
+	return file_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -2340,7 +2402,7 @@ type ClearNode struct {
 
 func (x *ClearNode) Reset() {
 	*x = ClearNode{}
-	mi := &file_command_proto_msgTypes[28]
+	mi := &file_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2352,7 +2414,7 @@ func (x *ClearNode) String() string {
 func (*ClearNode) ProtoMessage() {}
 
 func (x *ClearNode) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[28]
+	mi := &file_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2365,7 +2427,7 @@ func (x *ClearNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearNode.ProtoReflect.Descriptor instead.
 func (*ClearNode) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{28}
+	return file_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClearNode) GetNodeId() string {
@@ -2412,7 +2474,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xac\r\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xe7\r\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -2451,7 +2513,9 @@ const file_command_proto_rawDesc = "" +
 	"\frepeat_theft\x18\x98\x01 \x01(\v2\x16.warden.v1.RepeatTheftH\x00R\vrepeatTheft\x12E\n" +
 	"\x0fanswer_exposure\x18\x99\x01 \x01(\v2\x19.warden.v1.AnswerExposureH\x00R\x0eanswerExposure\x126\n" +
 	"\n" +
-	"clear_node\x18\x9a\x01 \x01(\v2\x14.warden.v1.ClearNodeH\x00R\tclearNodeB\x04\n" +
+	"clear_node\x18\x9a\x01 \x01(\v2\x14.warden.v1.ClearNodeH\x00R\tclearNode\x129\n" +
+	"\vretry_tasks\x18\xaa\x01 \x01(\v2\x15.warden.v1.RetryTasksH\x00R\n" +
+	"retryTasksB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2537,7 +2601,11 @@ const file_command_proto_rawDesc = "" +
 	"NoteRepost\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"A\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"+\n" +
+	"\n" +
+	"RetryTasks\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\"A\n" +
 	"\n" +
 	"CountNodes\x12\x1d\n" +
 	"\n" +
@@ -2589,7 +2657,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
@@ -2613,29 +2681,30 @@ var file_command_proto_goTypes = []any{
 	(*SetFingerprint)(nil),   // 19: warden.v1.SetFingerprint
 	(*RepeatTheft)(nil),      // 20: warden.v1.RepeatTheft
 	(*NoteRepost)(nil),       // 21: warden.v1.NoteRepost
-	(*CountNodes)(nil),       // 22: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),     // 23: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),        // 24: warden.v1.ResetTime
-	(*Result)(nil),           // 25: warden.v1.Result
-	(*SnapshotHeader)(nil),   // 26: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),     // 27: warden.v1.StoredResult
-	(*ClearNode)(nil),        // 28: warden.v1.ClearNode
-	(*AcceptIDToken)(nil),    // 29: warden.v1.AcceptIDToken
-	(*RequestRound)(nil),     // 30: warden.v1.RequestRound
-	(*BeginRound)(nil),       // 31: warden.v1.BeginRound
-	(*EndRound)(nil),         // 32: warden.v1.EndRound
-	(*HoldVolume)(nil),       // 33: warden.v1.HoldVolume
-	(*AnswerExposure)(nil),   // 34: warden.v1.AnswerExposure
-	(*AuditObject)(nil),      // 35: warden.v1.AuditObject
-	(*Object)(nil),           // 36: warden.v1.Object
-	(Kind)(0),                // 37: warden.v1.Kind
-	(*TaskStatus)(nil),       // 38: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 39: warden.v1.NodeDescription
-	(UpdateState)(0),         // 40: warden.v1.UpdateState
-	(*Retries)(nil),          // 41: warden.v1.Retries
-	(*Fingerprint)(nil),      // 42: warden.v1.Fingerprint
-	(*AuditTree)(nil),        // 43: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 44: warden.v1.AuditAge
+	(*RetryTasks)(nil),       // 22: warden.v1.RetryTasks
+	(*CountNodes)(nil),       // 23: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 24: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 25: warden.v1.ResetTime
+	(*Result)(nil),           // 26: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 27: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 28: warden.v1.StoredResult
+	(*ClearNode)(nil),        // 29: warden.v1.ClearNode
+	(*AcceptIDToken)(nil),    // 30: warden.v1.AcceptIDToken
+	(*RequestRound)(nil),     // 31: warden.v1.RequestRound
+	(*BeginRound)(nil),       // 32: warden.v1.BeginRound
+	(*EndRound)(nil),         // 33: warden.v1.EndRound
+	(*HoldVolume)(nil),       // 34: warden.v1.HoldVolume
+	(*AnswerExposure)(nil),   // 35: warden.v1.AnswerExposure
+	(*AuditObject)(nil),      // 36: warden.v1.AuditObject
+	(*Object)(nil),           // 37: warden.v1.Object
+	(Kind)(0),                // 38: warden.v1.Kind
+	(*TaskStatus)(nil),       // 39: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 40: warden.v1.NodeDescription
+	(UpdateState)(0),         // 41: warden.v1.UpdateState
+	(*Retries)(nil),          // 42: warden.v1.Retries
+	(*Fingerprint)(nil),      // 43: warden.v1.Fingerprint
+	(*AuditTree)(nil),        // 44: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 45: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2647,46 +2716,47 @@ var file_command_proto_depIdxs = []int32{
 	13, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
 	14, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
 	15, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	22, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	23, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
 	17, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	23, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	24, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	24, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	25, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
 	6,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
 	7,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
 	3,  // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
-	29, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
+	30, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
 	16, // 20: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
-	30, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
-	31, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
-	32, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
-	33, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
+	31, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
+	32, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
+	33, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
+	34, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
 	21, // 25: warden.v1.Operation.note_repost:type_name -> warden.v1.NoteRepost
 	18, // 26: warden.v1.Operation.end_theft:type_name -> warden.v1.EndTheft
 	19, // 27: warden.v1.Operation.set_fingerprint:type_name -> warden.v1.SetFingerprint
 	20, // 28: warden.v1.Operation.repeat_theft:type_name -> warden.v1.RepeatTheft
-	34, // 29: warden.v1.Operation.answer_exposure:type_name -> warden.v1.AnswerExposure
-	28, // 30: warden.v1.Operation.clear_node:type_name -> warden.v1.ClearNode
-	35, // 31: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 32: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	36, // 33: warden.v1.Put.object:type_name -> warden.v1.Object
-	37, // 34: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	38, // 35: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	39, // 36: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	40, // 37: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	41, // 38: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
-	37, // 39: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
-	42, // 40: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
-	43, // 41: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	44, // 42: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	25, // 43: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	35, // 29: warden.v1.Operation.answer_exposure:type_name -> warden.v1.AnswerExposure
+	29, // 30: warden.v1.Operation.clear_node:type_name -> warden.v1.ClearNode
+	22, // 31: warden.v1.Operation.retry_tasks:type_name -> warden.v1.RetryTasks
+	36, // 32: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 33: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	37, // 34: warden.v1.Put.object:type_name -> warden.v1.Object
+	38, // 35: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	39, // 36: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	40, // 37: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	41, // 38: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	42, // 39: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
+	38, // 40: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
+	43, // 41: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
+	44, // 42: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	45, // 43: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	26, // 44: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2730,6 +2800,7 @@ func file_command_proto_init() {
 		(*Operation_RepeatTheft)(nil),
 		(*Operation_AnswerExposure)(nil),
 		(*Operation_ClearNode)(nil),
+		(*Operation_RetryTasks)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2737,7 +2808,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3842,7 +3842,10 @@ type UpdateServiceRequest struct {
 	NoteRepost bool `protobuf:"varint,140,opt,name=note_repost,json=noteRepost,proto3" json:"note_repost,omitempty"`
 	// If present, the call only records this answer, and takes no spec and no version. The answer's
 	// service_id is ignored. Requires apply version 15.
-	Answer        *AnswerExposure `protobuf:"bytes,141,opt,name=answer,proto3" json:"answer,omitempty"`
+	Answer *AnswerExposure `protobuf:"bytes,141,opt,name=answer,proto3" json:"answer,omitempty"`
+	// If true, the call only ends the restart delays of the service's failing tasks, and takes no spec
+	// and no version. Requires apply version 15.
+	RetryTasks    bool `protobuf:"varint,170,opt,name=retry_tasks,json=retryTasks,proto3" json:"retry_tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3910,6 +3913,13 @@ func (x *UpdateServiceRequest) GetAnswer() *AnswerExposure {
 		return x.Answer
 	}
 	return nil
+}
+
+func (x *UpdateServiceRequest) GetRetryTasks() bool {
+	if x != nil {
+		return x.RetryTasks
+	}
+	return false
 }
 
 type ScaleServiceRequest struct {
@@ -8643,14 +8653,16 @@ const file_control_proto_rawDesc = "" +
 	"\afinding\x18\x03 \x01(\v2\x19.warden.v1.NetworkFindingR\afinding\"`\n" +
 	"\x14CreateServiceRequest\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12\x1c\n" +
-	"\trecreated\x18\x02 \x01(\bR\trecreated\"\xd0\x01\n" +
+	"\trecreated\x18\x02 \x01(\bR\trecreated\"\xf2\x01\n" +
 	"\x14UpdateServiceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12*\n" +
 	"\x04spec\x18\x03 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12 \n" +
 	"\vnote_repost\x18\x8c\x01 \x01(\bR\n" +
 	"noteRepost\x122\n" +
-	"\x06answer\x18\x8d\x01 \x01(\v2\x19.warden.v1.AnswerExposureR\x06answer\"O\n" +
+	"\x06answer\x18\x8d\x01 \x01(\v2\x19.warden.v1.AnswerExposureR\x06answer\x12 \n" +
+	"\vretry_tasks\x18\xaa\x01 \x01(\bR\n" +
+	"retryTasks\"O\n" +
 	"\x13ScaleServiceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\x04R\breplicas\"G\n" +

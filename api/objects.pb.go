@@ -7408,6 +7408,10 @@ type Service struct {
 	RestartBefore uint64 `protobuf:"varint,270,opt,name=restart_before,json=restartBefore,proto3" json:"restart_before,omitempty"`
 	// Requires apply version 15.
 	VouchedBefore uint64 `protobuf:"varint,271,opt,name=vouched_before,json=vouchedBefore,proto3" json:"vouched_before,omitempty"`
+	// The command time at which a deploy last found tasks failing. Earlier failures delay no restart.
+	// Set by the store.
+	// Requires apply version 15.
+	RetriedNs     int64 `protobuf:"varint,290,opt,name=retried_ns,json=retriedNs,proto3" json:"retried_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7606,6 +7610,13 @@ func (x *Service) GetRestartBefore() uint64 {
 func (x *Service) GetVouchedBefore() uint64 {
 	if x != nil {
 		return x.VouchedBefore
+	}
+	return 0
+}
+
+func (x *Service) GetRetriedNs() int64 {
+	if x != nil {
+		return x.RetriedNs
 	}
 	return 0
 }
@@ -8020,7 +8031,7 @@ type TaskStatus struct {
 	// One of the task's expected_volumes that the node does not have.
 	// Requires apply version 13.
 	MissingVolume string `protobuf:"bytes,20,opt,name=missing_volume,json=missingVolume,proto3" json:"missing_volume,omitempty"`
-	// True if the task has failed, and the kernel had killed one of its processes for lack of memory.
+	// True if the task has failed because the kernel killed one of its processes for lack of memory.
 	// Requires apply version 13.
 	OutOfMemory bool `protobuf:"varint,55,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
 	// The servers of the running task's network shares that do not answer the node, sorted.
@@ -10797,7 +10808,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xf7\a\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\x97\b\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -10825,7 +10836,9 @@ const file_objects_proto_rawDesc = "" +
 	"\x10reposted_version\x18\x8c\x01 \x01(\x04R\x0frepostedVersion\x12<\n" +
 	"\rrollback_pins\x18\x84\x02 \x03(\v2\x16.warden.v1.RollbackPinR\frollbackPins\x12&\n" +
 	"\x0erestart_before\x18\x8e\x02 \x01(\x04R\rrestartBefore\x12&\n" +
-	"\x0evouched_before\x18\x8f\x02 \x01(\x04R\rvouchedBefore\"D\n" +
+	"\x0evouched_before\x18\x8f\x02 \x01(\x04R\rvouchedBefore\x12\x1e\n" +
+	"\n" +
+	"retried_ns\x18\xa2\x02 \x01(\x03R\tretriedNs\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +

@@ -154,3 +154,15 @@ func TestWhichAdviceIsPlain(t *testing.T) {
 		}
 	}
 }
+
+func TestACrashLoopHasItsExitCodeAndItsLogs(t *testing.T) {
+	web := storetest.Service("web", "default")
+	s := sceneOf(web, &api.TaskStatus{State: api.TaskState_TASK_RUNNING},
+		&api.TaskStatus{State: api.TaskState_TASK_FAILED, ExitCode: 3, Error: "exit code 3: CANARY"})
+	s.cluster = &api.Cluster{}
+	s.status = &api.StatusReply{Findings: finding.List{finding.CrashLoop.New("web", "web.1", 2, "exit code 3: CANARY")}}
+	got := text(s.findingRows(map[string]serviceRow{web.Id: {Name: "web"}}))
+	if strings.Contains(got, "CANARY") || !strings.Contains(got, "2 times in a row: exit code 3") || !strings.Contains(got, "service logs") {
+		t.Errorf("findingRows() = %s, want the exit code, the command for the logs, and no quote", got)
+	}
+}

@@ -115,6 +115,10 @@ func (r *request) replaceSpec(current *api.Service, version uint64, posted *wire
 	}
 	reply, err := r.Control.UpdateService(r.ctx,
 		&api.UpdateServiceRequest{Reference: current.GetId(), Version: version, Spec: spec, NoteRepost: true})
+	if err == nil && current.GetCounts().GetRestarts() > 0 {
+		// `docker stack deploy` posts each service. If the retry fails, the tasks only wait longer.
+		_, _ = r.Control.UpdateService(r.ctx, &api.UpdateServiceRequest{Reference: current.GetId(), RetryTasks: true})
+	}
 	return plainTexts(doubts, warnings, reply.GetWarnings()), err
 }
 

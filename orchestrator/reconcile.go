@@ -499,6 +499,7 @@ func (r *reconciler) keep(w *want, x *slot) {
 			x.up = api.Finished(w.spec, old)
 			return
 		}
+		again.after = w.hastened(again.after, old.GetMeta().GetUpdatedNs(), again.row)
 		tries := r.needsTrial(w, x)
 		fresh := r.replace(w, x, "")
 		if tries {
@@ -532,6 +533,8 @@ func (r *reconciler) keep(w *want, x *slot) {
 			why = paused
 		}
 		r.replace(w, x, why)
+	case r.waitsTooLong(w, old):
+		r.endDelay(old)
 	default:
 		x.up = !x.changed && (x.rests() || old.Serves() && r.in.Now >= steadyAt(w.spec, old))
 	}

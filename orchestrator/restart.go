@@ -76,6 +76,38 @@ func backOff(base time.Duration, row uint32) time.Duration {
 	return min(base, most)
 }
 
+// hastened returns when a task may start that follows row failures, and would otherwise start at the
+// time after. The last failure was at the time ended.
+//
+// A deploy may have removed the cause of the failures. A delay therefore ends with the deploy, and a
+// later one is no longer than the time since the deploy. The delays thus double from their base
+// again, while the failures still count.
+func (w *want) hastened(after, ended int64, row uint32) int64 {
+	deployed := w.service.GetRetriedNs()
+	switch {
+	case row == 0 || deployed == 0:
+		return after
+	case ended < deployed:
+		return min(after, deployed)
+	}
+	base := backOff(time.Duration(w.spec.GetRestartDelayNs()), 0)
+	sinceDeploy := time.Duration(ended - deployed).Truncate(time.Second)
+	return min(after, ended+int64(max(base, sinceDeploy)))
+}
+
+// waitsTooLong reports whether the task waits out a delay that a deploy has ended.
+func (r *reconciler) waitsTooLong(w *want, t *api.Task) bool {
+	after := t.GetStartAfterNs()
+	return waiting(t) && after > r.in.Now && w.hastened(after, t.GetMeta().GetCreatedNs(), t.GetRestarts()) < after
+}
+
+// endDelay lets the waiting task start at once.
+func (r *reconciler) endDelay(t *api.Task) {
+	t = edit(t)
+	t.StartAfterNs, t.Status.Message = r.in.Now, ""
+	r.starts = append(r.starts, Step{put(t)})
+}
+
 // ran returns how long the ended task ran, or 0 if it was never reported as running.
 func ran(t *api.Task) time.Duration {
 	if t.GetRunningNs() == 0 {

@@ -144,6 +144,8 @@ func (x *tx) run() error {
 			err = noteRepost(x, of.NoteRepost)
 		case *api.Operation_AnswerExposure:
 			err = answerExposure(x, of.AnswerExposure)
+		case *api.Operation_RetryTasks:
+			err = retryTasks(x, of.RetryTasks)
 		case *api.Operation_ClearNode:
 			err = clearNode(x, of.ClearNode)
 		case *api.Operation_EndTheft:

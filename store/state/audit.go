@@ -217,6 +217,10 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 		if x.version() >= warden.ReloadVersion {
 			return Key{api.Kind_KIND_SERVICE, of.AnswerExposure.GetServiceId()}, firstfiles.AuditAction(of.AnswerExposure)
 		}
+	case *api.Operation_RetryTasks:
+		if x.version() >= warden.RetryTasksVersion {
+			return Key{api.Kind_KIND_SERVICE, of.RetryTasks.GetServiceId()}, "retry tasks"
+		}
 	case *api.Operation_ClearNode:
 		if x.version() >= warden.ExclusiveVersion {
 			return clearedTarget(x, of.ClearNode)

@@ -190,6 +190,10 @@ func (g *guard) operation(op *api.Operation) error {
 			if g.version() >= warden.ReloadVersion {
 				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.AnswerExposure.GetServiceId())), nil)
 			}
+		case *api.Operation_RetryTasks:
+			if g.version() >= warden.RetryTasksVersion {
+				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.RetryTasks.GetServiceId())), nil)
+			}
 		case *api.Operation_HoldVolume:
 			if h := of.HoldVolume; g.version() >= warden.VolumeTransferVersion {
 				stored := as[*api.Volume](g.find(api.Kind_KIND_VOLUME, VolumeID(h.GetNodeId(), h.GetName())))
@@ -238,10 +242,10 @@ func (g *guard) lasting(op *api.Operation) error {
 // dropRollbacks runs after the operations of a limited operator's command. If a service that the
 // command wrote has a previous spec that the operator could not write, the service loses that spec.
 // The operator could otherwise make an update fail, and the automatic rollback would restore the
-// spec. A repost starts no update, and neither does the answer to a theft.
+// spec. A repost starts no update, and neither does a retry or the answer to a theft.
 func (g *guard) dropRollbacks(x *tx) {
 	ops := x.cmd.GetOperations()
-	startsNoUpdate := len(ops) == 1 && (ops[0].GetNoteRepost() != nil || ops[0].GetAnswerExposure() != nil)
+	startsNoUpdate := len(ops) == 1 && (ops[0].GetNoteRepost() != nil || ops[0].GetAnswerExposure() != nil || ops[0].GetRetryTasks() != nil)
 	if !g.limited() || startsNoUpdate {
 		return
 	}

@@ -70,6 +70,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	ruleServiceVolumes(x, old, next)
 	keepCounts(x, old, next)
 	keepAnswers(x, old, next)
+	keepRetried(x, old, next)
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)

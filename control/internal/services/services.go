@@ -81,6 +81,9 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 // update. Unless an update is paused, an unchanged spec creates no new version. A refused update
 // changes nothing. Errors: CodeConflict if the version has changed, and those of CreateService.
 func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceRequest) (reply *api.ChangeReply, err error) {
+	if r.RetryTasks {
+		return retryTasks(ctx, s, r)
+	}
 	if r.Answer != nil {
 		return answerExposure(ctx, s, r)
 	}

@@ -99,6 +99,7 @@ func PastTimes(r Record) []*int64 {
 	case *api.Token:
 		times = append(times, &r.RevokedNs)
 	case *api.Service:
+		times = append(times, &r.RetriedNs)
 		if update := r.GetUpdateStatus(); update != nil {
 			times = append(times, &update.StartedNs, &update.EndedNs)
 		}
