@@ -111,7 +111,7 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			return err
 		}})
 	}
-	phases = append(phases, p.retries(ctx, p.services))
+	phases = append(phases, p.retries(ctx, p.Changes()))
 	for _, jobs := range phases {
 		if failed := run(jobs, done); len(failed) > 0 {
 			return failed

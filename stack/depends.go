@@ -159,6 +159,11 @@ func (p *Plan) dependenciesBefore(ctx context.Context, wave int) (phases [][]job
 		for _, c := range s.prunes {
 			removals = append(removals, removal(ctx, p.client, c))
 		}
+		var awaited []*Change
+		for _, d := range s.WaitsFor {
+			awaited = append(awaited, d.Service)
+		}
+		phases = append(phases, p.retries(ctx, awaited))
 		phases = append(phases, []job{{do: func() error { return p.opt.AwaitDependencies(ctx, s.WaitsFor) }}}, removals)
 	}
 	return phases

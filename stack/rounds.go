@@ -149,6 +149,7 @@ func (p *Plan) waitsBefore(ctx context.Context, wave int, awaited map[*serviceCh
 			continue
 		}
 		if servers := p.serversOf(s, awaited); len(servers) > 0 {
+			phases = append(phases, p.retries(ctx, servers))
 			phases = append(phases, []job{{do: func() error { return p.opt.AwaitServices(ctx, &s.Change, servers) }}})
 		}
 	}

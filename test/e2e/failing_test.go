@@ -43,6 +43,7 @@ func TestADeployTriesFailingTasksAtOnce(t *testing.T) {
 	dir := t.TempDir()
 	file, data := filepath.Join(dir, "stack.yml"), filepath.Join(dir, "data")
 	const stack = `
+networks: {host: {external: true}}
 services:
   web:
     image: host
@@ -52,7 +53,10 @@ services:
     volumes: ["DIR:/mnt:ro"]
     stop_grace_period: 1s
     deploy: {restart_policy: {delay: 1h}, update_config: {monitor: 100ms}}
-networks: {host: {external: true}}
+`
+	const dependant = `
+  proxy: {image: host, x-warden: {host_program: true}, command: [sleep, "1000"], networks: [host], depends_on: [web],
+    stop_grace_period: 1s, deploy: {update_config: {monitor: 100ms}}}
 `
 	content := strings.Replace(stack, "DIR", data, 1)
 	if err := errors.Join(os.Mkdir(data, 0o755), os.WriteFile(file, []byte(content), 0o600)); err != nil {
@@ -66,7 +70,9 @@ networks: {host: {external: true}}
 	testcluster.AwaitOutput(t, m, "waiting 1h0m0s before restart 2", "service", "ps", "--no-trunc", "shop_web")
 	awaitStatus(t, m, false, "shop_web.1 has failed 2 times in a row")
 
-	if err := os.WriteFile(filepath.Join(data, "mended"), nil, 0o644); err != nil {
+	// The deploy tries web before it waits for that service.
+	content += dependant
+	if err := errors.Join(os.WriteFile(filepath.Join(data, "mended"), nil, 0o644), os.WriteFile(file, []byte(content), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	m.Ctl("stack", "deploy", "--detach=false", "-c", file, "shop")
