@@ -58,7 +58,9 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 				return f.made(ofKind(f.Kind, p.client.CreateSecret, p.client.CreateConfig)(ctx, f.request))
 			}})
 		case Update:
-			phases[1] = append(phases[1], job{&f.Change, func() error { return p.updateFile(ctx, f) }})
+			if f.wave == 0 {
+				phases[1] = append(phases[1], job{&f.Change, func() error { return p.updateFile(ctx, f) }})
+			}
 		case Keep:
 			// Tell the managers that the files have the rotated value. They would otherwise warn
 			// that the files' next value undoes the rotation.
@@ -67,28 +69,15 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			}
 		}
 	}
+	phases[0] = append(phases[0], p.pins(ctx, 0)...)
 	wave, awaited := 0, map[*serviceChange]bool{}
 	for _, s := range p.services {
-		update := func(spec *api.ServiceSpec) (*api.ChangeReply, error) {
-			return p.client.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.ID, Version: s.version, Spec: spec})
-		}
-		if s.pinned != nil {
-			phases[0] = append(phases[0], job{do: func() error {
-				reply, err := update(s.pinned)
-				s.version, s.held = max(s.version, reply.GetVersion()), err == nil
-				if api.Transient(err) || p.delays(s) {
-					return err
-				}
-				// Without the pins, a task may be replaced twice, which is no reason to give up.
-				return nil
-			}})
-		}
 		if s.Action == Keep && !s.begins {
 			continue
 		}
 		if s.wave != wave {
 			wave = s.wave
-			phases = append(phases, p.dependenciesBefore(ctx, wave)...)
+			phases = append(phases, p.gatePhases(ctx, wave)...)
 			phases = append(append(phases, p.waitsBefore(ctx, wave, awaited)...), nil)
 		}
 		if s.Action == Keep {
@@ -101,7 +90,7 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			case s.stored == nil:
 				err = s.made(p.client.CreateService(ctx, &api.CreateServiceRequest{Spec: s.spec}))
 			case s.writes:
-				err = s.made(update(s.spec))
+				err = s.made(p.updateService(ctx, s, s.spec))
 				s.held = s.held && err != nil
 			}
 			s.Warnings = slices.DeleteFunc(s.Warnings, s.hasWarned)
@@ -118,6 +107,29 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 		}
 	}
 	return nil
+}
+
+// pins returns the jobs that pin services before the rotations of a wave; see followFiles.
+func (p *Plan) pins(ctx context.Context, wave int) (jobs []job) {
+	for _, s := range p.services {
+		if s.pinned == nil || s.pinWave != wave {
+			continue
+		}
+		jobs = append(jobs, job{do: func() error {
+			reply, err := p.updateService(ctx, s, s.pinned)
+			s.version, s.held = max(s.version, reply.GetVersion()), err == nil
+			if api.Transient(err) || (p.delays(s) && wave < s.wave) {
+				return err
+			}
+			// Without the pins, a task may be replaced twice, which is no reason to give up.
+			return nil
+		}})
+	}
+	return jobs
+}
+
+func (p *Plan) updateService(ctx context.Context, s *serviceChange, spec *api.ServiceSpec) (*api.ChangeReply, error) {
+	return p.client.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.ID, Version: s.version, Spec: spec})
 }
 
 // hasWarned reports whether the plan has reported the warning. Only the first sentence counts,

@@ -1,7 +1,6 @@
 package stack
 
 import (
-	"context"
 	"slices"
 
 	"warden/api"
@@ -107,10 +106,10 @@ func circles(all []*serviceChange, before map[*serviceChange][]*serviceChange) m
 	return circleOf
 }
 
-// planWaits gives each wait to the first change of the wave that needs it. A service that stays as
-// it is passes its dependencies on to its dependants. The actions of all services must be final.
+// planWaits gives each wait to the first wave that needs it. A service that stays as it is passes
+// its dependencies on to its dependants. The actions of all services must be final.
 func (p *planner) planWaits() {
-	var first *serviceChange
+	var current *gate
 	awaited := map[Dependency]bool{}
 	passed := map[Dependency]bool{} // the unchanged services whose links were followed
 	var add func(s *serviceChange, required bool)
@@ -123,7 +122,7 @@ func (p *planner) planWaits() {
 			}
 			if !awaited[d] && !awaited[Dependency{d.Service, d.Condition, true}] {
 				optional := Dependency{d.Service, d.Condition, false}
-				first.WaitsFor = append(slices.DeleteFunc(first.WaitsFor, func(o Dependency) bool { return o == optional }), d)
+				current.waits = append(slices.DeleteFunc(current.waits, func(o Dependency) bool { return o == optional }), d)
 				awaited[d] = true
 			}
 		}
@@ -135,90 +134,10 @@ func (p *planner) planWaits() {
 		if s.Action == Keep {
 			continue
 		}
-		if first == nil || first.wave != s.wave {
-			first = s
+		if current == nil || current.first.wave != s.wave {
+			current = &gate{first: s}
+			p.gates[s.wave] = current
 		}
 		add(s, true)
 	}
-}
-
-// keepsOrder reports whether Apply waits for dependencies.
-func (p *Plan) keepsOrder() bool { return p.opt.AwaitDependencies != nil }
-
-// delays reports whether Apply may wait for dependencies before it changes the service.
-func (p *Plan) delays(s *serviceChange) bool { return p.keepsOrder() && len(s.links) > 0 }
-
-// dependenciesBefore returns the phases that precede a wave: the wait for its dependencies, and the
-// removals that were put off until then.
-func (p *Plan) dependenciesBefore(ctx context.Context, wave int) (phases [][]job) {
-	for _, s := range p.services {
-		if s.wave != wave || len(s.WaitsFor) == 0 || !p.keepsOrder() {
-			continue
-		}
-		var removals []job
-		for _, c := range s.prunes {
-			removals = append(removals, removal(ctx, p.client, c))
-		}
-		var awaited []*Change
-		for _, d := range s.WaitsFor {
-			awaited = append(awaited, d.Service)
-		}
-		phases = append(phases, p.retries(ctx, awaited))
-		phases = append(phases, []job{{do: func() error { return p.opt.AwaitDependencies(ctx, s.WaitsFor) }}}, removals)
-	}
-	return phases
-}
-
-// delayRemovals puts pruning off until the last awaited job has completed, because the pruned
-// services belong to the release that serves until then. A service is still removed first if an
-// earlier change may take its place. In a guarded zone, the signed entry removes the services.
-func (p *planner) delayRemovals() {
-	last := -1
-	for i, s := range p.services {
-		if slices.ContainsFunc(s.WaitsFor, func(d Dependency) bool { return d.Condition == compose.Completed }) {
-			last = i
-		}
-	}
-	if last < 0 || !p.keepsOrder() || p.opt.Guarded != nil {
-		return
-	}
-	p.removals = slices.DeleteFunc(p.removals, func(c *Change) bool {
-		pruned := p.now.records[key{c.Kind, c.Name}].object.GetService()
-		held := belongings(pruned.GetSpec(), pruned.GetPorts())
-		inTheWay := slices.ContainsFunc(p.services[:last], func(s *serviceChange) bool {
-			return s.Action != Keep && slices.ContainsFunc(belongings(s.spec, s.spec.Ports), func(b string) bool { return slices.Contains(held, b) })
-		})
-		if !inTheWay {
-			p.services[last].prunes = append(p.services[last].prunes, c)
-		}
-		return !inTheWay
-	})
-}
-
-// belongings names the ports, aliases and mounted data of a service. A successor with another name
-// shares some of them.
-func belongings(spec *api.ServiceSpec, ports []*api.PortConfig) []string {
-	all := published(ports)
-	for _, n := range spec.GetTask().GetNetwork().GetNetworks() {
-		for _, alias := range n.Aliases {
-			all = append(all, "alias "+alias)
-		}
-	}
-	for _, m := range spec.GetTask().GetMounts() {
-		if m.Source != "" && !m.ReadOnly {
-			all = append(all, "mount "+m.Source)
-		}
-	}
-	return all
-}
-
-// Held returns the names of the services that Apply has pinned to the old versions of their secrets
-// and configs, and has not updated afterwards.
-func (p *Plan) Held() (names []string) {
-	for _, s := range p.services {
-		if s.held {
-			names = append(names, s.Name)
-		}
-	}
-	return names
 }

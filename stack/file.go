@@ -33,6 +33,7 @@ type fileChange struct {
 	catchesUp  bool        // The files hold the value that was rotated by hand.
 	prunes     uint64      // the unused version that the rotation removes, or 0
 	prunesMore uint32      // how many further versions it removes
+	wave       int         // the wave whose gate rotates the file, or 0 for the start of the deploy
 	// update is nil if the managers are too old for the call. Only the value can change then.
 	// In a guarded zone, update changes only the labels, and is nil if they stay.
 	update *api.UpdateSecretRequest
@@ -281,8 +282,8 @@ func ofKind[Q, R any](kind api.Kind, secret, config func(context.Context, Q, ...
 // not affect a pinned service. The final update then brings the new spec and all new versions
 // together.
 //
-// A service that waits for others is pinned even for one rotation, and even if it takes the new
-// version in place. Its tasks thus keep the old versions until its turn has come.
+// A service that waits for others is pinned even for one rotation, so that its tasks keep the old
+// version until its turn has come.
 func (p *planner) followFiles() {
 	rotated := map[string]*fileChange{}
 	for _, f := range p.files {
@@ -294,17 +295,16 @@ func (p *planner) followFiles() {
 		if s.stored == nil || len(rotated) == 0 {
 			continue
 		}
-		pinned, causes := api.Clone(s.stored.Spec), map[string]bool{}
+		pinned, causes, pins := api.Clone(s.stored.Spec), map[string]bool{}, false
 		if s.ReplacesTasks {
 			causes["its spec"] = true
 		}
-		holds := false
 		for _, r := range pinned.Task.Files() {
-			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && (!r.InPlace() || p.delays(s)) {
-				r.Version, causes[f.ID], holds = f.stored.CurrentVersion, true, p.delays(s)
+			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && !r.InPlace() {
+				r.Version, causes[f.ID], pins = f.stored.CurrentVersion, true, true
 			}
 		}
-		if (len(causes) > 1 || holds) && !s.spec.HasRounds() {
+		if pins && (len(causes) > 1 || p.delays(s)) && !s.spec.HasRounds() {
 			s.pinned, s.writes = pinned, true
 		}
 		seen := map[string]bool{}

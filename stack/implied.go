@@ -92,7 +92,9 @@ func (s *serviceChange) noteDependants(applyVersion uint32) {
 	}
 	marks := ""
 	for _, d := range s.precedes {
-		if longer := strings.TrimSpace(marks + " " + d.mark()); len(longer) <= warden.LabelValueMax {
+		longer := strings.TrimSpace(marks + " " + d.mark())
+		// A dependant that only follows a rotation keeps its version, so its mark would never expire.
+		if d.writes && len(longer) <= warden.LabelValueMax {
 			marks = longer
 		}
 	}

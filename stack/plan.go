@@ -58,6 +58,7 @@ type Plan struct {
 	networks []*networkChange
 	files    []*fileChange
 	services []*serviceChange // sorted by wave
+	gates    map[int]*gate    // by wave, for the waves in which a service changes
 }
 
 // UndoesRotation reports whether the plan replaces the value of a secret that somebody has rotated
@@ -73,10 +74,16 @@ func (p *Plan) Changes() []*Change {
 		all = append(all, &n.Change)
 	}
 	for _, f := range p.files {
-		all = append(all, &f.Change)
+		if f.wave == 0 {
+			all = append(all, &f.Change)
+		}
 	}
 	for _, s := range p.services {
-		all = append(append(all, s.prunes...), &s.Change)
+		if g := p.gates[s.wave]; g != nil && g.first == s {
+			all = append(all, g.changes()...)
+		} else {
+			all = append(all, &s.Change)
+		}
 	}
 	return all
 }
@@ -185,8 +192,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 		}
 	}
 	p.followFiles()
-	p.planWaits()
-	p.delayRemovals()
+	p.planGates()
 	p.Problems = sorted(p.Problems)
 	return p.Plan, nil
 }

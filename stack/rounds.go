@@ -130,7 +130,7 @@ func (p *planner) standInSteps() (steps []step) {
 
 // Waits reports whether Apply may call a function of Options that waits.
 func (p *Plan) Waits() bool {
-	return slices.ContainsFunc(p.services, func(s *serviceChange) bool { return s.begins || (p.keepsOrder() && len(s.WaitsFor) > 0) })
+	return slices.ContainsFunc(p.services, func(s *serviceChange) bool { return s.begins || (p.delays(s) && s.Action != Keep) })
 }
 
 // waitsBefore returns a phase for each wait that precedes a wave. awaited holds the makers for

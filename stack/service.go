@@ -29,11 +29,11 @@ type serviceChange struct {
 	warned []string // the managers' warnings that the plan has reported
 	// version is that of the stored record. Apply updates it when it pins the service.
 	version uint64
+	pinWave int  // the wave whose gate pins the service, or 0 for the start of the deploy
 	held    bool // Apply has pinned the service, and has not updated it yet.
 
 	links    []link           // from depends_on
 	precedes []*serviceChange // of an implied job: the dependants that change
-	prunes   []*Change        // the removals that follow the wait for WaitsFor
 	makerChange
 }
 

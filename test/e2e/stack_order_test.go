@@ -9,8 +9,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// shopFile has a database, a migration and a web server. The migration runs the config "script",
-// and web prints its release with the config "settings", which the migration also gets.
+// shopFile has a database, a migration and a web server. The migration runs the variable SCRIPT. Each
+// release has new values for two secrets, of which the migration gets one.
 const shopFile = `
 x-program: &program {image: host, x-warden: {host_program: true}, networks: [host], stop_grace_period: 1s}
 services:
@@ -23,16 +23,17 @@ services:
     <<: *program
     command: [sh, -c, "echo migrating; eval $$SCRIPT"]
     environment: {SCRIPT: "${SCRIPT}"}
+    secrets: [shared]
     depends_on: {db: {condition: service_healthy}}
   web:
     <<: *program
-    command: [sh, -c, "echo release $$RELEASE with $$(cat /run/secrets/key); exec sleep 1000"]
+    command: [sh, -c, "echo release $$RELEASE with $$(cat /run/secrets/key /run/secrets/shared); exec sleep 1000"]
     environment: {RELEASE: "${RELEASE}"}
-    secrets: [key]
+    secrets: [key, shared]
     deploy: {update_config: {monitor: 100ms}}
     depends_on: {migrate: {condition: service_completed_successfully}}
 networks: {host: {external: true}}
-secrets: {key: {file: key}}
+secrets: {key: {file: key}, shared: {file: key}}
 `
 
 // releases deploys versions of shopFile as the stack shop.
@@ -80,7 +81,7 @@ func (r *releases) task(service string) string {
 
 func (r *releases) serves(release string) {
 	r.t.Helper()
-	testcluster.AwaitOutput(r.t, r, "release "+release+" with key"+release, "service", "logs", "--raw", r.task("shop_web"))
+	testcluster.AwaitOutput(r.t, r, "release "+release+" with key"+release+"key"+release, "service", "logs", "--raw", r.task("shop_web"))
 }
 
 // shipAndFail deploys release 1, and then twice tries release 2, whose migration fails.
@@ -118,8 +119,8 @@ func TestStackOrder(t *testing.T) {
 
 	const slow = "echo waiting; until [ -e /tmp/go ]; do sleep 0.2; done"
 	r.says(0, r.args("3", slow, "--dry-run"),
-		"would update secret shop_key", "would wait until shop_db is healthy", "would update service shop_migrate",
-		"would wait until shop_migrate has completed", "would update service shop_web")
+		"would wait until shop_db is healthy", "would update secret shop_shared", "would update service shop_migrate",
+		"would wait until shop_migrate has completed", "would update secret shop_key", "would update service shop_web")
 	deploy := r.Start(r.args("3", slow)...)
 	testcluster.AwaitOutput(t, r, "waiting", "service", "logs", "--raw", "shop_migrate")
 	deploy.Interrupt()
@@ -134,7 +135,7 @@ func TestStackOrder(t *testing.T) {
 	}
 	r.says(0, r.args("3", slow), "nothing changed")
 
-	// Only web changes, and the migration runs again. This one never ends, and nothing waits for it.
+	// The next migration never ends, and nothing waits for it.
 	r.says(0, r.args("4", slow, "--detach"),
 		"does not wait until shop_db is healthy, shop_migrate has completed", "updated service shop_migrate", "updated service shop_web")
 	testcluster.AwaitOutput(t, r, "release 4 with key4", "service", "logs", "--raw", "shop_web")
