@@ -11,6 +11,7 @@ import (
 
 	"warden/api"
 	"warden/convergence"
+	"warden/dockerspec"
 	"warden/stack/compose"
 )
 
@@ -90,6 +91,18 @@ func TestWhichServicesBecomeJobs(t *testing.T) {
 		if warns := strings.Contains(problemsOf(p), "is restarted whenever it ends"); warns != strings.Contains(want, "any") {
 			t.Errorf("with %s, the problems are\n%s", keys, problemsOf(p))
 		}
+	}
+}
+
+func TestAnImpliedJobIgnoresTheHealthCheckOfItsImage(t *testing.T) {
+	w := newWorld(t)
+	w.deploy(release("a", "a", "a"), Options{})
+	for name, want := range map[string]string{"migrate": "[NONE]", "web": "<nil>"} {
+		got := "<nil>"
+		if check := dockerspec.FormatServiceSpec(w.service(name).Spec, false).TaskTemplate.ContainerSpec.Healthcheck; check != nil {
+			got = fmt.Sprint(check.Test)
+		}
+		same(t, "the health check of "+name, got, want)
 	}
 }
 

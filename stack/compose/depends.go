@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	dockercontainer "github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/swarm"
 
+	"warden"
 	"warden/internal/invisible"
 	"warden/internal/typed"
 )
@@ -154,6 +156,14 @@ func (b *builder) mayBeJob() bool {
 func (s *Service) AsJob() swarm.ServiceSpec {
 	spec, replicas := s.Spec, s.Spec.Mode.Replicated.Replicas
 	spec.Mode = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{MaxConcurrent: replicas, TotalCompletions: replicas}}
-	spec.TaskTemplate.RestartPolicy = cmp.Or(spec.TaskTemplate.RestartPolicy, &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone})
+	if spec.TaskTemplate.RestartPolicy == nil {
+		spec.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
+	}
+	// A migration often has the image of a server. The node would end it for failing that server's
+	// health check, which Compose never does.
+	if program := *spec.TaskTemplate.ContainerSpec; program.Healthcheck == nil && program.Image != warden.HostImage {
+		program.Healthcheck = &dockercontainer.HealthConfig{Test: []string{"NONE"}}
+		spec.TaskTemplate.ContainerSpec = &program
+	}
 	return spec
 }
