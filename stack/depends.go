@@ -58,8 +58,8 @@ func (p *planner) linkServices() {
 	}
 }
 
-// order sorts the services into waves. It first drops each link that is part of a circle, because no
-// order can satisfy all of them.
+// order sorts the services into waves. It first drops each link that is part of a circle, because
+// no order can satisfy all of them.
 func (p *planner) order() {
 	circleOf := circles(p.services, predecessors(p.services))
 	for _, s := range p.services {

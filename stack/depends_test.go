@@ -51,7 +51,8 @@ const (
 
 // release returns a file with a migration and two services, which have these images.
 func release(migrate, web, worker string) string {
-	return fmt.Sprintf("services: {migrate: {image: %s}, web: {image: %s, %[4]s}, worker: {image: %[3]s, %[4]s}}", migrate, web, worker, afterMigration)
+	const file = "services: {migrate: {image: %s}, web: {image: %s, %[4]s}, worker: {image: %[3]s, %[4]s}}"
+	return fmt.Sprintf(file, migrate, web, worker, afterMigration)
 }
 
 func TestAnImpliedJobRunsOnceForEachChange(t *testing.T) {
@@ -120,20 +121,25 @@ func TestAServiceThatRestartsKeepsDoingSo(t *testing.T) {
 }
 
 func TestOrderOfDependencies(t *testing.T) {
+	jobs := "migrate: {image: a}, seed: {image: a, " + afterMigration + "}, "
+	afterSeed := strings.Replace(afterMigration, "migrate", "seed", 1)
 	for name, c := range map[string]struct{ before, file, want, problem string }{
 		"a chain": {file: "a: {image: a, depends_on: [b]}, b: {image: a, depends_on: {c: {condition: service_healthy}}}, c: {image: a}",
 			want: "create c; until c is healthy; create b; until b has started; create a"},
 		"a required and an optional wait": {
-			file: "a: {image: a, depends_on: {c: {required: false}, d: {required: false}}}, b: {image: a, depends_on: [c]}, c: {image: a}, d: {image: a}",
+			file: "a: {image: a, depends_on: {c: {required: false}, d: {required: false}}}, " +
+				"b: {image: a, depends_on: [c]}, c: {image: a}, d: {image: a}",
 			want: "create c; create d; until d has started, if possible; until c has started; create a; create b"},
 		"through an unchanged service": {before: "b: {image: a}",
 			file: "a: {image: a, depends_on: [b]}, b: {image: a, depends_on: [c]}, c: {image: a}",
 			want: "create c; until c has started; until b has started; create a"},
 		"a chain of jobs": {
-			before: "migrate: {image: a}, seed: {image: a, " + afterMigration + "}, web: {image: a, " + strings.Replace(afterMigration, "migrate", "seed", 1) + "}",
-			file:   "migrate: {image: a}, seed: {image: a, " + afterMigration + "}, web: {image: b, " + strings.Replace(afterMigration, "migrate", "seed", 1) + "}",
-			want:   "update migrate (new tasks); until migrate has completed; update seed (new tasks); until seed has completed; update web (new tasks)"},
-		"a circle": {file: "a: {image: a, depends_on: [b]}, b: {image: a, depends_on: [c, d]}, c: {image: a, depends_on: [a]}, d: {image: a, depends_on: [d]}",
+			before: jobs + "web: {image: a, " + afterSeed + "}",
+			file:   jobs + "web: {image: b, " + afterSeed + "}",
+			want: "update migrate (new tasks); until migrate has completed; " +
+				"update seed (new tasks); until seed has completed; update web (new tasks)"},
+		"a circle": {file: "a: {image: a, depends_on: [b]}, b: {image: a, depends_on: [c, d]}, " +
+			"c: {image: a, depends_on: [a]}, d: {image: a, depends_on: [d]}",
 			want: "create a; create c; create d; until d has started; create b", problem: "app_a waits for this service in turn"},
 		"a circle through a port": {before: `a: {image: a, ports: ["80:80"]}`,
 			file: `a: {image: a, depends_on: [b]}, b: {image: a, ports: ["80:80"]}`,
@@ -170,7 +176,8 @@ func TestNewVersionsWaitForTheJob(t *testing.T) {
 			return fmt.Sprintf("version %d, pin %d", w.store.View().Config(r.SecretId).CurrentVersion, r.Version)
 		}
 		w.ordered(file("one"), "", Options{})
-		same(t, name+": the stopped deploy", w.ordered(file("two"), migrated, Options{}), "update migrate (new tasks); until migrate has completed")
+		same(t, name+": the stopped deploy", w.ordered(file("two"), migrated, Options{}),
+			"update migrate (new tasks); until migrate has completed")
 		same(t, name+": the config then", state(), c.stopped)
 		if got := w.ordered(file("two"), "", Options{}); c.web == uses {
 			same(t, name+": the repeated deploy", got, "until migrate has completed; update web (new tasks)")
@@ -184,7 +191,8 @@ func TestNewVersionsWaitForTheJob(t *testing.T) {
 	}
 	w, file := newWorld(t), release(uses, reloads, "a")+"\nconfigs: {c: {content: one}}"
 	w.deploy(file, Options{})
-	p := w.plan(strings.Replace(file, "content: one", "content: two", 1), Options{AwaitDependencies: func(context.Context, []Dependency) error { return nil }})
+	waits := Options{AwaitDependencies: func(context.Context, []Dependency) error { return nil }}
+	p := w.plan(strings.Replace(file, "content: one", "content: two", 1), waits)
 	if !strings.Contains(problemsOf(p), "in place before their dependencies are met") {
 		t.Errorf("the problems are\n%s\nwant a warning about the early version", problemsOf(p))
 	}
@@ -193,8 +201,10 @@ func TestNewVersionsWaitForTheJob(t *testing.T) {
 func TestPruningWaitsForTheJob(t *testing.T) {
 	w := newWorld(t)
 	w.deploy("services: {old: {image: a}, db: {image: a, volumes: [data:/data]}}\nvolumes: {data: }", Options{})
-	file := "services: {postgres: {image: a, volumes: [data:/data]}, migrate: {image: a}, web: {image: a, " + afterMigration + "}}\nvolumes: {data: }"
-	same(t, "the stopped deploy", w.ordered(file, migrated, Options{Prune: true}), "remove db; create migrate; create postgres; until migrate has completed")
+	file := "services: {postgres: {image: a, volumes: [data:/data]}, " +
+		"migrate: {image: a}, web: {image: a, " + afterMigration + "}}\nvolumes: {data: }"
+	same(t, "the stopped deploy", w.ordered(file, migrated, Options{Prune: true}),
+		"remove db; create migrate; create postgres; until migrate has completed")
 	same(t, "the repeated deploy", w.ordered(file, "", Options{Prune: true}), "until migrate has completed; remove old; create web")
 }
 
@@ -221,7 +231,8 @@ func TestConditions(t *testing.T) {
 	} {
 		service, change := watched("s", nil), &Change{Action: Update, ID: "s"}
 		service.Spec.Task.Restart = api.RestartCondition_RESTART_NONE
-		w := NewDependencyWatch([]Dependency{{change, compose.Started, true}, {change, compose.Healthy, true}, {change, compose.Completed, true}}, 10)
+		all := []Dependency{{change, compose.Started, true}, {change, compose.Healthy, true}, {change, compose.Completed, true}}
+		w := NewDependencyWatch(all, 10)
 		end := time.Unix(5000, 0)
 		for _, now := range []time.Time{time.Unix(1000, 0), end} {
 			w.Look([]*api.Service{service}, []*api.Line{c.task}, now)

@@ -19,10 +19,11 @@ import (
 // An implied job is a service that names no mode, does not restart, and that another service waits
 // for to complete. It runs again when it or one of its dependants changes, and after a failure.
 //
-// The job's label api.ImpliedJobLabel lists the dependants whose changes its last run precedes, each
-// with the version that its record had then, as in "shop_web@7". A deploy that was interrupted after
-// the job finds these versions again, and does not repeat the job. A digest of the dependants' new
-// specs would do the same, but would let viewers guess the passwords in those specs.
+// The job's label api.ImpliedJobLabel lists the dependants whose changes its last run precedes,
+// each with the version that its record had then, as in "shop_web@7". A deploy that was interrupted
+// after the job finds these versions again, and does not repeat the job. A digest of the
+// dependants' new specs would do the same, but would let viewers guess the passwords in those
+// specs.
 
 // dockerSpecOf returns the spec that the files mean for a service. stored is nil for a new service.
 // An existing service keeps its mode.
@@ -68,7 +69,8 @@ func (p *planner) planReruns() {
 	}
 }
 
-// runBefore lets a job run before the changes of its dependants, unless it has run for them already.
+// runBefore lets a job run before the changes of its dependants, unless it has run for them
+// already.
 func (p *planner) runBefore(job *serviceChange, changing []*serviceChange) {
 	ranFor := strings.Fields(job.spec.Labels[api.ImpliedJobLabel])
 	i := slices.IndexFunc(changing, func(d *serviceChange) bool { return !slices.Contains(ranFor, d.mark()) })
@@ -93,7 +95,8 @@ func (s *serviceChange) noteDependants(applyVersion uint32) {
 	marks := ""
 	for _, d := range s.precedes {
 		longer := strings.TrimSpace(marks + " " + d.mark())
-		// A dependant that only follows a rotation keeps its version, so its mark would never expire.
+		// A dependant that only follows a rotation keeps its version, so its mark would never
+		// expire.
 		if d.writes && len(longer) <= warden.LabelValueMax {
 			marks = longer
 		}
@@ -111,8 +114,8 @@ func (s *serviceChange) runAgain(why string) {
 
 // retryJobs lets the implied jobs that have failed for good run again.
 //
-// In a guarded zone, this adds an order on the managers' word. The order repeats a signed job, which
-// managers can do anyway.
+// In a guarded zone, this adds an order on the managers' word. The order repeats a signed job,
+// which managers can do anyway.
 func (p *planner) retryJobs(ctx context.Context) error {
 	idle := map[string]*serviceChange{}
 	for _, s := range p.services {

@@ -231,8 +231,8 @@ func (p *planner) compareService(s *serviceChange) {
 }
 
 // predecessors returns, for each service, the services that must change first: those that it
-// depends on, those whose ports it takes over or could choose from a range, and the jobs whose first
-// values it needs.
+// depends on, those whose ports it takes over or could choose from a range, and the jobs whose
+// first values it needs.
 func predecessors(all []*serviceChange) map[*serviceChange][]*serviceChange {
 	frees := map[string][]*serviceChange{}
 	for _, s := range all {

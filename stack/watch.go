@@ -33,8 +33,9 @@ type Watched struct {
 	// Unchecked is true if a running task has no health check.
 	Unchecked bool
 
-	until    compose.Condition // Started or Completed replace the usual goal, that all tasks are up.
-	lastWork time.Time         // when a task of an awaited job was last seen at work
+	// Started or Completed replace the usual goal, that all tasks are up.
+	until    compose.Condition
+	lastWork time.Time // when a task of an awaited job was last seen at work
 	watch    convergence.Watch
 }
 

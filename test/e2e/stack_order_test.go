@@ -9,8 +9,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// shopFile has a database, a migration and a web server. The migration runs the variable SCRIPT. Each
-// release has new values for two secrets, of which the migration gets one.
+// shopFile has a database, a migration and a web server. The migration runs the variable SCRIPT.
+// Each release has new values for two secrets, of which the migration gets one.
 const shopFile = `
 x-program: &program {image: host, x-warden: {host_program: true}, networks: [host], stop_grace_period: 1s}
 services:
@@ -128,7 +128,8 @@ func TestStackOrder(t *testing.T) {
 		t.Fatalf("the interrupted deploy = exit %d\n%s", code, deploy.Output())
 	}
 	migration := r.task("shop_migrate")
-	r.Try("service", "exec", "shop_migrate", "touch", "/tmp/go") // The task may end before the command does.
+	// The task may end before the command does.
+	r.Try("service", "exec", "shop_migrate", "touch", "/tmp/go")
 	r.says(0, r.args("3", slow), "updated service shop_web")
 	if r.serves("3"); r.task("shop_migrate") != migration {
 		t.Error("the repeated deploy has run the migration again")
