@@ -273,4 +273,6 @@ const (
 	ManagerPinVersion = 15
 	// RetryTasksVersion lets a deploy end the restart delays of failing tasks.
 	RetryTasksVersion = 15
+	// PullVersion lets a node pull the new image of an update before the old task stops.
+	PullVersion = 15
 )

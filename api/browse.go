@@ -146,6 +146,8 @@ func (t *Task) Reason() string {
 		return "its node is down"
 	case st.GetError() != "":
 		return st.GetError()
+	case t.PullFailure() != "":
+		return "its node cannot pull the new image: " + t.PullFailure()
 	case st.GetState() < TaskState_TASK_RUNNING:
 		return st.GetMessage()
 	case st.GetState() == TaskState_TASK_FAILED && st.GetExitCode() != 0:

@@ -8046,7 +8046,10 @@ type TaskStatus struct {
 	Reloading *Reloading `protobuf:"bytes,141,opt,name=reloading,proto3" json:"reloading,omitempty"`
 	// True if the node has killed the task at the end of its lease.
 	// Requires apply version 15.
-	LeaseEnded    bool `protobuf:"varint,142,opt,name=lease_ended,json=leaseEnded,proto3" json:"lease_ended,omitempty"`
+	LeaseEnded bool `protobuf:"varint,142,opt,name=lease_ended,json=leaseEnded,proto3" json:"lease_ended,omitempty"`
+	// Absent until the node has tried to pull the running task's next_image.
+	// Requires apply version 15.
+	Pull          *PullResult `protobuf:"bytes,150,opt,name=pull,proto3" json:"pull,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8200,6 +8203,13 @@ func (x *TaskStatus) GetLeaseEnded() bool {
 	return false
 }
 
+func (x *TaskStatus) GetPull() *PullResult {
+	if x != nil {
+		return x.Pull
+	}
+	return nil
+}
+
 type Task struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -8272,7 +8282,13 @@ type Task struct {
 	// which this task prefers. If this task fails early, its replacement inherits the field, but does
 	// not prefer the node.
 	// Requires apply version 15.
-	RestartsOn    string `protobuf:"bytes,42,opt,name=restarts_on,json=restartsOn,proto3" json:"restarts_on,omitempty"`
+	RestartsOn string `protobuf:"bytes,42,opt,name=restarts_on,json=restartsOn,proto3" json:"restarts_on,omitempty"`
+	// Set while an update waits for this task's node to pull the image of the task's successor.
+	// Requires apply version 15.
+	NextImage *NextImage `protobuf:"bytes,44,opt,name=next_image,json=nextImage,proto3" json:"next_image,omitempty"`
+	// The ID of the node that has pulled this task's image for it. The task prefers that node.
+	// Requires apply version 15.
+	PulledOn      string `protobuf:"bytes,45,opt,name=pulled_on,json=pulledOn,proto3" json:"pulled_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8510,6 +8526,147 @@ func (x *Task) GetRestartsOn() string {
 	return ""
 }
 
+func (x *Task) GetNextImage() *NextImage {
+	if x != nil {
+		return x.NextImage
+	}
+	return nil
+}
+
+func (x *Task) GetPulledOn() string {
+	if x != nil {
+		return x.PulledOn
+	}
+	return ""
+}
+
+// NextImage asks the node of a running task to pull an image. The node answers in TaskStatus.pull.
+type NextImage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Image string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
+	// The UpdateStatus.index of the update that needs the image.
+	UpdateIndex uint64 `protobuf:"varint,2,opt,name=update_index,json=updateIndex,proto3" json:"update_index,omitempty"`
+	// The command time of the request. A later time asks the node to try again.
+	AskedNs int64 `protobuf:"varint,3,opt,name=asked_ns,json=askedNs,proto3" json:"asked_ns,omitempty"`
+	// The login for the image's registry. Set by the store.
+	Login         *SecretReference `protobuf:"bytes,4,opt,name=login,proto3" json:"login,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NextImage) Reset() {
+	*x = NextImage{}
+	mi := &file_objects_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NextImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NextImage) ProtoMessage() {}
+
+func (x *NextImage) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NextImage.ProtoReflect.Descriptor instead.
+func (*NextImage) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *NextImage) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *NextImage) GetUpdateIndex() uint64 {
+	if x != nil {
+		return x.UpdateIndex
+	}
+	return 0
+}
+
+func (x *NextImage) GetAskedNs() int64 {
+	if x != nil {
+		return x.AskedNs
+	}
+	return 0
+}
+
+func (x *NextImage) GetLogin() *SecretReference {
+	if x != nil {
+		return x.Login
+	}
+	return nil
+}
+
+// PullResult is a node's answer to a NextImage.
+type PullResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The NextImage.update_index of the request.
+	UpdateIndex uint64 `protobuf:"varint,1,opt,name=update_index,json=updateIndex,proto3" json:"update_index,omitempty"`
+	// Why the last attempt has failed. Empty if the node has the image.
+	Error         string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PullResult) Reset() {
+	*x = PullResult{}
+	mi := &file_objects_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PullResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PullResult) ProtoMessage() {}
+
+func (x *PullResult) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PullResult.ProtoReflect.Descriptor instead.
+func (*PullResult) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *PullResult) GetUpdateIndex() uint64 {
+	if x != nil {
+		return x.UpdateIndex
+	}
+	return 0
+}
+
+func (x *PullResult) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // TaskNode holds the values of the placeholders that describe a task's node. The node reported
 // them, so they are not trusted.
 type TaskNode struct {
@@ -8523,7 +8680,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8535,7 +8692,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8548,7 +8705,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -8584,7 +8741,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8596,7 +8753,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8609,7 +8766,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -8678,7 +8835,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8690,7 +8847,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8703,7 +8860,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Secret) GetId() string {
@@ -8832,7 +8989,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8844,7 +9001,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8857,7 +9014,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{60}
+	return file_objects_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -8887,7 +9044,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8899,7 +9056,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8912,7 +9069,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{61}
+	return file_objects_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -8964,7 +9121,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8976,7 +9133,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8989,7 +9146,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{62}
+	return file_objects_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -9121,7 +9278,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9133,7 +9290,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9146,7 +9303,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{63}
+	return file_objects_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Exposure) GetId() string {
@@ -9270,7 +9427,7 @@ type Fingerprint struct {
 
 func (x *Fingerprint) Reset() {
 	*x = Fingerprint{}
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9282,7 +9439,7 @@ func (x *Fingerprint) String() string {
 func (*Fingerprint) ProtoMessage() {}
 
 func (x *Fingerprint) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9295,7 +9452,7 @@ func (x *Fingerprint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fingerprint.ProtoReflect.Descriptor instead.
 func (*Fingerprint) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{64}
+	return file_objects_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Fingerprint) GetSealed() []byte {
@@ -9342,7 +9499,7 @@ type Theft struct {
 
 func (x *Theft) Reset() {
 	*x = Theft{}
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9354,7 +9511,7 @@ func (x *Theft) String() string {
 func (*Theft) ProtoMessage() {}
 
 func (x *Theft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9367,7 +9524,7 @@ func (x *Theft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Theft.ProtoReflect.Descriptor instead.
 func (*Theft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{65}
+	return file_objects_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Theft) GetHostname() string {
@@ -9414,7 +9571,7 @@ type HostTheft struct {
 
 func (x *HostTheft) Reset() {
 	*x = HostTheft{}
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9426,7 +9583,7 @@ func (x *HostTheft) String() string {
 func (*HostTheft) ProtoMessage() {}
 
 func (x *HostTheft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9439,7 +9596,7 @@ func (x *HostTheft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostTheft.ProtoReflect.Descriptor instead.
 func (*HostTheft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{66}
+	return file_objects_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *HostTheft) GetRootCert() []byte {
@@ -9486,7 +9643,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9498,7 +9655,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9511,7 +9668,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{67}
+	return file_objects_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -9589,7 +9746,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9601,7 +9758,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9614,7 +9771,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{68}
+	return file_objects_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -9696,7 +9853,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9708,7 +9865,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9721,7 +9878,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{69}
+	return file_objects_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Volume) GetId() string {
@@ -9886,7 +10043,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[70]
+	mi := &file_objects_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9898,7 +10055,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[70]
+	mi := &file_objects_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9911,7 +10068,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{70}
+	return file_objects_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -10869,7 +11026,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xeb\x04\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\x97\x05\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -10890,7 +11047,8 @@ const file_objects_proto_rawDesc = "" +
 	"\rimage_command\x18\x8c\x01 \x03(\tR\fimageCommand\x123\n" +
 	"\treloading\x18\x8d\x01 \x01(\v2\x14.warden.v1.ReloadingR\treloading\x12 \n" +
 	"\vlease_ended\x18\x8e\x01 \x01(\bR\n" +
-	"leaseEnded\"\x9a\b\n" +
+	"leaseEnded\x12*\n" +
+	"\x04pull\x18\x96\x01 \x01(\v2\x15.warden.v1.PullResultR\x04pull\"\xec\b\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -10924,7 +11082,19 @@ const file_objects_proto_rawDesc = "" +
 	"\x10expected_volumes\x18( \x03(\tR\x0fexpectedVolumes\x12?\n" +
 	"\x0eidentity_start\x18) \x01(\v2\x18.warden.v1.IdentityStartR\ridentityStart\x12\x1f\n" +
 	"\vrestarts_on\x18* \x01(\tR\n" +
-	"restartsOn\"J\n" +
+	"restartsOn\x123\n" +
+	"\n" +
+	"next_image\x18, \x01(\v2\x14.warden.v1.NextImageR\tnextImage\x12\x1b\n" +
+	"\tpulled_on\x18- \x01(\tR\bpulledOn\"\x91\x01\n" +
+	"\tNextImage\x12\x14\n" +
+	"\x05image\x18\x01 \x01(\tR\x05image\x12!\n" +
+	"\fupdate_index\x18\x02 \x01(\x04R\vupdateIndex\x12\x19\n" +
+	"\basked_ns\x18\x03 \x01(\x03R\aaskedNs\x120\n" +
+	"\x05login\x18\x04 \x01(\v2\x1a.warden.v1.SecretReferenceR\x05login\"E\n" +
+	"\n" +
+	"PullResult\x12!\n" +
+	"\fupdate_index\x18\x01 \x01(\x04R\vupdateIndex\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"J\n" +
 	"\bTaskNode\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -11234,7 +11404,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -11317,59 +11487,61 @@ var file_objects_proto_goTypes = []any{
 	(*PreviousSpec)(nil),      // 78: warden.v1.PreviousSpec
 	(*TaskStatus)(nil),        // 79: warden.v1.TaskStatus
 	(*Task)(nil),              // 80: warden.v1.Task
-	(*TaskNode)(nil),          // 81: warden.v1.TaskNode
-	(*StateTime)(nil),         // 82: warden.v1.StateTime
-	(*Secret)(nil),            // 83: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 84: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 85: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 86: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 87: warden.v1.Exposure
-	(*Fingerprint)(nil),       // 88: warden.v1.Fingerprint
-	(*Theft)(nil),             // 89: warden.v1.Theft
-	(*HostTheft)(nil),         // 90: warden.v1.HostTheft
-	(*LostVolume)(nil),        // 91: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 92: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 93: warden.v1.Volume
-	(*Object)(nil),            // 94: warden.v1.Object
-	nil,                       // 95: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 96: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 97: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 98: warden.v1.Node.LabelsEntry
-	nil,                       // 99: warden.v1.Zone.QuotasEntry
-	nil,                       // 100: warden.v1.Network.LabelsEntry
-	nil,                       // 101: warden.v1.Network.OptionsEntry
-	nil,                       // 102: warden.v1.Resources.GenericEntry
-	nil,                       // 103: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 104: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 105: warden.v1.Mount.LabelsEntry
-	nil,                       // 106: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 107: warden.v1.Container.SysctlsEntry
-	nil,                       // 108: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 109: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 110: warden.v1.Secret.LabelsEntry
-	nil,                       // 111: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 112: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 113: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 114: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 115: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 116: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 117: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 118: warden.v1.LogTrouble
-	(*Owned)(nil),             // 119: warden.v1.Owned
-	(*ProtectedService)(nil),  // 120: warden.v1.ProtectedService
-	(OnChange)(0),             // 121: warden.v1.OnChange
-	(*LogForward)(nil),        // 122: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 123: warden.v1.TaskIdentity
-	(*Making)(nil),            // 124: warden.v1.Making
-	(*Schedule)(nil),          // 125: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 126: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 127: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 128: warden.v1.ServiceCounts
-	(*Reloading)(nil),         // 129: warden.v1.Reloading
-	(*IdentityStart)(nil),     // 130: warden.v1.IdentityStart
-	(*VolumeHold)(nil),        // 131: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 132: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 133: warden.v1.VolumeStop
+	(*NextImage)(nil),         // 81: warden.v1.NextImage
+	(*PullResult)(nil),        // 82: warden.v1.PullResult
+	(*TaskNode)(nil),          // 83: warden.v1.TaskNode
+	(*StateTime)(nil),         // 84: warden.v1.StateTime
+	(*Secret)(nil),            // 85: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 86: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 87: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 88: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 89: warden.v1.Exposure
+	(*Fingerprint)(nil),       // 90: warden.v1.Fingerprint
+	(*Theft)(nil),             // 91: warden.v1.Theft
+	(*HostTheft)(nil),         // 92: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 93: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 94: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 95: warden.v1.Volume
+	(*Object)(nil),            // 96: warden.v1.Object
+	nil,                       // 97: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 98: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 99: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 100: warden.v1.Node.LabelsEntry
+	nil,                       // 101: warden.v1.Zone.QuotasEntry
+	nil,                       // 102: warden.v1.Network.LabelsEntry
+	nil,                       // 103: warden.v1.Network.OptionsEntry
+	nil,                       // 104: warden.v1.Resources.GenericEntry
+	nil,                       // 105: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 106: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 107: warden.v1.Mount.LabelsEntry
+	nil,                       // 108: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 109: warden.v1.Container.SysctlsEntry
+	nil,                       // 110: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 111: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 112: warden.v1.Secret.LabelsEntry
+	nil,                       // 113: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 114: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 115: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 116: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 117: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 118: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 119: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 120: warden.v1.LogTrouble
+	(*Owned)(nil),             // 121: warden.v1.Owned
+	(*ProtectedService)(nil),  // 122: warden.v1.ProtectedService
+	(OnChange)(0),             // 123: warden.v1.OnChange
+	(*LogForward)(nil),        // 124: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 125: warden.v1.TaskIdentity
+	(*Making)(nil),            // 126: warden.v1.Making
+	(*Schedule)(nil),          // 127: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 128: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 129: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 130: warden.v1.ServiceCounts
+	(*Reloading)(nil),         // 131: warden.v1.Reloading
+	(*IdentityStart)(nil),     // 132: warden.v1.IdentityStart
+	(*VolumeHold)(nil),        // 133: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 134: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 135: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -11381,27 +11553,27 @@ var file_objects_proto_depIdxs = []int32{
 	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	112, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	113, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	114, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	115, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	116, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	95,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	114, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	115, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	116, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	117, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	118, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	97,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
 	46,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
 	24,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	29,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	30,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	114, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	117, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	116, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	119, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
 	4,   // 21: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	96,  // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	98,  // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
 	42,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
 	37,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	97,  // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	99,  // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
 	50,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
 	36,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	118, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	92,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	120, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	94,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
 	35,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
 	40,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
 	39,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
@@ -11413,7 +11585,7 @@ var file_objects_proto_depIdxs = []int32{
 	1,   // 38: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 39: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 40: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	98,  // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	100, // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
 	34,  // 42: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 43: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
 	41,  // 44: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
@@ -11422,28 +11594,28 @@ var file_objects_proto_depIdxs = []int32{
 	24,  // 47: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
 	1,   // 48: warden.v1.Tombstone.role:type_name -> warden.v1.Role
 	44,  // 49: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	90,  // 50: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	92,  // 50: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
 	46,  // 51: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
 	6,   // 52: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
 	24,  // 53: warden.v1.Zone.meta:type_name -> warden.v1.Meta
 	52,  // 54: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
 	51,  // 55: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
 	48,  // 56: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	99,  // 57: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	119, // 58: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	101, // 57: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	121, // 58: warden.v1.Zone.owned:type_name -> warden.v1.Owned
 	24,  // 59: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
 	10,  // 60: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	120, // 61: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	122, // 61: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
 	7,   // 62: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
 	24,  // 63: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	100, // 64: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	101, // 65: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	102, // 64: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	103, // 65: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
 	24,  // 66: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
 	24,  // 67: warden.v1.Token.meta:type_name -> warden.v1.Meta
 	1,   // 68: warden.v1.Token.role:type_name -> warden.v1.Role
-	121, // 69: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	102, // 70: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	103, // 71: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	123, // 69: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	104, // 70: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	105, // 71: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
 	56,  // 72: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
 	57,  // 73: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
 	8,   // 74: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
@@ -11454,15 +11626,15 @@ var file_objects_proto_depIdxs = []int32{
 	61,  // 79: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
 	60,  // 80: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
 	59,  // 81: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	122, // 82: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	104, // 83: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	123, // 84: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	124, // 85: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	124, // 82: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	106, // 83: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	125, // 84: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	126, // 85: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
 	9,   // 86: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	105, // 87: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	106, // 88: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	107, // 87: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	108, // 88: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
 	10,  // 89: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	107, // 90: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	109, // 90: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
 	64,  // 91: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
 	65,  // 92: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
 	12,  // 93: warden.v1.Container.init:type_name -> warden.v1.Init
@@ -11473,7 +11645,7 @@ var file_objects_proto_depIdxs = []int32{
 	14,  // 98: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
 	16,  // 99: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
 	17,  // 100: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	108, // 101: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	110, // 101: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
 	58,  // 102: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
 	69,  // 103: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
 	68,  // 104: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
@@ -11481,9 +11653,9 @@ var file_objects_proto_depIdxs = []int32{
 	69,  // 106: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
 	19,  // 107: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
 	72,  // 108: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	109, // 109: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	111, // 109: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
 	71,  // 110: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	125, // 111: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	127, // 111: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
 	18,  // 112: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
 	24,  // 113: warden.v1.Service.meta:type_name -> warden.v1.Meta
 	70,  // 114: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
@@ -11491,10 +11663,10 @@ var file_objects_proto_depIdxs = []int32{
 	78,  // 116: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
 	74,  // 117: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
 	68,  // 118: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	126, // 119: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	91,  // 120: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	127, // 121: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	128, // 122: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	128, // 119: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	93,  // 120: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	129, // 121: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	130, // 122: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
 	77,  // 123: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
 	20,  // 124: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
 	76,  // 125: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
@@ -11503,54 +11675,57 @@ var file_objects_proto_depIdxs = []int32{
 	22,  // 128: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
 	52,  // 129: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
 	52,  // 130: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	129, // 131: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
-	24,  // 132: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 133: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	79,  // 134: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	58,  // 135: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	56,  // 136: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	82,  // 137: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	81,  // 138: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	130, // 139: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
-	21,  // 140: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 141: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	110, // 142: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	85,  // 143: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	84,  // 144: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 145: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	44,  // 146: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
-	24,  // 147: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	89,  // 148: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	88,  // 149: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
-	44,  // 150: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	23,  // 151: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 152: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	111, // 153: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	131, // 154: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	132, // 155: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	133, // 156: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	25,  // 157: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	43,  // 158: warden.v1.Object.node:type_name -> warden.v1.Node
-	45,  // 159: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	47,  // 160: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	55,  // 161: warden.v1.Object.token:type_name -> warden.v1.Token
-	73,  // 162: warden.v1.Object.service:type_name -> warden.v1.Service
-	80,  // 163: warden.v1.Object.task:type_name -> warden.v1.Task
-	83,  // 164: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	86,  // 165: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	87,  // 166: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	53,  // 167: warden.v1.Object.network:type_name -> warden.v1.Network
-	54,  // 168: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	83,  // 169: warden.v1.Object.config:type_name -> warden.v1.Secret
-	86,  // 170: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	93,  // 171: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 172: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	49,  // 173: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	174, // [174:174] is the sub-list for method output_type
-	174, // [174:174] is the sub-list for method input_type
-	174, // [174:174] is the sub-list for extension type_name
-	174, // [174:174] is the sub-list for extension extendee
-	0,   // [0:174] is the sub-list for field type_name
+	131, // 131: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
+	82,  // 132: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
+	24,  // 133: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 134: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	79,  // 135: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	58,  // 136: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	56,  // 137: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	84,  // 138: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	83,  // 139: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	132, // 140: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
+	81,  // 141: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
+	56,  // 142: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
+	21,  // 143: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 144: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	112, // 145: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	87,  // 146: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	86,  // 147: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 148: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	44,  // 149: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	24,  // 150: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	91,  // 151: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	90,  // 152: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
+	44,  // 153: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	23,  // 154: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 155: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	113, // 156: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	133, // 157: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	134, // 158: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	135, // 159: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	25,  // 160: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	43,  // 161: warden.v1.Object.node:type_name -> warden.v1.Node
+	45,  // 162: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	47,  // 163: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	55,  // 164: warden.v1.Object.token:type_name -> warden.v1.Token
+	73,  // 165: warden.v1.Object.service:type_name -> warden.v1.Service
+	80,  // 166: warden.v1.Object.task:type_name -> warden.v1.Task
+	85,  // 167: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	88,  // 168: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	89,  // 169: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	53,  // 170: warden.v1.Object.network:type_name -> warden.v1.Network
+	54,  // 171: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	85,  // 172: warden.v1.Object.config:type_name -> warden.v1.Secret
+	88,  // 173: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	95,  // 174: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 175: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	49,  // 176: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	177, // [177:177] is the sub-list for method output_type
+	177, // [177:177] is the sub-list for method input_type
+	177, // [177:177] is the sub-list for extension type_name
+	177, // [177:177] is the sub-list for extension extendee
+	0,   // [0:177] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -11569,7 +11744,7 @@ func file_objects_proto_init() {
 	file_log_forward_proto_init()
 	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
-	file_objects_proto_msgTypes[70].OneofWrappers = []any{
+	file_objects_proto_msgTypes[72].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -11594,7 +11769,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   88,
+			NumMessages:   90,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -80,8 +80,8 @@ func (s *scene) secretRows() map[string]any {
 		for _, r := range s.specOf(t).GetSecrets() {
 			has(r)
 		}
-		if t.GetLogin() != nil {
-			has(t.GetLogin())
+		for _, login := range t.Logins() {
+			has(login)
 		}
 	}
 	for node, exposures := range s.exposures {

@@ -77,10 +77,23 @@ func Task(t *api.Task) Object {
 	if n := t.GetNode(); n != nil {
 		view = append(view, Member{"TemplateNode", Object{{"Hostname", n.GetHostname()}, {"Platform", Object{{"Architecture", n.GetArch()}, {"OS", n.GetOs()}}}}})
 	}
-	if l := t.GetLogin(); l != nil {
-		view = append(view, Member{"Login", Object{{"SecretID", l.GetSecretId()}, {"SecretName", l.GetSecretName()}, {"Version", l.GetVersion()}}})
+	view = append(view, login(t.GetLogin())...)
+	if next := t.GetNextImage(); next != nil {
+		request := Object{{"Image", next.GetImage()}, {"AskedAt", Stamp(next.GetAskedNs())}}
+		view = append(view, Member{"NextImage", append(request, login(next.GetLogin())...)})
+	}
+	if pull := st.GetPull(); pull != nil {
+		view = append(view, Member{"Pull", Object{{"Done", pull.GetError() == ""}, {"Err", pull.GetError()}}})
 	}
 	return view
+}
+
+// login shows which registry login a node gets, if it gets one.
+func login(l *api.SecretReference) Object {
+	if l == nil {
+		return nil
+	}
+	return Object{{"Login", Object{{"SecretID", l.GetSecretId()}, {"SecretName", l.GetSecretName()}, {"Version", l.GetVersion()}}}}
 }
 
 // states shows when a task entered each of its states.

@@ -48,6 +48,7 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 		// no task has it as a file
 		for _, field := range []string{"target", "uid", "gid", "mode", "signal", "env"} {
 			delete(marks, "login."+field)
+			delete(marks, "next_image.login."+field)
 		}
 		// its prefix alone is of use to anybody
 		if name == "address block" {

@@ -176,6 +176,11 @@ func ruleTask(x *tx, old, next *api.Task) error {
 			return err
 		}
 	}
+	if x.version() >= warden.PullVersion {
+		if err := ruleNextImage(x, old, next); err != nil {
+			return err
+		}
+	}
 	if old == nil {
 		service := x.service(next.GetServiceId())
 		if service == nil || service.GetSpec().GetName() != next.GetServiceName() {
@@ -216,6 +221,9 @@ func ruleTask(x *tx, old, next *api.Task) error {
 			}
 			if x.version() >= warden.SilenceVersion {
 				c.AbsentSinceNs, c.Bypassed = old.GetAbsentSinceNs(), old.GetBypassed()
+			}
+			if x.version() >= warden.PullVersion {
+				c.NextImage = old.GetNextImage()
 			}
 			// A task that is told to stop may take the current grace period of its service.
 			if c.GetSpec() != nil && stops {
@@ -506,7 +514,7 @@ func noteStateTime(x *tx, old, next *api.Task) {
 
 func cutStatus(s *api.TaskStatus) {
 	s.Message, s.Error = warden.Cut(s.GetMessage(), statusTextMax), warden.Cut(s.GetError(), statusTextMax)
-	s.Reloading = s.CutReloading()
+	s.Reloading, s.Pull = s.CutReloading(), s.CutPull()
 }
 
 // checkTaskStates checks that the task's state and desired state are valid, and that the state

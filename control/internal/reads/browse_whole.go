@@ -66,7 +66,7 @@ func withSpec(t *api.Task, spec *api.TaskSpec) *api.Task {
 		Attempts: t.Attempts, AttemptsSinceNs: t.AttemptsSinceNs, Refreshes: t.Refreshes, Login: t.Login,
 		ExpectedVolumes: t.ExpectedVolumes, AbsentSinceNs: t.AbsentSinceNs, Bypassed: t.Bypassed,
 		States: t.States, MovingSinceNs: t.MovingSinceNs, Node: t.Node, AwaitClient: t.AwaitClient, OfRun: t.OfRun,
-		IdentityStart: t.IdentityStart, RestartsOn: t.RestartsOn,
+		IdentityStart: t.IdentityStart, RestartsOn: t.RestartsOn, NextImage: t.NextImage, PulledOn: t.PulledOn,
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	return out

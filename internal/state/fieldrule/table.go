@@ -1122,6 +1122,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored, Since: 15}
 	case "warden.v1.TaskStatus.lease_ended":
 		return Rule{words: Private | Ignored | Uninspected, Since: 15}
+	case "warden.v1.TaskStatus.pull":
+		return Rule{words: Private | Ignored, Since: 15}
 	case "warden.v1.Task.id":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.Task.meta":
@@ -1180,6 +1182,22 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored | Uninspected, Since: 15}
 	case "warden.v1.Task.restarts_on":
 		return Rule{words: Private | Ignored | Uninspected, Since: 15}
+	case "warden.v1.Task.next_image":
+		return Rule{words: Private | Checked, Since: 15}
+	case "warden.v1.Task.pulled_on":
+		return Rule{words: Private | Ignored | Uninspected, Since: 15}
+	case "warden.v1.NextImage.image":
+		return Rule{words: Private | Checked}
+	case "warden.v1.NextImage.update_index":
+		return Rule{words: Private | Obeyed | Uninspected}
+	case "warden.v1.NextImage.asked_ns":
+		return Rule{words: Private | Obeyed}
+	case "warden.v1.NextImage.login":
+		return Rule{words: Private | Obeyed}
+	case "warden.v1.PullResult.update_index":
+		return Rule{words: Private | Ignored | Uninspected}
+	case "warden.v1.PullResult.error":
+		return Rule{words: Sensitive | Ignored}
 	case "warden.v1.StateTime.state":
 		return Rule{words: Public}
 	case "warden.v1.StateTime.time_ns":

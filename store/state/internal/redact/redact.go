@@ -30,10 +30,11 @@ func Failure(st *api.TaskStatus) string {
 	return "the node reported an error"
 }
 
-// Status hides the error of a task, and the command that its image supplies.
+// Status hides the errors of a task, and the command that its image supplies.
 func Status(t *api.Task) *api.Task {
 	st := t.GetStatus()
-	if st.GetError() == "" && len(st.GetImageCommand()) == 0 {
+	pullFailed := st.GetPull().GetError() != ""
+	if st.GetError() == "" && len(st.GetImageCommand()) == 0 && !pullFailed {
 		return t
 	}
 	t = api.Shallow(t)
@@ -41,6 +42,9 @@ func Status(t *api.Task) *api.Task {
 	t.Status.ImageCommand = hideAfter(0, st.ImageCommand)
 	if st.Error != "" {
 		t.Status.Error = Failure(st) + "; " + Details
+	}
+	if pullFailed {
+		t.Status.Pull = &api.PullResult{UpdateIndex: st.Pull.UpdateIndex, Error: Details}
 	}
 	return t
 }

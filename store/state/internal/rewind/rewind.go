@@ -111,6 +111,9 @@ func PastTimes(r Record) []*int64 {
 		if status := r.GetStatus(); status != nil {
 			times = append(times, &status.TimeNs)
 		}
+		if next := r.GetNextImage(); next != nil {
+			times = append(times, &next.AskedNs)
+		}
 		for _, state := range r.GetStates() {
 			times = append(times, &state.TimeNs)
 		}
