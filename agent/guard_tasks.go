@@ -29,6 +29,7 @@ func (a *Agent) putGuarded(claimed *api.Task, self *api.NodeDescription) {
 	}
 	record.Meta, record.DesiredState = &api.Meta{Index: claimed.GetMeta().GetIndex()}, claimed.GetDesiredState()
 	record.ExpectedVolumes = claimed.GetExpectedVolumes()
+	record.NextImage = claimed.GetNextImage() // See checkNextImage.
 	record.Status = &api.TaskStatus{State: claimed.GetStatus().GetState(), Ready: claimed.GetStatus().GetReady()}
 	// The record of an old task comes only for the sake of its log, and its order may be gone.
 	// Restored managers also send tasks that have run and are gone. The function put reports those

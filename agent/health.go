@@ -87,7 +87,7 @@ func (t *task) retell() {
 	if state == api.TaskState_TASK_STARTING {
 		status.Message = "waiting for its health check to succeed"
 	} else {
-		status.Silent, status.SilentServers = t.listening.GetSilent(), t.silentServers
+		status.Silent, status.SilentServers, status.Pull = t.listening.GetSilent(), t.silentServers, t.pull.result
 	}
 	if !proto.Equal(status, t.status) {
 		t.status = status

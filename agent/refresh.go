@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"warden"
 	"warden/internal/chans"
 )
 
@@ -89,11 +88,7 @@ func (t *task) refresh(ctx context.Context) error {
 	}
 	t.stale = ""
 	if err != nil {
-		t.stale = "it has old versions of its secrets and configs: " + err.Error()
-		if hint := warden.HintOf(err); hint != "" {
-			t.stale += ": " + hint
-		}
-		t.stale = reportable(t.stale)
+		t.stale = reportable("it has old versions of its secrets and configs: " + withHint(err))
 	} else {
 		t.reload.placed = record.GetRefreshes()
 		// If a file asks for the reload command, the refresh counts when the command has succeeded.

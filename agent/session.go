@@ -407,6 +407,7 @@ func (a *Agent) put(record *api.Task) {
 		t.order(false)
 	}
 	t.wantIdentity()
+	t.wantNextImage()
 	t.poke()
 	a.spawn(t)
 }

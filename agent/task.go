@@ -97,6 +97,7 @@ type task struct {
 
 	making making
 	reload reload
+	pull   pull
 
 	silentServers []string        // the servers of network shares that do not answer
 	egressChecked *api.TaskPolicy // the latest policy that those shares were checked against
@@ -343,6 +344,7 @@ func (t *task) attend(ctx context.Context, isAdopted bool) {
 		beside.Go(func() { t.expose(waitCtx) }) // ends with waitCtx at the latest
 	}
 	defer t.followLater(waitCtx, &beside)()
+	defer t.allowPulls(waitCtx, &beside)()
 	beside.Go(func() { t.check(waitCtx) }) // ends with waitCtx, or when the task is unhealthy
 	over := make(chan struct{})            // closed after the variable end is set
 	var end struct {
@@ -479,7 +481,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	t.status = &api.TaskStatus{State: state, Message: reportable(message), Error: reportable(problem), ExitCode: int32(exit.Code), TimeNs: at.UnixNano(), Refreshes: t.refreshes,
 		Ready: t.serves() && state == api.TaskState_TASK_RUNNING, Health: api.Health(t.health.State), Exposed: t.exposed}
 	if state == api.TaskState_TASK_RUNNING {
-		t.status.Silent, t.status.SilentServers = t.listening.GetSilent(), t.silentServers
+		t.status.Silent, t.status.SilentServers, t.status.Pull = t.listening.GetSilent(), t.silentServers, t.pull.result
 	}
 	t.status.ImageCommand, t.status.Reloading = imageCommand(t.exec), t.reloading(state)
 	t.status.OutOfMemory = problem == memoryKill

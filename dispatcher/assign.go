@@ -63,6 +63,7 @@ type heldTask struct {
 	desired   api.TaskState
 	refreshes uint32
 	expected  uint32 // the number of expected volumes, which only falls
+	nextImage *api.NextImage
 }
 
 func newHolding() holding { return holding{map[string]*heldTask{}, map[version]int{}} }
@@ -163,7 +164,7 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 		}
 		needs[ver] = int(min(record.GetSizeBytes(), warden.ConfigBytesMax))
 	}
-	if ref := task.GetLogin(); pulls(task) && logsIn(node) {
+	for _, ref := range neededLogins(node, task) {
 		ver := version{ref.GetSecretId(), ref.GetVersion()}
 		secret, record := v.File(ver.secretID), v.FileVersion(ver.secretID, ver.number)
 		if _, bad := broken[ver]; secret.GetLogin() != nil && record != nil && !bad && policy.SecretMayEnter(secret.GetZones(), node.GetZone(), known).Allow {
@@ -214,19 +215,9 @@ func tooNew(node *api.Node, zone *api.Zone, task *api.Task) string {
 	return ""
 }
 
-// pulls reports whether the task's node may still need the registry login. Until the task's program
-// runs, the node may have to pull the image.
-func pulls(task *api.Task) bool {
-	return task.GetLogin() != nil && task.GetStatus().GetState() < api.TaskState_TASK_RUNNING && task.GetStatus().GetHealth() == api.Health_HEALTH_UNSPECIFIED
-}
-
-// values returns the references to all secrets, configs and the registry login that the task needs.
+// values returns the references to all secrets, configs and registry logins that the task may need.
 func values(task *api.Task) []*api.SecretReference {
-	files := task.GetSpec().Files()
-	if task.GetLogin() == nil {
-		return files
-	}
-	return append(slices.Clip(files), task.GetLogin())
+	return append(slices.Clip(task.GetSpec().Files()), task.Logins()...)
 }
 
 // change is one step from one assignment towards another. The slices are sorted by ID.
@@ -286,7 +277,7 @@ func (c *change) add(have holding, want assignment, room int) {
 	for _, id := range slices.Sorted(maps.Keys(want.tasks)) {
 		task := want.tasks[id]
 		if old := have.tasks[id]; old != nil && old.desired == task.GetDesiredState() && old.refreshes == task.GetRefreshes() &&
-			int(old.expected) == len(task.GetExpectedVolumes()) {
+			int(old.expected) == len(task.GetExpectedVolumes()) && proto.Equal(old.nextImage, task.GetNextImage()) {
 			continue
 		}
 		if task.GetDesiredState() == api.TaskState_TASK_RUNNING {
@@ -330,7 +321,8 @@ func (c change) apply(have holding, sizes map[version]int) holding {
 		next.secrets[ver] = sizes[ver]
 	}
 	for _, task := range c.addTasks {
-		next.tasks[task.GetId()] = &heldTask{task.GetSpec(), task.GetDesiredState(), task.GetRefreshes(), uint32(len(task.GetExpectedVolumes()))}
+		next.tasks[task.GetId()] = &heldTask{spec: task.GetSpec(), desired: task.GetDesiredState(), refreshes: task.GetRefreshes(),
+			expected: uint32(len(task.GetExpectedVolumes())), nextImage: task.GetNextImage()}
 	}
 	return next
 }

@@ -234,6 +234,7 @@ type placed struct {
 	refreshes       uint32 // changes when the task gets new versions of secrets or configs
 	pulls           bool   // the node may need the registry login for the image
 	expected        uint16 // the number of expected volumes
+	pullAskedNs     int64  // changes with each request for the next image
 }
 
 func placedOf(t *api.Task) placed {
@@ -242,7 +243,7 @@ func placedOf(t *api.Task) placed {
 	}
 	state := t.GetStatus().GetState()
 	return placed{t.GetNodeId(), t.GetDesiredState() != api.TaskState_TASK_RUNNING, state.Ended(),
-		state == api.TaskState_TASK_ORPHANED, t.GetRefreshes(), pulls(t), uint16(len(t.GetExpectedVolumes()))}
+		state == api.TaskState_TASK_ORPHANED, t.GetRefreshes(), pulls(t), uint16(len(t.GetExpectedVolumes())), t.GetNextImage().GetAskedNs()}
 }
 
 // of returns the sessions of the given nodes, or all sessions if all is set.

@@ -14,6 +14,27 @@ func logsIn(node *api.Node) bool {
 	return node.GetDescription().GetApplyVersion() >= warden.ContainersVersion
 }
 
+// pulls reports whether the task's node may still need the registry login. Until the task's program
+// runs, the node may have to pull the image.
+func pulls(task *api.Task) bool {
+	status := task.GetStatus()
+	mayLackImage := status.GetState() < api.TaskState_TASK_RUNNING && status.GetHealth() == api.Health_HEALTH_UNSPECIFIED
+	return task.GetLogin() != nil && mayLackImage
+}
+
+// neededLogins returns the registry logins that the node needs at present, for the image of the
+// task and for that of the task's successor.
+func neededLogins(node *api.Node, task *api.Task) (needed []*api.SecretReference) {
+	if pulls(task) && logsIn(node) {
+		needed = append(needed, task.GetLogin())
+	}
+	pullsAhead := node.GetDescription().GetApplyVersion() >= warden.PullVersion
+	if login := task.GetNextImage().GetLogin(); login != nil && pullsAhead {
+		needed = append(needed, login)
+	}
+	return needed
+}
+
 // logins is the part of *store.View that explainPull needs.
 type logins interface {
 	Node(id string) *api.Node

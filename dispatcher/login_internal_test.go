@@ -92,3 +92,30 @@ func TestLoginIsForThePull(t *testing.T) {
 		t.Error("a login is there after its removal")
 	}
 }
+
+// The node of a running task has the login for the task's next image as long as it is asked to
+// pull that image.
+func TestLoginIsForTheNextImage(t *testing.T) {
+	login, description := version{"l", 1}, &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
+	v := &fakeView{nodes: map[string]*api.Node{"n": {Id: "n", Zone: "a", Description: description}}, zones: map[string]bool{"a": true},
+		secrets:  map[string]*api.Secret{"l": {Id: "l", Login: &api.RegistryLogin{Registry: "registry.example"}}},
+		versions: map[version]*api.SecretVersion{login: {SizeBytes: 9}}}
+	with := func(next *api.NextImage) assignment {
+		v.tasks = []*api.Task{{Id: "t", NodeId: "n", DesiredState: api.TaskState_TASK_RUNNING, Spec: &api.TaskSpec{Zone: "a"},
+			Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING}, NextImage: next}}
+		want, _ := wanted(v, "n", "a", nil)
+		return want
+	}
+	request := &api.NextImage{Image: "registry.example/web", Login: &api.SecretReference{SecretId: "l", Version: 1}}
+	idle, asked := with(nil), with(request)
+	if c := diff(held(idle), asked, 1000); len(c.addSecrets) != 1 || len(c.addTasks) != 1 {
+		t.Errorf("a request sends %+v, want the login and the task", c)
+	}
+	if c := diff(held(asked), idle, 1000); len(c.dropSecrets) != 1 || len(c.addTasks) != 1 {
+		t.Errorf("the end of a request sends %+v, want the task, and that the node drops the login", c)
+	}
+	description.ApplyVersion = warden.PullVersion - 1
+	if got := with(request).secrets; len(got) > 0 {
+		t.Errorf("a node that has gone back to an older release gets %v", got)
+	}
+}

@@ -58,6 +58,10 @@ func storable(v *store.View, r *api.TaskReport) *api.TaskReport {
 		r = api.Clone(r)
 		r.Status.Reloading = nil
 	}
+	if r.GetStatus().GetPull() != nil && v.ApplyVersion() < warden.PullVersion {
+		r = api.Clone(r)
+		r.Status.Pull = nil
+	}
 	if len(r.GetStatus().GetSilent())+len(r.GetStatus().GetExposed()) == 0 || v.ApplyVersion() >= warden.RunVersion {
 		return r
 	}

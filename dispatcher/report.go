@@ -153,7 +153,7 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
 		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent()),
 		MissingVolume: warden.Cut(s.GetMissingVolume(), reportTextMax), Exposed: cutPorts(s.GetExposed()), OutOfMemory: s.GetOutOfMemory(),
-		LeaseEnded:    s.GetLeaseEnded(),
+		LeaseEnded: s.GetLeaseEnded(), Pull: s.CutPull(),
 		SilentServers: s.GetSilentServers(), ImageCommand: api.CutCommand(s.GetImageCommand()), Reloading: s.CutReloading()}}
 }
 
@@ -328,8 +328,8 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 
 // isNews reports whether the status s adds anything to the known statuses, which are ordered from
 // oldest to newest. A later state is news. For a starting or running task, so are newer secrets and
-// a change of readiness, health, error, silent servers, silent or exposed ports, or the report on
-// reloading. For an accepted task, so is a change of the missing volume.
+// a change of readiness, health, error, silent servers, silent or exposed ports, or the reports on
+// reloading and pulling. For an accepted task, so is a change of the missing volume.
 func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	var last *api.TaskStatus
 	for _, k := range known {
@@ -344,7 +344,8 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 		runs := s.GetState() == api.TaskState_TASK_RUNNING || s.GetState() == api.TaskState_TASK_STARTING
 		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || !samePorts(s.GetSilent(), last.GetSilent()) ||
 			!samePorts(s.GetExposed(), last.GetExposed()) || s.GetRefreshes() > last.GetRefreshes() ||
-			!slices.Equal(s.GetSilentServers(), last.GetSilentServers()) || !proto.Equal(s.CutReloading(), last.CutReloading()))
+			!slices.Equal(s.GetSilentServers(), last.GetSilentServers()) || !proto.Equal(s.CutReloading(), last.CutReloading()) ||
+			!proto.Equal(s.CutPull(), last.CutPull()))
 	}
 	return s.GetState() > last.GetState()
 }

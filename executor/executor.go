@@ -155,6 +155,14 @@ type Images interface {
 	PruneImages(ctx context.Context, keep []string) (removed []Image, freed int64, err error)
 }
 
+// Puller is implemented by executors that can get an image before a task needs it.
+type Puller interface {
+	// Pull returns when the node has the image that Start would use for the spec. It reads only the
+	// spec's TaskID, Image, Login and Container.Edition, and TaskID may be that of a running task.
+	// The caller remains responsible for wiping Spec.Login.
+	Pull(ctx context.Context, spec Spec) error
+}
+
 // Volumes is implemented by executors whose tasks can mount volumes. Start creates a named volume
 // if it does not exist yet.
 type Volumes interface {

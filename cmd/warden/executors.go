@@ -212,13 +212,25 @@ func (b both) Ability(kind string) (executor.Ability, bool) {
 	return a, able
 }
 
+// runner returns the executor that runs the image.
+func (b both) runner(image string) executor.Executor {
+	if b.chosen == "auto" && taskspec.IsFile(image) {
+		return b.process
+	}
+	return b.starter(warden.KindOf(image))
+}
+
 // Start starts the task on the executor that runs its image.
 func (b both) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
-	if b.chosen == "auto" && taskspec.IsFile(spec.Image) {
+	if taskspec.IsFile(spec.Image) {
 		defer b.triedFiles.Store(true)
-		return b.process.Start(ctx, spec)
 	}
-	return b.starter(warden.KindOf(spec.Image)).Start(ctx, spec)
+	return b.runner(spec.Image).Start(ctx, spec)
+}
+
+// Pull implements executor.Puller.
+func (b both) Pull(ctx context.Context, spec executor.Spec) error {
+	return b.runner(spec.Image).(executor.Puller).Pull(ctx, spec)
 }
 
 // Adopt returns the tasks of both executors, sorted by ID.

@@ -117,6 +117,20 @@ func (p *pulls) ask(ctx context.Context, ref string, login sensitive.Login) *bac
 	return f
 }
 
+// Pull implements executor.Puller.
+func (e *Executor) Pull(ctx context.Context, spec executor.Spec) error {
+	// The image may be read through a sample container. Under the ID of a running task, a sweep
+	// would take that container for the task's own.
+	spec.TaskID = warden.NewID()
+	if err := e.claim(spec.TaskID); err != nil {
+		return err
+	}
+	defer e.unclaim(spec.TaskID)
+	_, unwant, err := e.image(ctx, spec)
+	unwant()
+	return err
+}
+
 // image returns the image of a task, and pulls it if the engine does not have it. If the engine
 // lacks space, image removes the unused images that Warden has pulled, and pulls again. The image
 // is not pruned until the caller calls done, which the caller must do after an error too.

@@ -52,6 +52,19 @@ func WithoutImages(why string) Option { return func(e *Executor) { e.noImages = 
 // LayerBytesMax.
 func WithLayerBytes(n int64) Option { return func(e *Executor) { e.layerBytes = n } }
 
+// Pull implements executor.Puller.
+func (e *Executor) Pull(ctx context.Context, spec executor.Spec) error {
+	if e.images == nil {
+		return warden.Errorf(warden.CodeUnsupported, "", "the process executor cannot run image %.200q", spec.Image)
+	}
+	img, err := e.images.Get(ctx, spec)
+	if err != nil {
+		return err
+	}
+	img.Hold.Close() // closing a nil file is harmless
+	return nil
+}
+
 // imageTrial is the result of tryImages.
 type imageTrial struct {
 	mu    sync.Mutex // guards the fields below; held during the trial
