@@ -7,6 +7,7 @@
 package convergence
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -146,7 +147,7 @@ func (w *Watch) remember(s *api.Service, tasks []*api.Line, now time.Time) {
 	fmt.Fprintln(h, s.Wanted(), s.GetMeta().GetVersion())
 	for _, l := range tasks {
 		t := l.GetObject().GetTask()
-		fmt.Fprintln(h, t.GetId(), t.GetStatus().GetState(), t.GetStatus().GetMessage(), t.GetStatus().GetError())
+		fmt.Fprintln(h, t.GetId(), t.GetStatus().GetState(), t.GetStatus().GetMessage(), t.GetStatus().GetError(), t.PullFailure())
 		kept[t.GetId()] = w.tasks[t.GetId()]
 	}
 	w.tasks = kept
@@ -188,8 +189,8 @@ func (w *Watch) replaced(s *api.Service, tasks []*api.Line, now time.Time) prede
 // summary says what keeps the slots of a service from being up.
 type summary struct {
 	moving       bool // A task is on its way and needs no help.
-	waiting      int  // tasks that wait for a node or for their restart delay
-	failing      bool // A task that has not started yet replaces one that failed.
+	waiting      int  // tasks that wait for a node, for their restart delay, or for another pull
+	failing      bool // A pull has failed, or a waiting task replaces one that failed.
 	ended        bool // A task has ended and has no successor.
 	notListening bool // A task runs, but nothing listens on a published port.
 }
@@ -208,6 +209,11 @@ func (w *Watch) judgeSlots(p *Progress, s *api.Service, tasks []*api.Line, old p
 		awaitsAdmin := t.GetStatus().GetReasonClass() == scheduler.ClassWriter && s.GetSpec().GetTask().Lease() == 0
 		awaitsStop := old.stopping[slot.Number] && !awaitsAdmin
 		switch {
+		case slot.Outdated && t.PullFailure() != "":
+			sum.waiting++
+			sum.failing = true
+		case slot.Outdated && t.GetNextImage() != nil:
+			slot.Reason, sum.moving = cmp.Or(slot.Reason, "its node is pulling the new image"), true
 		case slot.Outdated:
 			sum.moving = sum.moving || !runs
 		case runs && p.job:

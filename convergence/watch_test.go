@@ -299,3 +299,24 @@ func TestRemedy(t *testing.T) {
 		t.Errorf("Remedy(two replicas of an exclusive service) = %q, want the command that scales it down", got)
 	}
 }
+
+// A watch waits for a pull, and gives its failure as the reason why the service does not converge.
+func TestLookAtAPull(t *testing.T) {
+	s := &api.Service{Spec: &api.ServiceSpec{Name: "web", Replicas: 1, Task: &api.TaskSpec{Image: "new"}}}
+	for _, c := range []struct {
+		answer  *api.PullResult
+		verdict convergence.Verdict
+		reason  string
+	}{
+		{nil, convergence.UnderWay, "its node is pulling the new image"},
+		{&api.PullResult{UpdateIndex: 1, Error: "of an earlier update"}, convergence.UnderWay, "its node is pulling the new image"},
+		{&api.PullResult{UpdateIndex: 2, Error: "denied"}, convergence.Failing, "its node cannot pull the new image: denied"},
+	} {
+		old := &api.Task{Id: "t", Slot: 1, DesiredState: api.TaskState_TASK_RUNNING, Spec: &api.TaskSpec{Image: "old"},
+			NextImage: &api.NextImage{Image: "new", UpdateIndex: 2}, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Pull: c.answer}}
+		got := after(&convergence.Watch{}, time.Minute, s, old)
+		if want := "0 of 1 tasks run the new version: " + c.reason; got.Verdict != c.verdict || got.String() != want {
+			t.Errorf("Look() with the answer %v = %q, %q, want %q, %q", c.answer, got.Verdict, got, c.verdict, want)
+		}
+	}
+}

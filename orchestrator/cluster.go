@@ -29,6 +29,8 @@ type cluster struct {
 	secretNamed func(name string) *api.Secret
 	// exists reports whether the secret has the version. If exists is nil, every version exists.
 	exists func(secretID string, version uint64) bool
+	// stolen reports whether a thief may have the version of the secret. It may be nil.
+	stolen func(secretID string, version uint64) bool
 	zone   func(name string) *api.Zone
 	// service returns the service with the ID, or nil.
 	service  func(id string) *api.Service
@@ -146,7 +148,7 @@ func newCluster(in Input) *cluster {
 		services: func() []*api.Service { return in.Services }, present: func() []*api.Task { return in.Tasks },
 		secretNamed: lookup(index(slices.DeleteFunc(slices.Clone(in.Secrets), (*api.Secret).GetConfig), (*api.Secret).GetName)),
 		addresses:   in.Addresses, strategy: in.Strategy, opens: in.Opens, exists: in.Versions, version: in.ApplyVersion,
-		settings: in.Cluster,
+		settings: in.Cluster, stolen: in.Stolen,
 	}
 }
 

@@ -73,7 +73,7 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 	}
 	r.noteAbsent(w, slots)
 	if !over {
-		r.refresh(w, x.current)
+		r.amend(w, x.current, nil)
 		if !ran {
 			r.wake(s, r.in.Now+int64(StartDeadline))
 		}

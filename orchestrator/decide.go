@@ -18,7 +18,7 @@ func (o *Orchestrator) clusterOf(v *store.View) *cluster {
 		strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName,
 		slot:   v.TasksBySlot,
 		volume: v.Volume, named: v.ServiceByName, secretNamed: v.SecretByName, present: sync.OnceValue(v.PresentTasks),
-		tombstones: sync.OnceValue(v.Tombstones), leases: o.cfg.Leases,
+		tombstones: sync.OnceValue(v.Tombstones), leases: o.cfg.Leases, stolen: stolen(v),
 		addresses: addresses(v), version: v.ApplyVersion(), settings: v.Cluster()}
 }
 

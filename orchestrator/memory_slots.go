@@ -147,8 +147,9 @@ func (r *roster) concernsAll(judge *reconciler, w *want, t *api.Task) bool {
 	case shouldRun(t) && r.covered[t.GetOnlyNode()], judge.restartNeed(w, t) != firstfiles.None:
 		return true
 	case w.service.GetUpdateStatus().GetState().Ongoing():
-		return !w.service.GetSpec().GetMode().Job() && judge.failsUpdate(w, t) ||
-			len(w.spec.GetSecrets()) > 0 && shouldRun(t) && judge.keepsAway(w, t)
+		fails := !w.service.GetSpec().GetMode().Job() && (judge.failsUpdate(w, t) || judge.pullFails(w, t))
+		isAbsent := len(w.spec.GetSecrets()) > 0 && shouldRun(t) && judge.keepsAway(w, t)
+		return fails || isAbsent
 	}
 	return !w.paused && shouldRun(t) && w.changed(t, judge.cluster.host(t.GetNodeId()))
 }
@@ -188,7 +189,7 @@ func (r *reconciler) calm(w *want, tasks []*api.Task) (t *api.Task) {
 			t = other
 		}
 	}
-	if t == nil || !shouldRun(t) {
+	if t == nil || !shouldRun(t) || t.GetNextImage() != nil {
 		return nil
 	}
 	c, mode := r.cluster, w.service.GetSpec().GetMode()

@@ -275,10 +275,14 @@ func (o *Orchestrator) note(v *store.View, c store.Changes, todo *work) {
 			todo.service(k.ID)
 		case api.Kind_KIND_NODE:
 			o.noteNode(v, k.ID, todo)
-		// An admin may have confirmed that the host of a removed node is off.
+		// An admin may have confirmed that the host of a removed node is off. After a theft, an
+		// update may have to stop waiting for a pull.
 		case api.Kind_KIND_TOMBSTONE:
 			o.noteNode(v, k.ID, todo)
 			todo.now = todo.now || len(o.waiting) > 0
+			for id := range o.rolling {
+				todo.service(id)
+			}
 		// An edit of a zone may change what its nodes may run. A new zone affects no task.
 		case api.Kind_KIND_ZONE:
 			if v.Object(k.Kind, k.ID).GetZone().GetMeta().GetVersion() != 1 {

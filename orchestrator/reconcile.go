@@ -29,6 +29,8 @@ type Input struct {
 	// Versions reports whether the secret has the version. If Versions is nil, every version
 	// exists.
 	Versions func(secretID string, version uint64) bool
+	// Stolen reports whether a thief may have the version of the secret. It may be nil.
+	Stolen func(secretID string, version uint64) bool
 	// Addresses returns how many tasks on the node can have an address. If Addresses is nil, there
 	// is no limit.
 	Addresses func(nodeID string) int
@@ -51,6 +53,7 @@ func Read(v *store.View, liveness func(nodeID string) api.Liveness, now time.Tim
 		Now: max(now.UnixNano(), v.Time()), NewID: warden.NewID, ApplyVersion: v.ApplyVersion(), Cluster: v.Cluster(),
 	}
 	in.Addresses, in.Strategy, in.Tombstones = addresses(v), v.Cluster().GetPlacementStrategy(), v.Tombstones()
+	in.Stolen = stolen(v)
 	for _, n := range v.Nodes() {
 		if v.Tombstone(n.GetId()) == nil {
 			in.Nodes = append(in.Nodes, n)
@@ -106,7 +109,8 @@ type Step []*api.Operation
 //     slot (see roll). If new tasks fail, the update is paused or rolled back (see judge). While
 //     the update is paused, running tasks stay and new tasks get the last spec that worked, unless
 //     they are trials of new secrets (see retries.go). With the order start-first, the old task of
-//     a slot stays until the new one takes connections (see pair).
+//     a slot stays until the new one takes connections (see pair). Otherwise it stays until its
+//     node has pulled the new image (see pull.go).
 //   - A task whose program reads its identity only once is replaced before that identity stops
 //     working (see restartForIdentity).
 //   - Every task gets the current version of the secrets and configs that its node replaces in
@@ -198,6 +202,15 @@ func (r *reconciler) steps() []Step { return slices.Concat(r.ends, r.marks, r.st
 
 // wake requests that the service be reconciled again at the given time, or earlier.
 func (r *reconciler) wake(s *api.Service, at int64) { r.wakeByID(s.GetId(), at) }
+
+// isDue reports whether the time has come. If not, the service is reconciled again at that time.
+func (r *reconciler) isDue(w *want, at int64) bool {
+	if at > r.in.Now {
+		r.wake(w.service, at)
+		return false
+	}
+	return true
+}
 
 // wakeByID is like wake, for a service that may have been removed.
 func (r *reconciler) wakeByID(serviceID string, at int64) {
@@ -309,7 +322,8 @@ type slot struct {
 	others  []*api.Task // further tasks with desired state running; pair sorts them out
 	absent  []*api.Task // tasks whose node is down; they are in none of the other fields
 	older   *api.Task   // a task that keeps running until current takes over
-	fails   *api.Task   // a failed task that the update created
+	fails   *api.Task   // a failed task that the update created, or a task whose pull has failed
+	pulls   bool        // the update would replace current, but waits for the new image
 	moves   string      // why current must leave its node; empty if it can stay
 	to      string      // ID of the node to which a rebalance moves the slot, or empty
 	changed bool        // current is outdated
@@ -364,8 +378,8 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	r.roll(w, used, replicas, vacated)
 	r.restartForIdentity(w, used, replicas+away)
 	for _, x := range used {
-		r.refresh(w, x.current)
-		r.refresh(w, x.older)
+		r.amend(w, x.current, r.nextImage(w, x))
+		r.amend(w, x.older, nil)
 	}
 	r.noteAbsent(w, slots)
 	free, number := slots, uint64(1) // fill the lowest free slots first
@@ -547,17 +561,19 @@ const (
 	waitForStop = "waiting for the previous task to stop"
 )
 
-// refresh gives a task the current versions of the secrets and configs that its node replaces in
-// place.
-func (r *reconciler) refresh(w *want, t *api.Task) {
-	if spec := r.refreshed(w, t); spec != t.GetSpec() {
-		t = edit(t)
-		t.Spec = spec
-		r.starts = append(r.starts, Step{put(t)})
+// amend gives a task the current versions of the secrets and configs that its node replaces in
+// place, and sets the image that its node should pull. t and next may be nil.
+func (r *reconciler) amend(w *want, t *api.Task, next *api.NextImage) {
+	spec := r.refreshed(w, t)
+	if spec == t.GetSpec() && next == t.GetNextImage() {
+		return
 	}
+	t = edit(t)
+	t.Spec, t.NextImage = spec, next
+	r.starts = append(r.starts, Step{put(t)})
 }
 
-// refreshed returns the spec that refresh gives the task. That is the task's own spec if nothing
+// refreshed returns the spec that amend gives the task. That is the task's own spec if nothing
 // changes.
 func (r *reconciler) refreshed(w *want, t *api.Task) *api.TaskSpec {
 	if len(t.GetSpec().GetSecrets())+len(t.GetSpec().GetConfigs()) == 0 || t.GetMeta() == nil || t.GetNodeId() == "" || t.GetStatus().GetState().Ended() {
@@ -596,6 +612,9 @@ func (r *reconciler) wanted(w *want, has *api.TaskSpec) *api.TaskSpec {
 func (r *reconciler) replace(w *want, x *slot, why string) *api.Task {
 	old, fresh := x.current, r.task(w, x.number)
 	fresh.OnlyNode = old.GetOnlyNode()
+	if w.hasPulled(old) {
+		fresh.PulledOn = old.GetNodeId()
+	}
 	if x.older != nil && r.cluster.moves(w, x.older, r.cluster.host(x.older.GetNodeId())) != "" {
 		fresh.MovingSinceNs = movingSince(old)
 	}
@@ -675,7 +694,7 @@ func (r *reconciler) end(w *want, t *api.Task, why string) *api.Operation {
 	}
 	isOrphan := r.orphans(t)
 	t = edit(t)
-	t.DesiredState = api.TaskState_TASK_SHUTDOWN
+	t.DesiredState, t.NextImage = api.TaskState_TASK_SHUTDOWN, nil
 	if t.GetStatus().GetState().Ended() {
 		return put(t)
 	}
@@ -715,11 +734,12 @@ func edit(t *api.Task) *api.Task {
 		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(), Node: t.GetNode(),
 		ExpectedVolumes: t.GetExpectedVolumes(), IdentityStart: t.GetIdentityStart(), RestartsOn: t.GetRestartsOn(),
 		AwaitClient: t.GetAwaitClient(), OfRun: t.GetOfRun(), AbsentSinceNs: t.GetAbsentSinceNs(), Bypassed: t.GetBypassed(),
+		NextImage: t.GetNextImage(), PulledOn: t.GetPulledOn(),
 		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(),
 			TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(),
 			Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(), MissingVolume: s.GetMissingVolume(),
 			OutOfMemory: s.GetOutOfMemory(), SilentServers: s.GetSilentServers(), ImageCommand: s.GetImageCommand(),
-			Reloading: s.GetReloading(), LeaseEnded: s.GetLeaseEnded()},
+			Reloading: s.GetReloading(), LeaseEnded: s.GetLeaseEnded(), Pull: s.GetPull()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

@@ -111,18 +111,6 @@ func (r *reconciler) isReachable(t *api.Task) bool {
 	return n != nil && n.Ready
 }
 
-// welcomes reports whether a restarted task should return to the node.
-func (c *cluster) welcomes(nodeID string) bool {
-	n := c.host(nodeID)
-	return n != nil && n.Active && !n.Moving && n.ShortDisk == ""
-}
-
-// goesHome reports whether a waiting task restarts another task, and should get that task's node.
-// A task that follows a failed successor has no such preference.
-func (c *cluster) goesHome(t *api.Task) bool {
-	return t.GetRestartsOn() != "" && t.GetRestarts() == 0 && c.welcomes(t.GetRestartsOn())
-}
-
 // failsRestart reports whether an ended task is the successor in a restart, and has not run long
 // enough to prove itself.
 func (w *want) failsRestart(t *api.Task) bool {

@@ -115,12 +115,7 @@ func (r *reconciler) passes(w *want, t *api.Task) bool {
 	if !t.Serves() {
 		return worked(w.trial, t) || api.Finished(w.trial, t)
 	}
-	at := max(w.monitoredUntil(t), steadyAt(w.trial, t))
-	if at > r.in.Now {
-		r.wake(w.service, at)
-		return false
-	}
-	return true
+	return r.isDue(w, max(w.monitoredUntil(t), steadyAt(w.trial, t)))
 }
 
 // keepTrial is like keep, for a slot whose task is a trial and can stay on its node.

@@ -78,8 +78,11 @@ func (w *want) tolerates(failed int) bool {
 	return withinRatio || w.policy.GetFailureAction() == api.FailureAction_FAILURE_ACTION_CONTINUE
 }
 
-// failure returns a failed task of the slot that the update created, or nil.
+// failure returns a task of the slot that the update counts as failed, or nil.
 func (r *reconciler) failure(w *want, x *slot) *api.Task {
+	if r.pullFails(w, x.current) {
+		return x.current
+	}
 	for _, tasks := range [][]*api.Task{{x.current}, x.others, x.past} {
 		if i := slices.IndexFunc(tasks, func(t *api.Task) bool { return r.failsUpdate(w, t) }); i >= 0 {
 			return tasks[i]
@@ -118,11 +121,7 @@ func (r *reconciler) late(w *want, t *api.Task) bool {
 		return false
 	}
 	at := max(t.GetMeta().GetCreatedNs(), t.GetStartAfterNs(), assignedAt(t)) + int64(warden.UpdateDeadline)
-	if at > r.in.Now {
-		r.wake(w.service, at)
-		return false
-	}
-	return true
+	return r.isDue(w, at)
 }
 
 // assignedAt returns when the task got its node. It returns 0 if the task has no node or its record
@@ -237,12 +236,7 @@ func (r *reconciler) takesOver(w *want, t *api.Task) bool {
 	if status := w.service.GetUpdateStatus(); status == nil || status.GetSteady() {
 		return true
 	}
-	at := w.monitoredUntil(t)
-	if at > r.in.Now {
-		r.wake(w.service, at)
-		return false
-	}
-	return true
+	return r.isDue(w, w.monitoredUntil(t))
 }
 
 // monitoredUntil returns the time at which a running task completes the update's monitor period.
@@ -262,6 +256,9 @@ func compareBool(a, b bool) int {
 
 // whyFailed says how the task failed, and why.
 func (r *reconciler) whyFailed(t *api.Task) string {
+	if t.GetNextImage() != nil {
+		return whyPullFailed(t)
+	}
 	s, how := t.GetStatus(), "failed before it ran"
 	switch age := time.Duration(r.in.Now - t.GetMeta().GetCreatedNs()).Truncate(time.Second); {
 	case s.GetState() == api.TaskState_TASK_RUNNING:
@@ -317,7 +314,7 @@ func (c *cluster) fallback(s *api.Service) *api.TaskSpec {
 
 // roll replaces the running tasks that are outdated, starting with the lowest slots. Unless the
 // order is start-first, each old task is told to stop first, and Schedule places its successor once
-// it has stopped.
+// it has stopped. The tasks of one batch stop only when all their nodes have the new image.
 //
 // roll replaces tasks only while fewer slots are down than the update's parallelism allows, so that
 // a broken version cannot take down more slots. Vacancies do not count (see findVacancies). A new
@@ -339,12 +336,14 @@ func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 	down, last, next := replicas-len(used), int64(0), int64(0)
 	var older, idle []*slot
 	var p progress
-	beside := false
+	beside, stalled := false, false
 	for _, x := range used {
 		if x.older != nil {
 			r.rolling[w.service.GetId()] = true
 		}
 		beside = beside || x.older != nil && x.fails == nil
+		// The old task stays after a failed pull.
+		stalled = stalled || x.fails.GetNextImage() != nil
 		if x.fails != nil && !x.up || w.vacant[x.current.GetId()] {
 			continue
 		}
@@ -369,7 +368,7 @@ func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 		}
 	}
 	older = append(idle, older...)
-	p.older, p.open = beside || len(older) > 0, p.open || replicas > len(used)
+	p.older, p.open = beside || stalled || len(older) > 0, p.open || replicas > len(used)
 	steady := r.progress(w, &p)
 	if len(older) == 0 {
 		return
@@ -410,25 +409,41 @@ func (r *reconciler) roll(w *want, used []*slot, replicas, vacated int) {
 		r.rolling[w.service.GetId()] = true
 		return
 	}
-	begin := r.beside(w, used, min(room, len(older)))
-	for _, x := range older[:min(room, len(older))] {
-		if begin > 0 && x.current.Serves() {
-			begin--
-			r.startBeside(w, x, updated)
-			x.settle(r.in.Now)
-		} else {
-			why := updated
-			if x.to != "" {
-				why = "another node should have it"
-			}
-			r.replace(w, x, why)
-			x.settle(r.in.Now)
-		}
-	}
+	r.replaceBatch(w, used, older[:min(room, len(older))])
 	r.rolling[w.service.GetId()] = r.rolling[w.service.GetId()] || room < len(older) || w.startsFirst()
 	if room >= len(older) && w.service.GetUpdateStatus().GetState().Ongoing() {
 		// Check again after the monitor period, as progress does.
 		r.wake(w.service, r.in.Now+int64(w.policy.Monitor()))
+	}
+}
+
+// replaceBatch gives each slot of the batch a new task. While a node still has to pull the new
+// image, it replaces only the tasks that cannot wait.
+func (r *reconciler) replaceBatch(w *want, used, batch []*slot) {
+	startsBeside := make([]bool, len(batch))
+	room, waits := r.beside(w, used, len(batch)), false
+	for i, x := range batch {
+		if room > 0 && x.current.Serves() {
+			room--
+			startsBeside[i] = true
+			continue
+		}
+		x.pulls = r.needsPull(w, x.current)
+		waits = waits || (x.pulls && !w.hasPulled(x.current))
+	}
+	for i, x := range batch {
+		switch {
+		case waits && r.mayWait(w, x.current):
+			continue
+		case startsBeside[i]:
+			r.startBeside(w, x, updated)
+		case x.to != "":
+			r.replace(w, x, "another node should have it")
+		default:
+			r.replace(w, x, updated)
+		}
+		x.pulls = false
+		x.settle(r.in.Now)
 	}
 }
 

@@ -71,11 +71,11 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 	}
 	volumes := c.findVolumes(tasks)
 	writers := c.findWriters(tasks, volumes)
-	// Tasks that have waited for a hold come first. Restarts come next, so that they keep the place
-	// that they have freed. Then come the tasks that have waited longest. Among tasks of equal age,
-	// those of one service stay together.
+	// Tasks that have waited for a hold come first. Tasks with a home come next, so that they keep
+	// the place that they have freed. Then come the tasks that have waited longest. Among tasks of
+	// equal age, those of one service stay together.
 	slices.SortFunc(waits, func(a, b *api.Task) int {
-		return cmp.Or(volumes.turn(a)-volumes.turn(b), compareBool(c.goesHome(b), c.goesHome(a)),
+		return cmp.Or(volumes.turn(a)-volumes.turn(b), compareBool(c.home(b) != "", c.home(a) != ""),
 			cmp.Compare(made(a), made(b)),
 			cmp.Compare(a.GetServiceId(), b.GetServiceId()),
 			cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
@@ -111,9 +111,9 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 		if t.GetOnlyNode() != "" {
 			g = g.bound(t.GetOnlyNode())
 		}
-		if c.goesHome(t) {
+		if home := c.home(t); home != "" {
 			alone := *g
-			alone.TaskIDs, alone.Home = nil, t.GetRestartsOn()
+			alone.TaskIDs, alone.Home = nil, home
 			g = &alone
 		}
 		// The suitable nodes depend on the task's volumes, so each such task gets a group of its
@@ -159,6 +159,23 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 		changed = c.appendWaits(changed, t, u.Reason)
 	}
 	return changed, next
+}
+
+// home returns the ID of the node that a waiting task prefers, or "". That is the node of the task
+// that it restarts, or the node that has pulled its image. A task that follows a failed successor
+// has no such preference.
+func (c *cluster) home(t *api.Task) string {
+	id := cmp.Or(t.GetRestartsOn(), t.GetPulledOn())
+	if t.GetRestarts() > 0 || !c.welcomes(id) {
+		return ""
+	}
+	return id
+}
+
+// welcomes reports whether the successor of a task should return to the task's node.
+func (c *cluster) welcomes(nodeID string) bool {
+	n := c.host(nodeID)
+	return n != nil && n.Active && !n.Moving && n.ShortDisk == ""
 }
 
 // rewordsMax limits the waiting tasks that get a new text for the same class of reason in one pass.

@@ -68,26 +68,42 @@ func newPrivate(t *testing.T) *private {
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600)
 	t.Setenv("SSL_CERT_FILE", ca)
-	program, rerr := os.ReadFile(filepath.Join(testcluster.Bin(t), "wardenctl"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &private{t, strings.TrimPrefix(s.URL, "https://"), layerWith(t, filepath.Join(testcluster.Bin(t), "wardenctl")), stall}
+}
+
+// layerWith returns a layer that has the program in its top folder.
+func layerWith(t *testing.T, path string) v1.Layer {
+	t.Helper()
+	program, err := os.ReadFile(path)
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
-	err = errors.Join(err, rerr, w.WriteHeader(&tar.Header{Name: "tmp/", Typeflag: tar.TypeDir, Mode: 0o1777}), w.WriteHeader(&tar.Header{Name: "wardenctl", Mode: 0o755, Size: int64(len(program))}))
+	err = errors.Join(err, w.WriteHeader(&tar.Header{Name: "tmp/", Typeflag: tar.TypeDir, Mode: 0o1777}),
+		w.WriteHeader(&tar.Header{Name: filepath.Base(path), Mode: 0o755, Size: int64(len(program))}))
 	_, werr := w.Write(program)
 	err = errors.Join(err, werr, w.Close())
 	layer, lerr := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b.Bytes())), nil })
 	if err := errors.Join(err, lerr); err != nil {
 		t.Fatal(err)
 	}
-	return &private{t, strings.TrimPrefix(s.URL, "https://"), layer, stall}
+	return layer
 }
 
 // push has a tag name an image that prints the help of a command, and returns the tag's whole name.
 func (p *private) push(tag, command string) string {
 	p.t.Helper()
+	return p.pushLayer(tag, p.layer, "/wardenctl", "help", command)
+}
+
+// pushLayer is like push, for an image with one layer and the entrypoint.
+func (p *private) pushLayer(tag string, layer v1.Layer, entrypoint ...string) string {
+	p.t.Helper()
 	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"},
-		Config: v1.Config{Entrypoint: []string{"/wardenctl", "help", command}}})
+		Config: v1.Config{Entrypoint: entrypoint}})
 	if err == nil {
-		img, err = mutate.AppendLayers(img, p.layer)
+		img, err = mutate.AppendLayers(img, layer)
 	}
 	ref, rerr := name.ParseReference(p.host + "/warden-e2e/app:" + tag)
 	if err := errors.Join(err, rerr); err != nil {

@@ -145,6 +145,7 @@ func find(r report.Status, v *store.View, in inputs) {
 	r.Join(fenced.Findings(v, r.Nodes, now))
 	r.Join(failureLoops(v, now), blockedServices(v, in.gapsOf))
 	reportTasks(r, v, now)
+	r.Join(failingPulls(v))
 	r.Join(pausedUpdates(v), networks.UnansweredPorts(v), silentServers(v, visible, r.Nodes), farFromWorkers(v))
 	r.Add(finding.SharedRoot, sharedRoots(v))
 	r.Join(cluster.TunnelNotes(c, visible), in.charters, finding.PortWithheld.Each(networks.WithheldPorts(v, v.Services())),

@@ -40,6 +40,11 @@ var (
 		Means:    "An update or a rollback is paused. The finding says how to go back or to continue.",
 		Remedies: []Remedy{SeeTasks, ReadLogs},
 		Manual:   "run/services.md#a-paused-update"})
+	PullFailing = declare(Warning, "pull-failing", Kind{
+		Text:     "the update of $Services cannot finish, because a node cannot pull the new image: $Why",
+		Means:    "An update tolerates a failed pull. The old task keeps running, and its node tries again every minute.",
+		Remedies: []Remedy{inLine(SeeTasks)},
+		Manual:   "run/images.md#when-a-pull-fails"})
 	RollbackPinned = declare(Warning, "rollback-pinned", Kind{
 		Text:     "service $Service keeps $Version, because an automatic rollback has pinned it. To follow the current version again, $How",
 		Means:    "An automatic rollback has pinned a service to an old version of a secret or config, so rotations pass the service over.",
