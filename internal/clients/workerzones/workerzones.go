@@ -14,7 +14,7 @@ import (
 	"warden/internal/placing/rootless"
 )
 
-// Zones says where tasks can run instead of the default zone.
+// Zones says where tasks can run instead of a zone, which is usually the default one.
 type Zones struct {
 	names []string // sorted, at least one
 	nodes string   // what the advice calls the nodes of these zones
@@ -23,12 +23,15 @@ type Zones struct {
 // Of returns the zones of the workers if the default zone cannot run tasks. In a cluster without
 // workers, it returns the zones of the managers that run tasks. It returns nil if there are
 // neither, and as soon as it meets a worker or an active manager in the default zone.
-func Of(nodes iter.Seq[*api.Node]) *Zones {
+func Of(nodes iter.Seq[*api.Node]) *Zones { return besides(warden.DefaultZone, nodes) }
+
+// besides is like Of, for any zone.
+func besides(zone string, nodes iter.Seq[*api.Node]) *Zones {
 	workers, servers := map[string]bool{}, map[string]bool{}
 	for n := range nodes {
 		worker, active := n.EffectiveRole() == api.Role_ROLE_WORKER, n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE
 		switch {
-		case n.GetZone() == warden.DefaultZone && (worker || active):
+		case n.GetZone() == zone && (worker || active):
 			return nil
 		case worker:
 			workers[n.GetZone()] = true
@@ -46,9 +49,12 @@ func Of(nodes iter.Seq[*api.Node]) *Zones {
 }
 
 // OfLines is like Of, for a list of nodes. It returns nil if the list fails.
-func OfLines(lines iter.Seq2[*api.Line, error]) *Zones {
+func OfLines(lines iter.Seq2[*api.Line, error]) *Zones { return Besides(warden.DefaultZone, lines) }
+
+// Besides is like OfLines, for any zone.
+func Besides(zone string, lines iter.Seq2[*api.Line, error]) *Zones {
 	failed := false
-	zones := Of(func(yield func(*api.Node) bool) {
+	zones := besides(zone, func(yield func(*api.Node) bool) {
 		for line, err := range lines {
 			if failed = err != nil; failed || !yield(line.GetObject().GetNode()) {
 				return

@@ -19,6 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard/signer"
+	"warden/internal/clients/workerzones"
 	"warden/internal/namelist"
 	"warden/policy"
 )
@@ -77,6 +78,9 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 				if err := writeToken(c.Stdout, &request, reply, guardFlags, time.Now()); err != nil {
 					return err
 				}
+				if role == api.Role_ROLE_WORKER {
+					noteEmptyZone(ctx, c, d, cmp.Or(request.Zone, warden.DefaultZone))
+				}
 				return noteDataPath(ctx, c, d)
 			})(cmd, args)
 		},
@@ -123,6 +127,16 @@ func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateT
 	}
 	_, err := fmt.Fprintln(w, ui.Clean(limits)+".")
 	return ui.WriteFailed(err)
+}
+
+// noteEmptyZone says if a new worker would be alone in its zone while the workers are elsewhere.
+// The usual cause is a forgotten --zone, and the worker would then get none of their tasks.
+func noteEmptyZone(ctx context.Context, c *cli.Run, d *cli.Daemon, zone string) {
+	nodes := d.EachLine(cli.Incidentally(ctx), &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true})
+	if others := workerzones.Besides(zone, nodes); others != nil {
+		c.Note("the token is for zone %s, which has no nodes for tasks; %s. To add a worker there, create a token with `--zone %s`",
+			zone, others, others.Choice())
+	}
 }
 
 // noteDataPath names the UDP ports that a new node must open, unless they are the default ones.
