@@ -261,6 +261,8 @@ const (
 	RoundProblemsVersion = 15
 	// ChangersVersion records who last changed a service.
 	ChangersVersion = 15
+	// DeployMarksVersion records which deploy of a stack has last changed a service.
+	DeployMarksVersion = 15
 	// RetriesVersion lets a paused rotation try its new values again and end by itself, and records
 	// the pins of automatic rollbacks.
 	RetriesVersion = 15

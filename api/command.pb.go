@@ -248,6 +248,7 @@ type Operation struct {
 	//	*Operation_AnswerExposure
 	//	*Operation_ClearNode
 	//	*Operation_RetryTasks
+	//	*Operation_MarkDeploy
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -560,6 +561,15 @@ func (x *Operation) GetRetryTasks() *RetryTasks {
 	return nil
 }
 
+func (x *Operation) GetMarkDeploy() *MarkDeploy {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_MarkDeploy); ok {
+			return x.MarkDeploy
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -693,6 +703,10 @@ type Operation_RetryTasks struct {
 	RetryTasks *RetryTasks `protobuf:"bytes,170,opt,name=retry_tasks,json=retryTasks,proto3,oneof"`
 }
 
+type Operation_MarkDeploy struct {
+	MarkDeploy *MarkDeploy `protobuf:"bytes,165,opt,name=mark_deploy,json=markDeploy,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -752,6 +766,8 @@ func (*Operation_AnswerExposure) isOperation_Of() {}
 func (*Operation_ClearNode) isOperation_Of() {}
 
 func (*Operation_RetryTasks) isOperation_Of() {}
+
+func (*Operation_MarkDeploy) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -1979,6 +1995,59 @@ func (x *RetryTasks) GetServiceId() string {
 	return ""
 }
 
+// MarkDeploy sets Service.deploy. It changes neither the service's version nor its tasks.
+type MarkDeploy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Mark          *DeployMark            `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MarkDeploy) Reset() {
+	*x = MarkDeploy{}
+	mi := &file_command_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MarkDeploy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MarkDeploy) ProtoMessage() {}
+
+func (x *MarkDeploy) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MarkDeploy.ProtoReflect.Descriptor instead.
+func (*MarkDeploy) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *MarkDeploy) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *MarkDeploy) GetMark() *DeployMark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
 // CountNodes stores the number of nodes that are eligible for a global service. The store skips the
 // operation if the service is gone.
 type CountNodes struct {
@@ -1991,7 +2060,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2072,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[23]
+	mi := &file_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2085,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{23}
+	return file_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -2045,7 +2114,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[24]
+	mi := &file_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2126,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[24]
+	mi := &file_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,7 +2139,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{24}
+	return file_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -2091,7 +2160,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[25]
+	mi := &file_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2172,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[25]
+	mi := &file_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2185,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{25}
+	return file_command_proto_rawDescGZIP(), []int{26}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -2137,7 +2206,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[26]
+	mi := &file_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2218,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[26]
+	mi := &file_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2231,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{26}
+	return file_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2227,7 +2296,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[27]
+	mi := &file_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2308,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[27]
+	mi := &file_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2321,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{27}
+	return file_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -2342,7 +2411,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[28]
+	mi := &file_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2354,7 +2423,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[28]
+	mi := &file_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2367,7 +2436,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{28}
+	return file_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -2402,7 +2471,7 @@ type ClearNode struct {
 
 func (x *ClearNode) Reset() {
 	*x = ClearNode{}
-	mi := &file_command_proto_msgTypes[29]
+	mi := &file_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2483,7 @@ func (x *ClearNode) String() string {
 func (*ClearNode) ProtoMessage() {}
 
 func (x *ClearNode) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[29]
+	mi := &file_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2496,7 @@ func (x *ClearNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearNode.ProtoReflect.Descriptor instead.
 func (*ClearNode) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{29}
+	return file_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClearNode) GetNodeId() string {
@@ -2474,7 +2543,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xe7\r\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xa2\x0e\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -2515,7 +2584,9 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"clear_node\x18\x9a\x01 \x01(\v2\x14.warden.v1.ClearNodeH\x00R\tclearNode\x129\n" +
 	"\vretry_tasks\x18\xaa\x01 \x01(\v2\x15.warden.v1.RetryTasksH\x00R\n" +
-	"retryTasksB\x04\n" +
+	"retryTasks\x129\n" +
+	"\vmark_deploy\x18\xa5\x01 \x01(\v2\x15.warden.v1.MarkDeployH\x00R\n" +
+	"markDeployB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2605,7 +2676,12 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"RetryTasks\x12\x1d\n" +
 	"\n" +
-	"service_id\x18\x01 \x01(\tR\tserviceId\"A\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\"V\n" +
+	"\n" +
+	"MarkDeploy\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12)\n" +
+	"\x04mark\x18\x02 \x01(\v2\x15.warden.v1.DeployMarkR\x04mark\"A\n" +
 	"\n" +
 	"CountNodes\x12\x1d\n" +
 	"\n" +
@@ -2657,7 +2733,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
@@ -2682,29 +2758,31 @@ var file_command_proto_goTypes = []any{
 	(*RepeatTheft)(nil),      // 20: warden.v1.RepeatTheft
 	(*NoteRepost)(nil),       // 21: warden.v1.NoteRepost
 	(*RetryTasks)(nil),       // 22: warden.v1.RetryTasks
-	(*CountNodes)(nil),       // 23: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),     // 24: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),        // 25: warden.v1.ResetTime
-	(*Result)(nil),           // 26: warden.v1.Result
-	(*SnapshotHeader)(nil),   // 27: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),     // 28: warden.v1.StoredResult
-	(*ClearNode)(nil),        // 29: warden.v1.ClearNode
-	(*AcceptIDToken)(nil),    // 30: warden.v1.AcceptIDToken
-	(*RequestRound)(nil),     // 31: warden.v1.RequestRound
-	(*BeginRound)(nil),       // 32: warden.v1.BeginRound
-	(*EndRound)(nil),         // 33: warden.v1.EndRound
-	(*HoldVolume)(nil),       // 34: warden.v1.HoldVolume
-	(*AnswerExposure)(nil),   // 35: warden.v1.AnswerExposure
-	(*AuditObject)(nil),      // 36: warden.v1.AuditObject
-	(*Object)(nil),           // 37: warden.v1.Object
-	(Kind)(0),                // 38: warden.v1.Kind
-	(*TaskStatus)(nil),       // 39: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 40: warden.v1.NodeDescription
-	(UpdateState)(0),         // 41: warden.v1.UpdateState
-	(*Retries)(nil),          // 42: warden.v1.Retries
-	(*Fingerprint)(nil),      // 43: warden.v1.Fingerprint
-	(*AuditTree)(nil),        // 44: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 45: warden.v1.AuditAge
+	(*MarkDeploy)(nil),       // 23: warden.v1.MarkDeploy
+	(*CountNodes)(nil),       // 24: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 25: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 26: warden.v1.ResetTime
+	(*Result)(nil),           // 27: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 28: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 29: warden.v1.StoredResult
+	(*ClearNode)(nil),        // 30: warden.v1.ClearNode
+	(*AcceptIDToken)(nil),    // 31: warden.v1.AcceptIDToken
+	(*RequestRound)(nil),     // 32: warden.v1.RequestRound
+	(*BeginRound)(nil),       // 33: warden.v1.BeginRound
+	(*EndRound)(nil),         // 34: warden.v1.EndRound
+	(*HoldVolume)(nil),       // 35: warden.v1.HoldVolume
+	(*AnswerExposure)(nil),   // 36: warden.v1.AnswerExposure
+	(*AuditObject)(nil),      // 37: warden.v1.AuditObject
+	(*Object)(nil),           // 38: warden.v1.Object
+	(Kind)(0),                // 39: warden.v1.Kind
+	(*TaskStatus)(nil),       // 40: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 41: warden.v1.NodeDescription
+	(UpdateState)(0),         // 42: warden.v1.UpdateState
+	(*Retries)(nil),          // 43: warden.v1.Retries
+	(*Fingerprint)(nil),      // 44: warden.v1.Fingerprint
+	(*DeployMark)(nil),       // 45: warden.v1.DeployMark
+	(*AuditTree)(nil),        // 46: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 47: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2716,47 +2794,49 @@ var file_command_proto_depIdxs = []int32{
 	13, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
 	14, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
 	15, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	23, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	24, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
 	17, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	24, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	25, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	25, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	26, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
 	6,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
 	7,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
 	3,  // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
-	30, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
+	31, // 19: warden.v1.Operation.accept_id_token:type_name -> warden.v1.AcceptIDToken
 	16, // 20: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
-	31, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
-	32, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
-	33, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
-	34, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
+	32, // 21: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
+	33, // 22: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
+	34, // 23: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
+	35, // 24: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
 	21, // 25: warden.v1.Operation.note_repost:type_name -> warden.v1.NoteRepost
 	18, // 26: warden.v1.Operation.end_theft:type_name -> warden.v1.EndTheft
 	19, // 27: warden.v1.Operation.set_fingerprint:type_name -> warden.v1.SetFingerprint
 	20, // 28: warden.v1.Operation.repeat_theft:type_name -> warden.v1.RepeatTheft
-	35, // 29: warden.v1.Operation.answer_exposure:type_name -> warden.v1.AnswerExposure
-	29, // 30: warden.v1.Operation.clear_node:type_name -> warden.v1.ClearNode
+	36, // 29: warden.v1.Operation.answer_exposure:type_name -> warden.v1.AnswerExposure
+	30, // 30: warden.v1.Operation.clear_node:type_name -> warden.v1.ClearNode
 	22, // 31: warden.v1.Operation.retry_tasks:type_name -> warden.v1.RetryTasks
-	36, // 32: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 33: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	37, // 34: warden.v1.Put.object:type_name -> warden.v1.Object
-	38, // 35: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	39, // 36: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	40, // 37: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	41, // 38: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	42, // 39: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
-	38, // 40: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
-	43, // 41: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
-	44, // 42: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	45, // 43: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	26, // 44: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	23, // 32: warden.v1.Operation.mark_deploy:type_name -> warden.v1.MarkDeploy
+	37, // 33: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 34: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	38, // 35: warden.v1.Put.object:type_name -> warden.v1.Object
+	39, // 36: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	40, // 37: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	41, // 38: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	42, // 39: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	43, // 40: warden.v1.AdvanceUpdate.retries:type_name -> warden.v1.Retries
+	39, // 41: warden.v1.EndTheft.kind:type_name -> warden.v1.Kind
+	44, // 42: warden.v1.SetFingerprint.fingerprint:type_name -> warden.v1.Fingerprint
+	45, // 43: warden.v1.MarkDeploy.mark:type_name -> warden.v1.DeployMark
+	46, // 44: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	47, // 45: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	27, // 46: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2801,6 +2881,7 @@ func file_command_proto_init() {
 		(*Operation_AnswerExposure)(nil),
 		(*Operation_ClearNode)(nil),
 		(*Operation_RetryTasks)(nil),
+		(*Operation_MarkDeploy)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2808,7 +2889,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1719,8 +1719,9 @@ func (x *ChangeReply) GetNotes() []string {
 type ReferenceRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	// Like UpdateNodeRequest.version. Only RemoveZone, RemoveOperator and RemoveIssuer read it, from
-	// apply version 14 on. An issuer has the version of the cluster's record.
+	// Like UpdateNodeRequest.version. RemoveZone, RemoveOperator and RemoveIssuer read it from apply
+	// version 14 on, and RollBackService from version 15 on. Other calls ignore it. An issuer has the
+	// version of the cluster's record.
 	Version       uint64 `protobuf:"varint,20,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3782,7 +3783,9 @@ type CreateServiceRequest struct {
 	Spec  *ServiceSpec           `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
 	// True if the service may have run before, in a cluster that was lost. If its zone has no nodes,
 	// or a node claims one of its volumes, the service gets Service.volumes_held.
-	Recreated     bool `protobuf:"varint,2,opt,name=recreated,proto3" json:"recreated,omitempty"`
+	Recreated bool `protobuf:"varint,2,opt,name=recreated,proto3" json:"recreated,omitempty"`
+	// Present if the call is part of a stack's deploy. Ignored before apply version 15.
+	Deploy        *DeployMark `protobuf:"bytes,145,opt,name=deploy,proto3" json:"deploy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3831,6 +3834,13 @@ func (x *CreateServiceRequest) GetRecreated() bool {
 	return false
 }
 
+func (x *CreateServiceRequest) GetDeploy() *DeployMark {
+	if x != nil {
+		return x.Deploy
+	}
+	return nil
+}
+
 type UpdateServiceRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
@@ -3845,7 +3855,11 @@ type UpdateServiceRequest struct {
 	Answer *AnswerExposure `protobuf:"bytes,141,opt,name=answer,proto3" json:"answer,omitempty"`
 	// If true, the call only ends the restart delays of the service's failing tasks, and takes no spec
 	// and no version. Requires apply version 15.
-	RetryTasks    bool `protobuf:"varint,170,opt,name=retry_tasks,json=retryTasks,proto3" json:"retry_tasks,omitempty"`
+	RetryTasks bool `protobuf:"varint,170,opt,name=retry_tasks,json=retryTasks,proto3" json:"retry_tasks,omitempty"`
+	// Present if the call is part of a stack's deploy. The service gets the mark if a setting
+	// changes. A request without a spec only sets the mark, and requires apply version 15. In other
+	// requests, the field is ignored before that version.
+	Deploy        *DeployMark `protobuf:"bytes,145,opt,name=deploy,proto3" json:"deploy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3920,6 +3934,13 @@ func (x *UpdateServiceRequest) GetRetryTasks() bool {
 		return x.RetryTasks
 	}
 	return false
+}
+
+func (x *UpdateServiceRequest) GetDeploy() *DeployMark {
+	if x != nil {
+		return x.Deploy
+	}
+	return nil
 }
 
 type ScaleServiceRequest struct {
@@ -8650,10 +8671,11 @@ const file_control_proto_rawDesc = "" +
 	"\vNodeFinding\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x123\n" +
-	"\afinding\x18\x03 \x01(\v2\x19.warden.v1.NetworkFindingR\afinding\"`\n" +
+	"\afinding\x18\x03 \x01(\v2\x19.warden.v1.NetworkFindingR\afinding\"\x90\x01\n" +
 	"\x14CreateServiceRequest\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12\x1c\n" +
-	"\trecreated\x18\x02 \x01(\bR\trecreated\"\xf2\x01\n" +
+	"\trecreated\x18\x02 \x01(\bR\trecreated\x12.\n" +
+	"\x06deploy\x18\x91\x01 \x01(\v2\x15.warden.v1.DeployMarkR\x06deploy\"\xa2\x02\n" +
 	"\x14UpdateServiceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12*\n" +
@@ -8662,7 +8684,8 @@ const file_control_proto_rawDesc = "" +
 	"noteRepost\x122\n" +
 	"\x06answer\x18\x8d\x01 \x01(\v2\x19.warden.v1.AnswerExposureR\x06answer\x12 \n" +
 	"\vretry_tasks\x18\xaa\x01 \x01(\bR\n" +
-	"retryTasks\"O\n" +
+	"retryTasks\x12.\n" +
+	"\x06deploy\x18\x91\x01 \x01(\v2\x15.warden.v1.DeployMarkR\x06deploy\"O\n" +
 	"\x13ScaleServiceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\x04R\breplicas\"G\n" +
@@ -9319,56 +9342,57 @@ var file_control_proto_goTypes = []any{
 	(*Zone)(nil),                      // 118: warden.v1.Zone
 	(*NetworkFinding)(nil),            // 119: warden.v1.NetworkFinding
 	(*ServiceSpec)(nil),               // 120: warden.v1.ServiceSpec
-	(*AnswerExposure)(nil),            // 121: warden.v1.AnswerExposure
-	(*AddIssuerRequest)(nil),          // 122: warden.v1.AddIssuerRequest
-	(*CreateOperatorRequest)(nil),     // 123: warden.v1.CreateOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 124: warden.v1.UpdateOperatorRequest
-	(*SecretRecipe)(nil),              // 125: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 126: warden.v1.RoundOptions
-	(*Service)(nil),                   // 127: warden.v1.Service
-	(*Task)(nil),                      // 128: warden.v1.Task
-	(*ResumeRequest)(nil),             // 129: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 130: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 131: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 132: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 133: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 134: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 135: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 136: warden.v1.InviteOperatorRequest
-	(*WhoAmIRequest)(nil),             // 137: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 138: warden.v1.RenewKeyRequest
-	(*ExportKeyRequest)(nil),          // 139: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 140: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 141: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 142: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 143: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 144: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 145: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 146: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 147: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 148: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 149: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 150: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 151: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 152: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 153: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 154: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 155: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 156: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 157: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 158: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 159: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 160: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 161: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 162: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 163: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 164: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 165: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 166: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 167: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 168: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 169: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 170: warden.v1.VerifyZoneReply
+	(*DeployMark)(nil),                // 121: warden.v1.DeployMark
+	(*AnswerExposure)(nil),            // 122: warden.v1.AnswerExposure
+	(*AddIssuerRequest)(nil),          // 123: warden.v1.AddIssuerRequest
+	(*CreateOperatorRequest)(nil),     // 124: warden.v1.CreateOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 125: warden.v1.UpdateOperatorRequest
+	(*SecretRecipe)(nil),              // 126: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 127: warden.v1.RoundOptions
+	(*Service)(nil),                   // 128: warden.v1.Service
+	(*Task)(nil),                      // 129: warden.v1.Task
+	(*ResumeRequest)(nil),             // 130: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 131: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 132: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 133: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 134: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 135: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 136: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 137: warden.v1.InviteOperatorRequest
+	(*WhoAmIRequest)(nil),             // 138: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 139: warden.v1.RenewKeyRequest
+	(*ExportKeyRequest)(nil),          // 140: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 141: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 142: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 143: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 144: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 145: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 146: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 147: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 148: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 149: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 150: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 151: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 152: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 153: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 154: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 155: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 156: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 157: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 158: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 159: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 160: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 161: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 162: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 163: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 164: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 165: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 166: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 167: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 168: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 169: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 170: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 171: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	95,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -9429,237 +9453,239 @@ var file_control_proto_depIdxs = []int32{
 	41,  // 55: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
 	119, // 56: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
 	120, // 57: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	120, // 58: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	121, // 59: warden.v1.UpdateServiceRequest.answer:type_name -> warden.v1.AnswerExposure
-	120, // 60: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	50,  // 61: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	52,  // 62: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	38,  // 63: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	56,  // 64: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	56,  // 65: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	58,  // 66: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	58,  // 67: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	42,  // 68: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	43,  // 69: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	20,  // 70: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	21,  // 71: warden.v1.PlanStep.update_cluster:type_name -> warden.v1.UpdateClusterRequest
-	36,  // 72: warden.v1.PlanStep.create_zone:type_name -> warden.v1.CreateZoneRequest
-	37,  // 73: warden.v1.PlanStep.update_zone:type_name -> warden.v1.UpdateZoneRequest
-	20,  // 74: warden.v1.PlanStep.remove_zone:type_name -> warden.v1.ReferenceRequest
-	122, // 75: warden.v1.PlanStep.add_issuer:type_name -> warden.v1.AddIssuerRequest
-	20,  // 76: warden.v1.PlanStep.remove_issuer:type_name -> warden.v1.ReferenceRequest
-	123, // 77: warden.v1.PlanStep.create_operator:type_name -> warden.v1.CreateOperatorRequest
-	124, // 78: warden.v1.PlanStep.update_operator:type_name -> warden.v1.UpdateOperatorRequest
-	20,  // 79: warden.v1.PlanStep.remove_operator:type_name -> warden.v1.ReferenceRequest
-	54,  // 80: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 81: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	55,  // 82: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	91,  // 83: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	125, // 84: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	125, // 85: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	126, // 86: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	95,  // 87: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
-	60,  // 88: warden.v1.RotateSecretReply.passed_over:type_name -> warden.v1.PassedOver
-	92,  // 89: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 90: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	93,  // 91: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	66,  // 92: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 93: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	68,  // 94: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	102, // 95: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
-	74,  // 96: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	75,  // 97: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	77,  // 98: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	78,  // 99: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	70,  // 100: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 101: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	71,  // 102: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	72,  // 103: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	69,  // 104: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	69,  // 105: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	76,  // 106: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	69,  // 107: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	69,  // 108: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	69,  // 109: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	70,  // 110: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	73,  // 111: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	79,  // 112: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	81,  // 113: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	94,  // 114: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	95,  // 115: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	95,  // 116: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	85,  // 117: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	84,  // 118: warden.v1.Event.records:type_name -> warden.v1.EventRecords
-	127, // 119: warden.v1.EventRecords.service:type_name -> warden.v1.Service
-	128, // 120: warden.v1.EventRecords.task:type_name -> warden.v1.Task
-	96,  // 121: warden.v1.EventRecords.before:type_name -> warden.v1.Object
-	4,   // 122: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 123: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 124: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 125: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 126: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 127: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 128: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 129: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 130: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 131: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	129, // 132: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 133: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 134: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 135: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 136: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	130, // 137: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 138: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 139: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 140: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 141: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 142: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 143: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 144: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 145: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 146: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 147: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 148: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 149: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 150: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 151: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 152: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 153: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 154: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 155: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 156: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 157: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 158: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 159: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 160: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 161: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	61,  // 162: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	61,  // 163: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	63,  // 164: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 165: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	64,  // 166: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	131, // 167: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	132, // 168: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	131, // 169: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	65,  // 170: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	86,  // 171: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	80,  // 172: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	133, // 173: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	134, // 174: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	134, // 175: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	134, // 176: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
-	134, // 177: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
-	135, // 178: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 179: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	82,  // 180: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	136, // 181: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	124, // 182: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 183: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	137, // 184: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	138, // 185: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	123, // 186: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	139, // 187: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	122, // 188: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
-	20,  // 189: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
-	140, // 190: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	141, // 191: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	142, // 192: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 193: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	143, // 194: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 195: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	144, // 196: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	145, // 197: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	146, // 198: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	147, // 199: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	148, // 200: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	149, // 201: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	150, // 202: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 203: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 204: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 205: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 207: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 208: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 209: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 210: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 211: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 212: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	151, // 213: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 214: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 215: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 216: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 217: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 218: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 219: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 220: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 221: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 222: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 223: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 224: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 225: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 226: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 227: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 228: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 229: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 230: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 231: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 232: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 233: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 234: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	152, // 235: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 236: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 237: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 238: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 239: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 240: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 241: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 242: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	62,  // 243: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	62,  // 244: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 245: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 246: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 247: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	153, // 248: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	153, // 249: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	153, // 250: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	67,  // 251: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	87,  // 252: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	154, // 253: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	155, // 254: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	156, // 255: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	156, // 256: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	156, // 257: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
-	156, // 258: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
-	157, // 259: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 260: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	83,  // 261: warden.v1.Control.Events:output_type -> warden.v1.Event
-	158, // 262: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 263: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 264: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	159, // 265: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	160, // 266: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 267: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	161, // 268: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	19,  // 269: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
-	19,  // 270: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
-	162, // 271: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	163, // 272: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	164, // 273: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 274: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 275: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 276: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	165, // 277: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	166, // 278: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 279: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	167, // 280: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	168, // 281: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	169, // 282: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	170, // 283: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	203, // [203:284] is the sub-list for method output_type
-	122, // [122:203] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	121, // 58: warden.v1.CreateServiceRequest.deploy:type_name -> warden.v1.DeployMark
+	120, // 59: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	122, // 60: warden.v1.UpdateServiceRequest.answer:type_name -> warden.v1.AnswerExposure
+	121, // 61: warden.v1.UpdateServiceRequest.deploy:type_name -> warden.v1.DeployMark
+	120, // 62: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 63: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 64: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 65: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 66: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 67: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 68: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 69: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 70: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 71: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 72: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	21,  // 73: warden.v1.PlanStep.update_cluster:type_name -> warden.v1.UpdateClusterRequest
+	36,  // 74: warden.v1.PlanStep.create_zone:type_name -> warden.v1.CreateZoneRequest
+	37,  // 75: warden.v1.PlanStep.update_zone:type_name -> warden.v1.UpdateZoneRequest
+	20,  // 76: warden.v1.PlanStep.remove_zone:type_name -> warden.v1.ReferenceRequest
+	123, // 77: warden.v1.PlanStep.add_issuer:type_name -> warden.v1.AddIssuerRequest
+	20,  // 78: warden.v1.PlanStep.remove_issuer:type_name -> warden.v1.ReferenceRequest
+	124, // 79: warden.v1.PlanStep.create_operator:type_name -> warden.v1.CreateOperatorRequest
+	125, // 80: warden.v1.PlanStep.update_operator:type_name -> warden.v1.UpdateOperatorRequest
+	20,  // 81: warden.v1.PlanStep.remove_operator:type_name -> warden.v1.ReferenceRequest
+	54,  // 82: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 83: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 84: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	91,  // 85: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	126, // 86: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	126, // 87: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	127, // 88: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	95,  // 89: warden.v1.RotateSecretRequest.revoked:type_name -> warden.v1.Kind
+	60,  // 90: warden.v1.RotateSecretReply.passed_over:type_name -> warden.v1.PassedOver
+	92,  // 91: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 92: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	93,  // 93: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	66,  // 94: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 95: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	68,  // 96: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	102, // 97: warden.v1.StatusReply.findings:type_name -> warden.v1.Finding
+	74,  // 98: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	75,  // 99: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	77,  // 100: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	78,  // 101: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	70,  // 102: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 103: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	71,  // 104: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	72,  // 105: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	69,  // 106: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	69,  // 107: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	76,  // 108: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	69,  // 109: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	69,  // 110: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	69,  // 111: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	70,  // 112: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	73,  // 113: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	79,  // 114: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	81,  // 115: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	94,  // 116: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	95,  // 117: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	95,  // 118: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	85,  // 119: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	84,  // 120: warden.v1.Event.records:type_name -> warden.v1.EventRecords
+	128, // 121: warden.v1.EventRecords.service:type_name -> warden.v1.Service
+	129, // 122: warden.v1.EventRecords.task:type_name -> warden.v1.Task
+	96,  // 123: warden.v1.EventRecords.before:type_name -> warden.v1.Object
+	4,   // 124: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 125: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 126: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 127: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 128: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 129: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 130: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 131: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 132: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 133: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	130, // 134: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 135: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 136: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 137: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 138: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	131, // 139: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 140: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 141: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 142: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 143: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 144: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 145: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 146: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 147: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 148: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 149: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 150: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 151: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 152: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 153: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 154: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 155: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 156: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 157: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 158: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 159: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 160: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 161: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 162: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 163: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	61,  // 164: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	61,  // 165: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	63,  // 166: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 167: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	64,  // 168: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	132, // 169: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	133, // 170: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	132, // 171: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	65,  // 172: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	86,  // 173: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	80,  // 174: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	134, // 175: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	135, // 176: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	135, // 177: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	135, // 178: warden.v1.Control.Copy:input_type -> warden.v1.ExecInput
+	135, // 179: warden.v1.Control.Top:input_type -> warden.v1.ExecInput
+	136, // 180: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 181: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	82,  // 182: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	137, // 183: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	125, // 184: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 185: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	138, // 186: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	139, // 187: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	124, // 188: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	140, // 189: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	123, // 190: warden.v1.Control.AddIssuer:input_type -> warden.v1.AddIssuerRequest
+	20,  // 191: warden.v1.Control.RemoveIssuer:input_type -> warden.v1.ReferenceRequest
+	141, // 192: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	142, // 193: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	143, // 194: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 195: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	144, // 196: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 197: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	145, // 198: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	146, // 199: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	147, // 200: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	148, // 201: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	149, // 202: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	150, // 203: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	151, // 204: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 205: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 206: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 207: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 208: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 210: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 211: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 212: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 213: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 214: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	152, // 215: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 216: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 217: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 218: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 219: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 220: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 221: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 222: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 223: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 224: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 225: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 226: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 227: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 228: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 229: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 230: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 231: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 232: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 233: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 234: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 235: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 236: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	153, // 237: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 238: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 239: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 240: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 241: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 242: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 243: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 244: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	62,  // 245: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	62,  // 246: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 247: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 248: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 249: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	154, // 250: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	154, // 251: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	154, // 252: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	67,  // 253: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	87,  // 254: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	155, // 255: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	156, // 256: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	157, // 257: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	157, // 258: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	157, // 259: warden.v1.Control.Copy:output_type -> warden.v1.ExecOutput
+	157, // 260: warden.v1.Control.Top:output_type -> warden.v1.ExecOutput
+	158, // 261: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 262: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	83,  // 263: warden.v1.Control.Events:output_type -> warden.v1.Event
+	159, // 264: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 265: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 266: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	160, // 267: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	161, // 268: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 269: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	162, // 270: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	19,  // 271: warden.v1.Control.AddIssuer:output_type -> warden.v1.ChangeReply
+	19,  // 272: warden.v1.Control.RemoveIssuer:output_type -> warden.v1.ChangeReply
+	163, // 273: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	164, // 274: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	165, // 275: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 276: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 277: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 278: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	166, // 279: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	167, // 280: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 281: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	168, // 282: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	169, // 283: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	170, // 284: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	171, // 285: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	205, // [205:286] is the sub-list for method output_type
+	124, // [124:205] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }

@@ -1145,6 +1145,71 @@ func (ServiceMode) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
+type DeployEffect int32
+
+const (
+	// The deploy has changed no setting of the tasks, so Service.previous is older than the deploy.
+	DeployEffect_DEPLOY_EFFECT_UNSPECIFIED DeployEffect = 0
+	// The deploy has left the service alone. The mark only shows that the deploy took place.
+	DeployEffect_DEPLOY_EFFECT_UNCHANGED DeployEffect = 1
+	// The deploy has begun an update, and a rollback undoes that update. A client states this effect
+	// if the update comes from a new version of a secret or config.
+	DeployEffect_DEPLOY_EFFECT_UPDATED DeployEffect = 2
+	// Only the store sets this effect and the following ones.
+	DeployEffect_DEPLOY_EFFECT_CREATED DeployEffect = 3
+	// The deploy's update was rolled back.
+	DeployEffect_DEPLOY_EFFECT_ROLLED_BACK DeployEffect = 4
+	// A later change has replaced Service.previous, so the spec from before the deploy is lost.
+	DeployEffect_DEPLOY_EFFECT_OVERTAKEN DeployEffect = 5
+)
+
+// Enum value maps for DeployEffect.
+var (
+	DeployEffect_name = map[int32]string{
+		0: "DEPLOY_EFFECT_UNSPECIFIED",
+		1: "DEPLOY_EFFECT_UNCHANGED",
+		2: "DEPLOY_EFFECT_UPDATED",
+		3: "DEPLOY_EFFECT_CREATED",
+		4: "DEPLOY_EFFECT_ROLLED_BACK",
+		5: "DEPLOY_EFFECT_OVERTAKEN",
+	}
+	DeployEffect_value = map[string]int32{
+		"DEPLOY_EFFECT_UNSPECIFIED": 0,
+		"DEPLOY_EFFECT_UNCHANGED":   1,
+		"DEPLOY_EFFECT_UPDATED":     2,
+		"DEPLOY_EFFECT_CREATED":     3,
+		"DEPLOY_EFFECT_ROLLED_BACK": 4,
+		"DEPLOY_EFFECT_OVERTAKEN":   5,
+	}
+)
+
+func (x DeployEffect) Enum() *DeployEffect {
+	p := new(DeployEffect)
+	*p = x
+	return p
+}
+
+func (x DeployEffect) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DeployEffect) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[20].Descriptor()
+}
+
+func (DeployEffect) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[20]
+}
+
+func (x DeployEffect) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DeployEffect.Descriptor instead.
+func (DeployEffect) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{20}
+}
+
 type UpdateState int32
 
 const (
@@ -1194,11 +1259,11 @@ func (x UpdateState) String() string {
 }
 
 func (UpdateState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[20].Descriptor()
+	return file_objects_proto_enumTypes[21].Descriptor()
 }
 
 func (UpdateState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[20]
+	return &file_objects_proto_enumTypes[21]
 }
 
 func (x UpdateState) Number() protoreflect.EnumNumber {
@@ -1207,7 +1272,7 @@ func (x UpdateState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateState.Descriptor instead.
 func (UpdateState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 type TaskState int32
@@ -1273,11 +1338,11 @@ func (x TaskState) String() string {
 }
 
 func (TaskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[21].Descriptor()
+	return file_objects_proto_enumTypes[22].Descriptor()
 }
 
 func (TaskState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[21]
+	return &file_objects_proto_enumTypes[22]
 }
 
 func (x TaskState) Number() protoreflect.EnumNumber {
@@ -1286,7 +1351,7 @@ func (x TaskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskState.Descriptor instead.
 func (TaskState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 // Health is the result of a task's health checks. A task with a health check stays in the state
@@ -1329,11 +1394,11 @@ func (x Health) String() string {
 }
 
 func (Health) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[22].Descriptor()
+	return file_objects_proto_enumTypes[23].Descriptor()
 }
 
 func (Health) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[22]
+	return &file_objects_proto_enumTypes[23]
 }
 
 func (x Health) Number() protoreflect.EnumNumber {
@@ -1342,7 +1407,7 @@ func (x Health) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Health.Descriptor instead.
 func (Health) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 type LossCause int32
@@ -1385,11 +1450,11 @@ func (x LossCause) String() string {
 }
 
 func (LossCause) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[23].Descriptor()
+	return file_objects_proto_enumTypes[24].Descriptor()
 }
 
 func (LossCause) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[23]
+	return &file_objects_proto_enumTypes[24]
 }
 
 func (x LossCause) Number() protoreflect.EnumNumber {
@@ -1398,7 +1463,7 @@ func (x LossCause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LossCause.Descriptor instead.
 func (LossCause) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 // Meta holds the version and the timestamps of a record. The store sets Meta when it applies a
@@ -7411,7 +7476,10 @@ type Service struct {
 	// The command time at which a deploy last found tasks failing. Earlier failures delay no restart.
 	// Set by the store.
 	// Requires apply version 15.
-	RetriedNs     int64 `protobuf:"varint,290,opt,name=retried_ns,json=retriedNs,proto3" json:"retried_ns,omitempty"`
+	RetriedNs int64 `protobuf:"varint,290,opt,name=retried_ns,json=retriedNs,proto3" json:"retried_ns,omitempty"`
+	// The last deploy of a stack that has changed the service. The store completes and maintains it.
+	// Requires apply version 15.
+	Deploy        *DeployMark `protobuf:"bytes,285,opt,name=deploy,proto3" json:"deploy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7621,6 +7689,87 @@ func (x *Service) GetRetriedNs() int64 {
 	return 0
 }
 
+func (x *Service) GetDeploy() *DeployMark {
+	if x != nil {
+		return x.Deploy
+	}
+	return nil
+}
+
+// DeployMark says what the deploy of a stack has done to a service. A stack has no record of its
+// own, so `stack rollback` finds the last deploy through these marks. A mark is no part of the
+// spec, so it never makes two specs differ.
+type DeployMark struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Chosen by the client, and the same for all services of one deploy.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// How many services the deploy set out to change, or 0 if the client does not know.
+	Services uint32       `protobuf:"varint,2,opt,name=services,proto3" json:"services,omitempty"`
+	Effect   DeployEffect `protobuf:"varint,3,opt,name=effect,proto3,enum=warden.v1.DeployEffect" json:"effect,omitempty"`
+	// The raft index of the command that made the mark. Set by the store, and 0 in a request.
+	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeployMark) Reset() {
+	*x = DeployMark{}
+	mi := &file_objects_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeployMark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeployMark) ProtoMessage() {}
+
+func (x *DeployMark) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeployMark.ProtoReflect.Descriptor instead.
+func (*DeployMark) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *DeployMark) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *DeployMark) GetServices() uint32 {
+	if x != nil {
+		return x.Services
+	}
+	return 0
+}
+
+func (x *DeployMark) GetEffect() DeployEffect {
+	if x != nil {
+		return x.Effect
+	}
+	return DeployEffect_DEPLOY_EFFECT_UNSPECIFIED
+}
+
+func (x *DeployMark) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type VirtualIP struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NetworkId     string                 `protobuf:"bytes,1,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
@@ -7631,7 +7780,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7643,7 +7792,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7656,7 +7805,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -7711,7 +7860,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7723,7 +7872,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7736,7 +7885,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -7826,7 +7975,7 @@ type Retries struct {
 
 func (x *Retries) Reset() {
 	*x = Retries{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7838,7 +7987,7 @@ func (x *Retries) String() string {
 func (*Retries) ProtoMessage() {}
 
 func (x *Retries) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7851,7 +8000,7 @@ func (x *Retries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retries.ProtoReflect.Descriptor instead.
 func (*Retries) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Retries) GetOldVersions() []string {
@@ -7889,7 +8038,7 @@ type RollbackPin struct {
 
 func (x *RollbackPin) Reset() {
 	*x = RollbackPin{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7901,7 +8050,7 @@ func (x *RollbackPin) String() string {
 func (*RollbackPin) ProtoMessage() {}
 
 func (x *RollbackPin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7914,7 +8063,7 @@ func (x *RollbackPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackPin.ProtoReflect.Descriptor instead.
 func (*RollbackPin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RollbackPin) GetSecretId() string {
@@ -7952,7 +8101,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7964,7 +8113,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7977,7 +8126,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -8056,7 +8205,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8068,7 +8217,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8081,7 +8230,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -8295,7 +8444,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8307,7 +8456,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8320,7 +8469,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{56}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Task) GetId() string {
@@ -8556,7 +8705,7 @@ type NextImage struct {
 
 func (x *NextImage) Reset() {
 	*x = NextImage{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8568,7 +8717,7 @@ func (x *NextImage) String() string {
 func (*NextImage) ProtoMessage() {}
 
 func (x *NextImage) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8581,7 +8730,7 @@ func (x *NextImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextImage.ProtoReflect.Descriptor instead.
 func (*NextImage) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *NextImage) GetImage() string {
@@ -8625,7 +8774,7 @@ type PullResult struct {
 
 func (x *PullResult) Reset() {
 	*x = PullResult{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8637,7 +8786,7 @@ func (x *PullResult) String() string {
 func (*PullResult) ProtoMessage() {}
 
 func (x *PullResult) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8650,7 +8799,7 @@ func (x *PullResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResult.ProtoReflect.Descriptor instead.
 func (*PullResult) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PullResult) GetUpdateIndex() uint64 {
@@ -8680,7 +8829,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8692,7 +8841,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8705,7 +8854,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -8741,7 +8890,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8753,7 +8902,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8766,7 +8915,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{60}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -8835,7 +8984,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8847,7 +8996,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8860,7 +9009,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{61}
+	return file_objects_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Secret) GetId() string {
@@ -8989,7 +9138,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9001,7 +9150,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9014,7 +9163,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{62}
+	return file_objects_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -9044,7 +9193,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9056,7 +9205,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9069,7 +9218,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{63}
+	return file_objects_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -9121,7 +9270,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9133,7 +9282,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9146,7 +9295,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{64}
+	return file_objects_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -9278,7 +9427,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9290,7 +9439,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9303,7 +9452,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{65}
+	return file_objects_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Exposure) GetId() string {
@@ -9427,7 +9576,7 @@ type Fingerprint struct {
 
 func (x *Fingerprint) Reset() {
 	*x = Fingerprint{}
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9439,7 +9588,7 @@ func (x *Fingerprint) String() string {
 func (*Fingerprint) ProtoMessage() {}
 
 func (x *Fingerprint) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9452,7 +9601,7 @@ func (x *Fingerprint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fingerprint.ProtoReflect.Descriptor instead.
 func (*Fingerprint) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{66}
+	return file_objects_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Fingerprint) GetSealed() []byte {
@@ -9499,7 +9648,7 @@ type Theft struct {
 
 func (x *Theft) Reset() {
 	*x = Theft{}
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9511,7 +9660,7 @@ func (x *Theft) String() string {
 func (*Theft) ProtoMessage() {}
 
 func (x *Theft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9524,7 +9673,7 @@ func (x *Theft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Theft.ProtoReflect.Descriptor instead.
 func (*Theft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{67}
+	return file_objects_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Theft) GetHostname() string {
@@ -9571,7 +9720,7 @@ type HostTheft struct {
 
 func (x *HostTheft) Reset() {
 	*x = HostTheft{}
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9583,7 +9732,7 @@ func (x *HostTheft) String() string {
 func (*HostTheft) ProtoMessage() {}
 
 func (x *HostTheft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9596,7 +9745,7 @@ func (x *HostTheft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostTheft.ProtoReflect.Descriptor instead.
 func (*HostTheft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{68}
+	return file_objects_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *HostTheft) GetRootCert() []byte {
@@ -9643,7 +9792,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9655,7 +9804,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9668,7 +9817,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{69}
+	return file_objects_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -9746,7 +9895,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[70]
+	mi := &file_objects_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9758,7 +9907,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[70]
+	mi := &file_objects_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9771,7 +9920,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{70}
+	return file_objects_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -9853,7 +10002,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[71]
+	mi := &file_objects_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9865,7 +10014,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[71]
+	mi := &file_objects_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9878,7 +10027,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{71}
+	return file_objects_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Volume) GetId() string {
@@ -10043,7 +10192,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[72]
+	mi := &file_objects_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10055,7 +10204,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[72]
+	mi := &file_objects_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10068,7 +10217,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{72}
+	return file_objects_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -10965,7 +11114,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\x97\b\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xc7\b\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -10995,7 +11144,14 @@ const file_objects_proto_rawDesc = "" +
 	"\x0erestart_before\x18\x8e\x02 \x01(\x04R\rrestartBefore\x12&\n" +
 	"\x0evouched_before\x18\x8f\x02 \x01(\x04R\rvouchedBefore\x12\x1e\n" +
 	"\n" +
-	"retried_ns\x18\xa2\x02 \x01(\x03R\tretriedNs\"D\n" +
+	"retried_ns\x18\xa2\x02 \x01(\x03R\tretriedNs\x12.\n" +
+	"\x06deploy\x18\x9d\x02 \x01(\v2\x15.warden.v1.DeployMarkR\x06deploy\"\x7f\n" +
+	"\n" +
+	"DeployMark\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\bservices\x18\x02 \x01(\rR\bservices\x12/\n" +
+	"\x06effect\x18\x03 \x01(\x0e2\x17.warden.v1.DeployEffectR\x06effect\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +
@@ -11354,7 +11510,14 @@ const file_objects_proto_rawDesc = "" +
 	"\x17SERVICE_MODE_REPLICATED\x10\x01\x12\x17\n" +
 	"\x13SERVICE_MODE_GLOBAL\x10\x02\x12\x1f\n" +
 	"\x1bSERVICE_MODE_REPLICATED_JOB\x10\x03\x12\x1b\n" +
-	"\x17SERVICE_MODE_GLOBAL_JOB\x10\x04*\xb0\x01\n" +
+	"\x17SERVICE_MODE_GLOBAL_JOB\x10\x04*\xbc\x01\n" +
+	"\fDeployEffect\x12\x1d\n" +
+	"\x19DEPLOY_EFFECT_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17DEPLOY_EFFECT_UNCHANGED\x10\x01\x12\x19\n" +
+	"\x15DEPLOY_EFFECT_UPDATED\x10\x02\x12\x19\n" +
+	"\x15DEPLOY_EFFECT_CREATED\x10\x03\x12\x1d\n" +
+	"\x19DEPLOY_EFFECT_ROLLED_BACK\x10\x04\x12\x1b\n" +
+	"\x17DEPLOY_EFFECT_OVERTAKEN\x10\x05*\xb0\x01\n" +
 	"\vUpdateState\x12\x16\n" +
 	"\x12UPDATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fUPDATE_UPDATING\x10\x01\x12\x11\n" +
@@ -11403,8 +11566,8 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
+var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 25)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -11426,306 +11589,310 @@ var file_objects_proto_goTypes = []any{
 	(UpdateOrder)(0),          // 17: warden.v1.UpdateOrder
 	(PlacementStrategy)(0),    // 18: warden.v1.PlacementStrategy
 	(ServiceMode)(0),          // 19: warden.v1.ServiceMode
-	(UpdateState)(0),          // 20: warden.v1.UpdateState
-	(TaskState)(0),            // 21: warden.v1.TaskState
-	(Health)(0),               // 22: warden.v1.Health
-	(LossCause)(0),            // 23: warden.v1.LossCause
-	(*Meta)(nil),              // 24: warden.v1.Meta
-	(*Cluster)(nil),           // 25: warden.v1.Cluster
-	(*KeyShares)(nil),         // 26: warden.v1.KeyShares
-	(*AuditKey)(nil),          // 27: warden.v1.AuditKey
-	(*Operator)(nil),          // 28: warden.v1.Operator
-	(*Grant)(nil),             // 29: warden.v1.Grant
-	(*OperatorKey)(nil),       // 30: warden.v1.OperatorKey
-	(*RootChain)(nil),         // 31: warden.v1.RootChain
-	(*OldRoot)(nil),           // 32: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 33: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 34: warden.v1.NodeDescription
-	(*DroppedProtection)(nil), // 35: warden.v1.DroppedProtection
-	(*ShortDisk)(nil),         // 36: warden.v1.ShortDisk
-	(*NetworkReport)(nil),     // 37: warden.v1.NetworkReport
-	(*NetworkFinding)(nil),    // 38: warden.v1.NetworkFinding
-	(*WithheldPort)(nil),      // 39: warden.v1.WithheldPort
-	(*TunnelKey)(nil),         // 40: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 41: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 42: warden.v1.Ability
-	(*Node)(nil),              // 43: warden.v1.Node
-	(*IssuedCertificate)(nil), // 44: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 45: warden.v1.Tombstone
-	(*ManagerKeys)(nil),       // 46: warden.v1.ManagerKeys
-	(*Zone)(nil),              // 47: warden.v1.Zone
-	(*ZoneGuard)(nil),         // 48: warden.v1.ZoneGuard
-	(*CharterItem)(nil),       // 49: warden.v1.CharterItem
-	(*GuardReport)(nil),       // 50: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 51: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 52: warden.v1.HostPort
-	(*Network)(nil),           // 53: warden.v1.Network
-	(*AddressBlock)(nil),      // 54: warden.v1.AddressBlock
-	(*Token)(nil),             // 55: warden.v1.Token
-	(*SecretReference)(nil),   // 56: warden.v1.SecretReference
-	(*Resources)(nil),         // 57: warden.v1.Resources
-	(*TaskSpec)(nil),          // 58: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 59: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 60: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 61: warden.v1.HealthCheck
-	(*Mount)(nil),             // 62: warden.v1.Mount
-	(*Container)(nil),         // 63: warden.v1.Container
-	(*Ulimit)(nil),            // 64: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 65: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 66: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 67: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 68: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 69: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 70: warden.v1.ServiceSpec
-	(*Run)(nil),               // 71: warden.v1.Run
-	(*Placement)(nil),         // 72: warden.v1.Placement
-	(*Service)(nil),           // 73: warden.v1.Service
-	(*VirtualIP)(nil),         // 74: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 75: warden.v1.UpdateStatus
-	(*Retries)(nil),           // 76: warden.v1.Retries
-	(*RollbackPin)(nil),       // 77: warden.v1.RollbackPin
-	(*PreviousSpec)(nil),      // 78: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 79: warden.v1.TaskStatus
-	(*Task)(nil),              // 80: warden.v1.Task
-	(*NextImage)(nil),         // 81: warden.v1.NextImage
-	(*PullResult)(nil),        // 82: warden.v1.PullResult
-	(*TaskNode)(nil),          // 83: warden.v1.TaskNode
-	(*StateTime)(nil),         // 84: warden.v1.StateTime
-	(*Secret)(nil),            // 85: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 86: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 87: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 88: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 89: warden.v1.Exposure
-	(*Fingerprint)(nil),       // 90: warden.v1.Fingerprint
-	(*Theft)(nil),             // 91: warden.v1.Theft
-	(*HostTheft)(nil),         // 92: warden.v1.HostTheft
-	(*LostVolume)(nil),        // 93: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 94: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 95: warden.v1.Volume
-	(*Object)(nil),            // 96: warden.v1.Object
-	nil,                       // 97: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 98: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 99: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 100: warden.v1.Node.LabelsEntry
-	nil,                       // 101: warden.v1.Zone.QuotasEntry
-	nil,                       // 102: warden.v1.Network.LabelsEntry
-	nil,                       // 103: warden.v1.Network.OptionsEntry
-	nil,                       // 104: warden.v1.Resources.GenericEntry
-	nil,                       // 105: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 106: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 107: warden.v1.Mount.LabelsEntry
-	nil,                       // 108: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 109: warden.v1.Container.SysctlsEntry
-	nil,                       // 110: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 111: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 112: warden.v1.Secret.LabelsEntry
-	nil,                       // 113: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 114: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 115: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 116: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 117: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 118: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 119: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 120: warden.v1.LogTrouble
-	(*Owned)(nil),             // 121: warden.v1.Owned
-	(*ProtectedService)(nil),  // 122: warden.v1.ProtectedService
-	(OnChange)(0),             // 123: warden.v1.OnChange
-	(*LogForward)(nil),        // 124: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 125: warden.v1.TaskIdentity
-	(*Making)(nil),            // 126: warden.v1.Making
-	(*Schedule)(nil),          // 127: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 128: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 129: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 130: warden.v1.ServiceCounts
-	(*Reloading)(nil),         // 131: warden.v1.Reloading
-	(*IdentityStart)(nil),     // 132: warden.v1.IdentityStart
-	(*VolumeHold)(nil),        // 133: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 134: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 135: warden.v1.VolumeStop
+	(DeployEffect)(0),         // 20: warden.v1.DeployEffect
+	(UpdateState)(0),          // 21: warden.v1.UpdateState
+	(TaskState)(0),            // 22: warden.v1.TaskState
+	(Health)(0),               // 23: warden.v1.Health
+	(LossCause)(0),            // 24: warden.v1.LossCause
+	(*Meta)(nil),              // 25: warden.v1.Meta
+	(*Cluster)(nil),           // 26: warden.v1.Cluster
+	(*KeyShares)(nil),         // 27: warden.v1.KeyShares
+	(*AuditKey)(nil),          // 28: warden.v1.AuditKey
+	(*Operator)(nil),          // 29: warden.v1.Operator
+	(*Grant)(nil),             // 30: warden.v1.Grant
+	(*OperatorKey)(nil),       // 31: warden.v1.OperatorKey
+	(*RootChain)(nil),         // 32: warden.v1.RootChain
+	(*OldRoot)(nil),           // 33: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 34: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 35: warden.v1.NodeDescription
+	(*DroppedProtection)(nil), // 36: warden.v1.DroppedProtection
+	(*ShortDisk)(nil),         // 37: warden.v1.ShortDisk
+	(*NetworkReport)(nil),     // 38: warden.v1.NetworkReport
+	(*NetworkFinding)(nil),    // 39: warden.v1.NetworkFinding
+	(*WithheldPort)(nil),      // 40: warden.v1.WithheldPort
+	(*TunnelKey)(nil),         // 41: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 42: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 43: warden.v1.Ability
+	(*Node)(nil),              // 44: warden.v1.Node
+	(*IssuedCertificate)(nil), // 45: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 46: warden.v1.Tombstone
+	(*ManagerKeys)(nil),       // 47: warden.v1.ManagerKeys
+	(*Zone)(nil),              // 48: warden.v1.Zone
+	(*ZoneGuard)(nil),         // 49: warden.v1.ZoneGuard
+	(*CharterItem)(nil),       // 50: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 51: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 52: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 53: warden.v1.HostPort
+	(*Network)(nil),           // 54: warden.v1.Network
+	(*AddressBlock)(nil),      // 55: warden.v1.AddressBlock
+	(*Token)(nil),             // 56: warden.v1.Token
+	(*SecretReference)(nil),   // 57: warden.v1.SecretReference
+	(*Resources)(nil),         // 58: warden.v1.Resources
+	(*TaskSpec)(nil),          // 59: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 60: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 61: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 62: warden.v1.HealthCheck
+	(*Mount)(nil),             // 63: warden.v1.Mount
+	(*Container)(nil),         // 64: warden.v1.Container
+	(*Ulimit)(nil),            // 65: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 66: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 67: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 68: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 69: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 70: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 71: warden.v1.ServiceSpec
+	(*Run)(nil),               // 72: warden.v1.Run
+	(*Placement)(nil),         // 73: warden.v1.Placement
+	(*Service)(nil),           // 74: warden.v1.Service
+	(*DeployMark)(nil),        // 75: warden.v1.DeployMark
+	(*VirtualIP)(nil),         // 76: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 77: warden.v1.UpdateStatus
+	(*Retries)(nil),           // 78: warden.v1.Retries
+	(*RollbackPin)(nil),       // 79: warden.v1.RollbackPin
+	(*PreviousSpec)(nil),      // 80: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 81: warden.v1.TaskStatus
+	(*Task)(nil),              // 82: warden.v1.Task
+	(*NextImage)(nil),         // 83: warden.v1.NextImage
+	(*PullResult)(nil),        // 84: warden.v1.PullResult
+	(*TaskNode)(nil),          // 85: warden.v1.TaskNode
+	(*StateTime)(nil),         // 86: warden.v1.StateTime
+	(*Secret)(nil),            // 87: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 88: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 89: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 90: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 91: warden.v1.Exposure
+	(*Fingerprint)(nil),       // 92: warden.v1.Fingerprint
+	(*Theft)(nil),             // 93: warden.v1.Theft
+	(*HostTheft)(nil),         // 94: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 95: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 96: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 97: warden.v1.Volume
+	(*Object)(nil),            // 98: warden.v1.Object
+	nil,                       // 99: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 100: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 101: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 102: warden.v1.Node.LabelsEntry
+	nil,                       // 103: warden.v1.Zone.QuotasEntry
+	nil,                       // 104: warden.v1.Network.LabelsEntry
+	nil,                       // 105: warden.v1.Network.OptionsEntry
+	nil,                       // 106: warden.v1.Resources.GenericEntry
+	nil,                       // 107: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 108: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 109: warden.v1.Mount.LabelsEntry
+	nil,                       // 110: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 111: warden.v1.Container.SysctlsEntry
+	nil,                       // 112: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 113: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 114: warden.v1.Secret.LabelsEntry
+	nil,                       // 115: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 116: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 117: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 118: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 119: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 120: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 121: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 122: warden.v1.LogTrouble
+	(*Owned)(nil),             // 123: warden.v1.Owned
+	(*ProtectedService)(nil),  // 124: warden.v1.ProtectedService
+	(OnChange)(0),             // 125: warden.v1.OnChange
+	(*LogForward)(nil),        // 126: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 127: warden.v1.TaskIdentity
+	(*Making)(nil),            // 128: warden.v1.Making
+	(*Schedule)(nil),          // 129: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 130: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 131: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 132: warden.v1.ServiceCounts
+	(*Reloading)(nil),         // 133: warden.v1.Reloading
+	(*IdentityStart)(nil),     // 134: warden.v1.IdentityStart
+	(*VolumeHold)(nil),        // 135: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 136: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 137: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
-	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	26,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
+	25,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
+	27,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
 	18,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	44,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	45,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 4: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	32,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
-	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	114, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	115, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	116, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	117, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	118, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	97,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
-	46,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
-	24,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	29,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	30,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	116, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	119, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	33,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	34,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	32,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	28,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
+	116, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	117, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	118, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	119, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	120, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	99,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	47,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
+	25,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	30,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	31,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	118, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	121, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
 	4,   // 21: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	98,  // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	42,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	37,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	99,  // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	50,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	36,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	120, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	94,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	35,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
-	40,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	39,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	38,  // 33: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
-	52,  // 34: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	100, // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	43,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	38,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	101, // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	51,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	37,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	122, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	96,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	36,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
+	41,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	40,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	39,  // 33: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
+	53,  // 34: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
 	5,   // 35: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	40,  // 36: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	24,  // 37: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	41,  // 36: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	25,  // 37: warden.v1.Node.meta:type_name -> warden.v1.Meta
 	1,   // 38: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 39: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 40: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	100, // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	34,  // 42: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	102, // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	35,  // 42: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 43: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	41,  // 44: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	44,  // 45: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	42,  // 44: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	45,  // 45: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
 	6,   // 46: warden.v1.Node.strays:type_name -> warden.v1.Strays
-	24,  // 47: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	25,  // 47: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
 	1,   // 48: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	44,  // 49: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	92,  // 50: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
-	46,  // 51: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
+	45,  // 49: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	94,  // 50: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	47,  // 51: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
 	6,   // 52: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
-	24,  // 53: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	52,  // 54: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	51,  // 55: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	48,  // 56: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	101, // 57: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	121, // 58: warden.v1.Zone.owned:type_name -> warden.v1.Owned
-	24,  // 59: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	25,  // 53: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	53,  // 54: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	52,  // 55: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	49,  // 56: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	103, // 57: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	123, // 58: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	25,  // 59: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
 	10,  // 60: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	122, // 61: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	124, // 61: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
 	7,   // 62: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	24,  // 63: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	102, // 64: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	103, // 65: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	24,  // 66: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	24,  // 67: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	25,  // 63: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	104, // 64: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	105, // 65: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	25,  // 66: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	25,  // 67: warden.v1.Token.meta:type_name -> warden.v1.Meta
 	1,   // 68: warden.v1.Token.role:type_name -> warden.v1.Role
-	123, // 69: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	104, // 70: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	105, // 71: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	56,  // 72: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	57,  // 73: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	125, // 69: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	106, // 70: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	107, // 71: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	57,  // 72: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	58,  // 73: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
 	8,   // 74: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	66,  // 75: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	63,  // 76: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	56,  // 77: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	62,  // 78: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	61,  // 79: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	60,  // 80: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	59,  // 81: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	124, // 82: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	106, // 83: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	125, // 84: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	126, // 85: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	67,  // 75: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	64,  // 76: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	57,  // 77: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	63,  // 78: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	62,  // 79: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	61,  // 80: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	60,  // 81: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	126, // 82: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	108, // 83: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	127, // 84: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	128, // 85: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
 	9,   // 86: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	107, // 87: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	108, // 88: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	109, // 87: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	110, // 88: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
 	10,  // 89: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	109, // 90: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	64,  // 91: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	65,  // 92: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	111, // 90: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	65,  // 91: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	66,  // 92: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
 	12,  // 93: warden.v1.Container.init:type_name -> warden.v1.Init
 	11,  // 94: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
 	13,  // 95: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	67,  // 96: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	68,  // 96: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
 	7,   // 97: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
 	14,  // 98: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
 	16,  // 99: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
 	17,  // 100: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	110, // 101: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	58,  // 102: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	69,  // 103: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	68,  // 104: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	112, // 101: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	59,  // 102: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	70,  // 103: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	69,  // 104: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
 	15,  // 105: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	69,  // 106: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	70,  // 106: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
 	19,  // 107: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	72,  // 108: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	111, // 109: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	71,  // 110: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	127, // 111: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	73,  // 108: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	113, // 109: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	72,  // 110: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	129, // 111: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
 	18,  // 112: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 113: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	70,  // 114: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	75,  // 115: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	78,  // 116: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	74,  // 117: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	68,  // 118: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	128, // 119: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	93,  // 120: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	129, // 121: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	130, // 122: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	77,  // 123: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
-	20,  // 124: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	76,  // 125: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
-	70,  // 126: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 127: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 128: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	52,  // 129: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	52,  // 130: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	131, // 131: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
-	82,  // 132: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
-	24,  // 133: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 134: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	79,  // 135: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	58,  // 136: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	56,  // 137: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	84,  // 138: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	83,  // 139: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	132, // 140: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
-	81,  // 141: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
-	56,  // 142: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
-	21,  // 143: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 144: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	112, // 145: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	87,  // 146: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	86,  // 147: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 148: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	44,  // 149: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
-	24,  // 150: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	91,  // 151: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	90,  // 152: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
-	44,  // 153: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	23,  // 154: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 155: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	113, // 156: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	133, // 157: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	134, // 158: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	135, // 159: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	25,  // 160: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	43,  // 161: warden.v1.Object.node:type_name -> warden.v1.Node
-	45,  // 162: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	47,  // 163: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	55,  // 164: warden.v1.Object.token:type_name -> warden.v1.Token
-	73,  // 165: warden.v1.Object.service:type_name -> warden.v1.Service
-	80,  // 166: warden.v1.Object.task:type_name -> warden.v1.Task
-	85,  // 167: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	88,  // 168: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	89,  // 169: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	53,  // 170: warden.v1.Object.network:type_name -> warden.v1.Network
-	54,  // 171: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	85,  // 172: warden.v1.Object.config:type_name -> warden.v1.Secret
-	88,  // 173: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	95,  // 174: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 175: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	49,  // 176: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	177, // [177:177] is the sub-list for method output_type
-	177, // [177:177] is the sub-list for method input_type
-	177, // [177:177] is the sub-list for extension type_name
-	177, // [177:177] is the sub-list for extension extendee
-	0,   // [0:177] is the sub-list for field type_name
+	25,  // 113: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	71,  // 114: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	77,  // 115: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	80,  // 116: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	76,  // 117: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	69,  // 118: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	130, // 119: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	95,  // 120: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	131, // 121: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	132, // 122: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	79,  // 123: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
+	75,  // 124: warden.v1.Service.deploy:type_name -> warden.v1.DeployMark
+	20,  // 125: warden.v1.DeployMark.effect:type_name -> warden.v1.DeployEffect
+	21,  // 126: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	78,  // 127: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
+	71,  // 128: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	22,  // 129: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	23,  // 130: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	53,  // 131: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	53,  // 132: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	133, // 133: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
+	84,  // 134: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
+	25,  // 135: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	22,  // 136: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	81,  // 137: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	59,  // 138: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	57,  // 139: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	86,  // 140: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	85,  // 141: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	134, // 142: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
+	83,  // 143: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
+	57,  // 144: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
+	22,  // 145: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	25,  // 146: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	114, // 147: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	89,  // 148: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	88,  // 149: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	25,  // 150: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	45,  // 151: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	25,  // 152: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	93,  // 153: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	92,  // 154: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
+	45,  // 155: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	24,  // 156: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	25,  // 157: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	115, // 158: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	135, // 159: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	136, // 160: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	137, // 161: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	26,  // 162: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	44,  // 163: warden.v1.Object.node:type_name -> warden.v1.Node
+	46,  // 164: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	48,  // 165: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	56,  // 166: warden.v1.Object.token:type_name -> warden.v1.Token
+	74,  // 167: warden.v1.Object.service:type_name -> warden.v1.Service
+	82,  // 168: warden.v1.Object.task:type_name -> warden.v1.Task
+	87,  // 169: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	90,  // 170: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	91,  // 171: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	54,  // 172: warden.v1.Object.network:type_name -> warden.v1.Network
+	55,  // 173: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	87,  // 174: warden.v1.Object.config:type_name -> warden.v1.Secret
+	90,  // 175: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	97,  // 176: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	29,  // 177: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	50,  // 178: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	179, // [179:179] is the sub-list for method output_type
+	179, // [179:179] is the sub-list for method input_type
+	179, // [179:179] is the sub-list for extension type_name
+	179, // [179:179] is the sub-list for extension extendee
+	0,   // [0:179] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -11744,7 +11911,7 @@ func file_objects_proto_init() {
 	file_log_forward_proto_init()
 	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
-	file_objects_proto_msgTypes[72].OneofWrappers = []any{
+	file_objects_proto_msgTypes[73].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -11768,8 +11935,8 @@ func file_objects_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
-			NumEnums:      24,
-			NumMessages:   90,
+			NumEnums:      25,
+			NumMessages:   91,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -79,6 +79,11 @@ func (s UpdateState) Paused() bool {
 	return s == UpdateState_UPDATE_PAUSED || s == UpdateState_UPDATE_ROLLBACK_PAUSED
 }
 
+// RollsBack reports whether s is a state of a rollback.
+func (s UpdateState) RollsBack() bool {
+	return s == UpdateState_UPDATE_ROLLING_BACK || s == UpdateState_UPDATE_ROLLBACK_PAUSED || s == UpdateState_UPDATE_ROLLED_BACK
+}
+
 // Ends reports whether s is a valid final state for an update that is in the given state. For
 // example, only a rollback can end in UPDATE_ROLLED_BACK.
 func (s UpdateState) Ends(ongoing UpdateState) bool {

@@ -197,6 +197,7 @@ func (f files) change(r *request) error {
 	} else if err != nil {
 		return namedError(err, stored.Id, stored.Name)
 	}
+	r.deploy.noteRotation(reply.GetRotation())
 	r.keepWarnings(updateWarnings(stored, f.kind, reply))
 	return r.reply(http.StatusOK, nil)
 }

@@ -26,6 +26,8 @@ type request struct {
 	values  url.Values // the query
 	call    string     // see route.call
 
+	deploy *stackDeploy // of the connection
+
 	account *account
 	closed  func()    // see connection.closed
 	began   time.Time // when the work began, plus the time that the method idle has taken

@@ -61,6 +61,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, hr *http.Request) {
 	header.Set("X-Content-Type-Options", "nosniff")
 	c := hr.Context().Value(connectionKey{}).(*connection)
 	r := &request{Caller: c.caller, server: s, account: c.account, closed: c.closed, ctx: hr.Context(), http: hr, version: versionMax}
+	r.deploy = &c.deploy
 	r.w = &response{ResponseWriter: w, r: r, patience: s.timeouts.write}
 	defer r.w.extend() // The server sends the rest of the answer after this function has returned.
 	err := c.refusal

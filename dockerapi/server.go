@@ -60,6 +60,7 @@ type connection struct {
 	account *account
 	// closed counts the end of a hijacked connection, which the HTTP server does not report.
 	closed func()
+	deploy stackDeploy
 }
 
 type connectionKey struct{}

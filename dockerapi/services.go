@@ -25,6 +25,7 @@ func listServices(r *request) error {
 	if err != nil {
 		return err
 	}
+	r.deploy.noteList(wanted["label"])
 	status := r.version >= listsHaveStatus && r.flag("status")
 	list, missed, hide := r.list(), missesOf(wanted), newZoneHider(r)
 	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE}) {

@@ -28,7 +28,7 @@ func createService(r *request) error {
 	if err != nil {
 		return err
 	}
-	reply, err := r.Control.CreateService(r.ctx, &api.CreateServiceRequest{Spec: spec})
+	reply, err := r.Control.CreateService(r.ctx, &api.CreateServiceRequest{Spec: spec, Deploy: r.deploy.markOf(spec)})
 	switch err = api.FromError(err); {
 	case err == nil:
 		// `docker stack deploy` does not print this reply's warnings, so the kept warnings stay
@@ -114,7 +114,10 @@ func (r *request) replaceSpec(current *api.Service, version uint64, posted *wire
 		return nil, err
 	}
 	reply, err := r.Control.UpdateService(r.ctx,
-		&api.UpdateServiceRequest{Reference: current.GetId(), Version: version, Spec: spec, NoteRepost: true})
+		&api.UpdateServiceRequest{Reference: current.GetId(), Version: version, Spec: spec, NoteRepost: true, Deploy: r.deploy.markOf(spec)})
+	if err == nil {
+		r.markRotated(current.GetId(), spec)
+	}
 	if err == nil && current.GetCounts().GetRestarts() > 0 {
 		// `docker stack deploy` posts each service. If the retry fails, the tasks only wait longer.
 		_, _ = r.Control.UpdateService(r.ctx, &api.UpdateServiceRequest{Reference: current.GetId(), RetryTasks: true})

@@ -43,6 +43,7 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 	}
 	// The first phase frees ports and creates what services refer to. The second rotates.
 	phases := make([][]job, 2)
+	phases[0] = []job{{do: func() error { return p.markOnly(ctx, p.witness) }}}
 	for _, c := range p.removals {
 		phases[0] = append(phases[0], removal(ctx, p.client, c))
 	}
@@ -88,10 +89,12 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			s.noteDependants(p.version)
 			switch {
 			case s.stored == nil:
-				err = s.made(p.client.CreateService(ctx, &api.CreateServiceRequest{Spec: s.spec}))
+				err = s.made(p.client.CreateService(ctx, &api.CreateServiceRequest{Spec: s.spec, Deploy: p.markOf(s)}))
 			case s.writes:
-				err = s.made(p.updateService(ctx, s, s.spec))
+				err = s.made(p.updateService(ctx, s, s.spec, p.markOf(s)))
 				s.held = s.held && err != nil
+			default:
+				err = p.markOnly(ctx, s)
 			}
 			s.Warnings = slices.DeleteFunc(s.Warnings, s.hasWarned)
 			if err == nil {
@@ -116,7 +119,7 @@ func (p *Plan) pins(ctx context.Context, wave int) (jobs []job) {
 			continue
 		}
 		jobs = append(jobs, job{do: func() error {
-			reply, err := p.updateService(ctx, s, s.pinned)
+			reply, err := p.updateService(ctx, s, s.pinned, nil)
 			s.version, s.held = max(s.version, reply.GetVersion()), err == nil
 			if api.Transient(err) || (p.delays(s) && wave < s.wave) {
 				return err
@@ -128,8 +131,8 @@ func (p *Plan) pins(ctx context.Context, wave int) (jobs []job) {
 	return jobs
 }
 
-func (p *Plan) updateService(ctx context.Context, s *serviceChange, spec *api.ServiceSpec) (*api.ChangeReply, error) {
-	return p.client.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.ID, Version: s.version, Spec: spec})
+func (p *Plan) updateService(ctx context.Context, s *serviceChange, spec *api.ServiceSpec, mark *api.DeployMark) (*api.ChangeReply, error) {
+	return p.client.UpdateService(ctx, &api.UpdateServiceRequest{Reference: s.ID, Version: s.version, Spec: spec, Deploy: mark})
 }
 
 // hasWarned reports whether the plan has reported the warning. Only the first sentence counts,

@@ -59,6 +59,9 @@ type Plan struct {
 	files    []*fileChange
 	services []*serviceChange // sorted by wave
 	gates    map[int]*gate    // by wave, for the waves in which a service changes
+
+	mark    *api.DeployMark // nil if the deploy leaves no marks
+	witness *serviceChange  // an unchanged service that gets the mark, or nil
 }
 
 // UndoesRotation reports whether the plan replaces the value of a secret that somebody has rotated
@@ -193,6 +196,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	}
 	p.followFiles()
 	p.planGates()
+	p.planMarks()
 	p.Problems = sorted(p.Problems)
 	return p.Plan, nil
 }

@@ -1,6 +1,7 @@
-// Package stack deploys and removes stacks. A stack is the set of services, networks, secrets and
-// configs that have its name in the label dockerspec.StackLabel. No other record of it exists, so
-// the docker command can update or remove a stack that this package has deployed, and vice versa.
+// Package stack deploys, rolls back and removes stacks. A stack is the set of services, networks,
+// secrets and configs that have its name in the label dockerspec.StackLabel. No other record of it
+// exists, so the docker command can update or remove a stack that this package has deployed, and
+// vice versa.
 //
 // NewPlan compares what package compose has read with the cluster, has the managers check the
 // result, and changes nothing. Plan.Apply makes the changes. A plan depends only on the files and

@@ -35,6 +35,7 @@ var exceptions = map[string]string{
 	"dashboard --format":         "it serves a page",
 	"node report --format":       "it prints a saved text",
 	"service logs --format":      "it passes on what tasks wrote",
+	"stack logs --format":        "it passes on what tasks wrote",
 	"task logs --format":         "it passes on what tasks wrote",
 	"zone charter --format":      "it prints the text that signers review; scripts use -q and `zone verify`",
 }

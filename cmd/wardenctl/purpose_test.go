@@ -62,6 +62,7 @@ var attemptsByCommand = map[string][]attempt{
 	"task logs":         {onHidden("hidden.1", "read logs", "service"), onHidden(hiddenTask, "read logs", "task")},
 	"task ls":           {onHidden("--zone hidden", "inspect", "zone"), {"--zone default", ""}},
 	"task inspect":      {onHidden("hidden.1", "inspect", "service"), onHidden(hiddenTask, "inspect", "task")},
+	"stack logs":        {onHidden("shop hidden", "read logs", "service")},
 	"stack deploy":      {{"-d -c hidden.yml new", "check plan [not-found] network/hidden"}},
 
 	"secret create":  {{"hidden value", "create secret [exists] secret/hidden"}},
@@ -128,8 +129,8 @@ var attemptsByCommand = map[string][]attempt{
 // namingNothing has the other commands, by the reason why they name no hidden object.
 var namingNothing = map[string]string{
 	"they list what the caller sees, and a stack is only a label": "service ls, node ls, secret ls, config ls, network ls, volume ls, " +
-		"zone ls, operator ls, registry ls, swarm token ls, stack ls, stack ps, stack services, stack rm, events, status, swarm status, whoami, dashboard, " +
-		"swarm reconnect-command",
+		"zone ls, operator ls, registry ls, swarm token ls, stack ls, stack ps, stack services, stack rollback, stack rm, " +
+		"events, status, swarm status, whoami, dashboard, swarm reconnect-command",
 	"they concern the whole cluster, so a caller without the grant is denied": "swarm update, swarm ca, swarm ca csr, swarm ca install, " +
 		"swarm ca crl, swarm unlock-key, swarm rotate-dek, swarm reset-time, swarm resume, swarm release-brake, network rotate-keys, " +
 		"audit ls, audit export, audit verify, audit key, backup create, backup recipient add, backup recipient ls, backup recipient rm, " +

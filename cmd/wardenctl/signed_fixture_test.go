@@ -48,6 +48,8 @@ type desk struct {
 	fails  atomic.Value                    // the name of a call that fails
 	lie    atomic.Pointer[func(reply any)] // changes each reply
 
+	failsFor atomic.Value // the ID of a service whose updates fail
+
 	// attest answers for each node. If it is nil, the nodes are silent.
 	attest atomic.Pointer[func(*api.AttestRequest) (*api.SignedStatement, error)]
 }
@@ -105,6 +107,9 @@ func (k *desk) listen(socket string, actor *api.Actor) {
 			k.leaked.Store(true)
 		}
 		if k.fails.Load() == path.Base(info.FullMethod) {
+			return nil, os.ErrClosed
+		}
+		if update, ok := request.(*api.UpdateServiceRequest); ok && k.failsFor.Load() == update.Reference {
 			return nil, os.ErrClosed
 		}
 		reply, err := handle(ctx, request)

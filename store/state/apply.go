@@ -142,6 +142,8 @@ func (x *tx) run() error {
 			version, err = rebalance(x, of.Rebalance)
 		case *api.Operation_NoteRepost:
 			err = noteRepost(x, of.NoteRepost)
+		case *api.Operation_MarkDeploy:
+			err = markDeploy(x, of.MarkDeploy)
 		case *api.Operation_AnswerExposure:
 			err = answerExposure(x, of.AnswerExposure)
 		case *api.Operation_RetryTasks:

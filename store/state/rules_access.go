@@ -194,6 +194,10 @@ func (g *guard) operation(op *api.Operation) error {
 			if g.version() >= warden.RetryTasksVersion {
 				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.RetryTasks.GetServiceId())), nil)
 			}
+		case *api.Operation_MarkDeploy:
+			if g.version() >= warden.DeployMarksVersion {
+				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.MarkDeploy.GetServiceId())), nil)
+			}
 		case *api.Operation_HoldVolume:
 			if h := of.HoldVolume; g.version() >= warden.VolumeTransferVersion {
 				stored := as[*api.Volume](g.find(api.Kind_KIND_VOLUME, VolumeID(h.GetNodeId(), h.GetName())))
@@ -242,10 +246,16 @@ func (g *guard) lasting(op *api.Operation) error {
 // dropRollbacks runs after the operations of a limited operator's command. If a service that the
 // command wrote has a previous spec that the operator could not write, the service loses that spec.
 // The operator could otherwise make an update fail, and the automatic rollback would restore the
-// spec. A repost starts no update, and neither does a retry or the answer to a theft.
+// spec. A repost starts no update, and neither does a retry, the mark of a deploy or the answer to
+// a theft.
 func (g *guard) dropRollbacks(x *tx) {
-	ops := x.cmd.GetOperations()
-	startsNoUpdate := len(ops) == 1 && (ops[0].GetNoteRepost() != nil || ops[0].GetAnswerExposure() != nil || ops[0].GetRetryTasks() != nil)
+	startsNoUpdate := false
+	if ops := x.cmd.GetOperations(); len(ops) == 1 {
+		switch ops[0].GetOf().(type) {
+		case *api.Operation_NoteRepost, *api.Operation_AnswerExposure, *api.Operation_RetryTasks, *api.Operation_MarkDeploy:
+			startsNoUpdate = true
+		}
+	}
 	if !g.limited() || startsNoUpdate {
 		return
 	}

@@ -68,6 +68,7 @@ func updateUsersOfCurrent(x *tx, secretID string) {
 			beginRenewal(x, s, next)
 		} else {
 			beginUpdate(x, s, next)
+			overtakeDeploy(s, next)
 		}
 		// No quota refuses a rotation, so a failure of this update must not lead to a larger spec.
 		if x.version() >= warden.QuotasVersion && quota.RevivesPrevious(x.cluster(), x.zoneNamed(s.GetSpec().GetTask().GetZone()), s, next) {
@@ -194,6 +195,9 @@ func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 	done.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_ROLLING_BACK, Index: x.index, StartedNs: x.now, Message: warden.Cut(r.GetMessage(), statusTextMax)}
 	if old.GetUpdateStatus().GetRenews() && target != old.GetPrevious() {
 		undoRenewal(old, done)
+		done.Deploy = old.GetDeploy()
+	} else {
+		undoDeploy(old, done)
 	}
 	if automatic {
 		notePins(x, old, done, target.GetSpec())

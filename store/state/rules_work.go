@@ -76,7 +76,8 @@ func ruleService(x *tx, old, next *api.Service) error {
 		ruleUpdate(x, nil, next)
 		keepPins(x, nil, next)
 		keepPeak(x, nil, next)
-		return cmp.Or(x.unique(api.Kind_KIND_SERVICE, spec.GetName()), x.room(api.Kind_KIND_SERVICE, warden.ServicesMax))
+		return cmp.Or(x.unique(api.Kind_KIND_SERVICE, spec.GetName()), x.room(api.Kind_KIND_SERVICE, warden.ServicesMax),
+			ruleDeploy(x, nil, next))
 	}
 	if err := ruleRename(x, old, next); err != nil {
 		return err
@@ -94,7 +95,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	ruleUpdate(x, old, next)
 	keepPins(x, old, next)
 	keepPeak(x, old, next)
-	return nil
+	return ruleDeploy(x, old, next)
 }
 
 // starts reports whether the change of a service needs new tasks. old is nil for a new service. New

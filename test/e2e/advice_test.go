@@ -53,6 +53,13 @@ func TestForgottenZone(t *testing.T) {
 	m.Ctl("swarm", "init")
 	m.Ctl("zone", "create", "prod")
 	w.Join(m.Token("--zone", "prod", "worker"), m)
+	m.Ctl("zone", "create", "lab")
+	for flags, notes := range map[string]bool{"worker": true, "--zone lab worker": true, "--zone prod worker": false, "manager": false} {
+		_, stderr, code := m.Try(strings.Fields("swarm join-token " + flags)...)
+		if code != 0 || strings.Contains(stderr, "has no nodes for tasks; all workers are in zone prod") != notes {
+			t.Errorf("join-token %s = exit %d, %q, want 0 and a note: %t", flags, code, stderr, notes)
+		}
+	}
 	file := filepath.Join(t.TempDir(), "stack.yml")
 	if err := os.WriteFile(file, []byte(`
 services:

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,8 +10,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// An operator of one zone deploys a stack, changes its secret and its spec at once, makes a bad
-// update, and removes the stack.
+// An operator of one zone deploys a stack, changes its secret and its spec at once, reads the logs,
+// takes that deploy back, makes a bad update, and removes the stack.
 func TestStack(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -31,7 +32,7 @@ services:
     command: [sh, -c, "cat /run/secrets/key | wc -c; ` + command + `"]
     secrets: [key]
     deploy: {update_config: {monitor: 2s, failure_action: rollback}}
-  setup: {<<: *program, command: ["true"], deploy: {mode: replicated-job}}
+  setup: {<<: *program, command: [echo, ready], deploy: {mode: replicated-job}}
 networks: {host: {external: true}}
 secrets: {key: {file: key}}
 `} {
@@ -58,8 +59,21 @@ secrets: {key: {file: key}}
 		t.Errorf("the tasks are %q, want one that was replaced once", tasks)
 	}
 	testcluster.AwaitOutput(t, m, `\b777\b`, "service", "logs", "--raw", "app_web")
+	testcluster.AwaitOutput(t, m, `(?ms)^app_setup\.1\.\w+@w1 +\| ready$.*^app_web\.1\.\w+@w1 +\| 777$`, "stack", "logs", "app")
+	if out := dana.Ctl("stack", "logs", "--raw", "app", "setup"); out != "ready\n" {
+		t.Errorf("stack logs --raw app setup = %q, want only the line of that service", out)
+	}
+	expect(1, `stack app has no service "wbe"`)(dana.Try("stack", "logs", "app", "wbe"))
+	expect(1, `there is no stack "app_web"`)(dana.Try("stack", "logs", "app_web"))
+
+	viewer := m.Invite("vera", "--role", "viewer", "--zone", "prod")
+	expect(3, "vera may not")(viewer.Try("stack", "logs", "app"))
+	expect(3, "vera may not")(viewer.Try("stack", "rollback", "app"))
+	expect(0, "rolled back service app_web")(dana.Try("stack", "rollback", "--detach=false", "app"))
+	testcluster.AwaitOutput(t, m, fmt.Sprintf(`777\s+%d\b`, len(canary)), "stack", "logs", "--raw", "app", "app_web")
 
 	expect(1, "the update failed and was rolled back")(deploy(strings.Repeat("x", 777), "exit 7"))
+	expect(0, "app_web (already rolled back)")(dana.Try("stack", "rollback", "app"))
 	expect(0, "removed secret app_key")(dana.Try("stack", "rm", "--detach=false", "app"))
 	if left := m.Ctl("service", "ls", "-q") + m.Ctl("secret", "ls", "-q"); left != "" {
 		t.Errorf("the stack has left %q", left)

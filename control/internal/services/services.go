@@ -49,7 +49,7 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 		if err := s.PlaceSpec(spec); err != nil {
 			return core.Change{}, warden.Wrap(op, err)
 		}
-		service := &api.Service{Id: id, Spec: spec}
+		service := &api.Service{Id: id, Spec: spec, Deploy: proposedMark(v, r.Deploy)}
 		c, err := core.Create(v, op, spec.Name, service)
 		if err != nil || c.Already != nil {
 			return c, err
@@ -86,6 +86,9 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 	}
 	if r.Answer != nil {
 		return answerExposure(ctx, s, r)
+	}
+	if r.Spec == nil && r.Deploy != nil {
+		return markDeploy(ctx, s, r)
 	}
 	defer addWarnings(s, s.Seen(), &reply)
 	op := "updating service " + r.Reference
@@ -124,6 +127,9 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 		if proto.Equal(now.Spec, next.Spec) && !now.UpdateStatus.GetState().Paused() {
 			c.Already = now.Meta
 		}
+		if !sameSettings(now.Spec, next.Spec) || now.UpdateStatus.GetState().Paused() {
+			next.Deploy = proposedMark(v, r.Deploy)
+		}
 		c.Ops, c.Warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
 		err = secrets.PlanMade(s, &c, v, op, next.Spec.Task, logins)
 		if err == nil && r.NoteRepost && v.ApplyVersion() >= warden.AsPostedVersion {
@@ -143,12 +149,18 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 	return reply, err
 }
 
+// sameSettings reports whether two specs differ at most in how Docker's clients have spelt them.
+func sameSettings(a, b *api.ServiceSpec) bool {
+	b = api.Shallow(b)
+	b.DockerFields = a.DockerFields
+	return proto.Equal(a, b)
+}
+
 // noteRepost marks the update from now to next as a repost if the update changes no setting.
 func noteRepost(c *core.Change, now, next *api.Service) {
-	version, settings := now.Meta.Version, api.Shallow(next.Spec)
-	settings.DockerFields = now.Spec.DockerFields
+	version := now.Meta.Version
 	switch {
-	case !proto.Equal(now.Spec, settings):
+	case !sameSettings(now.Spec, next.Spec):
 	case c.Already == nil:
 		next.RepostedVersion = version + 1
 	case now.RepostedVersion != version:
@@ -193,7 +205,8 @@ func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest)
 	})
 }
 
-// RollBackService restores the spec that worked before the service's last update.
+// RollBackService restores the spec that worked before the service's last update. Errors:
+// CodeConflict if the request names a version, and the service has another one.
 func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (reply *api.ChangeReply, err error) {
 	defer addWarnings(s, s.Seen(), &reply)
 	op := "rolling back service " + r.Reference
@@ -213,6 +226,9 @@ func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest)
 		if err := s.Authorise(v, c.Ops...); err != nil {
 			return c, warden.Wrap(op, err)
 		}
+		if r.Version != 0 && r.Version != now.Meta.Version {
+			return c, warden.Errorf(warden.CodeConflict, "rolling back service "+now.Spec.Name, "somebody else has just changed it")
+		}
 		if now.Spec.Run != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is a container of `docker run`, which keeps no earlier settings"),
 				"change the settings with `wardenctl service update "+now.Spec.Name+"`")
@@ -228,7 +244,7 @@ func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest)
 		return c, nil
 	})
 	// An earlier call with this request ID may have rolled the service back.
-	if warden.CodeOf(err) == warden.CodeNotFound && id != "" {
+	if code := warden.CodeOf(err); (code == warden.CodeNotFound || code == warden.CodeConflict) && id != "" {
 		if res := s.Request.Effect(s.Seen()); res != nil {
 			return &api.ChangeReply{Id: id, Version: res.Versions[0], Index: res.Index}, nil
 		}

@@ -1064,6 +1064,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected, Since: 15}
 	case "warden.v1.Service.retried_ns":
 		return Rule{words: Private | Uninspected, Since: 15}
+	case "warden.v1.Service.deploy":
+		return Rule{words: Private | Uninspected, Since: 15}
 	case "warden.v1.VirtualIP.network_id":
 		return Rule{words: Public}
 	case "warden.v1.VirtualIP.address":

@@ -20,6 +20,7 @@ var Intended = map[string]string{
 	"service rm":           api.Control_RemoveService_FullMethodName,
 	"service logs":         api.Control_Logs_FullMethodName,
 	"service exec":         api.Control_Exec_FullMethodName,
+	"stack logs":           api.Control_Logs_FullMethodName,
 	"task logs":            api.Control_Logs_FullMethodName,
 	"task exec":            api.Control_Exec_FullMethodName,
 	"secret rotate":        api.Control_RotateSecret_FullMethodName,

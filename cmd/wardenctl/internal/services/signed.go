@@ -193,6 +193,21 @@ func agreedTarget(e *signing.Edit, name string, previous *api.ServiceSpec) (*gua
 		"choose an order from `wardenctl zone charter "+e.Charter().Zone()+"`, and run `wardenctl service rollback --order HASH "+name+"`")
 }
 
+// DraftRollback adds the rollback of a stack's service to the entry. s is the managers' record. The
+// managers choose the services, so the signed order must confirm that s belongs to the stack.
+func DraftRollback(e *signing.Edit, stack string, s *api.Service) error {
+	name := s.GetSpec().GetName()
+	target, err := agreedTarget(e, name, deploy.Previous(s))
+	if err != nil {
+		return err
+	}
+	if target.Spec.GetLabels()[api.StackLabel] != stack {
+		return warden.Hint(warden.Errorf(warden.CodeDenied, "rolling back service "+name,
+			"its order %s does not belong to stack %s", target.Hash.Short(), stack), "see `wardenctl zone charter "+e.Charter().Zone()+"`")
+	}
+	return e.SetService(api.Clone(target.Spec))
+}
+
 // rollBackOrder makes an earlier order the newest, so that the next update starts from that order,
 // and rolls the service back. The reply is nil after an error or a proposal.
 func rollBackOrder(ctx context.Context, c *cli.Run, d *cli.Daemon, e *signing.Edit, name, order string,

@@ -19,16 +19,24 @@ import (
 	"warden/stack"
 )
 
-// awaitStack waits until all services of a deploy have converged, or will not. It returns an error
+// act names what a command has done to a stack.
+type act struct{ noun, done string }
+
+var (
+	deployed   = act{"deploy", "deployed"}
+	rolledBack = act{"rollback", "rolled back"}
+)
+
+// awaitStack waits until all services of the watch have converged, or will not. It returns an error
 // for each service that has not. Its time limits are those of await.Flags.Service.
-func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string, watch *stack.Watch) error {
+func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string, watch *stack.Watch, after act) error {
 	w := a.Begin(ctx, d)
 	if w == nil || len(watch.Services) == 0 {
 		return nil
 	}
 	ctx = w.Ctx
 	op, goesOn := "waiting for stack "+name,
-		"the stack was deployed, and Warden keeps trying to start its tasks: see `wardenctl stack ps "+name+"`"
+		"the stack was "+after.done+", and Warden keeps trying to start its tasks: see `wardenctl stack ps "+name+"`"
 	over, err := follow(w, d, name, watch, w.Attended, op, goesOn)
 	if err != nil {
 		return err
@@ -51,7 +59,7 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 	if len(failed) == 0 {
 		return nil
 	}
-	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "the deploy has failed for %d of %s", len(failed),
+	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "the %s has failed for %d of %s", after.noun, len(failed),
 		namelist.Plural(len(watch.Services), "service", "services"))
 	return ui.Join(append(failed, warden.Hint(sum, "the stack remains in the cluster: see `wardenctl stack ps "+name+"`"))...)
 }

@@ -224,7 +224,7 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 		}
 		return stopped(d, u.cmd, failed, op, fmt.Sprintf("%d of %d changes were made", made, len(changes)))
 	}
-	return awaitStack(ctx, &u.wait, d, s.Name, stack.NewWatch(plan.Changes(), plan.Index))
+	return awaitStack(ctx, &u.wait, d, s.Name, stack.NewWatch(plan.Changes(), plan.Index), deployed)
 }
 
 // landsInDefault reports whether the plan creates a service in the default zone although its file

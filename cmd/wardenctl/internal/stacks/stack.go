@@ -24,7 +24,8 @@ import (
 func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("stack", "Deploy and remove the services of a stack file",
 		"  wardenctl stack deploy -c stack.yml shop\n  wardenctl stack services shop",
-		deployCommand(c), stackListCommand(c), servicesCommand(c), tasksCommand(c), removeCommand(c), stackConfigCommand(c))
+		deployCommand(c), stackListCommand(c), servicesCommand(c), tasksCommand(c), logsCommand(c), rollbackCommand(c), removeCommand(c),
+		stackConfigCommand(c))
 }
 
 func stackListCommand(c *cli.Run) *cobra.Command {

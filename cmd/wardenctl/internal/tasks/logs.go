@@ -18,20 +18,29 @@ import (
 
 // LogsCommand returns `service logs`.
 func LogsCommand(c *cli.Run) *cobra.Command {
-	return logsCommand(c, func(_ context.Context, _ *cli.Daemon, ref string) (string, error) { return ref, nil })
+	return LogsOf(c, func(_ context.Context, _ *cli.Daemon, args []string) ([]string, error) { return args, nil })
 }
 
 func taskLogsCommand(c *cli.Run) *cobra.Command {
-	cmd := logsCommand(c, newest)
+	cmd := LogsOf(c, func(ctx context.Context, d *cli.Daemon, args []string) (references []string, _ error) {
+		for _, arg := range args {
+			ref, err := newest(ctx, d, arg)
+			if err != nil {
+				return nil, err
+			}
+			references = append(references, ref)
+		}
+		return references, nil
+	})
 	cmd.Use, cmd.Short, cmd.Example = "logs TASK...", "Show the logs of tasks", "  wardenctl task logs --tail 100 web.2"
 	cmd.Long = `Show the logs of tasks. The flags work as in "service logs". ` + nameHelp
 	cmd.ValidArgsFunction = c.Names(api.Kind_KIND_TASK)
 	return cmd
 }
 
-// logsCommand returns a command that prints logs. find turns an argument into a reference that
-// managers know.
-func logsCommand(c *cli.Run, find func(context.Context, *cli.Daemon, string) (string, error)) *cobra.Command {
+// LogsOf returns a command that prints logs. find turns the arguments into references to services
+// or tasks.
+func LogsOf(c *cli.Run, find func(ctx context.Context, d *cli.Daemon, args []string) ([]string, error)) *cobra.Command {
 	request := &api.ControlLogsRequest{Tail: -1}
 	var show logFlags
 	cmd := &cobra.Command{
@@ -63,14 +72,11 @@ With --until, --tail counts back from that time, and --follow ends at that time.
 				if err := d.NeedsIf(ctx, request.GetUntilNs() != 0, warden.LogsUntilVersion, "--until"); err != nil {
 					return err
 				}
-				request.References = nil
-				for _, arg := range args {
-					ref, err := find(ctx, d, arg)
-					if err != nil {
-						return err
-					}
-					request.References = append(request.References, ref)
+				references, err := find(ctx, d, args)
+				if err != nil {
+					return err
 				}
+				request.References = references
 				return copyLogs(c, ctx, d, request, show)
 			})(cmd, args)
 		},
