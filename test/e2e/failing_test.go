@@ -79,3 +79,24 @@ services:
 	awaitStatus(t, m, true, "")
 	wantWords(t, "the audit log", m.Ctl("audit", "ls", "--object", "shop_web"), "retry tasks")
 }
+
+// A retry changes no spec, so it needs no signature. The charter's rules count as the zone's.
+func TestAFailingServiceInAGuardedZone(t *testing.T) {
+	w := newWorkday(t)
+	const stack = `
+services:
+  web: {image: host, x-warden: {host_program: true}, command: ["false"], networks: [host], deploy: {restart_policy: {delay: 1h}}}
+networks: {host: {external: true}}
+`
+	file := filepath.Join(t.TempDir(), "stack.yml")
+	if err := os.WriteFile(file, []byte(stack), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const deploy = "stack deploy --detach --zone pci shop -c"
+	w.signs(1, "created service shop_web", deploy, file)
+	testcluster.AwaitOutput(t, w, "before restart 1", "service", "ps", "--no-trunc", "shop_web")
+	w.signs(0, "nothing changed", deploy, file)
+	testcluster.AwaitOutput(t, w, "before restart 2", "service", "ps", "--no-trunc", "shop_web")
+	w.signs(1, "cannot start new", "zone update --host-network forbid pci")
+	testcluster.AwaitCount(t, w, "service shop_web cannot start another task", 1, "status")
+}
