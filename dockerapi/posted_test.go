@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	engine "github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/swarm"
@@ -13,6 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/store"
 	"warden/store/storetest"
 )
 
@@ -202,5 +204,18 @@ func TestForceRotateComesBackAsPosted(t *testing.T) {
 	c.ForceRotateBase, c.OldRootKeys = update.GetForceRotateBase(), make([]byte, 32)
 	if got := dockerspec.FormatSwarmSpec(c).CAConfig.ForceRotate; rotate == nil || got != 9 {
 		t.Errorf("ForceRotate after one rotation (%v) = %d, want 9", rotate, got)
+	}
+}
+
+// `docker stack deploy` posts each service again, also one that it does not change.
+func TestARepostRetriesFailingTasks(t *testing.T) {
+	w := newWorld(t)
+	ask[any](w.client, "POST /services/create", webSpec("web"))
+	failing := storetest.Task(w.store.View().ServiceByName("web"), 1)
+	failing.Restarts, failing.StartAfterNs = 5, time.Now().Add(time.Minute).UnixNano()
+	storetest.Propose(t, w.store, store.Put(failing, 0))
+	w.changeService("web", func(*swarm.ServiceSpec) {})
+	if s := w.store.View().ServiceByName("web"); s.RetriedNs == 0 || s.RepostedVersion != s.Meta.Version {
+		t.Errorf("the record = %v, want a retry and a repost", s)
 	}
 }

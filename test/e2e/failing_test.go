@@ -88,15 +88,13 @@ services:
   web: {image: host, x-warden: {host_program: true}, command: ["false"], networks: [host], deploy: {restart_policy: {delay: 1h}}}
 networks: {host: {external: true}}
 `
-	file := filepath.Join(t.TempDir(), "stack.yml")
-	if err := os.WriteFile(file, []byte(stack), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := w.file("stack.yml", stack)
 	const deploy = "stack deploy --detach --zone pci shop -c"
 	w.signs(1, "created service shop_web", deploy, file)
 	testcluster.AwaitOutput(t, w, "before restart 1", "service", "ps", "--no-trunc", "shop_web")
 	w.signs(0, "nothing changed", deploy, file)
 	testcluster.AwaitOutput(t, w, "before restart 2", "service", "ps", "--no-trunc", "shop_web")
-	w.signs(1, "cannot start new", "zone update --host-network forbid pci")
+	w.manager.Ctl("zone", "update", "--host-network", "forbid", "pci",
+		"--guard-dir", filepath.Join(w.dir, "charters"), "--sign-key", filepath.Join(w.dir, "signer"))
 	testcluster.AwaitCount(t, w, "service shop_web cannot start another task", 1, "status")
 }
