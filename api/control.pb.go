@@ -3853,8 +3853,8 @@ type UpdateServiceRequest struct {
 	// If present, the call only records this answer, and takes no spec and no version. The answer's
 	// service_id is ignored. Requires apply version 15.
 	Answer *AnswerExposure `protobuf:"bytes,141,opt,name=answer,proto3" json:"answer,omitempty"`
-	// If true, the call only ends the restart delays of the service's failing tasks, and takes no spec
-	// and no version. Requires apply version 15.
+	// If true, the call only ends the restart delays of the service's failing tasks, and takes no
+	// spec and no version. Requires apply version 15.
 	RetryTasks bool `protobuf:"varint,170,opt,name=retry_tasks,json=retryTasks,proto3" json:"retry_tasks,omitempty"`
 	// Present if the call is part of a stack's deploy. The service gets the mark if a setting
 	// changes. A request without a spec only sets the mark, and requires apply version 15. In other

@@ -76,7 +76,8 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 			if row.Text = found.Text; services[id].Rounds != nil {
 				row.Text = strings.TrimSuffix(row.Text+": "+services[id].Rounds.Why, ": ")
 			}
-		case (k == finding.CrashLoop || k == finding.StartLoop) && id != "": // The advice may quote a task's output.
+		case (k == finding.CrashLoop || k == finding.StartLoop) && id != "":
+			// The advice may quote a task's output.
 			row.Text, key = s.withLastFailure(found.Text, id, found.About[finding.Task]), id
 		case k == finding.StolenUsable:
 			// The row's key reaches the page too.

@@ -13,8 +13,8 @@ func retryOf(service string) *api.Operation {
 	return &api.Operation{Of: &api.Operation_RetryTasks{RetryTasks: &api.RetryTasks{ServiceId: service}}}
 }
 
-// failAgain lets the service's task start and fail at once, n times. It returns the delay after each
-// failure.
+// failAgain lets the service's task start and fail at once, n times. It returns the delay after
+// each failure.
 func (b *bed) failAgain(service string, n int) (delays []time.Duration) {
 	for range n {
 		if at := time.Unix(0, b.wanted(service)[0].StartAfterNs); at.After(b.now) {

@@ -8,8 +8,8 @@ import (
 )
 
 // retries returns the jobs that end the restart delays of failing tasks in the services of the
-// changes. The deploy may have removed the cause in another service, so unchanged services need this
-// too. Apply runs these jobs before it waits for a service, and for all services at its end.
+// changes. The deploy may have removed the cause in another service, so unchanged services need
+// this too. Apply runs these jobs before it waits for a service, and for all services at its end.
 func (p *Plan) retries(ctx context.Context, changes []*Change) (jobs []job) {
 	for _, s := range p.services {
 		mayBeFailing := !s.ReplacesTasks && s.stored.GetCounts().GetRestarts() > 0

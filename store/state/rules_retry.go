@@ -13,7 +13,8 @@ func keepRetried(x *tx, old, next *api.Service) {
 	}
 }
 
-// retryTasks applies the operation. The service keeps its version, its update and its previous spec.
+// retryTasks applies the operation. The service keeps its version, its update and its previous
+// spec.
 func retryTasks(x *tx, r *api.RetryTasks) error {
 	old := x.service(r.GetServiceId())
 	switch {

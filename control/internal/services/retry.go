@@ -13,8 +13,8 @@ import (
 )
 
 // retryTasks handles an UpdateService that ends the restart delays of a service's failing tasks. It
-// changes nothing if no task is failing. It needs no signature in a guarded zone, because it changes
-// no spec.
+// changes nothing if no task is failing. It needs no signature in a guarded zone, because it
+// changes no spec.
 func retryTasks(ctx context.Context, s *core.Call, r *api.UpdateServiceRequest) (*api.ChangeReply, error) {
 	op := "retrying the tasks of service " + warden.Clip(r.Reference)
 	if r.Spec != nil || r.Version != 0 || r.Answer != nil {

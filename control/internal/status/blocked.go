@@ -39,7 +39,8 @@ func gapsIn(s *core.Call, v *store.View, states []*api.NodeState) gapsFunc {
 // blockedServices names the global services that lack nodes, and the services whose zone refuses
 // their next task. Pure.
 func blockedServices(v *store.View, gapsOf gapsFunc) finding.List {
-	var empty, partial []*api.Service // global services without a node, and forbidden ones with nodes
+	// global services without a node, and forbidden ones with nodes
+	var empty, partial []*api.Service
 	var forbidden finding.List
 	for _, s := range v.Services() {
 		if isStopped(s) {
@@ -101,7 +102,8 @@ func isStopped(s *api.Service) bool {
 	if !s.Spec.GetMode().Global() {
 		return s.Spec.Replicas == 0 || s.Spec.Run.GetStopped()
 	}
-	return slices.ContainsFunc(s.Spec.Task.GetConstraints(), func(c string) bool { return strings.ReplaceAll(c, " ", "") == "node.id==none" })
+	stops := func(constraint string) bool { return strings.ReplaceAll(constraint, " ", "") == "node.id==none" }
+	return slices.ContainsFunc(s.Spec.Task.GetConstraints(), stops)
 }
 
 // mayNeedTask reports whether the service may get another task without an operator's order. A job

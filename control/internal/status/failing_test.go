@@ -240,7 +240,8 @@ func TestATaskThatNeverStartsHasNoLogs(t *testing.T) {
 		w.pass(time.Minute)
 		w.report(w.task("web"), &api.TaskStatus{State: api.TaskState_TASK_REJECTED, Error: "no such image"})
 	}
-	w.want("of rejected tasks", "problem: service web does not start: web.1 has failed 2 times in a row: no such image. See the service's tasks")
+	w.want("of rejected tasks",
+		"problem: service web does not start: web.1 has failed 2 times in a row: no such image. See the service's tasks")
 }
 
 func TestAGlobalServiceWithoutANodeIsNamed(t *testing.T) {

@@ -27,7 +27,8 @@ var (
 		Means:    "A global service fits no node, or the rules of its zone keep it off some nodes.",
 		Remedies: []Remedy{inLine(Explain)},
 		Manual:   "run/services.md#global-services-and-jobs"})
-	// This is only a warning, because another finding reports a problem as soon as a task is missing.
+	// This is only a warning, because another finding reports a problem as soon as a task is
+	// missing.
 	ZoneForbids = declare(Warning, "zone-forbids-service", Kind{
 		Text:     "service $Service cannot start another task: $Refusal",
 		Hint:     "$How",
