@@ -15,7 +15,7 @@ import (
 // createContainer makes the stopped service of a new container. It answers 404 only for a missing
 // image, because clients then try to pull the image.
 func createContainer(r *request) error {
-	var posted dockercontainer.CreateRequest
+	var posted dockerspec.PostedContainer
 	if err := r.decode(&posted); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func createContainer(r *request) error {
 }
 
 // containerSpec returns the complete spec of a new container, and warnings.
-func (r *request) containerSpec(op, name string, posted *dockercontainer.CreateRequest) (*api.ServiceSpec, []string, error) {
+func (r *request) containerSpec(op, name string, posted *dockerspec.PostedContainer) (*api.ServiceSpec, []string, error) {
 	opt, err := r.containerOptions()
 	if err != nil {
 		return nil, nil, err
@@ -46,7 +46,9 @@ func (r *request) containerSpec(op, name string, posted *dockercontainer.CreateR
 		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "older managers cannot run single containers"),
 			"upgrade all managers first, or use `docker service create`")
 	}
-	spec, found := dockerspec.ParseContainer(name, posted, opt)
+	request, refused := posted.Request()
+	spec, found := dockerspec.ParseContainer(name, request, opt)
+	found = append(found, refused...)
 	if err := r.refuseSettings(found, op, name, spec, opt.Options); err != nil {
 		return nil, nil, err
 	}

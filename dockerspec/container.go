@@ -69,6 +69,7 @@ func ParseContainer(name string, req *container.CreateRequest, opt ContainerOpti
 	p.publish()
 	p.filters()
 	p.storeHints()
+	p.storeEcho()
 	if l := h.LogConfig; l.Type != "" || len(l.Config) > 0 {
 		p.service.TaskTemplate.LogDriver = &swarm.Driver{Name: l.Type, Options: l.Config}
 	}

@@ -67,6 +67,9 @@ func (c Container) Inspect() InspectedContainer {
 	task := serviceFormat{stored: c.Service.GetSpec().GetDockerFields()}.task(spec, nil)
 	shown.Config, shown.HostConfig = c.config(task.ContainerSpec), c.hostConfig(&task)
 	shown.Config.Labels = c.labels(name)
+	c.showMounts(shown.Config, shown.HostConfig, task.ContainerSpec.Mounts)
+	c.showEcho(shown.Config, shown.HostConfig)
+	showEmpty(shown.HostConfig)
 
 	net := &shown.NetworkSettings
 	net.Networks, net.Ports = c.networks(state.Status), network.PortMap{}
@@ -113,10 +116,10 @@ func (c Container) hostConfig(task *swarm.TaskSpec) *container.HostConfig {
 		PublishAllPorts: spec.GetContainer().GetReportExposed(),
 		RestartPolicy:   c.restartPolicy(), AutoRemove: c.Service.GetSpec().GetRun().GetAutoRemove(), LogConfig: container.LogConfig{Type: shownLogDriver},
 		CapAdd: k.CapabilityAdd, CapDrop: k.CapabilityDrop, GroupAdd: k.Groups, ReadonlyRootfs: k.ReadOnly, Sysctls: k.Sysctls, Init: k.Init,
+		CgroupnsMode: container.CgroupnsModePrivate, IpcMode: container.IPCModePrivate,
 		Resources: container.Resources{NanoCPUs: r.GetLimitNanoCpus(), Memory: r.GetLimitMemoryBytes(), MemorySwap: r.GetLimitMemoryBytes(),
-			MemoryReservation: r.GetReserveMemoryBytes(), Ulimits: k.Ulimits},
+			MemoryReservation: r.GetReserveMemoryBytes(), Ulimits: k.Ulimits, OomKillDisable: new(false)},
 	}
-	c.showMounts(h, k.Mounts)
 	if r.GetLimitPids() != 0 {
 		h.PidsLimit = new(r.GetLimitPids())
 	}

@@ -42,6 +42,7 @@ func (p *containerParser) volumes() {
 	for _, target := range slices.Sorted(maps.Keys(p.config.Volumes)) {
 		if !slices.ContainsFunc(mounts, func(m mount.Mount) bool { return cleanPath(m.Target) == cleanPath(target) }) {
 			mounts = append(mounts, mount.Mount{Type: mount.TypeVolume, Target: target})
+			p.storeOrigin(target, fromVolumes, "")
 		}
 	}
 	p.program.Mounts = mounts

@@ -11,13 +11,14 @@ import (
 	"warden/api"
 )
 
-// A container can ask for a mount in several fields of HostConfig, and clients look for the mount
+// A container can ask for a mount in several fields of its request, and clients look for the mount
 // in the field that they have used. An entry of docker_fields holds that field's name, a colon, and
 // the client's text.
 const (
 	fromBinds   = "Binds"
 	fromTmpfs   = "Tmpfs"
 	fromShmSize = "ShmSize"
+	fromVolumes = "Volumes" // of Config
 )
 
 func originPath(target string) string { return storedMount(cleanPath(target)) + "HostConfig" }
@@ -34,9 +35,9 @@ func (c Container) origin(target string) (field, text string) {
 	return field, text
 }
 
-// showMounts puts each mount into the field of h in which it was posted. A mount that differs from
-// the stored text goes into Mounts.
-func (c Container) showMounts(h *container.HostConfig, mounts []mount.Mount) {
+// showMounts puts each mount into the field in which it was posted. A mount that differs from the
+// stored text goes into Mounts.
+func (c Container) showMounts(config *container.Config, h *container.HostConfig, mounts []mount.Mount) {
 	h.ShmSize = shmBytes
 	for _, m := range mounts {
 		field, text := c.origin(m.Target)
@@ -51,6 +52,11 @@ func (c Container) showMounts(h *container.HostConfig, mounts []mount.Mount) {
 			h.Tmpfs[m.Target] = text
 		case field == fromShmSize && m.TmpfsOptions != nil:
 			h.ShmSize = m.TmpfsOptions.SizeBytes
+		case field == fromVolumes && sameMount(m, mount.Mount{Type: mount.TypeVolume, Target: m.Target}):
+			if config.Volumes == nil {
+				config.Volumes = map[string]struct{}{}
+			}
+			config.Volumes[m.Target] = struct{}{}
 		default:
 			h.Mounts = append(h.Mounts, m)
 		}

@@ -12,7 +12,9 @@ import (
 const (
 	useCapabilities = "add the capabilities that the program needs with --cap-add"
 	useNetwork      = "put both containers into one network with --network, where they find each other by name"
+	useName         = "reach the container by its name"
 	leaveItOut      = "leave it out"
+	whyNoAddress    = "the cluster chooses the addresses and routes of a task"
 )
 
 // unsupportedFields is a group of fields that are refused for one reason, unless they are empty.
@@ -52,7 +54,7 @@ var unsupportedHost = []unsupportedFields{
 
 var unsupportedEndpoint = []unsupportedFields{
 	{"IPAMConfig --ip,IPAddress,IPPrefixLen,GlobalIPv6Address,GlobalIPv6PrefixLen,Gateway,IPv6Gateway,MacAddress --mac-address,EndpointID,NetworkID,GwPriority",
-		"the cluster chooses the addresses and routes of a task", "reach the container by its name"},
+		whyNoAddress, useName},
 	{"Links --link", "there are no links between containers", useNetwork},
 	{"DNSNames", "the cluster chooses these names", "use --network-alias"},
 }

@@ -70,7 +70,7 @@ func TestDefaultsOfClientsAskForNothing(t *testing.T) {
 			"Devices":[],"MemorySwappiness":-1,"OomKillDisable":false,"PidsLimit":0,"Ulimits":[],"MaskedPaths":null},
 			"NetworkingConfig":{"EndpointsConfig":{"default":{"IPAMConfig":null,"Gateway":"","IPAddress":"","MacAddress":"","DNSNames":null}}}`,
 		"python":   `"Hostname":null,"User":null,"NetworkDisabled":false,"HostConfig":{"NetworkMode":"default"},"NetworkingConfig":null,"StopTimeout":null`,
-		"explicit": `"HostConfig":{"IpcMode":"private","CgroupnsMode":"private","ShmSize":67108864,"VolumeDriver":"local","SecurityOpt":["seccomp=builtin"]}`,
+		"explicit": `"HostConfig":{"IpcMode":"private","CgroupnsMode":"private","ShmSize":67108864,"OomKillDisable":false}`,
 	} {
 		if spec, found := parseContainer(t, members); len(found) > 0 || !proto.Equal(spec, plain) {
 			t.Errorf("the defaults of %s = %v, %v; want %v", client, spec, found, plain)
@@ -119,8 +119,7 @@ func askFor(v reflect.Value) {
 }
 
 func TestNoFieldOfAContainerIsDropped(t *testing.T) {
-	// The client writes the file of ContainerIDFile. StdinOnce only qualifies OpenStdin.
-	idle := []string{"ContainerIDFile", "StdinOnce"}
+	idle := []string{"StdinOnce"} // It only qualifies OpenStdin.
 	request := func() (*container.CreateRequest, []any) {
 		c, h, e := &container.Config{Image: "app"}, &container.HostConfig{NetworkMode: "back"}, &network.EndpointSettings{}
 		return &container.CreateRequest{Config: c, HostConfig: h, NetworkingConfig: &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{"back": e}}}, []any{c, h, e}
@@ -316,5 +315,15 @@ func TestStatusOfContainers(t *testing.T) {
 		if got := c.Summary(time.Unix(300, 0)).Status; got != want {
 			t.Errorf("the status of %s = %q, want %q", task, got, want)
 		}
+	}
+}
+
+// A client that does not know docker_fields can change a task and leave the stored echo.
+func TestAChangedTaskIsNotShownAsItWasPosted(t *testing.T) {
+	spec, _ := parseContainer(t, `"HostConfig":{"CpuQuota":50000,"SecurityOpt":["no-new-privileges:true"]}`)
+	spec.Task.Resources.LimitNanoCpus, spec.Task.Container.NoNewPrivileges = 2e9, false
+	h := dockerspec.Container{Service: &api.Service{Spec: spec}}.Inspect().HostConfig
+	if h.CPUQuota != 0 || h.NanoCPUs != 2e9 || len(h.SecurityOpt) > 0 {
+		t.Errorf("CpuQuota, NanoCpus, SecurityOpt = %d, %d, %v, want the settings of the task", h.CPUQuota, h.NanoCPUs, h.SecurityOpt)
 	}
 }
