@@ -2,7 +2,7 @@
 FROM postgres:15
 ARG RELEASE
 ENV RELEASE=$RELEASE
-COPY web.pl /
+COPY web.pl migrate.sh schema.sql /
 USER 1000
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["perl", "/web.pl"]

@@ -1,5 +1,5 @@
-# A web program with a database and a nightly dump. The manual's page "A first application" deploys
-# this file. It needs the folder ../postgresql.
+# A web program with a database, a migration and a nightly dump. The manual's page "A first
+# application" deploys this file. It needs the folder ../postgresql.
 name: shop
 x-warden:
   zone: prod
@@ -9,10 +9,22 @@ services:
     image: ${IMAGE:?name the image of the web program}
     secrets: [url]
     networks: [front, back]
+    depends_on:
+      migrate: {condition: service_completed_successfully}
     deploy:
       replicas: 2
       update_config: {order: start-first, failure_action: rollback}
       rollback_config: {order: start-first}
+
+  # A deploy runs this job before it changes web, and stops if the job fails.
+  migrate:
+    image: ${IMAGE}
+    entrypoint: [bash, /migrate.sh]
+    restart: "no"
+    depends_on: [db]
+    # Without on_change, each new password would run the job again, even after it has failed.
+    secrets: [{source: url, x-warden: {on_change: none}}]
+    networks: [back]
 
   db:
     extends: {file: ../postgresql/stack.yml, service: db}

@@ -5,20 +5,24 @@ use IO::Socket::INET;
 
 $| = 1;
 $SIG{PIPE} = 'IGNORE';
-$SIG{TERM} = sub { exit };
+# A busy node can send a client after the stop signal, so the program listens for 2 s more.
+my $end;
+$SIG{TERM} = sub { $end = time + 2 };
 
 # Warden replaces the task when the login changes, so the program reads the file only once.
 open my $secret, '<', '/run/secrets/url' or die "reading /run/secrets/url: $!\n";
 @ENV{qw(PGUSER PGPASSWORD PGHOST PGDATABASE)} = <$secret> =~ m{//(.+?):(.+)@(.+)/(.+)};
-$ENV{PGCONNECT_TIMEOUT} = 5;
+$ENV{PGCONNECT_TIMEOUT} = 10;
 
-my $server = IO::Socket::INET->new(LocalPort => 8000, Listen => 128, ReuseAddr => 1) or die "listening: $!\n";
+my $server = IO::Socket::INET->new(LocalPort => 8000, Listen => 128, ReuseAddr => 1, Timeout => 1) or die "listening: $!\n";
 print "release $ENV{RELEASE} listens on port 8000\n";
-while (my $client = $server->accept) {
+while (1) {
+    my $client = $server->accept;
+    last if !$client && $end && time > $end;
+    next if !$client;
     my $request = <$client> or next;
     while (<$client>) { last if /^\r?$/ }
-    my $sql = 'SET client_min_messages = warning; CREATE TABLE IF NOT EXISTS orders (placed timestamptz);';
-    $sql .= 'INSERT INTO orders VALUES (now());' if $request =~ /^POST /;
+    my $sql = $request =~ /^POST / ? 'INSERT INTO orders (placed) VALUES (now());' : '';
     my $count = `psql -XqtAc '$sql SELECT count(*) FROM orders'`;
     print $client $? ? "HTTP/1.0 503 No database\r\n\r\n" : "HTTP/1.0 200 OK\r\n\r\nrelease $ENV{RELEASE}, orders: $count";
 }

@@ -44,7 +44,8 @@ func TestFirstWeek(t *testing.T) {
 	run(application, "Deploy it with a database", "The password renews itself", "HTTPS", "The nightly dump")
 	// The restore must undo this order.
 	onM4("curl -sS -X POST https://www.example.org | grep 'orders: 2'")
-	run(application, "Restore a dump", "Deploy from CI", "Roll back")
+	run(application, "Restore a dump")
+	shipReleases(t, world, onM4, func(heading string) { run(application, heading) })
 	run("start/production.md", "Check the result")
 	run(trouble, "Read the status", "A task stays pending", "An image cannot be pulled", "A task fails again and again",
 		"One service cannot reach another", "A command is refused")

@@ -36,6 +36,8 @@ type teamWorld struct {
 	// prelude sets m4's shell up. Its variables name the ACME CA, and images made of Debian's
 	// packages in place of the public ones.
 	prelude string
+	// visit asks the shop from m4, as a customer does, and returns its answer.
+	visit func() (string, error)
 }
 
 func newTeamWorld(t *testing.T, names ...string) teamWorld {
@@ -61,7 +63,8 @@ func newTeamWorld(t *testing.T, names ...string) teamWorld {
 		h.Setenv("SSL_CERT_FILE=" + registryCA)
 		h.Start()
 	}
-	s.run(t, fmt.Sprintf("echo '%s' >acme.pem && echo %s www.example.org >>/etc/hosts", s.startPebble(t), nodes[0].IP))
+	acmeRoot := s.startPebble(t)
+	s.run(t, fmt.Sprintf("echo '%s' >acme.pem && echo %s www.example.org >>/etc/hosts", acmeRoot, nodes[0].IP))
 	serveRegistry(t, s, "postgres", "acme")
 
 	prelude := fmt.Sprintf(`unset WARDEN_HOST
@@ -71,7 +74,11 @@ export ACME_SERVER=https://%s:14000/dir POSTGRES_IMAGE=%[4]s/postgres NGINX_IMAG
 	m4.StartEngine()
 	s.run(t, prelude+"docker login -u shop -p "+registryPassword+" "+teamRegistry+
 		" && docker pull $POSTGRES_IMAGE && docker tag $POSTGRES_IMAGE postgres:15")
-	return teamWorld{hosts, prelude}
+	visit := func() (string, error) {
+		answer, _, err := s.get(nodes[0].IP+":443", "https://www.example.org", acmeRoot)
+		return answer, err
+	}
+	return teamWorld{hosts, prelude, visit}
 }
 
 // serveRegistry serves the images of these recipes on the outside machine, behind a password.
