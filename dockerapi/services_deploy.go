@@ -49,8 +49,8 @@ func (d *stackDeploy) markOf(spec *api.ServiceSpec) *api.DeployMark {
 	return &api.DeployMark{Id: d.id}
 }
 
-// markRotated marks a posted service whose tasks the deploy has replaced through a secret or config.
-// The post itself leaves no mark if the spec is unchanged.
+// markRotated marks a posted service whose tasks the deploy has replaced through a secret or
+// config. The post itself leaves no mark if the spec is unchanged.
 func (r *request) markRotated(id string, spec *api.ServiceSpec) {
 	mark := r.deploy.markOf(spec)
 	if mark == nil || !r.deploy.rotated[spec.Name] {

@@ -64,7 +64,8 @@ const echoMax = 2 << 10
 
 func (p *containerParser) storeEcho() {
 	h := p.host
-	text, _ := json.Marshal(echo{h.Isolation, h.VolumeDriver, h.ContainerIDFile, h.SecurityOpt, h.CPUQuota, h.CPUPeriod, p.config.NetworkDisabled})
+	text, _ := json.Marshal(echo{Isolation: h.Isolation, VolumeDriver: h.VolumeDriver, ContainerIDFile: h.ContainerIDFile,
+		SecurityOpt: h.SecurityOpt, CPUQuota: h.CPUQuota, CPUPeriod: h.CPUPeriod, NetworkDisabled: p.config.NetworkDisabled})
 	p.storeIf(string(text) != "{}" && warden.CheckText("", string(text), echoMax) == nil, echoPath, string(text))
 }
 

@@ -177,13 +177,15 @@ func TestContainersComeBackAsPosted(t *testing.T) {
 	parts := map[string][]string{
 		"Config": {`"Cmd":["a","b c"]`, `"Entrypoint":["sh"]`, `"Env":["A=1"]`, `"User":"7"`, `"WorkingDir":"/a"`, `"Hostname":"box"`, `"Tty":true`,
 			`"Labels":{"a":"b"}`, `"StopSignal":"quit"`, `"StopTimeout":3`, `"OpenStdin":true`, `"AttachStdout":true`, `"Image":"app"`,
-			`"Labels":{"warden.zone":"default"}`, `"Labels":{"warden.zone":"pci"}`, `"Volumes":{"/anonymous/":{}}`, `"NetworkDisabled":true`},
+			`"Labels":{"warden.zone":"default"}`, `"Labels":{"warden.zone":"pci"}`,
+			`"Volumes":{"/anonymous/":{}}`, `"NetworkDisabled":true`},
 		"HostConfig": {`"Tmpfs":{"/t":"size=1m,ro","/u/":"rw,uid=7"}`, `"Binds":["/srv/:/a:ro,rprivate","data:/b:nocopy,cached"]`,
 			`"ShmSize":1048576`, `"ReadonlyRootfs":true`,
 			`"Mounts":[{"Type":"volume","Source":"vol","Target":"/v"}]`, `"CapDrop":["all"]`, `"GroupAdd":["audio"]`, `"Dns":["10.0.0.1"]`,
 			`"ExtraHosts":["db:10.0.0.1"]`, `"Init":true`, `"PidsLimit":9`, `"AutoRemove":true`,
 			`"NanoCpus":1000000000,"CpuQuota":0,"CpuPeriod":0`, `"NanoCpus":0,"CpuQuota":25000,"CpuPeriod":50000`,
-			`"CgroupnsMode":"private"`, `"IpcMode":"private"`, `"Isolation":"default"`, `"VolumeDriver":"local"`, `"ContainerIDFile":"/tmp/id"`,
+			`"CgroupnsMode":"private"`, `"IpcMode":"private"`, `"Isolation":"default"`, `"VolumeDriver":"local"`,
+			`"ContainerIDFile":"/tmp/id"`,
 			`"SecurityOpt":["no-new-privileges:true","seccomp=builtin"]`, `"SecurityOpt":["no-new-privileges=false"]`},
 	}
 	added := anyOf(`NetworkMode="(bridge|none)"`, `LogConfig.Type="json-file"`, `RestartPolicy.Name="no"`, `ShmSize=67108864`,

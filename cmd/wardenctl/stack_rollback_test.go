@@ -81,7 +81,8 @@ func TestStackRollback(t *testing.T) {
 			before := r.store.View().Index()
 			r.passes(deployShop, "nothing changed")
 			r.passes(rollBackShop+" --dry-run", "would roll back service shop_worker")
-			if after := r.store.View().Index(); after > before+1 { // The comparison of the config is audited.
+			// The comparison of the config is audited.
+			if after := r.store.View().Index(); after > before+1 {
 				r.t.Errorf("the index went from %d to %d without a change", before, after)
 			}
 			r.passes(rollBackShop, "undoes no migration")
@@ -144,7 +145,8 @@ func TestStackRollback(t *testing.T) {
 			r.end(api.UpdateState_UPDATE_COMPLETED, "")
 			r.passes(deployShop, "updated service shop_web")
 			r.end(api.UpdateState_UPDATE_PAUSED, "web")
-			r.passes("service update -d --force shop_web", "") // The way back outlasts this attempt.
+			// The way back outlasts this attempt.
+			r.passes("service update -d --force shop_web", "")
 			r.passes(rollBackShop, "")
 			r.runs("db:1 web:1 worker:1")
 		},

@@ -25,7 +25,8 @@ type Zones struct {
 // neither, and as soon as it meets a worker or an active manager in the default zone.
 func Of(nodes iter.Seq[*api.Node]) *Zones { return besides(warden.DefaultZone, nodes) }
 
-// besides is like Of, for any zone.
+// besides is like Of, for any zone. Whoever names a zone for the first worker of a cluster means
+// that zone, so the zones of managers are returned only for the default zone.
 func besides(zone string, nodes iter.Seq[*api.Node]) *Zones {
 	workers, servers := map[string]bool{}, map[string]bool{}
 	for n := range nodes {
@@ -42,7 +43,7 @@ func besides(zone string, nodes iter.Seq[*api.Node]) *Zones {
 	switch {
 	case len(workers) > 0:
 		return &Zones{slices.Sorted(maps.Keys(workers)), "workers"}
-	case len(servers) > 0:
+	case len(servers) > 0 && zone == warden.DefaultZone:
 		return &Zones{slices.Sorted(maps.Keys(servers)), "nodes that run tasks"}
 	}
 	return nil

@@ -37,6 +37,15 @@ func TestOf(t *testing.T) {
 	}
 }
 
+func TestTheFirstWorkerMayHaveAZoneOfItsOwn(t *testing.T) {
+	for role, want := range map[api.Role]string{api.Role_ROLE_MANAGER: "<nil>", api.Role_ROLE_WORKER: "all workers are in zone default"} {
+		n := &api.Node{Role: role, DesiredRole: role, Zone: "default", Availability: api.Availability_AVAILABILITY_ACTIVE}
+		if got := fmt.Sprint(besides("prod", slices.Values([]*api.Node{n}))); got != want {
+			t.Errorf("besides(prod, a %s) = %q, want %q", role.Word(), got, want)
+		}
+	}
+}
+
 // Move suggests the command that moves a service or its stack, but none if data could be left
 // behind. A spec that a deployer wrote is to be inspected first.
 func TestMove(t *testing.T) {

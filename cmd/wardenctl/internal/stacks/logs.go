@@ -53,7 +53,8 @@ func chosenServices(ctx context.Context, d *cli.Daemon, args []string) ([]string
 	case len(members) == 0:
 		return nil, cli.NoObject("stack", name)
 	case len(missing) > 0:
-		return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "reading logs", "stack %s has no service %q", name, warden.Clip(missing[0])),
+		return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "reading logs",
+			"stack %s has no service %q", name, warden.Clip(missing[0])),
 			"see `wardenctl stack services "+shellword.Quote(name)+"`")
 	case len(wanted) == 0:
 		return serviceIDs(members), nil

@@ -160,7 +160,8 @@ func obstacle(plan *stack.Rollback, op string, guarded bool) error {
 		return refuse(warden.CodeInUse, "a renewed secret has failed in %s", renewing,
 			"first return to the value that worked, with `wardenctl service rollback "+renewing[0].Spec.Name+"`")
 	case len(stranded) > 0 && len(plan.Changes()) == 0:
-		return refuse(warden.CodeNotFound, "no earlier version of %s is known to have worked", stranded, "correct the files, and deploy them")
+		return refuse(warden.CodeNotFound, "no earlier version of %s is known to have worked", stranded,
+			"correct the files, and deploy them")
 	}
 	return nil
 }
