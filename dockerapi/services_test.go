@@ -67,8 +67,12 @@ func newBusyWorld(t *testing.T, outcome func(*api.Task) api.TaskState, hostnames
 				if task.DesiredState == api.TaskState_TASK_RUNNING {
 					state = outcome(task)
 				}
-				if task.Holds() && state > task.Status.State {
+				mustPull := state == api.TaskState_TASK_RUNNING && task.NextImage != nil && task.Status.Pull == nil
+				if task.Holds() && (state > task.Status.State || mustPull) {
 					report := storetest.Report(task, state)
+					if mustPull {
+						report.GetReportTask().Status.Pull = &api.PullResult{UpdateIndex: task.NextImage.UpdateIndex}
+					}
 					if state == api.TaskState_TASK_FAILED {
 						report.GetReportTask().Status.ExitCode = 3
 					}
