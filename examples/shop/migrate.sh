@@ -10,7 +10,8 @@ for _ in {1..30}; do
   sleep 1
 done
 
-# The shop's queries wait behind a migration that waits for a lock, such as that of a running dump.
+# A running dump holds locks. While the migration waits for one, it blocks the shop's queries, so it
+# gives up after 5 s.
 export PGOPTIONS='-c lock_timeout=5s -c client_min_messages=warning'
 psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 --single-transaction --file /schema.sql
 echo "the tables are ready for release $RELEASE"

@@ -22,7 +22,7 @@ services:
     entrypoint: [bash, /migrate.sh]
     restart: "no"
     depends_on: [db]
-    # Without on_change, each new password would run the job again, even after it has failed.
+    # Without on_change, each new password would run the migration again, even one that has failed.
     secrets: [{source: url, x-warden: {on_change: none}}]
     networks: [back]
 

@@ -5,7 +5,7 @@ use IO::Socket::INET;
 
 $| = 1;
 $SIG{PIPE} = 'IGNORE';
-# A busy node can send a client after the stop signal, so the program listens for 2 s more.
+# A busy node can send a connection after the stop signal, so the program listens for 2 s more.
 my $end;
 $SIG{TERM} = sub { $end = time + 2 };
 
