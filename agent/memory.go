@@ -13,9 +13,9 @@ const sigkill = 9
 const memoryKill = "it reached its memory limit, and the kernel killed a process (exit code 137)"
 
 // endedForMemory reports whether a kill at the memory limit has ended the program. The kernel
-// counts these kills over a task's whole life, and a program can outlive a killed child. The exit
-// must therefore be one by SIGKILL. The code decides, because a shell passes it on from the program
-// that it has started.
+// counts these kills over a task's whole life, and a program can outlive a killed child. The
+// program itself must therefore have ended by SIGKILL. The function checks the exit code and not
+// the signal, because a shell passes on only the code of the program that it has started.
 func endedForMemory(exit executor.Exit) bool {
 	return exit.OutOfMemory && exit.Code == 128+sigkill
 }

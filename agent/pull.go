@@ -62,7 +62,7 @@ func (t *task) wantNextImage() {
 	if p.start == nil || proto.Equal(asked, p.asked) {
 		return
 	}
-	// A further change of the service does not abandon a download that it needs too.
+	// If the service changes again but needs the same image and login, the download goes on.
 	sameDownload := asked.GetImage() == p.asked.GetImage() && proto.Equal(asked.GetLogin(), p.asked.GetLogin())
 	if !sameDownload {
 		p.end()
@@ -71,7 +71,7 @@ func (t *task) wantNextImage() {
 	if asked != nil && p.cancel == nil {
 		p.cancel = p.start(t.pullNextImage)
 	}
-	// The failure of an attempt stands while the same update tries again.
+	// The status keeps the last failure while the same update tries again.
 	if asked.GetUpdateIndex() != p.result.GetUpdateIndex() {
 		p.result = nil
 		t.retell()

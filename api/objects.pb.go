@@ -1148,7 +1148,8 @@ func (ServiceMode) EnumDescriptor() ([]byte, []int) {
 type DeployEffect int32
 
 const (
-	// The deploy has changed no setting of the tasks, so Service.previous is older than the deploy.
+	// The deploy has changed the service, but no setting of its tasks, so Service.previous is older
+	// than the deploy.
 	DeployEffect_DEPLOY_EFFECT_UNSPECIFIED DeployEffect = 0
 	// The deploy has left the service alone. The mark only shows that the deploy took place.
 	DeployEffect_DEPLOY_EFFECT_UNCHANGED DeployEffect = 1
@@ -7697,7 +7698,7 @@ func (x *Service) GetDeploy() *DeployMark {
 }
 
 // DeployMark says what the deploy of a stack has done to a service. A stack has no record of its
-// own, so `stack rollback` finds the last deploy through these marks. A mark is no part of the
+// own, so `stack rollback` finds the last deploy through these marks. A mark is not part of the
 // spec, so it never makes two specs differ.
 type DeployMark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8435,7 +8436,7 @@ type Task struct {
 	// Set while an update waits for this task's node to pull the image of the task's successor.
 	// Requires apply version 15.
 	NextImage *NextImage `protobuf:"bytes,44,opt,name=next_image,json=nextImage,proto3" json:"next_image,omitempty"`
-	// The ID of the node that has pulled this task's image for it. The task prefers that node.
+	// The ID of the node that has pulled this task's image in advance. The task prefers that node.
 	// Requires apply version 15.
 	PulledOn      string `protobuf:"bytes,45,opt,name=pulled_on,json=pulledOn,proto3" json:"pulled_on,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -160,8 +160,8 @@ func (o *Owned) Choices(after uint32) iter.Seq[uint32] {
 // StackLabel is the label that names the stack of a service, secret, config or network.
 const StackLabel = "com.docker.stack.namespace"
 
-// ImpliedJobLabel marks a service that a deploy runs before the services that wait for it to
-// complete. Its value belongs to package stack.
+// ImpliedJobLabel marks a service that a deploy treats as a job, because other services wait for it
+// to complete. Package stack defines the label's value.
 const ImpliedJobLabel = "warden.implied-job"
 
 // IsImpliedJob reports whether the service has ImpliedJobLabel.

@@ -147,7 +147,7 @@ func (s *scene) knownPart(sv *api.Service, message string, forms *regexp.Regexp)
 	return s.withLastFailure(known, sv.GetId(), subject)
 }
 
-// withLastFailure adds to the text why the service's task with the name has last failed.
+// withLastFailure appends the reason for the last failure of the named task to text.
 func (s *scene) withLastFailure(text, serviceID, taskName string) string {
 	for _, l := range s.tasks[serviceID] {
 		if t := taskOf(l); t.Failed() && t.Name() == taskName {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// These fields are no misspellings: an engine takes them in some of the served versions.
+// These fields are not misspellings: an engine takes them in some of the served versions.
 func TestDroppedFieldsOfContainersAreRefusedWithAReason(t *testing.T) {
 	w := newWorld(t)
 	for members, want := range map[string]string{

@@ -207,7 +207,7 @@ func TestForceRotateComesBackAsPosted(t *testing.T) {
 	}
 }
 
-// `docker stack deploy` posts each service again, also one that it does not change.
+// `docker stack deploy` posts each service again, even one that it does not change.
 func TestARepostRetriesFailingTasks(t *testing.T) {
 	w := newWorld(t)
 	ask[any](w.client, "POST /services/create", webSpec("web"))

@@ -9,8 +9,8 @@ import (
 )
 
 // Docker's API has no call for a deploy. `docker stack deploy` updates the secrets and configs,
-// lists the stack's services, and then posts each service, all on one connection. The server takes
-// the posts that follow such a list for one deploy, so that `wardenctl stack rollback` finds them.
+// lists the stack's services, and then posts each service, all on one connection. The server counts
+// the posts that follow such a list as one deploy, so that `wardenctl stack rollback` finds them.
 
 // stackDeploy is the deploy that may be under way on a connection. A connection serves one request
 // at a time, so it needs no lock.
@@ -41,7 +41,7 @@ func (d *stackDeploy) noteRotation(rotation *api.RotateSecretReply) {
 	}
 }
 
-// markOf returns the mark for a posted service, or nil if the post is no part of a deploy.
+// markOf returns the mark for a posted service, or nil if the post is not part of a deploy.
 func (d *stackDeploy) markOf(spec *api.ServiceSpec) *api.DeployMark {
 	if d.stack == "" || spec.Labels[dockerspec.StackLabel] != d.stack {
 		return nil

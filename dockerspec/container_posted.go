@@ -47,8 +47,9 @@ func (c *PostedContainer) Request() (*container.CreateRequest, Findings) {
 // echoPath is the entry of docker_fields that holds an echo as JSON.
 const echoPath = "HostConfig"
 
-// An echo holds the accepted settings that a task has anyway, or has in another form. Tools compare
-// what they have posted with what they read, and replace a container that differs.
+// An echo holds posted settings that the spec does not keep, because every task has them or because
+// the spec has them in another form. Inspect must still return them: tools compare the settings
+// that they have posted with those that they read, and replace a container that differs.
 type echo struct {
 	Isolation       container.Isolation `json:",omitempty"`
 	VolumeDriver    string              `json:",omitempty"`
@@ -70,7 +71,7 @@ func (p *containerParser) storeEcho() {
 }
 
 // showEcho adds the stored echo to a container's settings. Any deployer can write docker_fields, so
-// a setting is shown only if it is accepted and means what the task has.
+// a setting is shown only if ParseContainer accepts it and it agrees with the task's spec.
 func (c Container) showEcho(config *container.Config, h *container.HostConfig) {
 	var e echo
 	if json.Unmarshal([]byte(c.Service.GetSpec().GetDockerFields()[echoPath]), &e) != nil {

@@ -11,9 +11,9 @@ import (
 	"warden/store"
 )
 
-// Gaps explains the tasks that global services lack. A global service gets no task for a node that
-// does not suit it, so no waiting task has the reason. The result has an entry, by service ID, for
-// each of the services that suits no node, or that its zone keeps off a node.
+// Gaps explains why global services lack tasks. A global service gets no task for a node that
+// does not suit it, so no waiting task has the reason. The result maps a service's ID to the
+// reason. A service has an entry if no node suits it, or if its zone's rules keep it off a node.
 //
 // Gaps reads the whole view once, and then all nodes for each service.
 func Gaps(v *store.View, liveness func(nodeID string) api.Liveness, services []*api.Service) map[string]string {
@@ -42,7 +42,7 @@ func Gaps(v *store.View, liveness func(nodeID string) api.Liveness, services []*
 		one.TaskIDs = []string{s.GetId()}
 		homeless = append(homeless, one)
 	}
-	// The scheduler words the reason, as it does for a task of a replicated service.
+	// The scheduler supplies the text of the reason, as it does for a task of a replicated service.
 	_, unplaced := scheduler.Place(c.list(ids, nil, nil, false, volumes{}), homeless)
 	for _, u := range unplaced {
 		gaps[u.TaskID] = u.Reason.Text

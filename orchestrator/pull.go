@@ -18,7 +18,8 @@ import (
 // where the old one stopped. The successor then prefers that node.
 //
 // A failed pull counts like a failed task (see judge), but the old task keeps running. If the
-// update's policy tolerates the failure, the update passes the slot over, and its node tries again.
+// update's policy tolerates the failure, the update skips the slot, and the slot's node tries
+// again.
 //
 // Only roll waits for pulls. A task that has ended or must leave its node is replaced at once.
 
@@ -37,14 +38,15 @@ func (r *reconciler) needsPull(w *want, t *api.Task) bool {
 	if n == nil || c.record(n.ID).GetDescription().GetApplyVersion() < warden.PullVersion {
 		return false
 	}
-	// A successor that is free to choose avoids a full disk, so that disk must not fail the update.
+	// A successor that may run on another node avoids a full disk. A pull onto that disk would fail
+	// the update needlessly.
 	isBound := t.GetOnlyNode() != "" || w.spec.KeepsVolumes()
 	return c.suits(w, n) && (isBound || !n.DiskFull)
 }
 
-// mayWait reports whether an outdated task may keep running for the time of a pull. It must take
-// connections, and have neither an identity that is due nor a stolen secret that the update
-// replaces.
+// mayWait reports whether an outdated task may keep running during a pull. The task must take
+// connections. It must not be due for a restart for its identity, and must not have a stolen secret
+// that the update replaces.
 func (r *reconciler) mayWait(w *want, t *api.Task) bool {
 	if !t.Serves() || !shouldRun(t) || r.restartNeed(w, t) != firstfiles.None {
 		return false

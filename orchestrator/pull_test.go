@@ -324,8 +324,8 @@ func TestOnlyANodeThatMayRunTheSuccessorGetsItsLogin(t *testing.T) {
 	}
 }
 
-// With drawn events and new images, the memory changes no decision. Once all nodes work again,
-// every pull comes to an end.
+// With random events and new images, the orchestrator decides the same with and without its memory.
+// Once all nodes work again, every pull comes to an end.
 func TestPullLaws(test *testing.T) {
 	rapid.Check(test, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")

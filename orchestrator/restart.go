@@ -76,12 +76,13 @@ func backOff(base time.Duration, row uint32) time.Duration {
 	return min(base, most)
 }
 
-// hastened returns when a task may start that follows row failures, and would otherwise start at
-// the time after. The last failure was at the time ended.
+// hastened returns the start time of a restarted task, which a deploy can bring forward. after is
+// the start time without a deploy, ended is the time of the last failure, and row is the number of
+// consecutive failures.
 //
-// A deploy may have removed the cause of the failures. A delay therefore ends with the deploy, and
-// a later one is no longer than the time since the deploy. The delays thus double from their base
-// again, while the failures still count.
+// A deploy may have removed the cause of the failures. A delay that began before the deploy
+// therefore ends with the deploy. A later delay is no longer than the time since the deploy. The
+// delays thus double from their base again, while the failures still count.
 func (w *want) hastened(after, ended int64, row uint32) int64 {
 	deployed := w.service.GetRetriedNs()
 	switch {

@@ -71,9 +71,9 @@ func schedule(c *cluster, tasks []*api.Task, run placer, now int64, failures fai
 	}
 	volumes := c.findVolumes(tasks)
 	writers := c.findWriters(tasks, volumes)
-	// Tasks that have waited for a hold come first. Tasks with a home come next, so that they keep
-	// the place that they have freed. Then come the tasks that have waited longest. Among tasks of
-	// equal age, those of one service stay together.
+	// Tasks that have waited for a hold come first. Tasks that prefer a node (see home) come next,
+	// so that they keep the place that they have freed. Then come the tasks that have waited
+	// longest. Among tasks of equal age, those of one service stay together.
 	slices.SortFunc(waits, func(a, b *api.Task) int {
 		return cmp.Or(volumes.turn(a)-volumes.turn(b), compareBool(c.home(b) != "", c.home(a) != ""),
 			cmp.Compare(made(a), made(b)),

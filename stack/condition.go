@@ -40,7 +40,8 @@ func (s *Watched) judgeCondition(tasks []*api.Line, now time.Time) {
 		if runs && t.GetStatus().GetHealth() == api.Health_HEALTH_UNSPECIFIED {
 			s.Unchecked = true
 		}
-		// A migration may take long. Only endless attempts are no progress.
+		// A migration may take long, so a running task counts as progress. A restarted task counts
+		// only if the number of attempts is limited.
 		if runs && s.until == compose.Completed && (t.GetRestarts() == 0 || s.countsAttempts()) {
 			s.lastWork = now
 		}
@@ -57,7 +58,7 @@ func (s *Watched) judgeCondition(tasks []*api.Line, now time.Time) {
 }
 
 // hasStarted reports whether the task's program was started, even if it has ended since. A task
-// with a health check has a health before it counts as running.
+// with a health check reports its health while its state is still "starting".
 func hasStarted(t *api.Task) bool {
 	switch t.GetStatus().GetState() {
 	case api.TaskState_TASK_RUNNING, api.TaskState_TASK_COMPLETE, api.TaskState_TASK_FAILED:

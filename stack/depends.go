@@ -106,8 +106,9 @@ func circles(all []*serviceChange, before map[*serviceChange][]*serviceChange) m
 	return circleOf
 }
 
-// planWaits gives each wait to the first wave that needs it. A service that stays as it is passes
-// its dependencies on to its dependants. The actions of all services must be final.
+// planWaits gives each wait to the first wave that needs it. If a dependency stays unchanged, its
+// dependants also wait for the services that it depends on. The actions of all services must be
+// final.
 func (p *planner) planWaits() {
 	var current *gate
 	awaited := map[Dependency]bool{}

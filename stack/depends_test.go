@@ -16,7 +16,7 @@ import (
 )
 
 // ordered deploys the stack "app" as a deploy that waits, and returns its changes and waits. The
-// wait for the state failing ends the deploy.
+// deploy fails when it waits for the state that failing names.
 func (w *world) ordered(yaml, failing string, opt Options) string {
 	w.t.Helper()
 	var lines []string

@@ -283,7 +283,7 @@ func ofKind[Q, R any](kind api.Kind, secret, config func(context.Context, Q, ...
 // together.
 //
 // A service that waits for others is pinned even for one rotation, so that its tasks keep the old
-// version until its turn has come.
+// version until the deploy updates the service.
 func (p *planner) followFiles() {
 	rotated := map[string]*fileChange{}
 	for _, f := range p.files {

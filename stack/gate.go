@@ -11,7 +11,7 @@ import (
 // gate holds what precedes the changes of one wave: the wait for its dependencies, and the changes
 // that would disturb the old release if they came before that wait.
 type gate struct {
-	first     *serviceChange // of the wave's services that change
+	first     *serviceChange // the first service of the wave that changes
 	waits     []Dependency
 	removals  []*Change
 	rotations []*fileChange
@@ -45,8 +45,8 @@ func (p *planner) planGates() {
 	}
 }
 
-// delayRotations puts each new version of a secret or config off until the first service that uses
-// it has its turn. Pins keep the version from the services of later waves; see followFiles.
+// delayRotations postpones each new version of a secret or config until the wave of the first
+// service that uses it. The services of later waves are pinned to the old version; see followFiles.
 func (p *planner) delayRotations() {
 	users := map[string][]*serviceChange{} // by the ID of a secret or config, sorted by wave
 	for _, s := range p.services {
@@ -83,7 +83,7 @@ func (p *planner) delayRotations() {
 	}
 }
 
-// delayRemovals puts pruning off until the last awaited job has completed, because the pruned
+// delayRemovals postpones pruning until the last awaited job has completed, because the pruned
 // services belong to the release that serves until then. A service is still removed first if an
 // earlier change may take its place. In a guarded zone, the signed entry removes the services.
 func (p *planner) delayRemovals() {

@@ -16,11 +16,12 @@ import (
 	"warden/stack/compose"
 )
 
-// An implied job is a service that names no mode, does not restart, and that another service waits
-// for to complete. It runs again when it or one of its dependants changes, and after a failure.
+// A service is an implied job if another service waits for it to complete, if it names no mode, and
+// if it does not restart after a success. The job runs again when it or one of its dependants
+// changes, and after a failure.
 //
-// The job's label api.ImpliedJobLabel lists the dependants whose changes its last run precedes,
-// each with the version that its record had then, as in "shop_web@7". A deploy that was interrupted
+// The job's label api.ImpliedJobLabel lists the dependants for which the job last ran. Each has the
+// version of its record from before the change, as in "shop_web@7". A deploy that was interrupted
 // after the job finds these versions again, and does not repeat the job. A digest of the
 // dependants' new specs would do the same, but would let viewers guess the passwords in those
 // specs.
@@ -77,7 +78,8 @@ func (p *planner) runBefore(job *serviceChange, changing []*serviceChange) {
 	if i >= 0 && job.stored != nil && !job.ReplacesTasks {
 		job.runAgain(changing[i].Name + " changes")
 	}
-	// The charter of a guarded zone has all changes from the start, so it needs no marks.
+	// The charter of a guarded zone has all changes from the start, so the job's label needs no
+	// list of dependants.
 	if p.opt.Guarded == nil {
 		job.precedes = changing
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // A deploy leaves a mark on each service that it changes, so that a rollback can tell the last
-// deploy from earlier ones. The mark travels with the change, and is no part of the spec.
+// deploy from earlier ones. The mark travels with the change, and is not part of the spec.
 
 // lastDeploy returns the services that have the newest mark, and the raft index of that mark.
 func lastDeploy(services []*api.Service) (marked []*api.Service, index uint64) {
@@ -44,17 +44,18 @@ func (p *planner) planMarks() {
 		return
 	}
 	p.mark = &api.DeployMark{Id: warden.NewID(), Services: uint32(len(changing))}
-	// A deploy that only prunes is the last deploy too, and so is one whose new services somebody
-	// removes again. One of the services that stay must show that.
+	// A deploy that updates no existing service marks an unchanged one. Otherwise no trace would
+	// remain of a deploy that only prunes, or of one whose new services are removed later.
 	updates := slices.ContainsFunc(changing, func(s *serviceChange) bool { return s.stored != nil })
 	if i := slices.IndexFunc(p.services, func(s *serviceChange) bool { return s.stored != nil }); i >= 0 && !updates {
 		p.witness = p.services[i]
 	}
 }
 
-// completes reports whether the changes only finish the last deploy: they reach as many services as
-// that deploy has left out, and otherwise repeat only its jobs and its failed updates. Both then
-// count as one deploy, or a rollback would take back half of a release.
+// completes reports whether the changes only finish the last deploy. They must reach as many
+// services as that deploy has left out. Apart from that, they may repeat only its jobs and its
+// failed updates. The two deploys then count as one, because a rollback would otherwise take back
+// half of a release.
 func completes(changing []*serviceChange, last []*api.Service) bool {
 	reached := map[string]bool{}
 	for _, s := range last {

@@ -188,7 +188,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	if err := p.warnOfStrangers(ctx); err != nil {
 		return nil, err
 	}
-	if !guarded { // The draft of the entry has these steps.
+	if !guarded { // In a guarded zone, draft and meetManagers have taken these steps.
 		p.planReruns()
 		if err := p.retryJobs(ctx); err != nil {
 			return nil, err

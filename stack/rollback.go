@@ -42,8 +42,9 @@ type Rollback struct {
 	client api.ControlClient
 }
 
-// NewRollback plans the rollback of a stack with the services, which must be whole records. It
-// changes nothing. Errors: CodeNotFound if no service has the mark of a deploy.
+// NewRollback plans the rollback of a stack. services must hold the whole records of the stack's
+// services. NewRollback changes nothing. Errors: CodeNotFound if no service has the mark of a
+// deploy.
 func NewRollback(ctx context.Context, c api.ControlClient, services []*api.Service) (*Rollback, error) {
 	services = slices.SortedFunc(slices.Values(services), func(a, b *api.Service) int { return strings.Compare(a.Spec.Name, b.Spec.Name) })
 	marked, index := lastDeploy(services)

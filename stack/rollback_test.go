@@ -6,7 +6,7 @@ import (
 	"warden/api"
 )
 
-// A rollback must not run an old migration again, also if the migration is an ordinary service.
+// A rollback must not run an old migration again, even if the migration is an ordinary service.
 func TestRunsOnce(t *testing.T) {
 	const never, onFailure = api.RestartCondition_RESTART_NONE, api.RestartCondition_RESTART_ON_FAILURE
 	const complete, failed = api.TaskState_TASK_COMPLETE, api.TaskState_TASK_FAILED

@@ -33,7 +33,7 @@ type serviceChange struct {
 	held    bool // Apply has pinned the service, and has not updated it yet.
 
 	links    []link           // from depends_on
-	precedes []*serviceChange // of an implied job: the dependants that change
+	precedes []*serviceChange // for an implied job, the dependants that change
 	makerChange
 }
 

@@ -49,7 +49,8 @@ type Change struct {
 	ReplacesTasks bool
 	// Warnings holds what the managers said about the change beyond the plan's problems.
 	Warnings []string
-	// WaitsFor holds what a deploy that waits needs before it makes this change and the later ones.
+	// WaitsFor holds the conditions that a waiting deploy needs before this change and all later
+	// ones.
 	WaitsFor []Dependency
 
 	completes bool // Another service waits for this one to complete.

@@ -33,7 +33,8 @@ type Watched struct {
 	// Unchecked is true if a running task has no health check.
 	Unchecked bool
 
-	// Started or Completed replace the usual goal, that all tasks are up.
+	// If until is Started or Completed, the watch waits for that condition. Otherwise it waits
+	// until all tasks are up.
 	until    compose.Condition
 	lastWork time.Time // when a task of an awaited job was last seen at work
 	watch    convergence.Watch
@@ -55,7 +56,7 @@ func NewWatch(changes []*Change, index uint64) *Watch {
 	return w
 }
 
-// NewDependencyWatch returns a Watch with an entry for each dependency of a plan with the index. An
+// NewDependencyWatch returns a Watch with an entry for each dependency. index is Plan.Index. An
 // entry converges when its condition holds.
 func NewDependencyWatch(all []Dependency, index uint64) *Watch {
 	w := &Watch{index: index}

@@ -145,7 +145,7 @@ func TestStackRollback(t *testing.T) {
 			r.end(api.UpdateState_UPDATE_COMPLETED, "")
 			r.passes(deployShop, "updated service shop_web")
 			r.end(api.UpdateState_UPDATE_PAUSED, "web")
-			// The way back outlasts this attempt.
+			// A rollback is still possible after this attempt.
 			r.passes("service update -d --force shop_web", "")
 			r.passes(rollBackShop, "")
 			r.runs("db:1 web:1 worker:1")
@@ -161,7 +161,7 @@ func TestStackRollback(t *testing.T) {
 			r.deploy("db:1", "web:2", "worker:2")
 			r.passes("service scale -d shop_web=3", "")
 			r.passes("service update -d shop_db -- 9", "")
-			r.passes(rollBackShop+" --dry-run", "shop_db (changed after the last deploy")
+			r.passes(rollBackShop+" --dry-run", "shop_db (not part of the last deploy")
 			r.passes("service update -d shop_web -- 9", "")
 			r.refuses(rollBackShop, "run `wardenctl service rollback shop_worker`")
 			r.runs("db:9 web:9 worker:2")

@@ -119,8 +119,8 @@ func (p *pulls) ask(ctx context.Context, ref string, login sensitive.Login) *bac
 
 // Pull implements executor.Puller.
 func (e *Executor) Pull(ctx context.Context, spec executor.Spec) error {
-	// The image may be read through a sample container. Under the ID of a running task, a sweep
-	// would take that container for the task's own.
+	// Reading the image may create a sample container. If that container had the ID of the running
+	// task, a sweep would mistake it for the task's own container.
 	spec.TaskID = warden.NewID()
 	if err := e.claim(spec.TaskID); err != nil {
 		return err

@@ -61,8 +61,8 @@ func (p *Plan) services(ctx context.Context) error {
 	return nil
 }
 
-// warnOfOrder names the implied jobs of the stacks whose services get other orders. No charter
-// records which services wait for a job.
+// warnOfOrder warns that a push does not wait for the implied jobs of the stacks that it updates.
+// It cannot wait, because the charter does not record which services depend on a job.
 func (p *Plan) warnOfOrder(steps []serviceStep) {
 	stackOf := func(s serviceStep) string { return s.order.Spec.GetLabels()[api.StackLabel] }
 	changes := map[string]bool{} // by stack

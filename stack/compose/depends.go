@@ -42,8 +42,8 @@ func dependsShape() *shape {
 	return &shape{each: &entry, long: longDependencies, merge: mergeUnchecked}
 }
 
-// longDependencies makes a mapping of a list of names, so that both spellings merge. In files with
-// the docker command's meaning, the list stays, because that command knows no mapping here.
+// longDependencies turns a list of names into a mapping, so that both spellings merge. In files
+// with the docker command's meaning, the list stays, because that command knows no mapping here.
 func longDependencies(c *checker, n *node) *node {
 	n = longList(c, n)
 	hasOtherItems := slices.ContainsFunc(n.items, func(item *node) bool { return !item.scalar() || item.opaque })

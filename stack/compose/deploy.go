@@ -103,7 +103,7 @@ func (b *builder) restartPolicy() *swarm.RestartPolicy {
 	switch {
 	case restart.empty():
 	case word == "no" && b.compose:
-		if !b.Awaited { // Whoever waits for the service's end expects this.
+		if !b.Awaited { // An awaited service is meant to end, so it needs no warning.
 			b.differs(restart, "tasks that end are not replaced")
 		}
 		return &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}

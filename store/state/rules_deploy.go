@@ -6,7 +6,8 @@ import (
 )
 
 // This file maintains Service.deploy. A mark with the effect "updated" promises that
-// Service.previous is the way back from the deploy, so each change of that way ends the promise.
+// a rollback to Service.previous undoes the deploy. Each change of Service.previous therefore
+// changes the effect.
 
 // ruleDeploy gives the service the mark that the command proposes, or else keeps the old mark. It
 // runs after ruleUpdate. old is nil for a new service.
@@ -70,15 +71,16 @@ func deployEffect(old, next *api.Service, stated api.DeployEffect) api.DeployEff
 	return api.DeployEffect_DEPLOY_EFFECT_UNSPECIFIED
 }
 
-// overtakeDeploy notes that a change outside a deploy has replaced the previous spec, if it has.
+// overtakeDeploy sets the effect "overtaken" if a change outside a deploy has replaced the previous
+// spec.
 func overtakeDeploy(old, next *api.Service) {
 	if old.GetDeploy().GetEffect() == api.DeployEffect_DEPLOY_EFFECT_UPDATED && next.GetPrevious() != old.GetPrevious() {
 		next.Deploy = withEffect(old.GetDeploy(), api.DeployEffect_DEPLOY_EFFECT_OVERTAKEN)
 	}
 }
 
-// undoDeploy updates the mark for the rollback from old to done. A second rollback returns to the
-// spec that the first has left, so the service does not count as rolled back afterwards.
+// undoDeploy updates the mark for the rollback from old to done. A second rollback undoes the
+// first, so the service does not count as rolled back afterwards.
 func undoDeploy(old, done *api.Service) {
 	switch old.GetDeploy().GetEffect() {
 	case api.DeployEffect_DEPLOY_EFFECT_UPDATED:

@@ -7,7 +7,7 @@ import (
 	"warden/api"
 )
 
-// ruleNextImage checks a new request that a task's node pull the image of the task's successor. It
+// ruleNextImage checks a new request to pull the image of a task's successor on the task's node. It
 // gives the request its registry login, and records the exposure of that login to the node
 // (invariant I6). The node must be one on which the successor could be placed.
 func ruleNextImage(x *tx, old, next *api.Task) error {

@@ -38,7 +38,8 @@ func TestPullBeforeStopping(t *testing.T) {
 			}
 		}
 
-		// The manager reads a blob when it looks a tag up, so the stall must not meet that request.
+		// The manager reads a blob when it looks a tag up, so the registry must not stall that
+		// request.
 		waiting, stalled := context.WithTimeout(t.Context(), time.Minute)
 		p.stall <- stalled
 		m.Ctl("service", "update", "--detach", "--no-resolve-image", "--image", second, name)

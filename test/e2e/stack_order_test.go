@@ -57,8 +57,8 @@ func (r *releases) args(release, script string, flags ...string) []string {
 		"-c", filepath.Join(r.dir, "stack.yml"), "--env-file", filepath.Join(r.dir, "env"), "shop"}, flags...)
 }
 
-// says runs a command that must exit with the code, and print the texts in this order. Standard
-// error counts as coming first.
+// says runs a command that must exit with the code, and print the texts in this order. The texts
+// are matched against standard error, followed by standard output.
 func (r *releases) says(code int, args []string, texts ...string) {
 	r.t.Helper()
 	stdout, stderr, got := r.Try(args...)

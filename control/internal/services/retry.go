@@ -36,8 +36,8 @@ func retryTasks(ctx context.Context, s *core.Call, r *api.UpdateServiceRequest) 
 	})
 }
 
-// isFailing reports whether the task follows a failure, and has not yet run for so long that the
-// failure is forgotten.
+// isFailing reports whether the task replaces a failed one, and has not yet run long enough to
+// reset the count of failures.
 func isFailing(t *api.Task) bool {
 	state := t.GetStatus().GetState()
 	hasRecovered := state == api.TaskState_TASK_RUNNING && time.Since(time.Unix(0, t.RunningNs)) > warden.RestartDelayMax

@@ -13,9 +13,10 @@ import (
 	"warden/store"
 )
 
-// This file finds the services that cannot get tasks, although no task of theirs counts as missing.
+// This file finds the services that cannot get new tasks. The count of missing tasks does not show
+// these services.
 
-// servicesShown keeps the findings of one sort to a screen.
+// servicesShown limits the findings of one kind, so that they fit on a screen.
 const servicesShown = 10
 
 func perService(found finding.List) finding.List {
@@ -39,7 +40,8 @@ func gapsIn(s *core.Call, v *store.View, states []*api.NodeState) gapsFunc {
 // blockedServices names the global services that lack nodes, and the services whose zone refuses
 // their next task. Pure.
 func blockedServices(v *store.View, gapsOf gapsFunc) finding.List {
-	// global services without a node, and forbidden ones with nodes
+	// Both lists hold global services. Those in empty have no node. Those in partial have nodes,
+	// but their zone refuses new tasks.
 	var empty, partial []*api.Service
 	var forbidden finding.List
 	for _, s := range v.Services() {
@@ -73,7 +75,8 @@ func globalGaps(empty, partial []*api.Service, gapsOf gapsFunc) (found finding.L
 	first := func(all []*api.Service) []*api.Service { return all[:min(len(all), servicesShown)] }
 	gaps := gapsOf(slices.Concat(first(empty), first(partial)))
 	for i, s := range empty {
-		// A service without a gap is new, and the leader is about to count its nodes.
+		// If gaps has no reason for the service, the service is new, and the leader is about to
+		// count its nodes.
 		if why := gaps[s.Id]; why != "" || i >= servicesShown {
 			found.Add(finding.GlobalUnplaced, s.Spec.Name, "fits no node", cmp.Or(why, "it has no task"))
 		}

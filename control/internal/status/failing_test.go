@@ -296,7 +296,7 @@ func TestAStricterZoneIsNamed(t *testing.T) {
 	w.want("once the zone allows the mount again")
 }
 
-// A global service gets no waiting task for a node that its zone keeps it off.
+// A global service gets no waiting task for a node on which its zone forbids it.
 func TestAStricterZoneEmptiesAGlobalService(t *testing.T) {
 	const warning = "warning: service agent cannot start another task: zone default forbids the host network"
 	w := newWorld(t)

@@ -15,8 +15,8 @@ import (
 // loopMin is the number of consecutive failures that make a loop.
 const loopMin = 2
 
-// failureLoops names the services whose tasks fail again and again, even if these tasks happen to
-// run. A finding describes the service's first such slot. Pure.
+// failureLoops names the services whose tasks fail again and again, even if a task is running at
+// the moment. Each finding describes the first failing slot of its service. Pure.
 func failureLoops(v *store.View, now time.Time) (found finding.List) {
 	named := map[string]bool{} // by service ID
 	for _, t := range v.PresentTasks() {
@@ -48,8 +48,8 @@ func lastOfLoop(t *api.Task, slot []*api.Task, now time.Time) *api.Task {
 	if !isRetried {
 		return nil
 	}
-	// The count alone proves no loop. A task that has run for months hands it on when its node is
-	// drained or restarts.
+	// The count of restarts does not prove a loop. Even after months, a task passes its count to
+	// its successor when its node is drained or reboots.
 	failed := failuresBefore(t, slot)
 	if len(failed) < loopMin {
 		return nil
@@ -60,7 +60,8 @@ func lastOfLoop(t *api.Task, slot []*api.Task, now time.Time) *api.Task {
 	return failed[0]
 }
 
-// failuresBefore returns the consecutive failures before t that the slot still has, newest first.
+// failuresBefore returns the tasks that failed in a row before t, newest first. The slot's history
+// may not have all of them.
 func failuresBefore(t *api.Task, slot []*api.Task) (failed []*api.Task) {
 	newestFirst := func(a, b *api.Task) int {
 		return cmp.Or(cmp.Compare(b.Meta.GetCreatedNs(), a.Meta.GetCreatedNs()), cmp.Compare(b.Restarts, a.Restarts))

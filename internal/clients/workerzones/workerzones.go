@@ -14,7 +14,8 @@ import (
 	"warden/internal/placing/rootless"
 )
 
-// Zones says where tasks can run instead of a zone, which is usually the default one.
+// Zones lists the zones in which tasks can run if a given zone has no nodes for them. The given
+// zone is usually the default one.
 type Zones struct {
 	names []string // sorted, at least one
 	nodes string   // what the advice calls the nodes of these zones
@@ -25,8 +26,9 @@ type Zones struct {
 // neither, and as soon as it meets a worker or an active manager in the default zone.
 func Of(nodes iter.Seq[*api.Node]) *Zones { return besides(warden.DefaultZone, nodes) }
 
-// besides is like Of, for any zone. Whoever names a zone for the first worker of a cluster means
-// that zone, so the zones of managers are returned only for the default zone.
+// besides is like Of, for any zone. It returns the zones of managers only for the default zone,
+// because an operator who names another zone for the cluster's first worker has chosen it on
+// purpose.
 func besides(zone string, nodes iter.Seq[*api.Node]) *Zones {
 	workers, servers := map[string]bool{}, map[string]bool{}
 	for n := range nodes {

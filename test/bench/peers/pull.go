@@ -23,7 +23,7 @@ const (
 
 // pullConfig is the part of a labConfig that only pullWork has.
 type pullConfig struct {
-	Takes  time.Duration // the download of an image
+	Takes  time.Duration // how long the download of an image takes
 	Steady time.Duration // a release serves for this long before the next update
 }
 
@@ -49,7 +49,7 @@ func (s sizes) pull(k *kit) work {
 	}
 }
 
-// What follows runs in the lab.
+// The functions below run in the lab.
 
 // measurePull returns the values of the rows of pullWork. Both contestants get the same arguments
 // from their own command lines, so each applies its defaults.

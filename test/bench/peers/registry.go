@@ -28,7 +28,8 @@ import (
 
 const (
 	registryAddress = "127.0.0.1:5000" // in the lab's own network namespace
-	// A blob of this size is a layer. The only other blobs are the small configurations of images.
+	// A blob of at least this size is a layer. The only other blobs are the small configurations of
+	// images.
 	leastLayer = 64 << 10
 )
 

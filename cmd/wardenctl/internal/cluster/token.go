@@ -129,8 +129,9 @@ func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateT
 	return ui.WriteFailed(err)
 }
 
-// noteEmptyZone says if a new worker would be alone in its zone while the workers are elsewhere.
-// The usual cause is a forgotten --zone, and the worker would then get none of their tasks.
+// noteEmptyZone prints a note if the token's zone has no nodes for tasks and the workers are in
+// other zones. The usual cause is a forgotten --zone. The new worker would then get no task of
+// those zones.
 func noteEmptyZone(ctx context.Context, c *cli.Run, d *cli.Daemon, zone string) {
 	nodes := d.EachLine(cli.Incidentally(ctx), &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true})
 	if others := workerzones.Besides(zone, nodes); others != nil {

@@ -125,7 +125,7 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 	case s.Awaited() && s.Service.GetRounds() == nil && (verdict == convergence.Ended || verdict == convergence.Paused):
 		hint = "see " + logs
 		if !s.Service.GetSpec().IsImpliedJob() {
-			hint += "; a deploy runs it again only if it has changed, but `wardenctl service update --force " + s.Name + "` always does"
+			hint += "; a deploy does not repeat an unchanged job, but `wardenctl service update --force " + s.Name + "` does"
 		}
 		return s.Progress.String(), hint
 	case verdict == convergence.Paused, verdict == convergence.RebalancePaused:

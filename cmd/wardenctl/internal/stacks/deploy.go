@@ -37,7 +37,7 @@ type stackDeploy struct {
 	dry       bool
 	withLogin bool
 	edit      *signing.Edit // nil unless the stack is in a guarded zone
-	index     uint64        // of the plan
+	index     uint64        // the plan's raft index
 }
 
 func deployCommand(c *cli.Run) *cobra.Command {
@@ -62,8 +62,8 @@ At a terminal the command waits for all services and shows their progress. The e
 then stops only the waiting. In a script the command returns at once. With --detach=false it waits there, too, and gives up after
 a minute without progress. --timeout limits the whole command.
 
-A deploy that waits keeps the order of depends_on. If a service that others depend on fails, such as a migration, the deploy
-stops, and those services keep running as they are. A job that still runs counts as progress.
+A deploy that waits keeps the order of depends_on. If a dependency fails, such as a migration, the deploy stops, and the services
+that depend on it keep their old release. A running job counts as progress.
 
 A new job that makes secrets is created once the services in its networks are up. A service that needs a first value from that job
 is created after the job's first round. The command waits for both, even with --detach.`,

@@ -39,7 +39,7 @@ a secret or config, the services are pinned to its earlier version until the nex
 A rollback undoes no migration, and runs no job again. It removes no new service, and brings back no pruned one. If somebody has
 changed one of the deploy's services since, the command changes nothing, and says what to do instead.
 
-The command is safe to repeat: it never returns to the release that it has left. The next deploy applies the files again, so
+The command is safe to repeat: a second rollback does not undo the first. The next deploy applies the files again, so
 correct them first.
 
 At a terminal, or with --detach=false, the command waits, and fails unless the services come up.`,
@@ -78,7 +78,7 @@ func (u *stackRollback) run(ctx context.Context, d *cli.Daemon, name string) err
 	if len(back) == 0 {
 		c.Printf("%s: nothing changed\n", ui.Clean(name))
 	}
-	c.Note("a rollback undoes no migration: the data stays as the last deploy has left it")
+	c.Note("a rollback undoes no migration: the data stays as it is")
 	if u.dry {
 		for _, s := range back {
 			c.Println(ui.Clean("would roll back service " + s.Spec.Name + imageChange(s)))
@@ -100,7 +100,7 @@ func (u *stackRollback) run(ctx context.Context, d *cli.Daemon, name string) err
 	if len(failed) > 0 {
 		return stopped(d, u.cmd, failed, op, fmt.Sprintf("%d of %d services were rolled back", made, len(back)))
 	}
-	// With this index, the watch takes no rollback for the failure of a deploy.
+	// The highest index keeps the watch from reporting these rollbacks as failed updates.
 	return awaitStack(ctx, &u.wait, d, name, stack.NewWatch(plan.Changes(), math.MaxUint64), rolledBack)
 }
 
@@ -134,7 +134,7 @@ var staying = []struct {
 	{stack.IsNew, "created by the last deploy; `wardenctl service rm` deletes a service and its logs"},
 	{stack.NeverWorked, "no earlier version is known to have worked"},
 	{stack.SameTasks, "the deploy changed no setting of the tasks; to undo its other changes, " + deployEarlier},
-	{stack.ChangedLater, "changed after the last deploy, and not by it"},
+	{stack.ChangedLater, "not part of the last deploy, but changed since"},
 }
 
 // obstacle returns an error if the rollback would leave a mix of two releases, or if there is no
@@ -157,7 +157,7 @@ func obstacle(plan *stack.Rollback, op string, guarded bool) error {
 		}
 		return refuse(warden.CodeConflict, "an update or a rotation has changed %s since the last deploy", changed, hint)
 	case len(renewing) > 0:
-		return refuse(warden.CodeInUse, "a renewed secret has failed in %s", renewing,
+		return refuse(warden.CodeInUse, "tasks of %s have failed with a renewed secret", renewing,
 			"first return to the value that worked, with `wardenctl service rollback "+renewing[0].Spec.Name+"`")
 	case len(stranded) > 0 && len(plan.Changes()) == 0:
 		return refuse(warden.CodeNotFound, "no earlier version of %s is known to have worked", stranded,
@@ -185,8 +185,8 @@ func imageChange(s *api.Service) string {
 	return " to image " + earlier
 }
 
-// signRollback signs one entry for all services if zone, the stack's guarded zone, is not empty. It
-// reports whether to roll the services back now.
+// signRollback signs one entry for all services. zone is the stack's guarded zone, or "" if nothing
+// needs a signature. It reports whether the caller should go on to roll the services back.
 func signRollback(ctx context.Context, c *cli.Run, d *cli.Daemon, name, zone string, back []*api.Service) (bool, error) {
 	if len(back) == 0 {
 		return true, nil
