@@ -72,3 +72,15 @@ func TestRefreshed(t *testing.T) {
 		t.Error("a service is not complete although its task has the new version")
 	}
 }
+
+// No node gives a new version to a task that has ended, so a completed job must not wait for one.
+func TestAnEndedTaskAwaitsNoVersion(t *testing.T) {
+	spec := func(version uint64) *api.TaskSpec {
+		return &api.TaskSpec{Configs: []*api.SecretReference{{SecretId: "c1", Version: version, OnChange: api.OnChange_ON_CHANGE_NONE}}}
+	}
+	for state, want := range map[api.TaskState]bool{api.TaskState_TASK_RUNNING: true, api.TaskState_TASK_COMPLETE: false} {
+		if got := api.Outdated(spec(2))(&api.Task{Spec: spec(1), Status: &api.TaskStatus{State: state}}); got != want {
+			t.Errorf("Outdated(a task that is %s) = %t, want %t", state.Word(), got, want)
+		}
+	}
+}

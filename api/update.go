@@ -336,10 +336,13 @@ func last(want *TaskSpec, f func(has *TaskSpec) bool) func(has *TaskSpec) bool {
 
 // Outdated returns a function that reports whether a task does not yet match the spec want. Such a
 // task either must be replaced, or is waiting for its node to give it a new version of a secret or
-// config.
+// config. A task that has ended waits for no version.
 func Outdated(want *TaskSpec) func(*Task) bool {
-	old := last(want, func(has *TaskSpec) bool { return Changed(want, has) || Behind(want, has) })
-	return func(t *Task) bool { return old(t.GetSpec()) || t.Refreshing() }
+	changed, behind := Changes(want), last(want, func(has *TaskSpec) bool { return Behind(want, has) })
+	return func(t *Task) bool {
+		hasEnded := t.GetStatus().GetState().Ended()
+		return changed(t.GetSpec()) || (!hasEnded && (behind(t.GetSpec()) || t.Refreshing()))
+	}
 }
 
 // Finished reports whether the task completed successfully and the restart condition in want does
