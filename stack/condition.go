@@ -27,16 +27,22 @@ func asJob(s *api.Service) *api.Service {
 func (s *Watched) judgeCondition(tasks []*api.Line, now time.Time) {
 	started := map[uint64]bool{} // by slot
 	s.Failed, s.Unchecked = nil, false
+	goesBack := s.Verdict == convergence.RolledBack || s.Service.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_ROLLING_BACK
 	for _, l := range tasks {
 		t := l.GetObject().GetTask()
-		if !l.GetCurrent() || !hasStarted(t) {
+		if !hasStarted(t) {
+			continue
+		}
+		// After a rollback, the failed task has the spec that the service has left.
+		isOfDeploy := l.GetCurrent() != goesBack
+		if isOfDeploy && t.Failed() && t.GetMeta().GetCreatedNs() >= s.Failed.GetMeta().GetCreatedNs() {
+			s.Failed = t
+		}
+		if !l.GetCurrent() {
 			continue
 		}
 		started[t.GetSlot()] = true
 		runs := !t.GetStatus().GetState().Ended() && !t.Absent()
-		if t.Failed() && t.GetMeta().GetCreatedNs() >= s.Failed.GetMeta().GetCreatedNs() {
-			s.Failed = t
-		}
 		if runs && t.GetStatus().GetHealth() == api.Health_HEALTH_UNSPECIFIED {
 			s.Unchecked = true
 		}
@@ -49,8 +55,7 @@ func (s *Watched) judgeCondition(tasks []*api.Line, now time.Time) {
 	if s.lastWork.After(s.LastProgress) {
 		s.LastProgress = s.lastWork
 	}
-	updateFailed := s.Verdict == convergence.Paused || s.Verdict == convergence.RolledBack ||
-		s.Service.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_ROLLING_BACK
+	updateFailed := s.Verdict == convergence.Paused || goesBack
 	allStarted := s.Service.GetRounds() != nil || (s.Total > 0 && len(started) >= s.Total)
 	if s.until == compose.Started && allStarted && !updateFailed {
 		s.Verdict = convergence.Converged

@@ -74,6 +74,26 @@ func TestAnImpliedJobRunsOnceForEachChange(t *testing.T) {
 	}
 }
 
+// An older wardenctl has deployed the file without the labels of implied jobs.
+func TestTheLabelAloneRunsNoJob(t *testing.T) {
+	w := newWorld(t)
+	file := `services: {migrate: {image: a, restart: "no"}, seed: {image: a, restart: "no", ` + afterMigration + "}, " +
+		"web: {image: a, " + strings.Replace(afterMigration, "migrate", "seed", 1) + "}}"
+	w.deploy(strings.ReplaceAll(file, "completed_successfully", "started"), Options{})
+	same(t, "the unchanged file", w.ordered(file, "", Options{}), "update migrate; until migrate has completed; update seed")
+}
+
+func TestAJobThatWasRolledBackHasItsFailedTask(t *testing.T) {
+	failed := line("s", "failed", api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_FAILED, "")
+	failed.Current = new(false)
+	service := watched("s", &api.UpdateStatus{State: api.UpdateState_UPDATE_ROLLED_BACK, Index: 11, Message: "exit code 3"})
+	w := NewDependencyWatch([]Dependency{{&Change{Action: Update, ID: "s"}, compose.Completed, true}}, 10)
+	w.Look([]*api.Service{service}, []*api.Line{running("s"), failed}, time.Unix(1000, 0))
+	if got := w.Services[0]; got.Verdict != convergence.RolledBack || got.Failed.GetId() != "failed" {
+		t.Errorf("Look() = %q with the failed task %q, want a rollback and its cause", got.Verdict, got.Failed.GetId())
+	}
+}
+
 func TestWhichServicesBecomeJobs(t *testing.T) {
 	for keys, want := range map[string]string{
 		"":                    "replicated-job none true",

@@ -317,13 +317,21 @@ func (p *planner) followFiles() {
 	}
 }
 
-// followsRotation reports whether the service gets a new version of a secret or config. It goes by
-// names, because the records of a charter have no IDs.
-func (p *planner) followsRotation(s *serviceChange) bool {
+// rotatedFiles returns the service's references that get a new version. It goes by names, because
+// the records of a charter have no IDs.
+func (p *planner) rotatedFiles(s *serviceChange) (rotated []*api.SecretReference) {
 	for k, r := range references(s.spec.Task) {
 		if r.Version == 0 && slices.ContainsFunc(p.files, func(f *fileChange) bool { return f.rotates && k == key{f.Kind, f.Name} }) {
-			return true
+			rotated = append(rotated, r)
 		}
 	}
-	return false
+	return rotated
+}
+
+// followsRotation reports whether the service gets a new version of a secret or config.
+func (p *planner) followsRotation(s *serviceChange) bool { return len(p.rotatedFiles(s)) > 0 }
+
+// rotationReplaces reports whether a new version of a secret or config gives the service new tasks.
+func (p *planner) rotationReplaces(s *serviceChange) bool {
+	return slices.ContainsFunc(p.rotatedFiles(s), func(r *api.SecretReference) bool { return !r.InPlace() })
 }

@@ -61,13 +61,18 @@ func (p *planner) planReruns() {
 			planned[s] = true
 			p.runBefore(s, slices.DeleteFunc(dependants[s], func(d *serviceChange) bool { return !plan(d) }))
 		}
-		return s.Action != Keep || p.followsRotation(s)
+		return (s.Action != Keep && !s.onlyBecomesJob()) || p.followsRotation(s)
 	}
 	for _, s := range p.services {
 		if s.spec.IsImpliedJob() {
 			plan(s)
 		}
 	}
+}
+
+// onlyBecomesJob reports whether the label of an implied job is all that changes in the service.
+func (s *serviceChange) onlyBecomesJob() bool {
+	return s.stored != nil && !s.stored.Spec.IsImpliedJob() && s.spec.IsImpliedJob() && len(s.Fields) == 1
 }
 
 // runBefore lets a job run before the changes of its dependants, unless it has run for them
@@ -121,7 +126,7 @@ func (s *serviceChange) runAgain(why string) {
 func (p *planner) retryJobs(ctx context.Context) error {
 	idle := map[string]*serviceChange{}
 	for _, s := range p.services {
-		if s.spec.IsImpliedJob() && s.stored != nil && !s.ReplacesTasks && !p.followsRotation(s) {
+		if s.spec.IsImpliedJob() && s.stored != nil && !s.ReplacesTasks && !p.rotationReplaces(s) {
 			idle[s.ID] = s
 		}
 	}

@@ -28,7 +28,7 @@ type Watched struct {
 	convergence.Progress
 	Service *api.Service // nil before the first look, and if somebody has removed the service
 	Settled bool         // The verdict is final.
-	// Failed is the newest task of the current spec that has failed, or nil.
+	// Failed is the newest task of the deploy's spec that has failed, or nil.
 	Failed *api.Task
 	// Unchecked is true if a running task has no health check.
 	Unchecked bool

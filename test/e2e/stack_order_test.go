@@ -177,7 +177,31 @@ func TestStackOrderKeepsModes(t *testing.T) {
 	r.says(0, r.args("2", "true"), "updated service shop_web")
 	r.says(0, []string{"service", "ls", "--filter", "name=shop_migrate", "--format", "{{.Mode}}."}, "replicated.")
 
+	// The failure pauses the update, and the slot's next task has the earlier spec.
+	r.file = strings.Replace(file, "\"no\"\n    deploy: {update_config: {monitor: 100ms}}", "on-failure", 1)
+	r.says(1, r.args("2", "exit 4"), "waiting for service shop_migrate: ", "exit code 4")
+
 	r.file = strings.Replace(file, "successfully}", "successfully, required: false}", 1)
 	r.says(1, r.args("3", "exit 3"), "goes on without service shop_migrate", "updated service shop_web")
 	r.serves("3")
+}
+
+// A job gets its secret in place, so a new version alone does not run it again. Its ended task
+// still counts, and a deploy that mends the secret repeats a job that has failed.
+func TestStackOrderWithSecretsInPlace(t *testing.T) {
+	t.Parallel()
+	testcluster.Root(t)
+	m := testcluster.New(t).Host("m1")
+	m.Ctl("swarm", "init")
+	m.Ctl("node", "update", "--availability", "active", m.ID())
+	const inPlace = "secrets: [{source: shared, x-warden: {on_change: none}}]"
+	file := strings.Replace(shopFile, "secrets: [shared]", inPlace, 1)
+	r := &releases{m.Invite("dana", "--role", "admin"), t, t.TempDir(), "default", file}
+	const script = "grep -v key1 /run/secrets/shared"
+	r.says(1, r.args("1", script), "exit code 1")
+	r.says(0, r.args("2", script), "created service shop_web")
+
+	r.file = strings.Replace(file, inPlace, inPlace+"\n    restart: \"no\"\n    deploy: {mode: replicated-job}", 1)
+	r.says(0, r.args("2", script))
+	r.says(0, r.args("3", script), "waiting until shop_migrate has completed", "updated service shop_web")
 }

@@ -127,6 +127,10 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 		if !s.Service.GetSpec().IsImpliedJob() {
 			hint += "; a deploy does not repeat an unchanged job, but `wardenctl service update --force " + s.Name + "` does"
 		}
+		// A task of the earlier spec may have replaced the failed one.
+		if verdict == convergence.Paused {
+			return message, hint
+		}
 		return s.Progress.String(), hint
 	case verdict == convergence.Paused, verdict == convergence.RebalancePaused:
 		hint = "the other tasks keep running; " + await.PauseHint(ctx, d, s.Service)
