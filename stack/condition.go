@@ -5,6 +5,7 @@ import (
 
 	"warden/api"
 	"warden/convergence"
+	"warden/internal/clients/outcome"
 	"warden/stack/compose"
 )
 
@@ -66,8 +67,10 @@ func (s *Watched) judgeCondition(tasks []*api.Line, now time.Time) {
 // with a health check reports its health while its state is still "starting".
 func hasStarted(t *api.Task) bool {
 	switch t.GetStatus().GetState() {
-	case api.TaskState_TASK_RUNNING, api.TaskState_TASK_COMPLETE, api.TaskState_TASK_FAILED:
+	case api.TaskState_TASK_RUNNING, api.TaskState_TASK_COMPLETE:
 		return true
+	case api.TaskState_TASK_FAILED:
+		return !outcome.NeverRan(t)
 	case api.TaskState_TASK_STARTING:
 		return t.GetStatus().GetHealth() != api.Health_HEALTH_UNSPECIFIED
 	}

@@ -237,6 +237,8 @@ func TestConditions(t *testing.T) {
 	}
 	old := task(api.TaskState_TASK_COMPLETE, 0)
 	old.Current = new(false)
+	unstarted := task(api.TaskState_TASK_FAILED, 0)
+	unstarted.Object.GetTask().Status.Message = "could not be started"
 	for name, c := range map[string]struct {
 		task                        *api.Line
 		started, healthy, completed convergence.Verdict
@@ -247,6 +249,7 @@ func TestConditions(t *testing.T) {
 		"a healthy task":   {task(wanted, api.Health_HEALTH_HEALTHY), convergence.Converged, convergence.Converged, convergence.UnderWay},
 		"a completed task": {task(api.TaskState_TASK_COMPLETE, 0), convergence.Converged, convergence.Converged, convergence.Converged},
 		"a failed task":    {task(api.TaskState_TASK_FAILED, 0), convergence.Converged, convergence.Ended, convergence.Ended},
+		"a missing image":  {unstarted, convergence.Ended, convergence.Ended, convergence.Ended},
 		"a rejected task":  {task(api.TaskState_TASK_REJECTED, 0), convergence.Ended, convergence.Ended, convergence.Ended},
 	} {
 		service, change := watched("s", nil), &Change{Action: Update, ID: "s"}
