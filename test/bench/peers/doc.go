@@ -4,7 +4,7 @@
 //	make peers                                      # everything, 5 times
 //	make peers PEERS='-quick'                       # only to see whether it works
 //	make peers PEERS='-runs 9 -only failover,write3'
-//	make peers PEERS='-only pull'                   # the gap in an update, in five minutes
+//	make peers PEERS='-only pull'                   # the gap in an update, in six minutes
 //	make peers PEERS='-against COMMIT'              # beside another version of Warden
 //	make peers PEERS='-only cost -before /usr/bin'  # beside Docker and the installed Warden
 //	make peers PEERS='-only cost -identities'       # Warden's tasks have identities

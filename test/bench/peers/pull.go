@@ -23,8 +23,10 @@ const (
 
 // pullConfig is the part of a labConfig that only pullWork has.
 type pullConfig struct {
-	Takes  time.Duration // how long the download of an image takes
-	Steady time.Duration // a release serves for this long before the next update
+	Takes time.Duration // how long the download of an image takes
+	// A release serves for this long before the next update. Swarm records the end of an update
+	// after 5 s, and refuses another update at that moment as "out of sequence".
+	Steady time.Duration
 }
 
 // pull returns pullWork.
@@ -39,7 +41,7 @@ func (s sizes) pull(k *kit) work {
 		},
 		do: func(ctx context.Context, by, dir string, add func(int, float64)) error {
 			cfg := k.config(by, 1)
-			cfg.Pull = &pullConfig{Takes: s.download, Steady: s.settle / 2}
+			cfg.Pull = &pullConfig{Takes: s.download, Steady: s.settle * 7 / 10}
 			values, err := runLab(ctx, cfg, dir)
 			for i, v := range values {
 				add(i, v)
