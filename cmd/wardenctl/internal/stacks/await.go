@@ -124,6 +124,9 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 		return "no manager has answered", "see `wardenctl status`"
 	case s.Awaited() && s.Service.GetRounds() == nil && (verdict == convergence.Ended || verdict == convergence.Paused):
 		hint = "see " + logs
+		if s.Failed == nil { // The program has not started, so it has no log.
+			hint = "see " + ps
+		}
 		if !s.Service.GetSpec().IsImpliedJob() {
 			hint += "; a deploy does not repeat an unchanged job, but `wardenctl service update --force " + s.Name + "` does"
 		}
