@@ -58,6 +58,7 @@ var (
 	updateMessages = beginnings(
 		withheld,
 		anyTask+" failed before it ran",
+		anyTask+" keeps running, because its node cannot pull the new image: .*",
 		anyTask+` (?:ended|takes no connections|is still \w+) after `+anySpan,
 		`zone \S+ (?:forbids|does not allow|allows only|has an egress list,) .*`,
 		"the move to another zone failed; `wardenctl service ps [^`]+` shows why",
@@ -134,14 +135,17 @@ func (s *scene) isRefusalOfValues(sv *api.Service, message string) bool {
 }
 
 // knownPart returns the beginning of a service's message that forms recognises. If that part names
-// a failed task, the task's reason follows.
+// a failed task and the rest is hidden, the task's reason follows.
 func (s *scene) knownPart(sv *api.Service, message string, forms *regexp.Regexp) string {
 	if message == "" {
 		return ""
 	}
 	known := forms.FindString(message)
-	if known == "" {
+	switch known {
+	case "":
 		return "the reason may quote a task; `wardenctl service inspect " + sv.GetSpec().GetName() + "` shows it"
+	case message:
+		return message
 	}
 	subject, _, _ := strings.Cut(strings.TrimPrefix(known, "task "), " ")
 	return s.withLastFailure(known, sv.GetId(), subject)

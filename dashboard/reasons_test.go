@@ -74,6 +74,9 @@ func TestUnknownMessageOfAnUpdateIsHidden(t *testing.T) {
 		"zone pci does not allow the image nginx: use other": whole,
 		"the details need the role deployer":                 whole,
 		"":                                                   whole,
+
+		// An earlier crash in the slot is not the reason for a failed pull.
+		"web.1 keeps running, because its node cannot pull the new image: no such image": whole,
 	} {
 		sv := storetest.Service("web", "default")
 		sv.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED, Message: message}
