@@ -53,8 +53,9 @@ func (r *reconciler) perNode(w *want, slots []slot, used []*slot) (keep []*slot,
 	return keep, missing
 }
 
-// suits reports whether a global service should have a task on the node. It does not check for free
-// resources. The scheduler does that, and the task waits until the node has room.
+// suits reports whether the node may get a new task of the service. A global service has a task on
+// each such node. Free resources do not count here: the scheduler checks them, and the task waits
+// until the node has room.
 func (c *cluster) suits(w *want, n *host) bool { return c.wanted(w).suits(n) }
 
 func (g *group) suits(n *host) bool {

@@ -79,7 +79,7 @@ func (s *serviceChange) onlyBecomesJob() bool {
 // already.
 func (p *planner) runBefore(job *serviceChange, changing []*serviceChange) {
 	ranFor := strings.Fields(job.spec.Labels[api.ImpliedJobLabel])
-	i := slices.IndexFunc(changing, func(d *serviceChange) bool { return !slices.Contains(ranFor, d.mark()) })
+	i := slices.IndexFunc(changing, func(d *serviceChange) bool { return !slices.Contains(ranFor, d.nameAndVersion()) })
 	if i >= 0 && job.stored != nil && !job.ReplacesTasks {
 		job.runAgain(changing[i].Name + " changes")
 	}
@@ -90,25 +90,26 @@ func (p *planner) runBefore(job *serviceChange, changing []*serviceChange) {
 	}
 }
 
-// mark names the service in the state before its change.
-func (s *serviceChange) mark() string { return fmt.Sprintf("%s@%d", s.Name, s.version) }
+// nameAndVersion returns the service's entry in the label of an implied job, such as "shop_web@7".
+// The version is that of the stored record, so the entry differs once the service has changed.
+func (s *serviceChange) nameAndVersion() string { return fmt.Sprintf("%s@%d", s.Name, s.version) }
 
-// noteDependants puts the marks of the changing dependants into the label of a job that is about to
+// noteDependants lists the changing dependants in the label of a job that is about to
 // run. A dependant that does not fit into the label only makes a repeated deploy run the job again.
 func (s *serviceChange) noteDependants(applyVersion uint32) {
 	if len(s.precedes) == 0 {
 		return
 	}
-	marks := ""
+	entries := ""
 	for _, d := range s.precedes {
-		longer := strings.TrimSpace(marks + " " + d.mark())
-		// A dependant that only follows a rotation keeps its version, so its mark would never
+		longer := strings.TrimSpace(entries + " " + d.nameAndVersion())
+		// A dependant that only follows a rotation keeps its version, so its entry would never
 		// expire.
 		if d.writes && len(longer) <= warden.LabelValueMax {
-			marks = longer
+			entries = longer
 		}
 	}
-	s.spec.Labels[api.ImpliedJobLabel] = marks
+	s.spec.Labels[api.ImpliedJobLabel] = entries
 	servicespec.Normalize(s.spec, applyVersion)
 }
 

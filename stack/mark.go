@@ -52,10 +52,10 @@ func (p *planner) planMarks() {
 	}
 }
 
-// completes reports whether the changes only finish the last deploy. They must reach as many
-// services as that deploy has left out. Apart from that, they may repeat only its jobs and its
-// failed updates. The two deploys then count as one, because a rollback would otherwise take back
-// half of a release.
+// completes reports whether the changes only finish the last deploy. Together, both deploys must
+// change as many services as the last one set out to change. A service that the last deploy has
+// already changed may change again only if it is a job, or if its update has failed. The two
+// deploys then count as one, because a rollback would otherwise take back half of a release.
 func completes(changing []*serviceChange, last []*api.Service) bool {
 	reached := map[string]bool{}
 	for _, s := range last {

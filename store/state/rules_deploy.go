@@ -15,7 +15,8 @@ func ruleDeploy(x *tx, old, next *api.Service) error {
 	if x.version() < warden.DeployMarksVersion {
 		return nil
 	}
-	// A mark with an index is a copy of the stored one.
+	// Only the store sets the index, so a mark without one is new. Any other mark came along when
+	// the proposer copied the stored service.
 	if proposed := next.GetDeploy(); proposed != nil && proposed.GetIndex() == 0 {
 		return setMark(x, old, next, proposed)
 	}
