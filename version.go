@@ -277,4 +277,6 @@ const (
 	RetryTasksVersion = 15
 	// PullVersion lets a node pull the new image of an update before the old task stops.
 	PullVersion = 15
+	// IPv6Version lets a zone give its tasks IPv6 towards the outside.
+	IPv6Version = 15
 )

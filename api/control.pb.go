@@ -3167,6 +3167,8 @@ type UpdateZoneRequest struct {
 	// See TaskPolicy.egress_allowed. Removals are applied before egress_add.
 	EgressRemove []string `protobuf:"bytes,241,rep,name=egress_remove,json=egressRemove,proto3" json:"egress_remove,omitempty"`
 	EgressAdd    []string `protobuf:"bytes,242,rep,name=egress_add,json=egressAdd,proto3" json:"egress_add,omitempty"`
+	// If absent, the setting is unchanged. See TaskPolicy.ipv6_allowed.
+	Ipv6Allowed *bool `protobuf:"varint,243,opt,name=ipv6_allowed,json=ipv6Allowed,proto3,oneof" json:"ipv6_allowed,omitempty"`
 	// If absent, the setting is unchanged. See TaskPolicy.host_sys_allowed.
 	HostSysAllowed *bool `protobuf:"varint,150,opt,name=host_sys_allowed,json=hostSysAllowed,proto3,oneof" json:"host_sys_allowed,omitempty"`
 	// If absent, the setting is unchanged. See TaskPolicy.propagation_allowed.
@@ -3455,6 +3457,13 @@ func (x *UpdateZoneRequest) GetEgressAdd() []string {
 		return x.EgressAdd
 	}
 	return nil
+}
+
+func (x *UpdateZoneRequest) GetIpv6Allowed() bool {
+	if x != nil && x.Ipv6Allowed != nil {
+		return *x.Ipv6Allowed
+	}
+	return false
 }
 
 func (x *UpdateZoneRequest) GetHostSysAllowed() bool {
@@ -8585,7 +8594,7 @@ const file_control_proto_rawDesc = "" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
 	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\x12'\n" +
 	"\x05owned\x18\xe6\x01 \x01(\v2\x10.warden.v1.OwnedR\x05owned\x12-\n" +
-	"\x12deploy_on_managers\x18\xfa\x01 \x01(\bR\x10deployOnManagers\"\xb9\x10\n" +
+	"\x12deploy_on_managers\x18\xfa\x01 \x01(\bR\x10deployOnManagers\"\xf3\x10\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12/\n" +
 	"\x06quotas\x18\xdc\x01 \x01(\v2\x16.warden.v1.QuotaChangeR\x06quotas\x129\n" +
@@ -8625,11 +8634,12 @@ const file_control_proto_rawDesc = "" +
 	"\regress_listed\x18\xf0\x01 \x01(\bH\bR\fegressListed\x88\x01\x01\x12$\n" +
 	"\regress_remove\x18\xf1\x01 \x03(\tR\fegressRemove\x12\x1e\n" +
 	"\n" +
-	"egress_add\x18\xf2\x01 \x03(\tR\tegressAdd\x12.\n" +
-	"\x10host_sys_allowed\x18\x96\x01 \x01(\bH\tR\x0ehostSysAllowed\x88\x01\x01\x125\n" +
-	"\x13propagation_allowed\x18\x97\x01 \x01(\bH\n" +
-	"R\x12propagationAllowed\x88\x01\x01\x122\n" +
-	"\x12deploy_on_managers\x18\xfa\x01 \x01(\bH\vR\x10deployOnManagers\x88\x01\x01\x12\x19\n" +
+	"egress_add\x18\xf2\x01 \x03(\tR\tegressAdd\x12'\n" +
+	"\fipv6_allowed\x18\xf3\x01 \x01(\bH\tR\vipv6Allowed\x88\x01\x01\x12.\n" +
+	"\x10host_sys_allowed\x18\x96\x01 \x01(\bH\n" +
+	"R\x0ehostSysAllowed\x88\x01\x01\x125\n" +
+	"\x13propagation_allowed\x18\x97\x01 \x01(\bH\vR\x12propagationAllowed\x88\x01\x01\x122\n" +
+	"\x12deploy_on_managers\x18\xfa\x01 \x01(\bH\fR\x10deployOnManagers\x88\x01\x01\x12\x19\n" +
 	"\aversion\x18\xfb\x01 \x01(\x04R\aversion\x122\n" +
 	"\vreplacement\x18\xfc\x01 \x01(\v2\x0f.warden.v1.ZoneR\vreplacementB\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
@@ -8640,7 +8650,8 @@ const file_control_proto_rawDesc = "" +
 	"\f_log_forwardB\x18\n" +
 	"\x16_wait_for_lost_volumesB\x17\n" +
 	"\x15_secret_env_forbiddenB\x10\n" +
-	"\x0e_egress_listedB\x13\n" +
+	"\x0e_egress_listedB\x0f\n" +
+	"\r_ipv6_allowedB\x13\n" +
 	"\x11_host_sys_allowedB\x16\n" +
 	"\x14_propagation_allowedB\x15\n" +
 	"\x13_deploy_on_managers\"\xbe\x03\n" +

@@ -1742,6 +1742,9 @@ type NetworkSettings struct {
 	// See TaskPolicy.egress_listed and TaskPolicy.egress_allowed.
 	EgressListed  bool     `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3" json:"egress_listed,omitempty"`
 	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
+	// See TaskPolicy.ipv6_allowed.
+	// Requires apply version 15.
+	Ipv6Allowed   bool `protobuf:"varint,242,opt,name=ipv6_allowed,json=ipv6Allowed,proto3" json:"ipv6_allowed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1844,6 +1847,13 @@ func (x *NetworkSettings) GetEgressAllowed() []string {
 		return x.EgressAllowed
 	}
 	return nil
+}
+
+func (x *NetworkSettings) GetIpv6Allowed() bool {
+	if x != nil {
+		return x.Ipv6Allowed
+	}
+	return false
 }
 
 // NetworkScope carries part of one table that the node keeps a copy of. There are three kinds of
@@ -1995,8 +2005,8 @@ type NetworkPeer struct {
 	// the first address.
 	Ips  []string     `protobuf:"bytes,5,rep,name=ips,proto3" json:"ips,omitempty"`
 	Keys []*TunnelKey `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
-	// Further addresses, as reported by the node itself. These addresses are unverified, so they are
-	// never used to block traffic.
+	// Further addresses of both families, as reported by the node itself. These addresses are
+	// unverified, so they block no traffic, except for IPv6 addresses on the receiver's own link.
 	SaidIps []string `protobuf:"bytes,7,rep,name=said_ips,json=saidIps,proto3" json:"said_ips,omitempty"`
 	// Empty if the manager's version is too old to send the zone.
 	Zone          string `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`
@@ -2220,6 +2230,10 @@ type TaskEndpoint struct {
 	// to them. Set only in the table "ports/ZONE".
 	// Requires apply version 13.
 	ExcludedPorts []*HostPort `protobuf:"bytes,151,rep,name=excluded_ports,json=excludedPorts,proto3" json:"excluded_ports,omitempty"`
+	// See TaskStatus.ipv6. Set only for a ready task. Without it, the task gets no IPv6 clients. With
+	// it, checked is set if the task has a health check.
+	// Requires apply version 15.
+	Ipv6          *TaskIPv6 `protobuf:"bytes,160,opt,name=ipv6,proto3" json:"ipv6,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2334,6 +2348,13 @@ func (x *TaskEndpoint) GetAwaitsHealth() bool {
 func (x *TaskEndpoint) GetExcludedPorts() []*HostPort {
 	if x != nil {
 		return x.ExcludedPorts
+	}
+	return nil
+}
+
+func (x *TaskEndpoint) GetIpv6() *TaskIPv6 {
+	if x != nil {
+		return x.Ipv6
 	}
 	return nil
 }
@@ -2831,7 +2852,7 @@ const file_node_proto_rawDesc = "" +
 	"NetworkSet\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x126\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1a.warden.v1.NetworkSettingsR\bsettings\x12/\n" +
-	"\x06scopes\x18\x03 \x03(\v2\x17.warden.v1.NetworkScopeR\x06scopes\"\xc3\x02\n" +
+	"\x06scopes\x18\x03 \x03(\v2\x17.warden.v1.NetworkScopeR\x06scopes\"\xe7\x02\n" +
 	"\x0fNetworkSettings\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x18\n" +
@@ -2843,7 +2864,8 @@ const file_node_proto_rawDesc = "" +
 	"host_ports\x18\a \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x12$\n" +
 	"\x0edata_path_port\x18\x14 \x01(\rR\fdataPathPort\x12$\n" +
 	"\regress_listed\x18\xf0\x01 \x01(\bR\fegressListed\x12&\n" +
-	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\"\xab\x03\n" +
+	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\x12\"\n" +
+	"\fipv6_allowed\x18\xf2\x01 \x01(\bR\vipv6Allowed\"\xab\x03\n" +
 	"\fNetworkScope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +
@@ -2876,7 +2898,7 @@ const file_node_proto_rawDesc = "" +
 	"\x05ports\x18\x05 \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12 \n" +
 	"\vearly_peers\x18\x96\x01 \x01(\bR\n" +
 	"earlyPeers\x12\x19\n" +
-	"\asubsets\x18\x97\x01 \x01(\rR\asubsets\"\x86\x03\n" +
+	"\asubsets\x18\x97\x01 \x01(\rR\asubsets\"\xb0\x03\n" +
 	"\fTaskEndpoint\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1d\n" +
 	"\n" +
@@ -2891,7 +2913,8 @@ const file_node_proto_rawDesc = "" +
 	"\aedition\x18\n" +
 	" \x01(\rR\aedition\x12$\n" +
 	"\rawaits_health\x18\x96\x01 \x01(\bR\fawaitsHealth\x12;\n" +
-	"\x0eexcluded_ports\x18\x97\x01 \x03(\v2\x13.warden.v1.HostPortR\rexcludedPorts\"\xf8\x02\n" +
+	"\x0eexcluded_ports\x18\x97\x01 \x03(\v2\x13.warden.v1.HostPortR\rexcludedPorts\x12(\n" +
+	"\x04ipv6\x18\xa0\x01 \x01(\v2\x13.warden.v1.TaskIPv6R\x04ipv6\"\xf8\x02\n" +
 	"\n" +
 	"NetworkAck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x123\n" +
@@ -3022,25 +3045,26 @@ var file_node_proto_goTypes = []any{
 	(*Network)(nil),             // 48: warden.v1.Network
 	(*TunnelKey)(nil),           // 49: warden.v1.TunnelKey
 	(*PortConfig)(nil),          // 50: warden.v1.PortConfig
-	(*NetworkFinding)(nil),      // 51: warden.v1.NetworkFinding
-	(*IdentifyRequest)(nil),     // 52: warden.v1.IdentifyRequest
-	(*CollectRequest)(nil),      // 53: warden.v1.CollectRequest
-	(*NodeUsageRequest)(nil),    // 54: warden.v1.NodeUsageRequest
-	(*ListTasksRequest)(nil),    // 55: warden.v1.ListTasksRequest
-	(*ExecInput)(nil),           // 56: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 57: warden.v1.SignalRequest
-	(*TransferInput)(nil),       // 58: warden.v1.TransferInput
-	(*CharterPart)(nil),         // 59: warden.v1.CharterPart
-	(*AttestRequest)(nil),       // 60: warden.v1.AttestRequest
-	(*IdentifyReply)(nil),       // 61: warden.v1.IdentifyReply
-	(*CollectReply)(nil),        // 62: warden.v1.CollectReply
-	(*NodeUsage)(nil),           // 63: warden.v1.NodeUsage
-	(*ListTasksReply)(nil),      // 64: warden.v1.ListTasksReply
-	(*ExecOutput)(nil),          // 65: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 66: warden.v1.SignalReply
-	(*TransferOutput)(nil),      // 67: warden.v1.TransferOutput
-	(*CharterProgress)(nil),     // 68: warden.v1.CharterProgress
-	(*SignedStatement)(nil),     // 69: warden.v1.SignedStatement
+	(*TaskIPv6)(nil),            // 51: warden.v1.TaskIPv6
+	(*NetworkFinding)(nil),      // 52: warden.v1.NetworkFinding
+	(*IdentifyRequest)(nil),     // 53: warden.v1.IdentifyRequest
+	(*CollectRequest)(nil),      // 54: warden.v1.CollectRequest
+	(*NodeUsageRequest)(nil),    // 55: warden.v1.NodeUsageRequest
+	(*ListTasksRequest)(nil),    // 56: warden.v1.ListTasksRequest
+	(*ExecInput)(nil),           // 57: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 58: warden.v1.SignalRequest
+	(*TransferInput)(nil),       // 59: warden.v1.TransferInput
+	(*CharterPart)(nil),         // 60: warden.v1.CharterPart
+	(*AttestRequest)(nil),       // 61: warden.v1.AttestRequest
+	(*IdentifyReply)(nil),       // 62: warden.v1.IdentifyReply
+	(*CollectReply)(nil),        // 63: warden.v1.CollectReply
+	(*NodeUsage)(nil),           // 64: warden.v1.NodeUsage
+	(*ListTasksReply)(nil),      // 65: warden.v1.ListTasksReply
+	(*ExecOutput)(nil),          // 66: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 67: warden.v1.SignalReply
+	(*TransferOutput)(nil),      // 68: warden.v1.TransferOutput
+	(*CharterProgress)(nil),     // 69: warden.v1.CharterProgress
+	(*SignedStatement)(nil),     // 70: warden.v1.SignedStatement
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
@@ -3069,59 +3093,60 @@ var file_node_proto_depIdxs = []int32{
 	50, // 23: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
 	47, // 24: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
 	47, // 25: warden.v1.TaskEndpoint.excluded_ports:type_name -> warden.v1.HostPort
-	38, // 26: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
-	39, // 27: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
-	40, // 28: warden.v1.NetworkAck.digests:type_name -> warden.v1.NetworkAck.DigestsEntry
-	51, // 29: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
-	51, // 30: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
-	37, // 31: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
-	3,  // 32: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
-	6,  // 33: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
-	8,  // 34: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
-	14, // 35: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
-	18, // 36: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
-	26, // 37: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
-	52, // 38: warden.v1.Session.Identify:input_type -> warden.v1.IdentifyRequest
-	53, // 39: warden.v1.Session.Collect:input_type -> warden.v1.CollectRequest
-	33, // 40: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
-	35, // 41: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
-	54, // 42: warden.v1.Session.Usage:input_type -> warden.v1.NodeUsageRequest
-	55, // 43: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
-	20, // 44: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	56, // 45: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
-	57, // 46: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
-	22, // 47: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	58, // 48: warden.v1.Session.TransferVolume:input_type -> warden.v1.TransferInput
-	12, // 49: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	24, // 50: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	59, // 51: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
-	60, // 52: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
-	4,  // 53: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 54: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	10, // 55: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	15, // 56: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	19, // 57: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	32, // 58: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	61, // 59: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
-	62, // 60: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
-	34, // 61: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	36, // 62: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	63, // 63: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
-	64, // 64: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
-	21, // 65: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	65, // 66: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	66, // 67: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
-	23, // 68: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	67, // 69: warden.v1.Session.TransferVolume:output_type -> warden.v1.TransferOutput
-	13, // 70: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	25, // 71: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	68, // 72: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
-	69, // 73: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
-	53, // [53:74] is the sub-list for method output_type
-	32, // [32:53] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	51, // 26: warden.v1.TaskEndpoint.ipv6:type_name -> warden.v1.TaskIPv6
+	38, // 27: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
+	39, // 28: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
+	40, // 29: warden.v1.NetworkAck.digests:type_name -> warden.v1.NetworkAck.DigestsEntry
+	52, // 30: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
+	52, // 31: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
+	37, // 32: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
+	3,  // 33: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
+	6,  // 34: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
+	8,  // 35: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
+	14, // 36: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
+	18, // 37: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
+	26, // 38: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
+	53, // 39: warden.v1.Session.Identify:input_type -> warden.v1.IdentifyRequest
+	54, // 40: warden.v1.Session.Collect:input_type -> warden.v1.CollectRequest
+	33, // 41: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
+	35, // 42: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
+	55, // 43: warden.v1.Session.Usage:input_type -> warden.v1.NodeUsageRequest
+	56, // 44: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
+	20, // 45: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	57, // 46: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
+	58, // 47: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
+	22, // 48: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	59, // 49: warden.v1.Session.TransferVolume:input_type -> warden.v1.TransferInput
+	12, // 50: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	24, // 51: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	60, // 52: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
+	61, // 53: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
+	4,  // 54: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 55: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	10, // 56: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	15, // 57: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	19, // 58: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	32, // 59: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	62, // 60: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
+	63, // 61: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
+	34, // 62: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	36, // 63: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	64, // 64: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
+	65, // 65: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
+	21, // 66: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	66, // 67: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	67, // 68: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	23, // 69: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	68, // 70: warden.v1.Session.TransferVolume:output_type -> warden.v1.TransferOutput
+	13, // 71: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	25, // 72: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	69, // 73: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
+	70, // 74: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
+	54, // [54:75] is the sub-list for method output_type
+	33, // [33:54] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_node_proto_init() }

@@ -337,6 +337,61 @@ func (OnDeadline) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{4}
 }
 
+type IPv6Obstacle int32
+
+const (
+	IPv6Obstacle_IPV6_OBSTACLE_UNSPECIFIED IPv6Obstacle = 0
+	// The host's kernel has no IPv6, or root has turned it off.
+	IPv6Obstacle_IPV6_OBSTACLE_TURNED_OFF IPv6Obstacle = 1
+	// The kernel lacks a module that filters IPv6.
+	IPv6Obstacle_IPV6_OBSTACLE_MODULES IPv6Obstacle = 2
+	// The MTU of the tunnels is below 1280.
+	IPv6Obstacle_IPV6_OBSTACLE_MTU IPv6Obstacle = 3
+)
+
+// Enum value maps for IPv6Obstacle.
+var (
+	IPv6Obstacle_name = map[int32]string{
+		0: "IPV6_OBSTACLE_UNSPECIFIED",
+		1: "IPV6_OBSTACLE_TURNED_OFF",
+		2: "IPV6_OBSTACLE_MODULES",
+		3: "IPV6_OBSTACLE_MTU",
+	}
+	IPv6Obstacle_value = map[string]int32{
+		"IPV6_OBSTACLE_UNSPECIFIED": 0,
+		"IPV6_OBSTACLE_TURNED_OFF":  1,
+		"IPV6_OBSTACLE_MODULES":     2,
+		"IPV6_OBSTACLE_MTU":         3,
+	}
+)
+
+func (x IPv6Obstacle) Enum() *IPv6Obstacle {
+	p := new(IPv6Obstacle)
+	*p = x
+	return p
+}
+
+func (x IPv6Obstacle) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (IPv6Obstacle) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[5].Descriptor()
+}
+
+func (IPv6Obstacle) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[5]
+}
+
+func (x IPv6Obstacle) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use IPv6Obstacle.Descriptor instead.
+func (IPv6Obstacle) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{5}
+}
+
 // PortHolder says for whom a node keeps a port.
 type PortHolder int32
 
@@ -377,11 +432,11 @@ func (x PortHolder) String() string {
 }
 
 func (PortHolder) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[5].Descriptor()
+	return file_objects_proto_enumTypes[6].Descriptor()
 }
 
 func (PortHolder) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[5]
+	return &file_objects_proto_enumTypes[6]
 }
 
 func (x PortHolder) Number() protoreflect.EnumNumber {
@@ -390,7 +445,7 @@ func (x PortHolder) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PortHolder.Descriptor instead.
 func (PortHolder) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{5}
+	return file_objects_proto_rawDescGZIP(), []int{6}
 }
 
 // Strays says whether a host may still run tasks that a restored cluster does not know, because
@@ -430,11 +485,11 @@ func (x Strays) String() string {
 }
 
 func (Strays) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[6].Descriptor()
+	return file_objects_proto_enumTypes[7].Descriptor()
 }
 
 func (Strays) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[6]
+	return &file_objects_proto_enumTypes[7]
 }
 
 func (x Strays) Number() protoreflect.EnumNumber {
@@ -443,7 +498,7 @@ func (x Strays) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Strays.Descriptor instead.
 func (Strays) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{7}
 }
 
 type Protocol int32
@@ -479,11 +534,11 @@ func (x Protocol) String() string {
 }
 
 func (Protocol) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[7].Descriptor()
+	return file_objects_proto_enumTypes[8].Descriptor()
 }
 
 func (Protocol) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[7]
+	return &file_objects_proto_enumTypes[8]
 }
 
 func (x Protocol) Number() protoreflect.EnumNumber {
@@ -492,7 +547,7 @@ func (x Protocol) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Protocol.Descriptor instead.
 func (Protocol) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
 type RestartCondition int32
@@ -531,11 +586,11 @@ func (x RestartCondition) String() string {
 }
 
 func (RestartCondition) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[8].Descriptor()
+	return file_objects_proto_enumTypes[9].Descriptor()
 }
 
 func (RestartCondition) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[8]
+	return &file_objects_proto_enumTypes[9]
 }
 
 func (x RestartCondition) Number() protoreflect.EnumNumber {
@@ -544,7 +599,7 @@ func (x RestartCondition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RestartCondition.Descriptor instead.
 func (RestartCondition) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 type MountType int32
@@ -586,11 +641,11 @@ func (x MountType) String() string {
 }
 
 func (MountType) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[9].Descriptor()
+	return file_objects_proto_enumTypes[10].Descriptor()
 }
 
 func (MountType) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[9]
+	return &file_objects_proto_enumTypes[10]
 }
 
 func (x MountType) Number() protoreflect.EnumNumber {
@@ -599,7 +654,7 @@ func (x MountType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MountType.Descriptor instead.
 func (MountType) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 // Confinement says how tightly a task's program is restricted.
@@ -640,11 +695,11 @@ func (x Confinement) String() string {
 }
 
 func (Confinement) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[10].Descriptor()
+	return file_objects_proto_enumTypes[11].Descriptor()
 }
 
 func (Confinement) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[10]
+	return &file_objects_proto_enumTypes[11]
 }
 
 func (x Confinement) Number() protoreflect.EnumNumber {
@@ -653,7 +708,7 @@ func (x Confinement) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Confinement.Descriptor instead.
 func (Confinement) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 // Stdin says whether attached clients can write to the standard input of a task's program.
@@ -693,11 +748,11 @@ func (x Stdin) String() string {
 }
 
 func (Stdin) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[11].Descriptor()
+	return file_objects_proto_enumTypes[12].Descriptor()
 }
 
 func (Stdin) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[11]
+	return &file_objects_proto_enumTypes[12]
 }
 
 func (x Stdin) Number() protoreflect.EnumNumber {
@@ -706,7 +761,7 @@ func (x Stdin) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Stdin.Descriptor instead.
 func (Stdin) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 // Init says which program is process 1 of a task.
@@ -747,11 +802,11 @@ func (x Init) String() string {
 }
 
 func (Init) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[12].Descriptor()
+	return file_objects_proto_enumTypes[13].Descriptor()
 }
 
 func (Init) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[12]
+	return &file_objects_proto_enumTypes[13]
 }
 
 func (x Init) Number() protoreflect.EnumNumber {
@@ -760,7 +815,7 @@ func (x Init) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Init.Descriptor instead.
 func (Init) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 type NetworkMode int32
@@ -802,11 +857,11 @@ func (x NetworkMode) String() string {
 }
 
 func (NetworkMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[13].Descriptor()
+	return file_objects_proto_enumTypes[14].Descriptor()
 }
 
 func (NetworkMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[13]
+	return &file_objects_proto_enumTypes[14]
 }
 
 func (x NetworkMode) Number() protoreflect.EnumNumber {
@@ -815,7 +870,7 @@ func (x NetworkMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NetworkMode.Descriptor instead.
 func (NetworkMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 type PublishMode int32
@@ -854,11 +909,11 @@ func (x PublishMode) String() string {
 }
 
 func (PublishMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[14].Descriptor()
+	return file_objects_proto_enumTypes[15].Descriptor()
 }
 
 func (PublishMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[14]
+	return &file_objects_proto_enumTypes[15]
 }
 
 func (x PublishMode) Number() protoreflect.EnumNumber {
@@ -867,7 +922,7 @@ func (x PublishMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PublishMode.Descriptor instead.
 func (PublishMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 type EndpointMode int32
@@ -906,11 +961,11 @@ func (x EndpointMode) String() string {
 }
 
 func (EndpointMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[15].Descriptor()
+	return file_objects_proto_enumTypes[16].Descriptor()
 }
 
 func (EndpointMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[15]
+	return &file_objects_proto_enumTypes[16]
 }
 
 func (x EndpointMode) Number() protoreflect.EnumNumber {
@@ -919,7 +974,7 @@ func (x EndpointMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EndpointMode.Descriptor instead.
 func (EndpointMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 // FailureAction says what happens to an update when too many new tasks fail.
@@ -961,11 +1016,11 @@ func (x FailureAction) String() string {
 }
 
 func (FailureAction) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[16].Descriptor()
+	return file_objects_proto_enumTypes[17].Descriptor()
 }
 
 func (FailureAction) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[16]
+	return &file_objects_proto_enumTypes[17]
 }
 
 func (x FailureAction) Number() protoreflect.EnumNumber {
@@ -974,7 +1029,7 @@ func (x FailureAction) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FailureAction.Descriptor instead.
 func (FailureAction) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 type UpdateOrder int32
@@ -1012,11 +1067,11 @@ func (x UpdateOrder) String() string {
 }
 
 func (UpdateOrder) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[17].Descriptor()
+	return file_objects_proto_enumTypes[18].Descriptor()
 }
 
 func (UpdateOrder) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[17]
+	return &file_objects_proto_enumTypes[18]
 }
 
 func (x UpdateOrder) Number() protoreflect.EnumNumber {
@@ -1025,7 +1080,7 @@ func (x UpdateOrder) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateOrder.Descriptor instead.
 func (UpdateOrder) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 type PlacementStrategy int32
@@ -1068,11 +1123,11 @@ func (x PlacementStrategy) String() string {
 }
 
 func (PlacementStrategy) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[18].Descriptor()
+	return file_objects_proto_enumTypes[19].Descriptor()
 }
 
 func (PlacementStrategy) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[18]
+	return &file_objects_proto_enumTypes[19]
 }
 
 func (x PlacementStrategy) Number() protoreflect.EnumNumber {
@@ -1081,7 +1136,7 @@ func (x PlacementStrategy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementStrategy.Descriptor instead.
 func (PlacementStrategy) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 // ServiceMode determines how many tasks a service has. The mode and the fields that depend on it
@@ -1129,11 +1184,11 @@ func (x ServiceMode) String() string {
 }
 
 func (ServiceMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[19].Descriptor()
+	return file_objects_proto_enumTypes[20].Descriptor()
 }
 
 func (ServiceMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[19]
+	return &file_objects_proto_enumTypes[20]
 }
 
 func (x ServiceMode) Number() protoreflect.EnumNumber {
@@ -1142,7 +1197,7 @@ func (x ServiceMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ServiceMode.Descriptor instead.
 func (ServiceMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 type DeployEffect int32
@@ -1195,11 +1250,11 @@ func (x DeployEffect) String() string {
 }
 
 func (DeployEffect) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[20].Descriptor()
+	return file_objects_proto_enumTypes[21].Descriptor()
 }
 
 func (DeployEffect) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[20]
+	return &file_objects_proto_enumTypes[21]
 }
 
 func (x DeployEffect) Number() protoreflect.EnumNumber {
@@ -1208,7 +1263,7 @@ func (x DeployEffect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DeployEffect.Descriptor instead.
 func (DeployEffect) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 type UpdateState int32
@@ -1260,11 +1315,11 @@ func (x UpdateState) String() string {
 }
 
 func (UpdateState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[21].Descriptor()
+	return file_objects_proto_enumTypes[22].Descriptor()
 }
 
 func (UpdateState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[21]
+	return &file_objects_proto_enumTypes[22]
 }
 
 func (x UpdateState) Number() protoreflect.EnumNumber {
@@ -1273,7 +1328,7 @@ func (x UpdateState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateState.Descriptor instead.
 func (UpdateState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 type TaskState int32
@@ -1339,11 +1394,11 @@ func (x TaskState) String() string {
 }
 
 func (TaskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[22].Descriptor()
+	return file_objects_proto_enumTypes[23].Descriptor()
 }
 
 func (TaskState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[22]
+	return &file_objects_proto_enumTypes[23]
 }
 
 func (x TaskState) Number() protoreflect.EnumNumber {
@@ -1352,7 +1407,7 @@ func (x TaskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskState.Descriptor instead.
 func (TaskState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 // Health is the result of a task's health checks. A task with a health check stays in the state
@@ -1395,11 +1450,11 @@ func (x Health) String() string {
 }
 
 func (Health) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[23].Descriptor()
+	return file_objects_proto_enumTypes[24].Descriptor()
 }
 
 func (Health) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[23]
+	return &file_objects_proto_enumTypes[24]
 }
 
 func (x Health) Number() protoreflect.EnumNumber {
@@ -1408,7 +1463,7 @@ func (x Health) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Health.Descriptor instead.
 func (Health) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 type LossCause int32
@@ -1451,11 +1506,11 @@ func (x LossCause) String() string {
 }
 
 func (LossCause) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[24].Descriptor()
+	return file_objects_proto_enumTypes[25].Descriptor()
 }
 
 func (LossCause) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[24]
+	return &file_objects_proto_enumTypes[25]
 }
 
 func (x LossCause) Number() protoreflect.EnumNumber {
@@ -1464,7 +1519,7 @@ func (x LossCause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LossCause.Descriptor instead.
 func (LossCause) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 // Meta holds the version and the timestamps of a record. The store sets Meta when it applies a
@@ -3271,7 +3326,10 @@ type NetworkReport struct {
 	Withheld []*WithheldPort `protobuf:"bytes,5,rep,name=withheld,proto3" json:"withheld,omitempty"`
 	// The faults that the node finds on its host and on the paths to its peers.
 	// Requires apply version 14.
-	Findings      []*NetworkFinding `protobuf:"bytes,6,rep,name=findings,proto3" json:"findings,omitempty"`
+	Findings []*NetworkFinding `protobuf:"bytes,6,rep,name=findings,proto3" json:"findings,omitempty"`
+	// Absent if the node's version is too old to report it.
+	// Requires apply version 15.
+	Families      *HostFamilies `protobuf:"bytes,7,opt,name=families,proto3" json:"families,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3348,6 +3406,85 @@ func (x *NetworkReport) GetFindings() []*NetworkFinding {
 	return nil
 }
 
+func (x *NetworkReport) GetFamilies() *HostFamilies {
+	if x != nil {
+		return x.Families
+	}
+	return nil
+}
+
+// HostFamilies says what a host offers to its tasks in IPv4 and IPv6.
+type HostFamilies struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the host has a route to the internet in each family.
+	RoutesIpv4 bool `protobuf:"varint,1,opt,name=routes_ipv4,json=routesIpv4,proto3" json:"routes_ipv4,omitempty"`
+	RoutesIpv6 bool `protobuf:"varint,2,opt,name=routes_ipv6,json=routesIpv6,proto3" json:"routes_ipv6,omitempty"`
+	// The IPv6 addresses of the host without the link-local ones, as reported by the node.
+	Ipv6Ips []string `protobuf:"bytes,3,rep,name=ipv6_ips,json=ipv6Ips,proto3" json:"ipv6_ips,omitempty"`
+	// Why the node's tasks have no IPv6 although the zone allows it.
+	Obstacle      IPv6Obstacle `protobuf:"varint,4,opt,name=obstacle,proto3,enum=warden.v1.IPv6Obstacle" json:"obstacle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostFamilies) Reset() {
+	*x = HostFamilies{}
+	mi := &file_objects_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostFamilies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostFamilies) ProtoMessage() {}
+
+func (x *HostFamilies) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostFamilies.ProtoReflect.Descriptor instead.
+func (*HostFamilies) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *HostFamilies) GetRoutesIpv4() bool {
+	if x != nil {
+		return x.RoutesIpv4
+	}
+	return false
+}
+
+func (x *HostFamilies) GetRoutesIpv6() bool {
+	if x != nil {
+		return x.RoutesIpv6
+	}
+	return false
+}
+
+func (x *HostFamilies) GetIpv6Ips() []string {
+	if x != nil {
+		return x.Ipv6Ips
+	}
+	return nil
+}
+
+func (x *HostFamilies) GetObstacle() IPv6Obstacle {
+	if x != nil {
+		return x.Obstacle
+	}
+	return IPv6Obstacle_IPV6_OBSTACLE_UNSPECIFIED
+}
+
 // NetworkFinding is a problem or a noteworthy fact that a network check found.
 type NetworkFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3363,7 +3500,7 @@ type NetworkFinding struct {
 
 func (x *NetworkFinding) Reset() {
 	*x = NetworkFinding{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3512,7 @@ func (x *NetworkFinding) String() string {
 func (*NetworkFinding) ProtoMessage() {}
 
 func (x *NetworkFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3525,7 @@ func (x *NetworkFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkFinding.ProtoReflect.Descriptor instead.
 func (*NetworkFinding) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NetworkFinding) GetClass() string {
@@ -3430,7 +3567,7 @@ type WithheldPort struct {
 
 func (x *WithheldPort) Reset() {
 	*x = WithheldPort{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3442,7 +3579,7 @@ func (x *WithheldPort) String() string {
 func (*WithheldPort) ProtoMessage() {}
 
 func (x *WithheldPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3455,7 +3592,7 @@ func (x *WithheldPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithheldPort.ProtoReflect.Descriptor instead.
 func (*WithheldPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WithheldPort) GetPort() *HostPort {
@@ -3487,7 +3624,7 @@ type TunnelKey struct {
 
 func (x *TunnelKey) Reset() {
 	*x = TunnelKey{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3636,7 @@ func (x *TunnelKey) String() string {
 func (*TunnelKey) ProtoMessage() {}
 
 func (x *TunnelKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3649,7 @@ func (x *TunnelKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelKey.ProtoReflect.Descriptor instead.
 func (*TunnelKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TunnelKey) GetEpoch() uint64 {
@@ -3552,7 +3689,7 @@ type NodeNetwork struct {
 
 func (x *NodeNetwork) Reset() {
 	*x = NodeNetwork{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3701,7 @@ func (x *NodeNetwork) String() string {
 func (*NodeNetwork) ProtoMessage() {}
 
 func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3714,7 @@ func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeNetwork.ProtoReflect.Descriptor instead.
 func (*NodeNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeNetwork) GetNumber() uint32 {
@@ -3637,7 +3774,7 @@ type Ability struct {
 
 func (x *Ability) Reset() {
 	*x = Ability{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3786,7 @@ func (x *Ability) String() string {
 func (*Ability) ProtoMessage() {}
 
 func (x *Ability) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3799,7 @@ func (x *Ability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ability.ProtoReflect.Descriptor instead.
 func (*Ability) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Ability) GetKind() string {
@@ -3829,7 +3966,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3841,7 +3978,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3854,7 +3991,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Node) GetId() string {
@@ -4091,7 +4228,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4103,7 +4240,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4116,7 +4253,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *IssuedCertificate) GetSerial() []byte {
@@ -4190,7 +4327,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4202,7 +4339,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4215,7 +4352,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Tombstone) GetId() string {
@@ -4345,7 +4482,7 @@ type ManagerKeys struct {
 
 func (x *ManagerKeys) Reset() {
 	*x = ManagerKeys{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4357,7 +4494,7 @@ func (x *ManagerKeys) String() string {
 func (*ManagerKeys) ProtoMessage() {}
 
 func (x *ManagerKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4370,7 +4507,7 @@ func (x *ManagerKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerKeys.ProtoReflect.Descriptor instead.
 func (*ManagerKeys) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ManagerKeys) GetRoots() [][]byte {
@@ -4434,7 +4571,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4446,7 +4583,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4459,7 +4596,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Zone) GetId() string {
@@ -4562,7 +4699,7 @@ type ZoneGuard struct {
 
 func (x *ZoneGuard) Reset() {
 	*x = ZoneGuard{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,7 +4711,7 @@ func (x *ZoneGuard) String() string {
 func (*ZoneGuard) ProtoMessage() {}
 
 func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,7 +4724,7 @@ func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneGuard.ProtoReflect.Descriptor instead.
 func (*ZoneGuard) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ZoneGuard) GetLength() uint64 {
@@ -4628,7 +4765,7 @@ type CharterItem struct {
 
 func (x *CharterItem) Reset() {
 	*x = CharterItem{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4640,7 +4777,7 @@ func (x *CharterItem) String() string {
 func (*CharterItem) ProtoMessage() {}
 
 func (x *CharterItem) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4653,7 +4790,7 @@ func (x *CharterItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CharterItem.ProtoReflect.Descriptor instead.
 func (*CharterItem) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CharterItem) GetId() string {
@@ -4709,7 +4846,7 @@ type GuardReport struct {
 
 func (x *GuardReport) Reset() {
 	*x = GuardReport{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4721,7 +4858,7 @@ func (x *GuardReport) String() string {
 func (*GuardReport) ProtoMessage() {}
 
 func (x *GuardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4734,7 +4871,7 @@ func (x *GuardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuardReport.ProtoReflect.Descriptor instead.
 func (*GuardReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GuardReport) GetLength() uint64 {
@@ -4828,9 +4965,13 @@ type TaskPolicy struct {
 	// Requires apply version 13.
 	EgressListed bool `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3" json:"egress_listed,omitempty"`
 	// The entries of the egress list, sorted, as package internal/network/egress spells them. They
-	// have no effect without egress_listed.
+	// have no effect without egress_listed, except for those that open private IPv6 addresses.
 	// Requires apply version 13.
 	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
+	// If true, the zone's nodes answer IPv6 clients at published ports, and its tasks reach IPv6
+	// addresses outside the cluster.
+	// Requires apply version 15.
+	Ipv6Allowed bool `protobuf:"varint,242,opt,name=ipv6_allowed,json=ipv6Allowed,proto3" json:"ipv6_allowed,omitempty"`
 	// If true, a task may mount the node's /sys read-only at /sys, whatever bind_mounts allows.
 	// Requires apply version 13.
 	HostSysAllowed bool `protobuf:"varint,150,opt,name=host_sys_allowed,json=hostSysAllowed,proto3" json:"host_sys_allowed,omitempty"`
@@ -4843,7 +4984,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4855,7 +4996,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4868,7 +5009,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -4990,6 +5131,13 @@ func (x *TaskPolicy) GetEgressAllowed() []string {
 	return nil
 }
 
+func (x *TaskPolicy) GetIpv6Allowed() bool {
+	if x != nil {
+		return x.Ipv6Allowed
+	}
+	return false
+}
+
 func (x *TaskPolicy) GetHostSysAllowed() bool {
 	if x != nil {
 		return x.HostSysAllowed
@@ -5015,7 +5163,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5027,7 +5175,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5040,7 +5188,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -5095,7 +5243,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5255,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5268,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Network) GetId() string {
@@ -5226,7 +5374,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5238,7 +5386,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5251,7 +5399,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -5338,7 +5486,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5350,7 +5498,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5363,7 +5511,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Token) GetId() string {
@@ -5508,7 +5656,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +5668,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +5681,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -5630,7 +5778,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5642,7 +5790,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5655,7 +5803,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -5786,7 +5934,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5798,7 +5946,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5811,7 +5959,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -6044,7 +6192,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6056,7 +6204,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6069,7 +6217,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -6102,7 +6250,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6114,7 +6262,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6127,7 +6275,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -6168,7 +6316,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6180,7 +6328,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6193,7 +6341,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -6283,7 +6431,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6295,7 +6443,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6308,7 +6456,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Mount) GetType() MountType {
@@ -6464,7 +6612,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6476,7 +6624,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6489,7 +6637,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -6652,7 +6800,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +6812,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6677,7 +6825,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Ulimit) GetName() string {
@@ -6711,7 +6859,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6723,7 +6871,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6736,7 +6884,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HostEntry) GetName() string {
@@ -6766,7 +6914,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6778,7 +6926,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6791,7 +6939,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -6820,7 +6968,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6832,7 +6980,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6845,7 +6993,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -6893,7 +7041,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6905,7 +7053,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6918,7 +7066,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -6995,7 +7143,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7007,7 +7155,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7020,7 +7168,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -7108,7 +7256,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7120,7 +7268,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7133,7 +7281,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -7266,7 +7414,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7278,7 +7426,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7291,7 +7439,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Run) GetStopped() bool {
@@ -7337,7 +7485,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7349,7 +7497,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7362,7 +7510,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -7487,7 +7635,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7499,7 +7647,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7512,7 +7660,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Service) GetId() string {
@@ -7715,7 +7863,7 @@ type DeployMark struct {
 
 func (x *DeployMark) Reset() {
 	*x = DeployMark{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7727,7 +7875,7 @@ func (x *DeployMark) String() string {
 func (*DeployMark) ProtoMessage() {}
 
 func (x *DeployMark) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7740,7 +7888,7 @@ func (x *DeployMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeployMark.ProtoReflect.Descriptor instead.
 func (*DeployMark) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DeployMark) GetId() string {
@@ -7781,7 +7929,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7793,7 +7941,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7806,7 +7954,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -7861,7 +8009,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7873,7 +8021,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7886,7 +8034,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -7976,7 +8124,7 @@ type Retries struct {
 
 func (x *Retries) Reset() {
 	*x = Retries{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7988,7 +8136,7 @@ func (x *Retries) String() string {
 func (*Retries) ProtoMessage() {}
 
 func (x *Retries) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8001,7 +8149,7 @@ func (x *Retries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retries.ProtoReflect.Descriptor instead.
 func (*Retries) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Retries) GetOldVersions() []string {
@@ -8039,7 +8187,7 @@ type RollbackPin struct {
 
 func (x *RollbackPin) Reset() {
 	*x = RollbackPin{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8051,7 +8199,7 @@ func (x *RollbackPin) String() string {
 func (*RollbackPin) ProtoMessage() {}
 
 func (x *RollbackPin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8064,7 +8212,7 @@ func (x *RollbackPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackPin.ProtoReflect.Descriptor instead.
 func (*RollbackPin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RollbackPin) GetSecretId() string {
@@ -8102,7 +8250,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8114,7 +8262,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8127,7 +8275,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -8199,14 +8347,17 @@ type TaskStatus struct {
 	LeaseEnded bool `protobuf:"varint,142,opt,name=lease_ended,json=leaseEnded,proto3" json:"lease_ended,omitempty"`
 	// Absent until the node has tried to pull the running task's next_image.
 	// Requires apply version 15.
-	Pull          *PullResult `protobuf:"bytes,150,opt,name=pull,proto3" json:"pull,omitempty"`
+	Pull *PullResult `protobuf:"bytes,150,opt,name=pull,proto3" json:"pull,omitempty"`
+	// Absent unless the running task has an IPv6 address, and its service publishes ports.
+	// Requires apply version 15.
+	Ipv6          *TaskIPv6 `protobuf:"bytes,160,opt,name=ipv6,proto3" json:"ipv6,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8218,7 +8369,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8231,7 +8382,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{56}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -8360,6 +8511,60 @@ func (x *TaskStatus) GetPull() *PullResult {
 	return nil
 }
 
+func (x *TaskStatus) GetIpv6() *TaskIPv6 {
+	if x != nil {
+		return x.Ipv6
+	}
+	return nil
+}
+
+// TaskIPv6 says that a task's node takes IPv6 clients for the task.
+type TaskIPv6 struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The target ports of the service's published ports on which the task does not listen over IPv6.
+	// Requires apply version 15.
+	Silent        []*HostPort `protobuf:"bytes,1,rep,name=silent,proto3" json:"silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskIPv6) Reset() {
+	*x = TaskIPv6{}
+	mi := &file_objects_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskIPv6) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskIPv6) ProtoMessage() {}
+
+func (x *TaskIPv6) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskIPv6.ProtoReflect.Descriptor instead.
+func (*TaskIPv6) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *TaskIPv6) GetSilent() []*HostPort {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
+}
+
 type Task struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -8445,7 +8650,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8457,7 +8662,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8470,7 +8675,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Task) GetId() string {
@@ -8706,7 +8911,7 @@ type NextImage struct {
 
 func (x *NextImage) Reset() {
 	*x = NextImage{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8718,7 +8923,7 @@ func (x *NextImage) String() string {
 func (*NextImage) ProtoMessage() {}
 
 func (x *NextImage) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8731,7 +8936,7 @@ func (x *NextImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextImage.ProtoReflect.Descriptor instead.
 func (*NextImage) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NextImage) GetImage() string {
@@ -8775,7 +8980,7 @@ type PullResult struct {
 
 func (x *PullResult) Reset() {
 	*x = PullResult{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8787,7 +8992,7 @@ func (x *PullResult) String() string {
 func (*PullResult) ProtoMessage() {}
 
 func (x *PullResult) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8800,7 +9005,7 @@ func (x *PullResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResult.ProtoReflect.Descriptor instead.
 func (*PullResult) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PullResult) GetUpdateIndex() uint64 {
@@ -8830,7 +9035,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8842,7 +9047,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8855,7 +9060,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{60}
+	return file_objects_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -8891,7 +9096,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8903,7 +9108,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8916,7 +9121,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{61}
+	return file_objects_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -8985,7 +9190,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8997,7 +9202,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[62]
+	mi := &file_objects_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9010,7 +9215,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{62}
+	return file_objects_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Secret) GetId() string {
@@ -9139,7 +9344,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9151,7 +9356,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[63]
+	mi := &file_objects_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9164,7 +9369,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{63}
+	return file_objects_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -9194,7 +9399,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9206,7 +9411,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[64]
+	mi := &file_objects_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9219,7 +9424,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{64}
+	return file_objects_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -9271,7 +9476,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9283,7 +9488,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[65]
+	mi := &file_objects_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9296,7 +9501,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{65}
+	return file_objects_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -9428,7 +9633,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9440,7 +9645,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[66]
+	mi := &file_objects_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9453,7 +9658,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{66}
+	return file_objects_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Exposure) GetId() string {
@@ -9577,7 +9782,7 @@ type Fingerprint struct {
 
 func (x *Fingerprint) Reset() {
 	*x = Fingerprint{}
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9589,7 +9794,7 @@ func (x *Fingerprint) String() string {
 func (*Fingerprint) ProtoMessage() {}
 
 func (x *Fingerprint) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[67]
+	mi := &file_objects_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9602,7 +9807,7 @@ func (x *Fingerprint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fingerprint.ProtoReflect.Descriptor instead.
 func (*Fingerprint) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{67}
+	return file_objects_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Fingerprint) GetSealed() []byte {
@@ -9649,7 +9854,7 @@ type Theft struct {
 
 func (x *Theft) Reset() {
 	*x = Theft{}
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9661,7 +9866,7 @@ func (x *Theft) String() string {
 func (*Theft) ProtoMessage() {}
 
 func (x *Theft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[68]
+	mi := &file_objects_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9674,7 +9879,7 @@ func (x *Theft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Theft.ProtoReflect.Descriptor instead.
 func (*Theft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{68}
+	return file_objects_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Theft) GetHostname() string {
@@ -9721,7 +9926,7 @@ type HostTheft struct {
 
 func (x *HostTheft) Reset() {
 	*x = HostTheft{}
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9733,7 +9938,7 @@ func (x *HostTheft) String() string {
 func (*HostTheft) ProtoMessage() {}
 
 func (x *HostTheft) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[69]
+	mi := &file_objects_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9746,7 +9951,7 @@ func (x *HostTheft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostTheft.ProtoReflect.Descriptor instead.
 func (*HostTheft) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{69}
+	return file_objects_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *HostTheft) GetRootCert() []byte {
@@ -9793,7 +9998,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[70]
+	mi := &file_objects_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9805,7 +10010,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[70]
+	mi := &file_objects_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9818,7 +10023,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{70}
+	return file_objects_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -9896,7 +10101,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[71]
+	mi := &file_objects_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9908,7 +10113,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[71]
+	mi := &file_objects_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9921,7 +10126,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{71}
+	return file_objects_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -10003,7 +10208,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[72]
+	mi := &file_objects_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10015,7 +10220,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[72]
+	mi := &file_objects_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10028,7 +10233,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{72}
+	return file_objects_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Volume) GetId() string {
@@ -10193,7 +10398,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[73]
+	mi := &file_objects_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10205,7 +10410,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[73]
+	mi := &file_objects_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10218,7 +10423,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{73}
+	return file_objects_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -10677,14 +10882,22 @@ const file_objects_proto_rawDesc = "" +
 	"free_bytes\x18\x02 \x01(\x03R\tfreeBytes\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\x12\x16\n" +
-	"\x06inodes\x18\x04 \x01(\bR\x06inodes\"\xe9\x01\n" +
+	"\x06inodes\x18\x04 \x01(\bR\x06inodes\"\x9e\x02\n" +
 	"\rNetworkReport\x12(\n" +
 	"\x04keys\x18\x01 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\x12\x18\n" +
 	"\atrouble\x18\x02 \x01(\tR\atrouble\x12\x16\n" +
 	"\x06tunnel\x18\x03 \x01(\tR\x06tunnel\x12\x10\n" +
 	"\x03ips\x18\x04 \x03(\tR\x03ips\x123\n" +
 	"\bwithheld\x18\x05 \x03(\v2\x17.warden.v1.WithheldPortR\bwithheld\x125\n" +
-	"\bfindings\x18\x06 \x03(\v2\x19.warden.v1.NetworkFindingR\bfindings\"g\n" +
+	"\bfindings\x18\x06 \x03(\v2\x19.warden.v1.NetworkFindingR\bfindings\x123\n" +
+	"\bfamilies\x18\a \x01(\v2\x17.warden.v1.HostFamiliesR\bfamilies\"\xa0\x01\n" +
+	"\fHostFamilies\x12\x1f\n" +
+	"\vroutes_ipv4\x18\x01 \x01(\bR\n" +
+	"routesIpv4\x12\x1f\n" +
+	"\vroutes_ipv6\x18\x02 \x01(\bR\n" +
+	"routesIpv6\x12\x19\n" +
+	"\bipv6_ips\x18\x03 \x03(\tR\aipv6Ips\x123\n" +
+	"\bobstacle\x18\x04 \x01(\x0e2\x17.warden.v1.IPv6ObstacleR\bobstacle\"g\n" +
 	"\x0eNetworkFinding\x12\x14\n" +
 	"\x05class\x18\x01 \x01(\tR\x05class\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
@@ -10830,7 +11043,7 @@ const file_objects_proto_rawDesc = "" +
 	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1d\n" +
 	"\n" +
-	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\x94\x06\n" +
+	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xb8\x06\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -10852,7 +11065,8 @@ const file_objects_proto_rawDesc = "" +
 	"\rshare_servers\x18F \x03(\tR\fshareServers\x12K\n" +
 	"\x12protected_services\x18\xe6\x01 \x03(\v2\x1b.warden.v1.ProtectedServiceR\x11protectedServices\x12$\n" +
 	"\regress_listed\x18\xf0\x01 \x01(\bR\fegressListed\x12&\n" +
-	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\x12)\n" +
+	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\x12\"\n" +
+	"\fipv6_allowed\x18\xf2\x01 \x01(\bR\vipv6Allowed\x12)\n" +
 	"\x10host_sys_allowed\x18\x96\x01 \x01(\bR\x0ehostSysAllowed\x120\n" +
 	"\x13propagation_allowed\x18\x97\x01 \x01(\bR\x12propagationAllowed\"O\n" +
 	"\bHostPort\x12/\n" +
@@ -11183,7 +11397,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\x97\x05\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xc1\x05\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -11205,7 +11419,10 @@ const file_objects_proto_rawDesc = "" +
 	"\treloading\x18\x8d\x01 \x01(\v2\x14.warden.v1.ReloadingR\treloading\x12 \n" +
 	"\vlease_ended\x18\x8e\x01 \x01(\bR\n" +
 	"leaseEnded\x12*\n" +
-	"\x04pull\x18\x96\x01 \x01(\v2\x15.warden.v1.PullResultR\x04pull\"\xec\b\n" +
+	"\x04pull\x18\x96\x01 \x01(\v2\x15.warden.v1.PullResultR\x04pull\x12(\n" +
+	"\x04ipv6\x18\xa0\x01 \x01(\v2\x13.warden.v1.TaskIPv6R\x04ipv6\"7\n" +
+	"\bTaskIPv6\x12+\n" +
+	"\x06silent\x18\x01 \x03(\v2\x13.warden.v1.HostPortR\x06silent\"\xec\b\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -11439,7 +11656,12 @@ const file_objects_proto_rawDesc = "" +
 	"OnDeadline\x12\x18\n" +
 	"\x14ON_DEADLINE_RE_ENROL\x10\x00\x12\x15\n" +
 	"\x11ON_DEADLINE_EXPEL\x10\x01\x12\x14\n" +
-	"\x10ON_DEADLINE_WAIT\x10\x02*z\n" +
+	"\x10ON_DEADLINE_WAIT\x10\x02*}\n" +
+	"\fIPv6Obstacle\x12\x1d\n" +
+	"\x19IPV6_OBSTACLE_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18IPV6_OBSTACLE_TURNED_OFF\x10\x01\x12\x19\n" +
+	"\x15IPV6_OBSTACLE_MODULES\x10\x02\x12\x15\n" +
+	"\x11IPV6_OBSTACLE_MTU\x10\x03*z\n" +
 	"\n" +
 	"PortHolder\x12\x1b\n" +
 	"\x17PORT_HOLDER_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -11567,333 +11789,340 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 25)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
+var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 26)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
 	(Availability)(0),         // 2: warden.v1.Availability
 	(RootPlace)(0),            // 3: warden.v1.RootPlace
 	(OnDeadline)(0),           // 4: warden.v1.OnDeadline
-	(PortHolder)(0),           // 5: warden.v1.PortHolder
-	(Strays)(0),               // 6: warden.v1.Strays
-	(Protocol)(0),             // 7: warden.v1.Protocol
-	(RestartCondition)(0),     // 8: warden.v1.RestartCondition
-	(MountType)(0),            // 9: warden.v1.MountType
-	(Confinement)(0),          // 10: warden.v1.Confinement
-	(Stdin)(0),                // 11: warden.v1.Stdin
-	(Init)(0),                 // 12: warden.v1.Init
-	(NetworkMode)(0),          // 13: warden.v1.NetworkMode
-	(PublishMode)(0),          // 14: warden.v1.PublishMode
-	(EndpointMode)(0),         // 15: warden.v1.EndpointMode
-	(FailureAction)(0),        // 16: warden.v1.FailureAction
-	(UpdateOrder)(0),          // 17: warden.v1.UpdateOrder
-	(PlacementStrategy)(0),    // 18: warden.v1.PlacementStrategy
-	(ServiceMode)(0),          // 19: warden.v1.ServiceMode
-	(DeployEffect)(0),         // 20: warden.v1.DeployEffect
-	(UpdateState)(0),          // 21: warden.v1.UpdateState
-	(TaskState)(0),            // 22: warden.v1.TaskState
-	(Health)(0),               // 23: warden.v1.Health
-	(LossCause)(0),            // 24: warden.v1.LossCause
-	(*Meta)(nil),              // 25: warden.v1.Meta
-	(*Cluster)(nil),           // 26: warden.v1.Cluster
-	(*KeyShares)(nil),         // 27: warden.v1.KeyShares
-	(*AuditKey)(nil),          // 28: warden.v1.AuditKey
-	(*Operator)(nil),          // 29: warden.v1.Operator
-	(*Grant)(nil),             // 30: warden.v1.Grant
-	(*OperatorKey)(nil),       // 31: warden.v1.OperatorKey
-	(*RootChain)(nil),         // 32: warden.v1.RootChain
-	(*OldRoot)(nil),           // 33: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 34: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 35: warden.v1.NodeDescription
-	(*DroppedProtection)(nil), // 36: warden.v1.DroppedProtection
-	(*ShortDisk)(nil),         // 37: warden.v1.ShortDisk
-	(*NetworkReport)(nil),     // 38: warden.v1.NetworkReport
-	(*NetworkFinding)(nil),    // 39: warden.v1.NetworkFinding
-	(*WithheldPort)(nil),      // 40: warden.v1.WithheldPort
-	(*TunnelKey)(nil),         // 41: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 42: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 43: warden.v1.Ability
-	(*Node)(nil),              // 44: warden.v1.Node
-	(*IssuedCertificate)(nil), // 45: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 46: warden.v1.Tombstone
-	(*ManagerKeys)(nil),       // 47: warden.v1.ManagerKeys
-	(*Zone)(nil),              // 48: warden.v1.Zone
-	(*ZoneGuard)(nil),         // 49: warden.v1.ZoneGuard
-	(*CharterItem)(nil),       // 50: warden.v1.CharterItem
-	(*GuardReport)(nil),       // 51: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 52: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 53: warden.v1.HostPort
-	(*Network)(nil),           // 54: warden.v1.Network
-	(*AddressBlock)(nil),      // 55: warden.v1.AddressBlock
-	(*Token)(nil),             // 56: warden.v1.Token
-	(*SecretReference)(nil),   // 57: warden.v1.SecretReference
-	(*Resources)(nil),         // 58: warden.v1.Resources
-	(*TaskSpec)(nil),          // 59: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 60: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 61: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 62: warden.v1.HealthCheck
-	(*Mount)(nil),             // 63: warden.v1.Mount
-	(*Container)(nil),         // 64: warden.v1.Container
-	(*Ulimit)(nil),            // 65: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 66: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 67: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 68: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 69: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 70: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 71: warden.v1.ServiceSpec
-	(*Run)(nil),               // 72: warden.v1.Run
-	(*Placement)(nil),         // 73: warden.v1.Placement
-	(*Service)(nil),           // 74: warden.v1.Service
-	(*DeployMark)(nil),        // 75: warden.v1.DeployMark
-	(*VirtualIP)(nil),         // 76: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 77: warden.v1.UpdateStatus
-	(*Retries)(nil),           // 78: warden.v1.Retries
-	(*RollbackPin)(nil),       // 79: warden.v1.RollbackPin
-	(*PreviousSpec)(nil),      // 80: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 81: warden.v1.TaskStatus
-	(*Task)(nil),              // 82: warden.v1.Task
-	(*NextImage)(nil),         // 83: warden.v1.NextImage
-	(*PullResult)(nil),        // 84: warden.v1.PullResult
-	(*TaskNode)(nil),          // 85: warden.v1.TaskNode
-	(*StateTime)(nil),         // 86: warden.v1.StateTime
-	(*Secret)(nil),            // 87: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 88: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 89: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 90: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 91: warden.v1.Exposure
-	(*Fingerprint)(nil),       // 92: warden.v1.Fingerprint
-	(*Theft)(nil),             // 93: warden.v1.Theft
-	(*HostTheft)(nil),         // 94: warden.v1.HostTheft
-	(*LostVolume)(nil),        // 95: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 96: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 97: warden.v1.Volume
-	(*Object)(nil),            // 98: warden.v1.Object
-	nil,                       // 99: warden.v1.Cluster.DefaultQuotasEntry
-	nil,                       // 100: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 101: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 102: warden.v1.Node.LabelsEntry
-	nil,                       // 103: warden.v1.Zone.QuotasEntry
-	nil,                       // 104: warden.v1.Network.LabelsEntry
-	nil,                       // 105: warden.v1.Network.OptionsEntry
-	nil,                       // 106: warden.v1.Resources.GenericEntry
-	nil,                       // 107: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 108: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 109: warden.v1.Mount.LabelsEntry
-	nil,                       // 110: warden.v1.Mount.DriverOptionsEntry
-	nil,                       // 111: warden.v1.Container.SysctlsEntry
-	nil,                       // 112: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 113: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 114: warden.v1.Secret.LabelsEntry
-	nil,                       // 115: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 116: warden.v1.BackupRecipient
-	(*OIDCIssuer)(nil),        // 117: warden.v1.OIDCIssuer
-	(*SpentIDToken)(nil),      // 118: warden.v1.SpentIDToken
-	(*Restore)(nil),           // 119: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 120: warden.v1.WorkloadCA
-	(*OIDCLogin)(nil),         // 121: warden.v1.OIDCLogin
-	(*LogTrouble)(nil),        // 122: warden.v1.LogTrouble
-	(*Owned)(nil),             // 123: warden.v1.Owned
-	(*ProtectedService)(nil),  // 124: warden.v1.ProtectedService
-	(OnChange)(0),             // 125: warden.v1.OnChange
-	(*LogForward)(nil),        // 126: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 127: warden.v1.TaskIdentity
-	(*Making)(nil),            // 128: warden.v1.Making
-	(*Schedule)(nil),          // 129: warden.v1.Schedule
-	(*QuotaPeak)(nil),         // 130: warden.v1.QuotaPeak
-	(*Rounds)(nil),            // 131: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 132: warden.v1.ServiceCounts
-	(*Reloading)(nil),         // 133: warden.v1.Reloading
-	(*IdentityStart)(nil),     // 134: warden.v1.IdentityStart
-	(*VolumeHold)(nil),        // 135: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 136: warden.v1.VolumeSlot
-	(*VolumeStop)(nil),        // 137: warden.v1.VolumeStop
+	(IPv6Obstacle)(0),         // 5: warden.v1.IPv6Obstacle
+	(PortHolder)(0),           // 6: warden.v1.PortHolder
+	(Strays)(0),               // 7: warden.v1.Strays
+	(Protocol)(0),             // 8: warden.v1.Protocol
+	(RestartCondition)(0),     // 9: warden.v1.RestartCondition
+	(MountType)(0),            // 10: warden.v1.MountType
+	(Confinement)(0),          // 11: warden.v1.Confinement
+	(Stdin)(0),                // 12: warden.v1.Stdin
+	(Init)(0),                 // 13: warden.v1.Init
+	(NetworkMode)(0),          // 14: warden.v1.NetworkMode
+	(PublishMode)(0),          // 15: warden.v1.PublishMode
+	(EndpointMode)(0),         // 16: warden.v1.EndpointMode
+	(FailureAction)(0),        // 17: warden.v1.FailureAction
+	(UpdateOrder)(0),          // 18: warden.v1.UpdateOrder
+	(PlacementStrategy)(0),    // 19: warden.v1.PlacementStrategy
+	(ServiceMode)(0),          // 20: warden.v1.ServiceMode
+	(DeployEffect)(0),         // 21: warden.v1.DeployEffect
+	(UpdateState)(0),          // 22: warden.v1.UpdateState
+	(TaskState)(0),            // 23: warden.v1.TaskState
+	(Health)(0),               // 24: warden.v1.Health
+	(LossCause)(0),            // 25: warden.v1.LossCause
+	(*Meta)(nil),              // 26: warden.v1.Meta
+	(*Cluster)(nil),           // 27: warden.v1.Cluster
+	(*KeyShares)(nil),         // 28: warden.v1.KeyShares
+	(*AuditKey)(nil),          // 29: warden.v1.AuditKey
+	(*Operator)(nil),          // 30: warden.v1.Operator
+	(*Grant)(nil),             // 31: warden.v1.Grant
+	(*OperatorKey)(nil),       // 32: warden.v1.OperatorKey
+	(*RootChain)(nil),         // 33: warden.v1.RootChain
+	(*OldRoot)(nil),           // 34: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 35: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 36: warden.v1.NodeDescription
+	(*DroppedProtection)(nil), // 37: warden.v1.DroppedProtection
+	(*ShortDisk)(nil),         // 38: warden.v1.ShortDisk
+	(*NetworkReport)(nil),     // 39: warden.v1.NetworkReport
+	(*HostFamilies)(nil),      // 40: warden.v1.HostFamilies
+	(*NetworkFinding)(nil),    // 41: warden.v1.NetworkFinding
+	(*WithheldPort)(nil),      // 42: warden.v1.WithheldPort
+	(*TunnelKey)(nil),         // 43: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 44: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 45: warden.v1.Ability
+	(*Node)(nil),              // 46: warden.v1.Node
+	(*IssuedCertificate)(nil), // 47: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 48: warden.v1.Tombstone
+	(*ManagerKeys)(nil),       // 49: warden.v1.ManagerKeys
+	(*Zone)(nil),              // 50: warden.v1.Zone
+	(*ZoneGuard)(nil),         // 51: warden.v1.ZoneGuard
+	(*CharterItem)(nil),       // 52: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 53: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 54: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 55: warden.v1.HostPort
+	(*Network)(nil),           // 56: warden.v1.Network
+	(*AddressBlock)(nil),      // 57: warden.v1.AddressBlock
+	(*Token)(nil),             // 58: warden.v1.Token
+	(*SecretReference)(nil),   // 59: warden.v1.SecretReference
+	(*Resources)(nil),         // 60: warden.v1.Resources
+	(*TaskSpec)(nil),          // 61: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 62: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 63: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 64: warden.v1.HealthCheck
+	(*Mount)(nil),             // 65: warden.v1.Mount
+	(*Container)(nil),         // 66: warden.v1.Container
+	(*Ulimit)(nil),            // 67: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 68: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 69: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 70: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 71: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 72: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 73: warden.v1.ServiceSpec
+	(*Run)(nil),               // 74: warden.v1.Run
+	(*Placement)(nil),         // 75: warden.v1.Placement
+	(*Service)(nil),           // 76: warden.v1.Service
+	(*DeployMark)(nil),        // 77: warden.v1.DeployMark
+	(*VirtualIP)(nil),         // 78: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 79: warden.v1.UpdateStatus
+	(*Retries)(nil),           // 80: warden.v1.Retries
+	(*RollbackPin)(nil),       // 81: warden.v1.RollbackPin
+	(*PreviousSpec)(nil),      // 82: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 83: warden.v1.TaskStatus
+	(*TaskIPv6)(nil),          // 84: warden.v1.TaskIPv6
+	(*Task)(nil),              // 85: warden.v1.Task
+	(*NextImage)(nil),         // 86: warden.v1.NextImage
+	(*PullResult)(nil),        // 87: warden.v1.PullResult
+	(*TaskNode)(nil),          // 88: warden.v1.TaskNode
+	(*StateTime)(nil),         // 89: warden.v1.StateTime
+	(*Secret)(nil),            // 90: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 91: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 92: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 93: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 94: warden.v1.Exposure
+	(*Fingerprint)(nil),       // 95: warden.v1.Fingerprint
+	(*Theft)(nil),             // 96: warden.v1.Theft
+	(*HostTheft)(nil),         // 97: warden.v1.HostTheft
+	(*LostVolume)(nil),        // 98: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 99: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 100: warden.v1.Volume
+	(*Object)(nil),            // 101: warden.v1.Object
+	nil,                       // 102: warden.v1.Cluster.DefaultQuotasEntry
+	nil,                       // 103: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 104: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 105: warden.v1.Node.LabelsEntry
+	nil,                       // 106: warden.v1.Zone.QuotasEntry
+	nil,                       // 107: warden.v1.Network.LabelsEntry
+	nil,                       // 108: warden.v1.Network.OptionsEntry
+	nil,                       // 109: warden.v1.Resources.GenericEntry
+	nil,                       // 110: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 111: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 112: warden.v1.Mount.LabelsEntry
+	nil,                       // 113: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 114: warden.v1.Container.SysctlsEntry
+	nil,                       // 115: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 116: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 117: warden.v1.Secret.LabelsEntry
+	nil,                       // 118: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 119: warden.v1.BackupRecipient
+	(*OIDCIssuer)(nil),        // 120: warden.v1.OIDCIssuer
+	(*SpentIDToken)(nil),      // 121: warden.v1.SpentIDToken
+	(*Restore)(nil),           // 122: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 123: warden.v1.WorkloadCA
+	(*OIDCLogin)(nil),         // 124: warden.v1.OIDCLogin
+	(*LogTrouble)(nil),        // 125: warden.v1.LogTrouble
+	(*Owned)(nil),             // 126: warden.v1.Owned
+	(*ProtectedService)(nil),  // 127: warden.v1.ProtectedService
+	(OnChange)(0),             // 128: warden.v1.OnChange
+	(*LogForward)(nil),        // 129: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 130: warden.v1.TaskIdentity
+	(*Making)(nil),            // 131: warden.v1.Making
+	(*Schedule)(nil),          // 132: warden.v1.Schedule
+	(*QuotaPeak)(nil),         // 133: warden.v1.QuotaPeak
+	(*Rounds)(nil),            // 134: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 135: warden.v1.ServiceCounts
+	(*Reloading)(nil),         // 136: warden.v1.Reloading
+	(*IdentityStart)(nil),     // 137: warden.v1.IdentityStart
+	(*VolumeHold)(nil),        // 138: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 139: warden.v1.VolumeSlot
+	(*VolumeStop)(nil),        // 140: warden.v1.VolumeStop
 }
 var file_objects_proto_depIdxs = []int32{
-	25,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	27,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
-	18,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	45,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	26,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
+	28,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
+	19,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	47,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 4: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	33,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	34,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	32,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
-	28,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	116, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	117, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
-	118, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	119, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	120, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	99,  // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
-	47,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
-	25,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	30,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	31,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	118, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
-	121, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
+	34,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	35,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	33,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	29,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
+	119, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	120, // 10: warden.v1.Cluster.oidc_issuers:type_name -> warden.v1.OIDCIssuer
+	121, // 11: warden.v1.Cluster.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	122, // 12: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	123, // 13: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	102, // 14: warden.v1.Cluster.default_quotas:type_name -> warden.v1.Cluster.DefaultQuotasEntry
+	49,  // 15: warden.v1.Cluster.past_keys:type_name -> warden.v1.ManagerKeys
+	26,  // 16: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	31,  // 17: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	32,  // 18: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	121, // 19: warden.v1.Operator.spent_id_tokens:type_name -> warden.v1.SpentIDToken
+	124, // 20: warden.v1.OperatorKey.oidc:type_name -> warden.v1.OIDCLogin
 	4,   // 21: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	100, // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	43,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	38,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	101, // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	51,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	37,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	122, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
-	96,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	36,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
-	41,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	40,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	39,  // 33: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
-	53,  // 34: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
-	5,   // 35: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	41,  // 36: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	25,  // 37: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 38: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 39: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 40: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	102, // 41: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	35,  // 42: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 43: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	42,  // 44: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	45,  // 45: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	6,   // 46: warden.v1.Node.strays:type_name -> warden.v1.Strays
-	25,  // 47: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 48: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	45,  // 49: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	94,  // 50: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
-	47,  // 51: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
-	6,   // 52: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
-	25,  // 53: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	53,  // 54: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	52,  // 55: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	49,  // 56: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	103, // 57: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
-	123, // 58: warden.v1.Zone.owned:type_name -> warden.v1.Owned
-	25,  // 59: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	10,  // 60: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	124, // 61: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
-	7,   // 62: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	25,  // 63: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	104, // 64: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	105, // 65: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	25,  // 66: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	25,  // 67: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 68: warden.v1.Token.role:type_name -> warden.v1.Role
-	125, // 69: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	106, // 70: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	107, // 71: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	57,  // 72: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	58,  // 73: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	8,   // 74: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	67,  // 75: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	64,  // 76: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	57,  // 77: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	63,  // 78: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	62,  // 79: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	61,  // 80: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	60,  // 81: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	126, // 82: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
-	108, // 83: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	127, // 84: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	128, // 85: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	9,   // 86: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	109, // 87: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	110, // 88: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
-	10,  // 89: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	111, // 90: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	65,  // 91: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	66,  // 92: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 93: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 94: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 95: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	68,  // 96: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	7,   // 97: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 98: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 99: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 100: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	112, // 101: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	59,  // 102: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	70,  // 103: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	69,  // 104: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 105: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	70,  // 106: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 107: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	73,  // 108: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	113, // 109: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	72,  // 110: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	129, // 111: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	18,  // 112: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	25,  // 113: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	71,  // 114: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	77,  // 115: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	80,  // 116: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	76,  // 117: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	69,  // 118: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	130, // 119: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
-	95,  // 120: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	131, // 121: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	132, // 122: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	79,  // 123: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
-	75,  // 124: warden.v1.Service.deploy:type_name -> warden.v1.DeployMark
-	20,  // 125: warden.v1.DeployMark.effect:type_name -> warden.v1.DeployEffect
-	21,  // 126: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	78,  // 127: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
-	71,  // 128: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	22,  // 129: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	23,  // 130: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	53,  // 131: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	53,  // 132: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	133, // 133: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
-	84,  // 134: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
-	25,  // 135: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	22,  // 136: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	81,  // 137: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	59,  // 138: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	57,  // 139: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	86,  // 140: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	85,  // 141: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	134, // 142: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
-	83,  // 143: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
-	57,  // 144: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
-	22,  // 145: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	25,  // 146: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	114, // 147: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	89,  // 148: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	88,  // 149: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	25,  // 150: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	45,  // 151: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
-	25,  // 152: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	93,  // 153: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
-	92,  // 154: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
-	45,  // 155: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
-	24,  // 156: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	25,  // 157: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	115, // 158: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	135, // 159: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	136, // 160: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	137, // 161: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
-	26,  // 162: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	44,  // 163: warden.v1.Object.node:type_name -> warden.v1.Node
-	46,  // 164: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	48,  // 165: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	56,  // 166: warden.v1.Object.token:type_name -> warden.v1.Token
-	74,  // 167: warden.v1.Object.service:type_name -> warden.v1.Service
-	82,  // 168: warden.v1.Object.task:type_name -> warden.v1.Task
-	87,  // 169: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	90,  // 170: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	91,  // 171: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	54,  // 172: warden.v1.Object.network:type_name -> warden.v1.Network
-	55,  // 173: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	87,  // 174: warden.v1.Object.config:type_name -> warden.v1.Secret
-	90,  // 175: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	97,  // 176: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	29,  // 177: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	50,  // 178: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	179, // [179:179] is the sub-list for method output_type
-	179, // [179:179] is the sub-list for method input_type
-	179, // [179:179] is the sub-list for extension type_name
-	179, // [179:179] is the sub-list for extension extendee
-	0,   // [0:179] is the sub-list for field type_name
+	103, // 22: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	45,  // 23: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	39,  // 24: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	104, // 25: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	53,  // 26: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	38,  // 27: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	125, // 28: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	99,  // 29: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	37,  // 30: warden.v1.NodeDescription.dropped_protections:type_name -> warden.v1.DroppedProtection
+	43,  // 31: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	42,  // 32: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	41,  // 33: warden.v1.NetworkReport.findings:type_name -> warden.v1.NetworkFinding
+	40,  // 34: warden.v1.NetworkReport.families:type_name -> warden.v1.HostFamilies
+	5,   // 35: warden.v1.HostFamilies.obstacle:type_name -> warden.v1.IPv6Obstacle
+	55,  // 36: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	6,   // 37: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
+	43,  // 38: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	26,  // 39: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 40: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 41: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 42: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	105, // 43: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	36,  // 44: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 45: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	44,  // 46: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	47,  // 47: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	7,   // 48: warden.v1.Node.strays:type_name -> warden.v1.Strays
+	26,  // 49: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 50: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	47,  // 51: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	97,  // 52: warden.v1.Tombstone.theft:type_name -> warden.v1.HostTheft
+	49,  // 53: warden.v1.Tombstone.manager_keys:type_name -> warden.v1.ManagerKeys
+	7,   // 54: warden.v1.Tombstone.strays:type_name -> warden.v1.Strays
+	26,  // 55: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	55,  // 56: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	54,  // 57: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	51,  // 58: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	106, // 59: warden.v1.Zone.quotas:type_name -> warden.v1.Zone.QuotasEntry
+	126, // 60: warden.v1.Zone.owned:type_name -> warden.v1.Owned
+	26,  // 61: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	11,  // 62: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	127, // 63: warden.v1.TaskPolicy.protected_services:type_name -> warden.v1.ProtectedService
+	8,   // 64: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	26,  // 65: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	107, // 66: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	108, // 67: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	26,  // 68: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	26,  // 69: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 70: warden.v1.Token.role:type_name -> warden.v1.Role
+	128, // 71: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	109, // 72: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	110, // 73: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	59,  // 74: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	60,  // 75: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	9,   // 76: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	69,  // 77: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	66,  // 78: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	59,  // 79: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	65,  // 80: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	64,  // 81: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	63,  // 82: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	62,  // 83: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	129, // 84: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	111, // 85: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	130, // 86: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	131, // 87: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	10,  // 88: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	112, // 89: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	113, // 90: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	11,  // 91: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	114, // 92: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	67,  // 93: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	68,  // 94: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	13,  // 95: warden.v1.Container.init:type_name -> warden.v1.Init
+	12,  // 96: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	14,  // 97: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	70,  // 98: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	8,   // 99: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	15,  // 100: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	17,  // 101: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	18,  // 102: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	115, // 103: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	61,  // 104: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	72,  // 105: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	71,  // 106: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	16,  // 107: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	72,  // 108: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	20,  // 109: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	75,  // 110: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	116, // 111: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	74,  // 112: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	132, // 113: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	19,  // 114: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	26,  // 115: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	73,  // 116: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	79,  // 117: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	82,  // 118: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	78,  // 119: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	71,  // 120: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	133, // 121: warden.v1.Service.quota_peak:type_name -> warden.v1.QuotaPeak
+	98,  // 122: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	134, // 123: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	135, // 124: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	81,  // 125: warden.v1.Service.rollback_pins:type_name -> warden.v1.RollbackPin
+	77,  // 126: warden.v1.Service.deploy:type_name -> warden.v1.DeployMark
+	21,  // 127: warden.v1.DeployMark.effect:type_name -> warden.v1.DeployEffect
+	22,  // 128: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	80,  // 129: warden.v1.UpdateStatus.retries:type_name -> warden.v1.Retries
+	73,  // 130: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	23,  // 131: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	24,  // 132: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	55,  // 133: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	55,  // 134: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	136, // 135: warden.v1.TaskStatus.reloading:type_name -> warden.v1.Reloading
+	87,  // 136: warden.v1.TaskStatus.pull:type_name -> warden.v1.PullResult
+	84,  // 137: warden.v1.TaskStatus.ipv6:type_name -> warden.v1.TaskIPv6
+	55,  // 138: warden.v1.TaskIPv6.silent:type_name -> warden.v1.HostPort
+	26,  // 139: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	23,  // 140: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	83,  // 141: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	61,  // 142: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	59,  // 143: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	89,  // 144: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	88,  // 145: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	137, // 146: warden.v1.Task.identity_start:type_name -> warden.v1.IdentityStart
+	86,  // 147: warden.v1.Task.next_image:type_name -> warden.v1.NextImage
+	59,  // 148: warden.v1.NextImage.login:type_name -> warden.v1.SecretReference
+	23,  // 149: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	26,  // 150: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	117, // 151: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	92,  // 152: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	91,  // 153: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	26,  // 154: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	47,  // 155: warden.v1.SecretVersion.leaf:type_name -> warden.v1.IssuedCertificate
+	26,  // 156: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	96,  // 157: warden.v1.Exposure.theft:type_name -> warden.v1.Theft
+	95,  // 158: warden.v1.Exposure.fingerprint:type_name -> warden.v1.Fingerprint
+	47,  // 159: warden.v1.Theft.leaf:type_name -> warden.v1.IssuedCertificate
+	25,  // 160: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	26,  // 161: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	118, // 162: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	138, // 163: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	139, // 164: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	140, // 165: warden.v1.Volume.stop:type_name -> warden.v1.VolumeStop
+	27,  // 166: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	46,  // 167: warden.v1.Object.node:type_name -> warden.v1.Node
+	48,  // 168: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	50,  // 169: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	58,  // 170: warden.v1.Object.token:type_name -> warden.v1.Token
+	76,  // 171: warden.v1.Object.service:type_name -> warden.v1.Service
+	85,  // 172: warden.v1.Object.task:type_name -> warden.v1.Task
+	90,  // 173: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	93,  // 174: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	94,  // 175: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	56,  // 176: warden.v1.Object.network:type_name -> warden.v1.Network
+	57,  // 177: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	90,  // 178: warden.v1.Object.config:type_name -> warden.v1.Secret
+	93,  // 179: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	100, // 180: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	30,  // 181: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	52,  // 182: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	183, // [183:183] is the sub-list for method output_type
+	183, // [183:183] is the sub-list for method input_type
+	183, // [183:183] is the sub-list for extension type_name
+	183, // [183:183] is the sub-list for extension extendee
+	0,   // [0:183] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -11912,7 +12141,7 @@ func file_objects_proto_init() {
 	file_log_forward_proto_init()
 	file_zone_owned_proto_init()
 	file_volume_records_proto_init()
-	file_objects_proto_msgTypes[73].OneofWrappers = []any{
+	file_objects_proto_msgTypes[75].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -11936,8 +12165,8 @@ func file_objects_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
-			NumEnums:      25,
-			NumMessages:   91,
+			NumEnums:      26,
+			NumMessages:   93,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

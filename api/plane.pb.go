@@ -179,6 +179,8 @@ type PlaneCharter struct {
 	// See TaskPolicy.egress_listed and TaskPolicy.egress_allowed.
 	EgressListed  bool     `protobuf:"varint,240,opt,name=egress_listed,json=egressListed,proto3" json:"egress_listed,omitempty"`
 	EgressAllowed []string `protobuf:"bytes,241,rep,name=egress_allowed,json=egressAllowed,proto3" json:"egress_allowed,omitempty"`
+	// See TaskPolicy.ipv6_allowed.
+	Ipv6Allowed   bool `protobuf:"varint,242,opt,name=ipv6_allowed,json=ipv6Allowed,proto3" json:"ipv6_allowed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +271,13 @@ func (x *PlaneCharter) GetEgressAllowed() []string {
 	return nil
 }
 
+func (x *PlaneCharter) GetIpv6Allowed() bool {
+	if x != nil {
+		return x.Ipv6Allowed
+	}
+	return false
+}
+
 type PlanePorts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ports         []*HostPort            `protobuf:"bytes,1,rep,name=ports,proto3" json:"ports,omitempty"`
@@ -322,7 +331,9 @@ type TaskReady struct {
 	Silent []*HostPort `protobuf:"bytes,3,rep,name=silent,proto3" json:"silent,omitempty"`
 	// True if the task is not ready because it does not yet listen on a port on which the other tasks
 	// of its service listen.
-	Awaited       bool `protobuf:"varint,4,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	Awaited bool `protobuf:"varint,4,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	// See TaskStatus.ipv6.
+	Ipv6          *TaskIPv6 `protobuf:"bytes,5,opt,name=ipv6,proto3" json:"ipv6,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +394,13 @@ func (x *TaskReady) GetAwaited() bool {
 		return x.Awaited
 	}
 	return false
+}
+
+func (x *TaskReady) GetIpv6() *TaskIPv6 {
+	if x != nil {
+		return x.Ipv6
+	}
+	return nil
 }
 
 type AttachRequest struct {
@@ -574,7 +592,7 @@ const file_plane_proto_rawDesc = "" +
 	"\x03lag\x18\a \x01(\tR\x03lag\x1a7\n" +
 	"\tHaveEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd2\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xf6\x02\n" +
 	"\fPlaneCharter\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12#\n" +
 	"\raddress_pools\x18\x02 \x03(\tR\faddressPools\x122\n" +
@@ -584,15 +602,17 @@ const file_plane_proto_rawDesc = "" +
 	"\x06orders\x18\x05 \x03(\v2\x16.warden.v1.ServiceSpecR\x06orders\x12#\n" +
 	"\rpreshared_key\x18\x06 \x01(\fR\fpresharedKey\x12$\n" +
 	"\regress_listed\x18\xf0\x01 \x01(\bR\fegressListed\x12&\n" +
-	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\"7\n" +
+	"\x0eegress_allowed\x18\xf1\x01 \x03(\tR\regressAllowed\x12\"\n" +
+	"\fipv6_allowed\x18\xf2\x01 \x01(\bR\vipv6Allowed\"7\n" +
 	"\n" +
 	"PlanePorts\x12)\n" +
-	"\x05ports\x18\x01 \x03(\v2\x13.warden.v1.HostPortR\x05ports\"\x81\x01\n" +
+	"\x05ports\x18\x01 \x03(\v2\x13.warden.v1.HostPortR\x05ports\"\xaa\x01\n" +
 	"\tTaskReady\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12+\n" +
 	"\x06silent\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12\x18\n" +
-	"\aawaited\x18\x04 \x01(\bR\aawaited\"J\n" +
+	"\aawaited\x18\x04 \x01(\bR\aawaited\x12'\n" +
+	"\x04ipv6\x18\x05 \x01(\v2\x13.warden.v1.TaskIPv6R\x04ipv6\"J\n" +
 	"\rAttachRequest\x12#\n" +
 	"\x04task\x18\x01 \x01(\v2\x0f.warden.v1.TaskR\x04task\x12\x14\n" +
 	"\x05netns\x18\x02 \x01(\tR\x05netns\"\r\n" +
@@ -644,11 +664,12 @@ var file_plane_proto_goTypes = []any{
 	(*HostPort)(nil),            // 11: warden.v1.HostPort
 	(*NetworkLine)(nil),         // 12: warden.v1.NetworkLine
 	(*ServiceSpec)(nil),         // 13: warden.v1.ServiceSpec
-	(*Task)(nil),                // 14: warden.v1.Task
-	(*NetworkSet)(nil),          // 15: warden.v1.NetworkSet
-	(*CheckNetworkRequest)(nil), // 16: warden.v1.CheckNetworkRequest
-	(*NetworkAck)(nil),          // 17: warden.v1.NetworkAck
-	(*CheckNetworkReply)(nil),   // 18: warden.v1.CheckNetworkReply
+	(*TaskIPv6)(nil),            // 14: warden.v1.TaskIPv6
+	(*Task)(nil),                // 15: warden.v1.Task
+	(*NetworkSet)(nil),          // 16: warden.v1.NetworkSet
+	(*CheckNetworkRequest)(nil), // 17: warden.v1.CheckNetworkRequest
+	(*NetworkAck)(nil),          // 18: warden.v1.NetworkAck
+	(*CheckNetworkReply)(nil),   // 19: warden.v1.CheckNetworkReply
 }
 var file_plane_proto_depIdxs = []int32{
 	9,  // 0: warden.v1.PlaneStatus.have:type_name -> warden.v1.PlaneStatus.HaveEntry
@@ -659,38 +680,39 @@ var file_plane_proto_depIdxs = []int32{
 	13, // 5: warden.v1.PlaneCharter.orders:type_name -> warden.v1.ServiceSpec
 	11, // 6: warden.v1.PlanePorts.ports:type_name -> warden.v1.HostPort
 	11, // 7: warden.v1.TaskReady.silent:type_name -> warden.v1.HostPort
-	14, // 8: warden.v1.AttachRequest.task:type_name -> warden.v1.Task
-	0,  // 9: warden.v1.Plane.Hello:input_type -> warden.v1.PlaneHello
-	15, // 10: warden.v1.Plane.Update:input_type -> warden.v1.NetworkSet
-	2,  // 11: warden.v1.Plane.Guard:input_type -> warden.v1.PlaneCharter
-	5,  // 12: warden.v1.Plane.Attach:input_type -> warden.v1.AttachRequest
-	7,  // 13: warden.v1.Plane.Detach:input_type -> warden.v1.DetachRequest
-	7,  // 14: warden.v1.Plane.Drain:input_type -> warden.v1.DetachRequest
-	0,  // 15: warden.v1.Plane.Watch:input_type -> warden.v1.PlaneHello
-	3,  // 16: warden.v1.Plane.Reserve:input_type -> warden.v1.PlanePorts
-	3,  // 17: warden.v1.Plane.Release:input_type -> warden.v1.PlanePorts
-	16, // 18: warden.v1.Plane.Check:input_type -> warden.v1.CheckNetworkRequest
-	0,  // 19: warden.v1.Plane.State:input_type -> warden.v1.PlaneHello
-	0,  // 20: warden.v1.Plane.End:input_type -> warden.v1.PlaneHello
-	0,  // 21: warden.v1.Plane.Remove:input_type -> warden.v1.PlaneHello
-	1,  // 22: warden.v1.Plane.Hello:output_type -> warden.v1.PlaneStatus
-	17, // 23: warden.v1.Plane.Update:output_type -> warden.v1.NetworkAck
-	8,  // 24: warden.v1.Plane.Guard:output_type -> warden.v1.DetachReply
-	6,  // 25: warden.v1.Plane.Attach:output_type -> warden.v1.AttachReply
-	8,  // 26: warden.v1.Plane.Detach:output_type -> warden.v1.DetachReply
-	8,  // 27: warden.v1.Plane.Drain:output_type -> warden.v1.DetachReply
-	1,  // 28: warden.v1.Plane.Watch:output_type -> warden.v1.PlaneStatus
-	8,  // 29: warden.v1.Plane.Reserve:output_type -> warden.v1.DetachReply
-	8,  // 30: warden.v1.Plane.Release:output_type -> warden.v1.DetachReply
-	18, // 31: warden.v1.Plane.Check:output_type -> warden.v1.CheckNetworkReply
-	15, // 32: warden.v1.Plane.State:output_type -> warden.v1.NetworkSet
-	8,  // 33: warden.v1.Plane.End:output_type -> warden.v1.DetachReply
-	8,  // 34: warden.v1.Plane.Remove:output_type -> warden.v1.DetachReply
-	22, // [22:35] is the sub-list for method output_type
-	9,  // [9:22] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	14, // 8: warden.v1.TaskReady.ipv6:type_name -> warden.v1.TaskIPv6
+	15, // 9: warden.v1.AttachRequest.task:type_name -> warden.v1.Task
+	0,  // 10: warden.v1.Plane.Hello:input_type -> warden.v1.PlaneHello
+	16, // 11: warden.v1.Plane.Update:input_type -> warden.v1.NetworkSet
+	2,  // 12: warden.v1.Plane.Guard:input_type -> warden.v1.PlaneCharter
+	5,  // 13: warden.v1.Plane.Attach:input_type -> warden.v1.AttachRequest
+	7,  // 14: warden.v1.Plane.Detach:input_type -> warden.v1.DetachRequest
+	7,  // 15: warden.v1.Plane.Drain:input_type -> warden.v1.DetachRequest
+	0,  // 16: warden.v1.Plane.Watch:input_type -> warden.v1.PlaneHello
+	3,  // 17: warden.v1.Plane.Reserve:input_type -> warden.v1.PlanePorts
+	3,  // 18: warden.v1.Plane.Release:input_type -> warden.v1.PlanePorts
+	17, // 19: warden.v1.Plane.Check:input_type -> warden.v1.CheckNetworkRequest
+	0,  // 20: warden.v1.Plane.State:input_type -> warden.v1.PlaneHello
+	0,  // 21: warden.v1.Plane.End:input_type -> warden.v1.PlaneHello
+	0,  // 22: warden.v1.Plane.Remove:input_type -> warden.v1.PlaneHello
+	1,  // 23: warden.v1.Plane.Hello:output_type -> warden.v1.PlaneStatus
+	18, // 24: warden.v1.Plane.Update:output_type -> warden.v1.NetworkAck
+	8,  // 25: warden.v1.Plane.Guard:output_type -> warden.v1.DetachReply
+	6,  // 26: warden.v1.Plane.Attach:output_type -> warden.v1.AttachReply
+	8,  // 27: warden.v1.Plane.Detach:output_type -> warden.v1.DetachReply
+	8,  // 28: warden.v1.Plane.Drain:output_type -> warden.v1.DetachReply
+	1,  // 29: warden.v1.Plane.Watch:output_type -> warden.v1.PlaneStatus
+	8,  // 30: warden.v1.Plane.Reserve:output_type -> warden.v1.DetachReply
+	8,  // 31: warden.v1.Plane.Release:output_type -> warden.v1.DetachReply
+	19, // 32: warden.v1.Plane.Check:output_type -> warden.v1.CheckNetworkReply
+	16, // 33: warden.v1.Plane.State:output_type -> warden.v1.NetworkSet
+	8,  // 34: warden.v1.Plane.End:output_type -> warden.v1.DetachReply
+	8,  // 35: warden.v1.Plane.Remove:output_type -> warden.v1.DetachReply
+	23, // [23:36] is the sub-list for method output_type
+	10, // [10:23] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_plane_proto_init() }

@@ -80,6 +80,7 @@ type Host struct {
 	routes   *routes
 	isLoaded bool
 	egress   *egress.List // nil if the zone is open
+	obstacle api.IPv6Obstacle
 
 	peers  map[string]peer
 	nodes  map[key]int // reference counts of physical addresses, keyed by address and set

@@ -59,6 +59,7 @@ type local struct {
 	Local
 	netns     string // the path of its network namespace; empty if an earlier process attached it
 	address   uint32
+	hasIPv6   bool     // the task's end of its veth pair has an IPv6 address
 	networks  []uint32 // its network numbers, in the order of their indexes in setNetworks
 	internal  bool
 	published []key

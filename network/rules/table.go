@@ -31,6 +31,8 @@ type filter struct {
 	flags      uint32 // the table flags that the kernel supports
 	isBlind    bool   // the kernel cannot run egressProgram
 	isZoneless bool   // conntrack has no zones
+	// hasIPv6 is true if the zone allows IPv6, and the host can give it to tasks.
+	hasIPv6 bool
 	// The next fields describe the expected state, which mend compares with the kernel's.
 	loadedFlags uint32
 	saved       savedRules

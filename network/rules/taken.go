@@ -9,7 +9,7 @@ import (
 	"warden/api"
 )
 
-// Place is a port at one IPv4 address of the host.
+// Place is a port at one address of the host. The address :: stands for all its IPv6 addresses.
 type Place struct {
 	Address netip.Addr
 	Port    *api.HostPort

@@ -23,12 +23,22 @@ func New(listed bool, entries []string) *List {
 	if !listed {
 		return nil
 	}
-	l := &List{rules: map[netip.Prefix][]Rule{}}
+	return listOf(parseEach(entries))
+}
+
+// parseEach returns the rules of the entries. A malformed entry allows nothing.
+func parseEach(entries []string) (all []Rule) {
 	for _, entry := range entries {
-		rules, _ := Parse(entry) // A malformed entry allows nothing.
-		for _, r := range rules {
-			l.rules[r.Prefix], l.bits = append(l.rules[r.Prefix], r), append(l.bits, r.Prefix.Bits())
-		}
+		rules, _ := Parse(entry)
+		all = append(all, rules...)
+	}
+	return all
+}
+
+func listOf(all []Rule) *List {
+	l := &List{rules: map[netip.Prefix][]Rule{}}
+	for _, r := range all {
+		l.rules[r.Prefix], l.bits = append(l.rules[r.Prefix], r), append(l.bits, r.Prefix.Bits())
 	}
 	for _, rules := range l.rules {
 		slices.SortFunc(rules, comparePorts)
@@ -97,18 +107,28 @@ func (l *List) Disjoint() (hosts []netip.Prefix, ranges []Rule) {
 	if l == nil {
 		return []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0)}, nil
 	}
+	return l.disjoint(netip.Addr.Is4, RangesMax)
+}
+
+// DisjointIPv6 is like Disjoint for a list from ForIPv6. Such a list has room for RangesMax ranges
+// behind NAT64, and for as many others.
+func (l *List) DisjointIPv6() (hosts []netip.Prefix, ranges []Rule) {
+	return l.disjoint(netip.Addr.Is6, 2*RangesMax)
+}
+
+func (l *List) disjoint(isOfFamily func(netip.Addr) bool, most int) (hosts []netip.Prefix, ranges []Rule) {
 	// Two prefixes overlap only if one contains the other, so the longer prefix gives way.
 	for _, p := range slices.SortedFunc(maps.Keys(l.rules), netip.Prefix.Compare) {
 		wider := slices.DeleteFunc(slices.Collect(l.around(p)), func(r Rule) bool { return r.Prefix == p })
 		slices.SortFunc(wider, comparePorts)
 		switch own := l.rules[p]; {
-		case !p.Addr().Is4() || len(wider) > 0 && wider[0].Protocol == All:
+		case !isOfFamily(p.Addr()), len(wider) > 0 && wider[0].Protocol == All:
 		case own[0].Protocol == All:
 			hosts = append(hosts, p)
 		default:
 			for _, r := range merged(own) {
-				if ranges = appendWithout(ranges, r, wider); len(ranges) > RangesMax {
-					return hosts, ranges[:RangesMax+1]
+				if ranges = appendWithout(ranges, r, wider); len(ranges) > most {
+					return hosts, ranges[:most+1]
 				}
 			}
 		}

@@ -9,7 +9,7 @@
 //	10.1.0.0/16:60-69/udp  some UDP ports of a prefix
 //	10.1.2.3/icmp          ping
 //	10.1.2.3               all protocols and ports
-//	[2001:db8::/32]:514    IPv6, which only the node uses on behalf of a task
+//	[2001:db8::/32]:514    IPv6; see ForIPv6
 //
 // Invariants: each rule has one spelling, which is the only one that a zone stores. An entry that
 // does not parse allows nothing.

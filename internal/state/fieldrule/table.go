@@ -264,6 +264,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Signed}
 	case "warden.v1.NetworkSettings.egress_allowed":
 		return Rule{words: Signed}
+	case "warden.v1.NetworkSettings.ipv6_allowed":
+		return Rule{words: Signed, Since: 15}
 	case "warden.v1.NetworkScope.id":
 		return Rule{words: Checked}
 	case "warden.v1.NetworkScope.index":
@@ -340,6 +342,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed, Since: 13}
 	case "warden.v1.TaskEndpoint.excluded_ports":
 		return Rule{words: Obeyed, Since: 13}
+	case "warden.v1.TaskEndpoint.ipv6":
+		return Rule{words: Obeyed, Since: 15}
 	case "warden.v1.CheckNetworkRequest.task_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.CheckNetworkRequest.address":
@@ -560,6 +564,8 @@ func ruleOf(field string) Rule {
 		return Rule{Since: 13}
 	case "warden.v1.NetworkReport.findings":
 		return Rule{words: Uninspected, Since: 14}
+	case "warden.v1.NetworkReport.families":
+		return Rule{Since: 15}
 	case "warden.v1.WithheldPort.port":
 		return Rule{words: Uninspected}
 	case "warden.v1.TunnelKey.epoch":
@@ -692,6 +698,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.TaskPolicy.egress_allowed":
 		return Rule{words: Signed, Since: 13}
+	case "warden.v1.TaskPolicy.ipv6_allowed":
+		return Rule{words: Signed, Since: 15}
 	case "warden.v1.TaskPolicy.host_sys_allowed":
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.TaskPolicy.propagation_allowed":
@@ -1126,6 +1134,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored | Uninspected, Since: 15}
 	case "warden.v1.TaskStatus.pull":
 		return Rule{words: Private | Ignored, Since: 15}
+	case "warden.v1.TaskStatus.ipv6":
+		return Rule{words: Private | Ignored, Since: 15}
+	case "warden.v1.TaskIPv6.silent":
+		return Rule{words: Private | Obeyed, Since: 15}
 	case "warden.v1.Task.id":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.Task.meta":

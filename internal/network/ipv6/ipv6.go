@@ -1,0 +1,72 @@
+// Package ipv6 holds the fixed IPv6 addresses that nodes and managers agree on. It does no I/O.
+//
+// Tasks use IPv6 only towards the outside. A task's IPv6 address is a fixed prefix followed by its
+// IPv4 address, so nothing is allocated, and no manager can lie about it.
+package ipv6
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// MinMTU is the smallest MTU at which a device has IPv6 (RFC 8200, section 5).
+const MinMTU = 1280
+
+var (
+	// Tasks holds the IPv6 addresses of all tasks.
+	Tasks = netip.MustParsePrefix("fd77:6172:6465:6e00::/96")
+	// Hidden is the source that a task sees when a task or a node calls a published port.
+	Hidden = netip.MustParseAddr("fd77:6172:6465:6e01::1")
+
+	// Global holds the addresses of the internet (RFC 3587).
+	Global = netip.MustParsePrefix("2000::/3")
+	// Private holds the unique local addresses (RFC 4193).
+	Private = netip.MustParsePrefix("fc00::/7")
+	// NAT64 holds the addresses at which a translator offers the IPv4 internet (RFC 6052).
+	NAT64 = netip.MustParsePrefix("64:ff9b::/96")
+	// LocalNAT64 holds the prefixes that a site may choose for its own translators (RFC 8215).
+	LocalNAT64 = netip.MustParsePrefix("64:ff9b:1::/48")
+
+	// Closed lists the destinations that no egress list opens.
+	Closed = []netip.Prefix{
+		netip.MustParsePrefix("fe80::/10"),
+		Embed(NAT64, netip.MustParsePrefix("169.254.0.0/16")),
+		Embed(NAT64, netip.MustParsePrefix("127.0.0.0/8")), // a translator may run on the host
+		// Clouds keep their metadata services at private addresses.
+		netip.MustParsePrefix("fd00:ec2::/64"),          // Amazon
+		netip.MustParsePrefix("fd20:ce::254/128"),       // Google
+		netip.MustParsePrefix("fd00:c1::a9fe:a9fe/128"), // Oracle
+		netip.MustParsePrefix("fd00:a9fe:a9fe::1/128"),  // Akamai
+		netip.MustParsePrefix("fd00:42::42/128"),        // Scaleway
+		netip.MustParsePrefix("fd00:100::100:200/128"),  // Alibaba
+	}
+)
+
+// IsClosed reports whether one of the prefixes in Closed contains the address.
+func IsClosed(a netip.Addr) bool {
+	return slices.ContainsFunc(Closed, func(p netip.Prefix) bool { return p.Contains(a) })
+}
+
+// OfTask returns the IPv6 address of the task with this IPv4 address.
+func OfTask(a netip.Addr) netip.Addr { return Embed(Tasks, netip.PrefixFrom(a, 32)).Addr() }
+
+// Embed returns the part of a /96 prefix whose last 32 bits lie in the IPv4 prefix p.
+func Embed(in, p netip.Prefix) netip.Prefix {
+	a := in.Addr().As16()
+	copy(a[12:], p.Addr().AsSlice())
+	return netip.PrefixFrom(netip.AddrFrom16(a), 96+p.Bits())
+}
+
+// Embedded returns the last 32 bits of an IPv6 address as an IPv4 address.
+func Embedded(a netip.Addr) netip.Addr {
+	b := a.As16()
+	return netip.AddrFrom4([4]byte(b[12:]))
+}
+
+// SharesLink reports whether an IPv6 address lies in the same /64 as one of a node's own addresses.
+//
+// A node keeps its tasks from such an address if another node reports it, even though no manager
+// has seen it. Elsewhere, a false report could cut the tasks off from any host of the internet.
+func SharesLink(a netip.Addr, own []netip.Addr) bool {
+	return a.Is6() && slices.ContainsFunc(own, netip.PrefixFrom(a, 64).Contains)
+}
