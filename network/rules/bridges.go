@@ -36,8 +36,11 @@ func (h *Host) findBridges() error {
 	if err != nil {
 		return fmt.Errorf("listing the host's bridges: %w", err)
 	}
-	old, _ := readLegacy(h.cfg.Netns) // findings reports the error
-	named := append(old.engineBridges(), h.filter.engineBridges...)
+	named := slices.Clone(h.filter.engineBridges)
+	for _, k := range h.filter.legacyKinds() {
+		old, _ := k.read(h.cfg.Netns) // findings reports the error
+		named = append(named, old.engineBridges()...)
+	}
 	bridges := map[key]value{}
 	for _, link := range all {
 		name, index := link.Attrs().Name, key{uint32(link.Attrs().Index)}

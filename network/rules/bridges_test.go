@@ -1,12 +1,9 @@
 package rules
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
-
-	"warden/test/wire"
 )
 
 // TestEngineBridges puts a container on a bridge of node b, and publishes its port 80 as 8000.
@@ -54,13 +51,12 @@ func TestEngineBridges(t *testing.T) {
 }
 
 func TestEngineBridgesInLegacyIptables(t *testing.T) {
-	wire.NeedRoot(t)
-	if _, err := os.Stat("/proc/net/ip_tables_names"); err != nil {
-		t.Skip("needs a kernel with legacy iptables")
-	}
+	needLegacy(t)
 	const text = "*filter\n:DOCKER - [0:0]\n-A FORWARD -o chosen -j DOCKER\n-A FORWARD ! -o other -j DOCKER\nCOMMIT\n"
-	chains, err := readLegacy(loadRules(t, text, "+", []string{"iptables-legacy-restore"}))
-	if got := chains.engineBridges(); err != nil || !slices.Equal(got, []string{"chosen"}) {
-		t.Errorf("engineBridges() = %q, %v, want only chosen", got, err)
+	for _, k := range []legacyKind{legacyIPv4, legacyIPv6} {
+		chains, err := k.read(loadRules(t, text, "+", []string{k.name + "tables-legacy-restore"}))
+		if got := chains.engineBridges(); err != nil || !slices.Equal(got, []string{"chosen"}) {
+			t.Errorf("in %stables, engineBridges() = %q, %v, want only chosen", k.name, got, err)
+		}
 	}
 }

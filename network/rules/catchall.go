@@ -3,6 +3,8 @@ package rules
 import (
 	"maps"
 	"slices"
+
+	"github.com/google/nftables"
 )
 
 // A packet has to pass every firewall on the host: Warden's rules, and those of dockerd, ufw,
@@ -12,9 +14,9 @@ import (
 // All other rules of the firewall stay in effect.
 //
 // This file finds the insertion point. It does no I/O, and works for both nftables and legacy
-// iptables.
+// iptables. It looks at one family at a time; see gaps.go.
 
-// scope says which packets a rule matches.
+// scope says which packets of its family a rule matches.
 type scope int
 
 const (
@@ -38,6 +40,7 @@ const (
 
 // foreignRule summarizes a rule of another firewall.
 type foreignRule struct {
+	family    nftables.TableFamily // that of its table, unless the rule names one
 	scope     scope
 	verdict   verdict
 	target    string // the chain of a jump or a goto

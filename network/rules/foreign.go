@@ -14,10 +14,11 @@ import (
 // one that is newer than this program, so the parser tolerates unknown expressions. The library
 // github.com/google/nftables fails on them.
 
-// foreignTable is a table of another firewall that sees IPv4 packets.
+// foreignTable is a table of another firewall that sees IPv4 packets, IPv6 packets, or both.
 type foreignTable struct {
 	nftables.Table
 	isOwned bool // only the program that created the table may change it
+	hasIPv6 bool // see filter.hasIPv6
 	chains  foreignChains
 	placed  []placed
 	refusal error // why Warden's rules in the table could not be changed
@@ -25,7 +26,7 @@ type foreignTable struct {
 
 // placed is a rule that Warden has inserted into a foreign chain.
 type placed struct {
-	spot
+	gap
 	opening opening
 	handle  uint64
 }
@@ -34,14 +35,18 @@ type placed struct {
 const commentText = "warden"
 
 // foreignTables returns the tables of other programs that filter incoming or forwarded packets.
+// It includes the tables for IPv6 even if tasks have none, because Warden's rules may be left there.
 func (f *filter) foreignTables() (all []*foreignTable, err error) {
-	for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyINet} {
+	for _, family := range []nftables.TableFamily{forIPv4, forIPv6, forBoth} {
 		tables := map[string]*foreignTable{}
 		var ordered []*foreignTable
 		err := f.dump(unix.NFT_MSG_GETTABLE, byte(family), nil, func(m []byte) {
 			name, flags := textOf(m, unix.NFTA_TABLE_NAME), numberOf(m, unix.NFTA_TABLE_FLAGS)
-			if flags&unix.NFT_TABLE_F_DORMANT == 0 && (family != table.Family || name != table.Name) {
-				tables[name] = &foreignTable{Table: nftables.Table{Family: family, Name: name}, isOwned: flags&tableOwner != 0, chains: foreignChains{}}
+			isOurs := name == table.Name && family != forBoth
+			if flags&unix.NFT_TABLE_F_DORMANT == 0 && !isOurs {
+				tables[name] = &foreignTable{
+					Family: family, Name: name, isOwned: flags&tableOwner != 0, hasIPv6: f.hasIPv6, chains: foreignChains{},
+				}
 				ordered = append(ordered, tables[name])
 			}
 		})
@@ -85,12 +90,12 @@ func (t *foreignTable) addRule(m []byte) {
 		return
 	}
 	p := ruleParser{isMarked: bytes.Equal(attribute(m, unix.NFTA_RULE_USERDATA), comment)}
-	p.handle = binary.BigEndian.Uint64(handle)
+	p.family, p.handle = t.Family, binary.BigEndian.Uint64(handle)
 	for _, e := range attributes(attribute(m, unix.NFTA_RULE_EXPRESSIONS)) {
 		p.take(textOf(e, unix.NFTA_EXPR_NAME), attribute(e, unix.NFTA_EXPR_DATA))
 	}
 	if p.isMarked && p.namesOurs && p.conditions == 1 && p.verdict == verdictAccept {
-		t.placed = append(t.placed, placed{spot{c, len(c.rules)}, p.opening, p.handle})
+		t.placed = append(t.placed, placed{gap{spot{c, len(c.rules)}, p.family}, p.opening, p.handle})
 	} else {
 		c.rules = append(c.rules, p.foreignRule)
 	}
@@ -145,7 +150,10 @@ func (p *ruleParser) take(name string, data []byte) {
 			p.narrow(scopeSome)
 		}
 	case "payload":
-		const protocolOffset = 9
+		protocolOffset := uint32(9)
+		if p.family == forIPv6 {
+			protocolOffset = 6
+		}
 		if p.loaded = fieldProtocol; numberOf(data, unix.NFTA_PAYLOAD_BASE) != unix.NFT_PAYLOAD_NETWORK_HEADER ||
 			numberOf(data, unix.NFTA_PAYLOAD_OFFSET) != protocolOffset || numberOf(data, unix.NFTA_PAYLOAD_LEN) != 1 {
 			p.narrow(scopeSome)
@@ -178,8 +186,11 @@ func (p *ruleParser) compare(f field, isEqual bool, value []byte) {
 		p.outDevice = unix.ByteSliceToString(value)
 	}
 	switch {
-	// This condition matches all of Warden's packets, so it does not narrow the scope.
-	case f == fieldFamily && isEqual && bytes.Equal(value, []byte{unix.NFPROTO_IPV4}):
+	// A family does not narrow the scope, because each family is traced on its own.
+	case f == fieldFamily && isEqual && p.family != forIPv6 && bytes.Equal(value, []byte{unix.NFPROTO_IPV4}):
+		p.family = forIPv4
+	case f == fieldFamily && isEqual && p.family != forIPv4 && bytes.Equal(value, []byte{unix.NFPROTO_IPV6}):
+		p.family = forIPv6
 	case f == fieldProtocol:
 		p.narrow(scopeGeneric)
 	case (f == fieldInDevice || f == fieldOutDevice) && isEqual && string(value) == ours[:2]:

@@ -14,15 +14,28 @@ import (
 	"warden/test/wire"
 )
 
+// The parts of the firewalls in TestOpenings.
+const (
+	acceptIn, acceptOut = `iifname "wd*" counter accept comment "warden"`, `oifname "wd*" counter accept comment "warden"`
+	pairAdded, pairGone = "\n+" + acceptIn + "\n+" + acceptOut + "\n", "\n-" + acceptIn + "\n-" + acceptOut + "\n"
+	forwardDrops        = "chain forward { type filter hook forward priority 0; policy drop;\n"
+	forwardAccepts      = "chain forward { type filter hook forward priority 0; policy accept;\n"
+)
+
+// toIPv6 rewrites rules and commands for IPv6.
+var toIPv6 = strings.NewReplacer("iptables", "ip6tables", "ip protocol", "ip6 nexthdr", "ip daddr", "ip6 daddr", "ip saddr", "ip6 saddr",
+	"192.0.2.", "2001:db8::", "/32", "/128", "with icmp ", "with icmpv6 ").Replace
+
+// eachSpelling runs a test for each family. spell rewrites text that is written for IPv4.
+func eachSpelling(t *testing.T, test func(t *testing.T, hasIPv6 bool, spell func(string) string)) {
+	t.Run("IPv4", func(t *testing.T) { test(t, false, strings.Clone) })
+	t.Run("IPv6", func(t *testing.T) { test(t, true, toIPv6) })
+}
+
 // TestOpenings checks where Warden puts its rules in various firewalls. Each firewall is written
 // like a diff: Warden must add the lines that begin with +, and remove the lines that begin with -.
 func TestOpenings(t *testing.T) {
-	const (
-		in, out     = `iifname "wd*" counter accept comment "warden"`, `oifname "wd*" counter accept comment "warden"`
-		added, gone = "\n+" + in + "\n+" + out + "\n", "\n-" + in + "\n-" + out + "\n"
-		drops       = "chain forward { type filter hook forward priority 0; policy drop;\n"
-		accepts     = "chain forward { type filter hook forward priority 0; policy accept;\n"
-	)
+	const in, out, added, gone, drops, accepts = acceptIn, acceptOut, pairAdded, pairGone, forwardDrops, forwardAccepts
 	for name, chains := range map[string]string{
 		"a policy":                       drops + "ip daddr 192.0.2.7 drop" + added + "}",
 		"input":                          "chain input { type filter hook input priority 0; policy drop; tcp dport 22 accept\n+" + in + "\n}",
@@ -34,6 +47,7 @@ func TestOpenings(t *testing.T) {
 		"twice":                          drops + in + "\n" + out + gone + "}",
 		"the operator's own":             drops + `iifname "wd*" tcp dport 25 accept comment "warden"` + added + "}",
 		"a catch-all in several rules":   accepts + "tcp dport 25 reject" + added + "limit rate 1/second log; reject with tcp reset; counter reject with icmp port-unreachable; }",
+		"a protocol that is rejected":    accepts + added + "ip protocol udp reject; drop; }",
 		"a protocol that is dropped":     drops + "meta l4proto udp drop" + added + "}",
 		"a rule behind a log":            drops + "log; ip daddr 192.0.2.7 drop" + added + "}",
 		"what the library cannot decode": drops + "ct original ip daddr 192.0.2.7 drop; meta l4proto tcp ct original proto-dst 25 drop" + added + "}",
@@ -51,9 +65,52 @@ func TestOpenings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			// The table has the same name as Warden's, but another family, so it must count as
 			// foreign.
-			arranged(t, "table inet warden {\n"+chains+"\n}\n", []string{"nft", "-f"}, []string{"nft", "-s", "list", "table", "inet", "warden"})
+			arrangedTable(t, false, "inet warden", chains)
+			arrangedTable(t, true, "ip6 filter", toIPv6(chains))
 		})
 	}
+}
+
+func arrangedTable(t *testing.T, hasIPv6 bool, table, chains string) {
+	t.Helper()
+	arranged(t, hasIPv6, "table "+table+" {\n"+chains+"\n}\n", []string{"nft", "-f"}, []string{"nft", "-s", "list", "ruleset"})
+}
+
+// TestOpeningsForBothFamilies is like TestOpenings, for inet tables on a node whose tasks have IPv6.
+func TestOpeningsForBothFamilies(t *testing.T) {
+	const added, gone, drops, accepts = pairAdded, pairGone, forwardDrops, forwardAccepts
+	const four, six = "meta nfproto ipv4 ", "meta nfproto ipv6 "
+	added4, added6 := strings.ReplaceAll(added, "+", "+"+four), strings.ReplaceAll(added, "+", "+"+six)
+	for name, chains := range map[string]string{
+		"a policy":             drops + "ip daddr 192.0.2.7 drop; ip6 daddr 2001:db8::7 drop" + added + "}",
+		"a catch-all for each": accepts + "tcp dport 25 drop" + added4 + four + "drop" + added6 + six + "drop; }",
+		"in the other order":   accepts + "tcp dport 25 drop" + added6 + six + "drop" + added4 + four + "drop; }",
+		"each with its ICMP": accepts + added + "log; reject with tcp reset; ip6 nexthdr udp reject; " +
+			"reject with icmp admin-prohibited; reject with icmpv6 admin-prohibited; }",
+		"ICMPv6 before the policy": drops + added6 + "reject with icmpv6 admin-prohibited" + added4 + "}",
+		"IPv4 is done first":       accepts + gone + added4 + four + "drop; ip6 daddr 2001:db8::7 drop" + added6 + six + "drop; }",
+		"IPv6 is done first":       accepts + added6 + six + "drop; ip daddr 192.0.2.7 drop" + added4 + four + "drop; }",
+		"only IPv4 is refused":     accepts + added4 + four + "drop; ip6 daddr 2001:db8::7 drop; }",
+		"only IPv4 is accepted":    drops + four + "accept; tcp dport 25 drop" + added6 + "}",
+		"a chain for each": "chain four { tcp dport 25 drop" + added4 + "drop; }\nchain six { tcp dport 26 drop" + added6 + "drop; }\n" +
+			accepts + six + "jump six;" + four + "jump four; }",
+		"a ban on IPv6":                   accepts + six + "drop; }",
+		"a ban on IPv6 before the policy": drops + six + "drop" + added + "}",
+		"a ban on IPv6 before rules":      drops + six + "reject; tcp dport 22 accept" + added + "}",
+		"a ban on all but IPv4":           drops + "meta nfproto != ipv4 drop" + added + "}",
+		"a ban on IPv6 through a chain":   "chain deny { limit rate 1/second log; drop; }\n" + accepts + six + "jump deny" + added + "jump deny; }",
+	} {
+		t.Run(name, func(t *testing.T) { arrangedTable(t, true, "inet filter", chains) })
+	}
+}
+
+// TestOpeningsWithoutIPv6 checks that the rules for IPv6 go when tasks lose IPv6, and that Warden
+// opens nothing in its own table.
+func TestOpeningsWithoutIPv6(t *testing.T) {
+	arrangedTable(t, false, "ip6 filter", forwardDrops+pairGone+"}")
+	gone4, gone6 := strings.ReplaceAll(pairGone, "\n-", "\n-meta nfproto ipv4 "), strings.ReplaceAll(pairGone, "\n-", "\n-meta nfproto ipv6 ")
+	arrangedTable(t, false, "inet filter", forwardAccepts+gone6+"meta nfproto ipv6 drop"+gone4+pairAdded+"meta nfproto ipv4 drop; }")
+	arrangedTable(t, true, "ip6 warden", forwardDrops+"}")
 }
 
 // ufwAndDocker holds the forward rules of a host with ufw and Docker, after `ufw default reject
@@ -85,7 +142,9 @@ COMMIT
 `
 
 func TestOpeningsInIptables(t *testing.T) {
-	arranged(t, ufwAndDocker, []string{"iptables-nft-restore"}, []string{"iptables-nft", "-S"})
+	eachSpelling(t, func(t *testing.T, hasIPv6 bool, spell func(string) string) {
+		arranged(t, hasIPv6, spell(ufwAndDocker), []string{spell("iptables-nft-restore")}, []string{spell("iptables-nft"), "-S"})
+	})
 }
 
 // loadRules loads text into a new namespace with the command load, and returns the namespace. Rules
@@ -93,7 +152,7 @@ func TestOpeningsInIptables(t *testing.T) {
 // mark from the others. The dash of the iptables option -A is not a mark.
 func loadRules(t *testing.T, text, without string, load []string) string {
 	t.Helper()
-	text = regexp.MustCompile(`(?m)^([+-])(-A|[io]ifname).*\n`).ReplaceAllStringFunc(text, func(line string) string {
+	text = regexp.MustCompile(`(?m)^([+-])(-A|[io]ifname|meta).*\n`).ReplaceAllStringFunc(text, func(line string) string {
 		if line[:1] == without {
 			return ""
 		}
@@ -105,10 +164,11 @@ func loadRules(t *testing.T, text, without string, load []string) string {
 	return ns
 }
 
-func arranged(t *testing.T, text string, load, list []string) {
+func arranged(t *testing.T, hasIPv6 bool, text string, load, list []string) {
 	t.Helper()
 	f := newFilter(loadRules(t, text, "+", load), false)
 	defer f.close()
+	f.hasIPv6 = hasIPv6
 	f.openNeighbours()
 	if got, want := program(t, f.netns, list...), program(t, loadRules(t, text, "-", load), list...); got != want {
 		t.Errorf("the rules are\n%s\nwant\n%s", got, want)
@@ -122,27 +182,42 @@ func arranged(t *testing.T, text string, load, list []string) {
 	}
 }
 
+// needLegacy skips the test on a kernel without legacy iptables.
+func needLegacy(t *testing.T) {
+	wire.NeedRoot(t)
+	for _, name := range []string{"ip", "ip6"} {
+		if _, err := os.Stat("/proc/net/" + name + "_tables_names"); err != nil {
+			t.Skip("needs a kernel with legacy iptables")
+		}
+	}
+}
+
 // TestLegacyHint checks that running the commands in the hint resolves the finding.
 func TestLegacyHint(t *testing.T) {
-	wire.NeedRoot(t)
-	if _, err := os.Stat("/proc/net/ip_tables_names"); err != nil {
-		t.Skip("needs a kernel with legacy iptables")
-	}
-	ns := loadRules(t, regexp.MustCompile(`(?m)^--A.*\n`).ReplaceAllString(ufwAndDocker, ""), "+", []string{"iptables-legacy-restore"})
-	program(t, ns, "iptables-legacy", "-A", "INPUT", "-p", "tcp", "--dport", "22", "-j", "ACCEPT")
-	program(t, ns, "iptables-legacy", "-P", "INPUT", "DROP")
-	found, err := legacy(ns)
-	want := "run `iptables-legacy -I FORWARD 4 -i wd+ -j ACCEPT` and `iptables-legacy -I FORWARD 4 -o wd+ -j ACCEPT` and `iptables-legacy -A INPUT -i wd+ -j ACCEPT`"
-	want = strings.ReplaceAll(want, "iptables-legacy", hostprog.InAnyShell("iptables-legacy"))
-	if err != nil || found.GetHint() != want {
-		t.Fatalf("legacy() = %v, %v, want the hint %s", found, err, want)
-	}
-	for _, command := range regexp.MustCompile("`(.*?)`").FindAllStringSubmatch(want, -1) {
-		program(t, ns, strings.Fields(command[1])...)
-	}
-	if found, err := legacy(ns); found != nil || err != nil {
-		t.Errorf("after the commands, legacy() = %v, %v, want nothing", found, err)
-	}
+	needLegacy(t)
+	eachSpelling(t, func(t *testing.T, hasIPv6 bool, spell func(string) string) {
+		tables := spell("iptables-legacy")
+		text := regexp.MustCompile(`(?m)^--A.*\n`).ReplaceAllString(spell(ufwAndDocker), "")
+		f := filter{netns: loadRules(t, text, "+", []string{tables + "-restore"})}
+		program(t, f.netns, tables, "-A", "INPUT", "-p", "tcp", "--dport", "22", "-j", "ACCEPT")
+		program(t, f.netns, tables, "-P", "INPUT", "DROP")
+		if found, err := f.legacy(); hasIPv6 && (found != nil || err != nil) {
+			t.Errorf("while tasks have no IPv6, legacy() = %v, %v, want nothing", found, err)
+		}
+		f.hasIPv6 = hasIPv6
+		found, err := f.legacy()
+		want := "run `TABLES -I FORWARD 4 -i wd+ -j ACCEPT` and `TABLES -I FORWARD 4 -o wd+ -j ACCEPT` and `TABLES -A INPUT -i wd+ -j ACCEPT`"
+		want = strings.ReplaceAll(want, "TABLES", hostprog.InAnyShell(tables))
+		if err != nil || found.GetHint() != want {
+			t.Fatalf("legacy() = %v, %v, want the hint %s", found, err, want)
+		}
+		for _, command := range regexp.MustCompile("`(.*?)`").FindAllStringSubmatch(want, -1) {
+			program(t, f.netns, strings.Fields(command[1])...)
+		}
+		if found, err := f.legacy(); found != nil || err != nil {
+			t.Errorf("after the commands, legacy() = %v, %v, want nothing", found, err)
+		}
+	})
 }
 
 // TestOperatorsRulesHold checks that rules that the operator adds later, to block a destination and
@@ -194,6 +269,29 @@ func TestOwnedTables(t *testing.T) {
 			l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
 			must(t, l.hosts["b"].Remove())
 		})
+	}
+}
+
+// TestHintForOneFamily checks that the hint for an owned table does not let one family skip the
+// operator's rules, and that an accept rule for the other family does not hide the finding.
+func TestHintForOneFamily(t *testing.T) {
+	const six = "add `meta nfproto ipv6 iifname \"wd*\" accept` and `meta nfproto ipv6 oifname \"wd*\" accept` to the chain forward,"
+	for _, c := range []struct{ table, rules, want string }{
+		{"inet", "meta nfproto ipv4 accept", six},
+		{"inet", `meta nfproto ipv4 iifname "wd*" accept`, "add `iifname"},
+		{"inet", `meta nfproto ipv4 accept; meta nfproto ipv6 iifname "wd*" accept`, ""},
+		{"ip6", "", "add `iifname"},
+	} {
+		f := newFilter(loadRules(t, "table "+c.table+" other {\n"+forwardDrops+c.rules+"\n}\n}\n", "+", []string{"nft", "-f"}), false)
+		defer f.close()
+		f.hasIPv6 = true
+		tables, err := f.foreignTables()
+		must(t, err)
+		got := tables[0].findings()
+		isRight := len(got) == 1 && strings.Contains(got[0].GetHint(), c.want) && strings.Contains(got[0].GetText(), c.table+" other")
+		if (c.want == "" && got != nil) || (c.want != "" && !isRight) {
+			t.Errorf("with %q in an %s table, findings() = %v, want the hint %q", c.rules, c.table, got, c.want)
+		}
 	}
 }
 

@@ -43,7 +43,7 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 // findings returns the problems that only an operator can fix.
 func (h *Host) findings() ([]*api.NetworkFinding, error) {
 	all := slices.Concat(h.filter.blocked, h.filter.firewalld.findings())
-	if f, err := legacy(h.cfg.Netns); err != nil {
+	if f, err := h.filter.legacy(); err != nil {
 		return nil, warden.Wrap("reading the host's legacy iptables rules", err)
 	} else if f != nil {
 		all = append(all, f)

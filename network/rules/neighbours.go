@@ -17,7 +17,8 @@ import (
 
 // This file maintains Warden's accept rules in the nftables of other firewalls, at the spots that
 // catchall.go finds. These rules match only on device names, because the iptables program fails to
-// list more complex nftables rules.
+// list more complex nftables rules. In an inet table, which iptables never lists, they may also
+// name a family.
 
 // openNeighbours adds, moves and deletes Warden's rules in foreign chains. It returns true if all
 // rules were already in place. Instead of returning errors, it stores findings for the operator in
@@ -124,9 +125,9 @@ func (t *foreignTable) wanted() (all []placed) {
 		return nil
 	}
 	for _, base := range t.chains.bases() {
-		if at, refuses := t.chains.catchAll(base); refuses {
+		for _, at := range t.gaps(base) {
 			for _, o := range base.openings {
-				if p := (placed{spot: at, opening: o}); !slices.Contains(all, p) {
+				if p := (placed{gap: at, opening: o}); !slices.Contains(all, p) {
 					all = append(all, p)
 				}
 			}
@@ -139,7 +140,7 @@ func (t *foreignTable) wanted() (all []placed) {
 // wanted. It returns false if no change is needed.
 func (t *foreignTable) change(b *batch, wanted []placed) (differs bool) {
 	for _, p := range t.placed {
-		if i := slices.Index(wanted, placed{spot: p.spot, opening: p.opening}); i >= 0 {
+		if i := slices.Index(wanted, placed{gap: p.gap, opening: p.opening}); i >= 0 {
 			wanted = slices.Delete(wanted, i, i+1)
 			continue
 		}
@@ -156,10 +157,16 @@ func (t *foreignTable) change(b *batch, wanted []placed) (differs bool) {
 			before = p.chain.rules[p.index].handle
 		}
 		key := [...]expr.MetaKey{incoming: expr.MetaKeyIIFNAME, outgoing: expr.MetaKeyOIFNAME}[p.opening]
-		// These expressions always marshal.
-		_ = b.ruleBefore(&t.Table, p.chain.name, before, comment, exprs{
-			&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte(ours[:2])}, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept},
-		})
+		var r exprs
+		require := func(key expr.MetaKey, value ...byte) {
+			r = append(r, &expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value})
+		}
+		if p.family != t.Family {
+			require(expr.MetaKeyNFPROTO, byte(p.family))
+		}
+		require(key, []byte(ours[:2])...)
+		r = append(r, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})
+		_ = b.ruleBefore(&t.Table, p.chain.name, before, comment, r) // These expressions always marshal.
 	}
 	return differs || len(wanted) > 0
 }
@@ -167,29 +174,40 @@ func (t *foreignTable) change(b *batch, wanted []placed) (differs bool) {
 // findings tells the operator which rules to add to a table that Warden could not change.
 func (t *foreignTable) findings() (all []*api.NetworkFinding) {
 	for _, base := range t.chains.bases() {
-		at, refuses := t.chains.catchAll(base)
-		if !refuses || t.chains.nameOurs(base) || slices.ContainsFunc(t.placed, func(p placed) bool { return p.spot == at }) {
-			continue
+		var steps []string
+		for _, at := range t.gaps(base) {
+			if !t.isOpen(base, at) {
+				steps = append(steps, t.advice(base, at))
+			}
 		}
-		var rules []string
-		for _, o := range base.openings {
-			rules = append(rules, fmt.Sprintf("`%s %q accept`", [...]string{incoming: "iifname", outgoing: "oifname"}[o], ours))
+		if steps == nil {
+			continue
 		}
 		all = append(all, &api.NetworkFinding{
 			Class: "firewall",
 			Text:  fmt.Sprintf("the chain %s of the nftables table %s drops the packets of tasks, and Warden cannot add its rules there: %v", base.name, t, t.refusal),
-			Hint:  fmt.Sprintf("in the settings of the program that made the table, add %s to the chain %s, before any rule that refuses all packets", strings.Join(rules, " and "), at.chain.name),
+			Hint:  fmt.Sprintf("in the settings of the program that made the table, %s, before any rule that refuses all packets", strings.Join(steps, ", and ")),
 		})
 	}
 	return all
 }
 
+// advice names the rules that the chain base needs at a gap.
+func (t *foreignTable) advice(base *foreignChain, at gap) string {
+	var only string
+	if at.family != t.Family {
+		only = map[nftables.TableFamily]string{forIPv4: "meta nfproto ipv4 ", forIPv6: "meta nfproto ipv6 "}[at.family]
+	}
+	var rules []string
+	for _, o := range base.openings {
+		rules = append(rules, fmt.Sprintf("`%s%s %q accept`", only, [...]string{incoming: "iifname", outgoing: "oifname"}[o], ours))
+	}
+	return fmt.Sprintf("add %s to the chain %s", strings.Join(rules, " and "), at.chain.name)
+}
+
 // String returns the table's family and name in the syntax of nft.
 func (t *foreignTable) String() string {
-	if t.Family == nftables.TableFamilyINet {
-		return "inet " + t.Name
-	}
-	return "ip " + t.Name
+	return map[nftables.TableFamily]string{forIPv4: "ip ", forIPv6: "ip6 ", forBoth: "inet "}[t.Family] + t.Name
 }
 
 // namesOurs reports whether the firewall has its own rules for Warden's devices in the table.

@@ -1,13 +1,11 @@
 package rules
 
 import (
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"warden/test/testcluster"
-	"warden/test/wire"
 )
 
 // program runs a program in a namespace and returns its output. It skips the test if the program is
@@ -85,25 +83,27 @@ func TestNftCanList(t *testing.T) {
 // TestLegacyIptables checks that legacy iptables rules that block tasks are reported, since Warden
 // cannot repair them.
 func TestLegacyIptables(t *testing.T) {
-	wire.NeedRoot(t)
-	if _, err := os.Stat("/proc/net/ip_tables_names"); err != nil {
-		t.Skip("needs a kernel with legacy iptables")
-	}
-	ns := namespace(t)
-	check := func(when string, want bool) {
-		t.Helper()
-		found, err := legacy(ns)
-		if err != nil || (found != nil) != want {
-			t.Errorf("%s: legacy() = %v, %v", when, found, err)
+	needLegacy(t)
+	eachSpelling(t, func(t *testing.T, hasIPv6 bool, spell func(string) string) {
+		f := filter{netns: namespace(t), hasIPv6: hasIPv6}
+		for _, c := range []struct {
+			change   string
+			isClosed bool
+		}{
+			{"--version", false},
+			{"-A FORWARD -s 192.0.2.7 -j DROP", false},
+			{"-P FORWARD DROP", true}, // as dockerd does it
+			{"-N other", true},
+			{"-A FORWARD -g other", true},
+			{"-A FORWARD -j ACCEPT", true}, // no packet comes back from a goto
+			{"-I FORWARD -i wd+ -j ACCEPT", false},
+		} {
+			program(t, f.netns, strings.Fields(spell("iptables-legacy "+c.change))...)
+			if found, err := f.legacy(); err != nil || (found != nil) != c.isClosed {
+				t.Errorf("after %s, legacy() = %v, %v, want a finding: %t", c.change, found, err, c.isClosed)
+			}
 		}
-	}
-	check("without rules", false)
-	program(t, ns, "iptables-legacy", "-A", "FORWARD", "-s", "192.0.2.7", "-j", "DROP")
-	check("without a policy", false)
-	program(t, ns, "iptables-legacy", "-P", "FORWARD", "DROP")
-	check("as dockerd does it", true)
-	program(t, ns, "iptables-legacy", "-I", "FORWARD", "-i", "wd+", "-j", "ACCEPT")
-	check("after the hint", false)
+	})
 }
 
 // TestFirewall checks all paths on hosts whose own firewall refuses unknown traffic.
