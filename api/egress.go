@@ -97,10 +97,7 @@ func (p *TaskPolicy) changeEgress(r *UpdateZoneRequest) (err error) {
 // EgressWarnings returns a warning for each part of r that has no effect. was is the policy before
 // r, and p is the policy after it. Pure.
 func (p *TaskPolicy) EgressWarnings(zone string, was *TaskPolicy, r *UpdateZoneRequest) (warnings []string) {
-	if !p.GetEgressListed() && len(r.EgressAdd) > 0 {
-		warnings = append(warnings, "the zone is open, so its egress list has no effect until you run "+
-			"`wardenctl zone update --egress listed "+shellword.Quote(zone)+"`")
-	}
+	warnings = p.idleEntries(shellword.Quote(zone), r.EgressAdd)
 	if p.GetEgressListed() && r.HostNetworkForbidden != nil && !*r.HostNetworkForbidden {
 		warnings = append(warnings, "the host network stays forbidden while the zone has --egress listed")
 	}
@@ -108,18 +105,57 @@ func (p *TaskPolicy) EgressWarnings(zone string, was *TaskPolicy, r *UpdateZoneR
 	var absent, covered []string
 	list := egress.New(len(removed) > 0, p.GetEgressAllowed())
 	for _, rule := range removed {
-		if entry, found := list.Find(rule); found && entry != rule {
+		entry, found := list.Find(rule)
+		// An entry such as ::/0 opens no private address to tasks.
+		closes := p.GetIpv6Allowed() && rule.IsPrivateIPv6() && !entry.IsPrivateIPv6()
+		if found && entry != rule && !closes {
 			covered = append(covered, fmt.Sprintf("%s by %s", rule, entry))
 		} else if _, had := slices.BinarySearch(was.GetEgressAllowed(), rule.String()); !had {
 			absent = append(absent, rule.String())
 		}
 	}
-	const shown = 5
 	if len(absent) > 0 {
-		warnings = append(warnings, "--egress-rm removes whole entries, and the list does not have these: "+namelist.Some(absent, shown))
+		warnings = append(warnings, "--egress-rm removes whole entries, and the list does not have these: "+namelist.Some(absent, entriesShown))
 	}
 	if len(covered) > 0 {
-		warnings = append(warnings, "other entries of the egress list still allow these: "+namelist.Some(covered, shown))
+		warnings = append(warnings, "other entries of the egress list still allow these: "+namelist.Some(covered, entriesShown))
+	}
+	return warnings
+}
+
+// entriesShown is the number of entries that a warning names.
+const entriesShown = 5
+
+// idleEntries warns of the added entries that let the zone's tasks reach nothing more.
+func (p *TaskPolicy) idleEntries(zone string, entries []string) (warnings []string) {
+	added, _ := egress.ParseAll(entries) // Changed has refused malformed entries.
+	var needsList, needsIPv6 bool
+	var closed []string
+	for _, rule := range added {
+		_, applies := rule.OverIPv6()
+		switch {
+		case !p.GetEgressListed() && !rule.IsPrivateIPv6():
+			needsList = true
+		case rule.Prefix.Addr().Is4():
+		case !applies:
+			closed = append(closed, rule.String())
+		case !p.GetIpv6Allowed():
+			needsIPv6 = true
+		}
+	}
+	if needsList {
+		warning := "the zone is open, so its egress list has no effect until you run `wardenctl zone update --egress listed " + zone + "`"
+		if p.GetIpv6Allowed() {
+			warning += ". Only the entries for private IPv6 addresses apply already"
+		}
+		warnings = append(warnings, warning)
+	}
+	if needsIPv6 {
+		warnings = append(warnings, "the zone's tasks reach no IPv6 address until you run `wardenctl zone update --ipv6 allow "+zone+"`")
+	}
+	if len(closed) > 0 {
+		warnings = append(warnings, "these entries open nothing to tasks, which reach only global and private IPv6 addresses, "+
+			"and no metadata service: "+namelist.Some(closed, entriesShown))
 	}
 	return warnings
 }

@@ -43,6 +43,10 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 		p = Clone(p)
 		p.HostSysAllowed, p.PropagationAllowed = false, false
 	}
+	if applyVersion < warden.IPv6Version && p.GetIpv6Allowed() {
+		p = Clone(p)
+		p.Ipv6Allowed = false
+	}
 	added := p.GetCapabilityAdd()
 	if applyVersion >= warden.PrivilegesVersion || slices.Contains(added, "SYS_CHROOT") || slices.Contains(added, "ALL") {
 		return p

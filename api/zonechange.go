@@ -14,7 +14,7 @@ import (
 func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
 	next, err := new(TaskPolicy).Changed(&UpdateZoneRequest{SecretEnvForbidden: new(p.GetSecretEnvForbidden()),
 		LogDestinationsAdd: p.GetLogDestinations(), LogForward: new(p.GetLogForward()),
-		EgressListed: new(p.GetEgressListed()), EgressAdd: p.GetEgressAllowed(),
+		EgressListed: new(p.GetEgressListed()), EgressAdd: p.GetEgressAllowed(), Ipv6Allowed: new(p.GetIpv6Allowed()),
 		Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
 		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns(),
 		AudiencesAdd: p.GetAudiences(), ShareServersAdd: p.GetShareServers(),
@@ -63,6 +63,9 @@ func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
 	}
 	if r.PropagationAllowed != nil {
 		next.PropagationAllowed = *r.PropagationAllowed
+	}
+	if r.Ipv6Allowed != nil {
+		next.Ipv6Allowed = *r.Ipv6Allowed
 	}
 	if r.SecretEnvForbidden != nil {
 		next.SecretEnvForbidden = *r.SecretEnvForbidden

@@ -36,6 +36,7 @@ func Zone(z *api.Zone) Object {
 		view = append(view, Member{"Audiences", List(policy.Audiences)})
 	}
 	view = append(view, Member{"Egress", egressMode(z)}, Member{"EgressAllowed", List(z.GetTaskPolicy().GetEgressAllowed())})
+	view = append(view, Member{"IPv6", IPv6(z)})
 	view = append(view, ifAny("ShareServers", policy.ShareServers)...)
 	view = append(view, ifAny("LogDestinations", z.GetTaskPolicy().GetLogDestinations())...)
 	if destination := z.GetTaskPolicy().GetLogForward(); destination != "" {
@@ -63,6 +64,9 @@ func DockerAPI(z *api.Zone) string {
 
 // Setuid says whether set-uid programs work in the zone's tasks.
 func Setuid(z *api.Zone) string { return allows(z.GetTaskPolicy().GetSetuidAllowed()) }
+
+// IPv6 says whether the zone's tasks have IPv6 towards the outside.
+func IPv6(z *api.Zone) string { return allows(z.GetTaskPolicy().GetIpv6Allowed()) }
 
 func allows(isAllowed bool) string {
 	if isAllowed {

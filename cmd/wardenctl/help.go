@@ -101,7 +101,7 @@ const clusterHelp = `
 const zoneHelp = `
 	Production: hardened deploy-on-managers
 	What may run: image confinement cap-add cap-drop setuid
-	Network: host-network host-port egress
+	Network: host-network host-port egress ipv6
 	Storage: bind-mount host-sys mount-propagation share-server lost-volume
 	Secrets and access: secret-env exec docker-api offline-limit
 	Identity: identity-dns audience
@@ -115,7 +115,7 @@ const guardHelp = `
 	Zone key: key-out replace key
 	Signers: owner owner-threshold deployer deployer-threshold yes
 	What may run: image confinement cap-add cap-drop setuid
-	Network: host-network host-port egress address-pool
+	Network: host-network host-port egress ipv6 address-pool
 	Storage: bind-mount host-sys mount-propagation share-server lost-volume
 	Secrets and identity: secret-env offline-limit identity-dns
 	Logs: log-forward log-destination`

@@ -26,6 +26,7 @@ var samples = map[string]string{
 	"dispatcher-heartbeat": "5s 3s", "placement-strategy": "binpack spread", "data-path-port": "4000 4002",
 
 	"host-network": "forbid allow", "host-port": "53/udp 9100", "egress": "listed open", "egress-add": "10.1.2.3:5432 0.0.0.0/0:443",
+	"ipv6":        "allow forbid",
 	"confinement": "strict ordinary", "cap-add": "NET_ADMIN sys_time ALL", "cap-drop": "CHOWN NET_ADMIN ALL", "setuid": "allow forbid",
 	"image": "example.test/shop/* example.test/shop/web nginx host", "bind-mount": "/var/log /srv/#1", "host-sys": "allow",
 	"mount-propagation": "allow", "share-server": "nas.example.test 10.1.2.4", "secret-env": "forbid allow", "exec": "forbid",

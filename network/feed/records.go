@@ -71,8 +71,9 @@ func realIPs(n *api.Node) (ips []string) {
 func settingsOf(c *api.Cluster, z *api.Zone, n *api.Node, blocks []*api.AddressBlock, pools []string) *api.NetworkSettings {
 	s := &api.NetworkSettings{Zone: n.GetZone(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Pools: pools, Epoch: c.GetTunnelEpoch(), HostPorts: z.GetHostPorts(),
 		DataPathPort: c.GetDataPathPort()}
-	if p := z.GetTaskPolicy(); p.GetEgressListed() {
-		s.EgressListed, s.EgressAllowed = true, p.GetEgressAllowed()
+	// With IPv6, even an open zone has entries that matter: those for private addresses.
+	if p := z.GetTaskPolicy(); p.GetEgressListed() || p.GetIpv6Allowed() {
+		s.EgressListed, s.EgressAllowed, s.Ipv6Allowed = p.GetEgressListed(), p.GetEgressAllowed(), p.GetIpv6Allowed()
 	}
 	for _, b := range blocks {
 		s.Blocks = append(s.Blocks, b.GetPrefix())

@@ -107,6 +107,7 @@ func planeCharter(c *guard.Charter, keys *guard.Keys) *api.PlaneCharter {
 	rules := c.Rules()
 	p := &api.PlaneCharter{Zone: c.Zone(), AddressPools: rules.GetAddressPools(), HostPorts: rules.GetHostPorts(), Networks: c.Networks()}
 	p.EgressListed, p.EgressAllowed = rules.GetTaskPolicy().GetEgressListed(), rules.GetTaskPolicy().GetEgressAllowed()
+	p.Ipv6Allowed = rules.GetTaskPolicy().GetIpv6Allowed()
 	if keys != nil {
 		p.PresharedKey, _ = keys.Tunnel(rules.GetKey()) // the process reports a missing key
 	}

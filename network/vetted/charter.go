@@ -24,6 +24,7 @@ type Charter struct {
 	hostPorts []*api.HostPort
 	listed    bool     // see api.TaskPolicy.EgressListed
 	egress    []string // the entries of the egress list
+	ipv6      bool     // see api.TaskPolicy.Ipv6Allowed
 	pools     []netip.Prefix
 	routed    []string                      // the pools, then the subnets outside the pools
 	networks  map[string]*signedNetwork     // by the result of networkID
@@ -60,7 +61,7 @@ func networkID(name string) string { return guard.Sum([]byte(name)).String()[:wa
 func NewCharter(signed *api.PlaneCharter) *Charter {
 	c := &Charter{zone: signed.GetZone(), hostPorts: signed.GetHostPorts(), networks: map[string]*signedNetwork{},
 		orders: map[string][]*api.ServiceSpec{}, ports: map[port]bool{}, services: map[string]bool{},
-		listed: signed.GetEgressListed(), egress: signed.GetEgressAllowed()}
+		listed: signed.GetEgressListed(), egress: signed.GetEgressAllowed(), ipv6: signed.GetIpv6Allowed()}
 	for _, text := range signed.GetAddressPools() {
 		if pool, err := netip.ParsePrefix(text); err == nil {
 			c.pools, c.routed = append(c.pools, pool), append(c.routed, text)

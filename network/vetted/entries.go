@@ -15,7 +15,7 @@ import (
 
 func (c *Charter) settings(sent *api.NetworkSettings) *api.NetworkSettings {
 	s := &api.NetworkSettings{Zone: c.zone, Pools: c.routed, HostPorts: c.hostPorts, Blocks: only(sent.GetBlocks(), c.hasBlock),
-		Number: sent.GetNumber(), Epoch: sent.GetEpoch(), EgressListed: c.listed, EgressAllowed: c.egress}
+		Number: sent.GetNumber(), Epoch: sent.GetEpoch(), EgressListed: c.listed, EgressAllowed: c.egress, Ipv6Allowed: c.ipv6}
 	if api.DataPathOf(sent.GetDataPathPort()).Check() == nil {
 		s.DataPathPort = sent.GetDataPathPort()
 	}
@@ -76,6 +76,9 @@ func (c *Charter) task(scope string, sent *api.TaskEndpoint) *api.TaskEndpoint {
 	e := &api.TaskEndpoint{TaskId: sent.GetTaskId(), ServiceId: sent.GetServiceId(), Address: sent.GetAddress(), Ready: sent.GetReady(),
 		Silent: sent.GetSilent(), Checked: sent.GetChecked(), Stopping: sent.GetStopping(), Edition: sent.GetEdition(),
 		AwaitsHealth: sent.GetAwaitsHealth(), ExcludedPorts: sent.GetExcludedPorts()}
+	if c.ipv6 && sent.GetIpv6() != nil {
+		e.Ipv6 = &api.TaskIPv6{Silent: sent.GetIpv6().GetSilent()}
+	}
 	if isSlot(sent.GetSlot()) {
 		e.Slot = sent.GetSlot()
 	}

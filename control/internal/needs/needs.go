@@ -45,6 +45,7 @@ var (
 	Egress      = Feature{warden.EgressVersion, "older managers would ignore the egress list"}
 	LostVolumes = Feature{warden.LostVolumesVersion, "older managers do not keep track of lost volumes"}
 	OnManagers  = Feature{warden.DeployOnManagersVersion, "deployers can be allowed on managers when all managers are upgraded"}
+	IPv6        = Feature{warden.IPv6Version, "a zone can allow IPv6 when all managers are upgraded"}
 	ClusterFile = Feature{warden.ClusterFileVersion, "the cluster's file can be applied when all managers are upgraded"}
 )
 

@@ -82,6 +82,9 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 		if err := needs.Egress.CheckIf(zone.TaskPolicy.HasEgress(), op, v.ApplyVersion()); err != nil {
 			return nil, err
 		}
+		if err := needs.IPv6.CheckIf(zone.TaskPolicy.GetIpv6Allowed(), op, v.ApplyVersion()); err != nil {
+			return nil, err
+		}
 		if p.first != nil && v.ApplyVersion() >= warden.CharterPastVersion {
 			zone.Guard.RemovedBeforeKey = core.Kept[keyEntries](s).removedBefore(p.v, stored, p.first)
 		}

@@ -66,8 +66,13 @@ func addsImage(was, is side) bool {
 
 func addsDestination(was, is side) bool {
 	added, err := egress.ParseAll(is.only)
-	list := was.policy().EgressList()
-	return err != nil || slices.ContainsFunc(added, func(r egress.Rule) bool { return !list.Allows(r) })
+	old := was.policy()
+	list, ofIPv6 := old.EgressList(), egress.ForIPv6(old.GetEgressListed(), old.GetEgressAllowed())
+	return err != nil || slices.ContainsFunc(added, func(r egress.Rule) bool {
+		calls, applies := r.OverIPv6()
+		opensIPv6 := is.policy().GetIpv6Allowed() && applies && !ofIPv6.Allows(calls)
+		return opensIPv6 || !list.Allows(r)
+	})
 }
 
 func givesUpNames(was, is side) bool {

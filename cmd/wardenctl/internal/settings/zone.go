@@ -56,6 +56,8 @@ var Zone = Table{
 		value: verbatim("destination").splitBy(destinations), widens: addsDestination, needs: needsEgress,
 		help:       "add `DESTINATION` to the egress list, such as 10.1.2.3:5432 or 0.0.0.0/0:443 (repeatable)",
 		removeHelp: "remove `DESTINATION` from the egress list"},
+	{Key: "ipv6", field: "task_policy.ipv6_allowed", value: allowed, widens: becomes("allow"), needs: since(warden.IPv6Version),
+		help: "whether published ports answer IPv6 clients, and tasks reach IPv6 addresses (default forbid)"},
 	{Key: "confinement", field: "task_policy.confinement", usual: fixed("ordinary"), widens: becomes("ordinary"), needs: needsPolicy,
 		value: oneOf("ordinary|strict", api.Confinement_CONFINEMENT_ORDINARY.Number(), api.Confinement_CONFINEMENT_STRICT.Number()),
 		help:  "the least confinement of tasks (default ordinary)"},

@@ -200,6 +200,8 @@ func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *
 	var rule, meanwhile string
 	var since uint32
 	switch was, is := old.TaskPolicy, next.TaskPolicy; {
+	case is.GetIpv6Allowed() && !was.GetIpv6Allowed():
+		rule, since = "--ipv6 allow", warden.IPv6Version
 	case is.UsesLineFeeds() && !was.UsesLineFeeds():
 		rule, since = api.LineFeedsOption, warden.NewOptionsVersion
 	case is.GetSecretEnvForbidden() && !was.GetSecretEnvForbidden():

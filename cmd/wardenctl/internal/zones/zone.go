@@ -162,7 +162,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time, quotas ...*api.QuotaUse) ui.Listing {
 	l := ui.Listing{
 		Fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts",
-			"OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume", "SecretEnv", "Quotas"},
+			"OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume", "SecretEnv", "Quotas", "IPv6"},
 		Shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded", "Quotas"},
 	}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
@@ -175,7 +175,7 @@ func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time, quotas ...*api
 			}
 			policy := z.GetTaskPolicy().Values()
 			rows = append(rows, ui.Row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z),
-				"SecretEnv": dockerview.SecretEnv(z), "Quotas": quotaColumn(z.GetName(), quotas),
+				"SecretEnv": dockerview.SecretEnv(z), "Quotas": quotaColumn(z.GetName(), quotas), "IPv6": dockerview.IPv6(z),
 				"HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z),
 				"DockerAPI": dockerview.DockerAPI(z), "IdentityDNS": strings.Join(policy.IdentityDNS, ","),
 				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","),

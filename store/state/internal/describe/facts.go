@@ -200,6 +200,7 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 	f.Add("share_servers", p.At(version).GetShareServers()...)
 	f.Flag("egress_listed", p.At(version).GetEgressListed())
 	f.Number("egress_entries", uint64(len(p.At(version).GetEgressAllowed())))
+	f.Flag("ipv6_allowed", p.At(version).GetIpv6Allowed())
 	f.Flag("setuid_allowed", p.GetSetuidAllowed())
 	f.Flag("host_sys_allowed", p.At(version).GetHostSysAllowed())
 	f.Flag("propagation_allowed", p.At(version).GetPropagationAllowed())
