@@ -224,7 +224,7 @@ func (a *Agent) connected(ctx context.Context, s *api.PlaneStatus) {
 	a.mu.Lock()
 	if r := s.GetReport(); r != nil {
 		a.connection = &api.NetworkReport{Keys: r.GetKeys(), Tunnel: r.GetTunnel(), Trouble: OneLine(r.GetTrouble()), Ips: r.GetIps(),
-			Withheld: r.GetWithheld()}
+			Withheld: r.GetWithheld(), Families: r.GetFamilies()}
 		for _, f := range r.GetFindings() {
 			a.connection.Findings = append(a.connection.Findings,
 				&api.NetworkFinding{Class: f.GetClass(), Text: OneLine(f.GetText()), Hint: OneLine(f.GetHint()), PeerId: f.GetPeerId()})

@@ -73,12 +73,14 @@ func (s *session) answered(asked time.Time, nodeNs int64, description *api.NodeD
 	s.seen, s.skew, s.asked = now, skew, time.Time{}
 	if description != nil {
 		s.description, s.volumes = s.claimsOnly(description, description.Volumes), description.Volumes
+		s.families = cutFamilies(description.GetNetwork().GetFamilies())
 	} else if len(s.description.GetVolumes()) > 0 { // An operator may have confirmed a claim.
 		description = s.claimsOnly(s.description, s.volumes)
 		s.description = description
 	}
+	hasChanged := s.showFamilies()
 	// If another node has this node's host name, the name may have become free.
-	if description != nil || s.nameTaken {
+	if description != nil || hasChanged || s.nameTaken {
 		s.compareRecord()
 	}
 }

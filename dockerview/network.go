@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"warden/api"
+	"warden/internal/network/families"
 )
 
 // Docker's driver and scope for Warden's only kind of network.
@@ -167,6 +168,20 @@ func nodeNetwork(n *api.Node, blocks []*api.AddressBlock) Object {
 		{"Trouble", report.GetTrouble()},
 		{"Keys", keyViews(n.GetNetwork().GetKeys())},
 		{"ReportedKeys", keyViews(report.GetKeys())},
+		{"Families", familiesView(report.GetFamilies())},
+	}
+}
+
+// familiesView shows what a node's host offers in IPv4 and IPv6, or nil if the node does not say.
+func familiesView(f *api.HostFamilies) Object {
+	if f == nil {
+		return nil
+	}
+	return Object{
+		{"RoutesIPv4", f.RoutesIpv4},
+		{"RoutesIPv6", f.RoutesIpv6},
+		{"IPv6Addresses", append([]string{}, f.Ipv6Ips...)},
+		{"IPv6Obstacle", families.ObstacleOf(f).Word},
 	}
 }
 

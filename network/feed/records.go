@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"warden/api"
+	"warden/internal/network/families"
 	"warden/internal/placing/rootless"
 	"warden/network"
 )
@@ -43,7 +44,7 @@ func peerOf(n *api.Node, blocks []*api.AddressBlock) *api.NetworkPeer {
 		return nil
 	}
 	p := &api.NetworkPeer{NodeId: n.GetId(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Keys: n.GetNetwork().GetKeys(), Ips: append(realIPs(n), n.GetAddedIps()...),
-		SaidIps: n.GetDescription().GetNetwork().GetIps(), Zone: n.GetZone()}
+		SaidIps: slices.Concat(n.GetDescription().GetNetwork().GetIps(), families.Texts(families.IPs(families.Of(n)))), Zone: n.GetZone()}
 	for _, b := range blocks {
 		p.Blocks = append(p.Blocks, b.GetPrefix())
 	}

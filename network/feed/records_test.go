@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"slices"
 	"testing"
 
 	"warden/api"
@@ -28,5 +29,15 @@ func TestANodeWithoutRootIsAPeerWithoutATunnel(t *testing.T) {
 func TestNodesLearnTheMTUOfANetwork(t *testing.T) {
 	if n := networkOf(&api.Network{Mtu: 1300}); n.GetMtu() != 1300 {
 		t.Errorf("networkOf(a network with MTU 1300) = %v", n)
+	}
+}
+
+// An older manager stores a node's families without a check.
+func TestAPeerHasItsReportedAddressesOfBothFamilies(t *testing.T) {
+	said := &api.HostFamilies{Ipv6Ips: []string{"2001:DB8::1", "fe80::1", "2001:db8::2%x", "192.0.2.9", "::ffff:192.0.2.9", "x"}}
+	report := &api.NetworkReport{Ips: []string{"192.0.2.1"}, Families: said}
+	p := peerOf(&api.Node{Network: &api.NodeNetwork{Number: 1}, Description: &api.NodeDescription{Network: report}}, nil)
+	if want := []string{"192.0.2.1", "2001:db8::1"}; !slices.Equal(p.SaidIps, want) {
+		t.Errorf("peerOf(%v).SaidIps = %v, want %v", report, p.SaidIps, want)
 	}
 }

@@ -12,9 +12,10 @@ import (
 // watchHost calls changed whenever a device, an address, a route or a policy rule is deleted on the
 // host, whether or not it belongs to Warden. Calling stop ends the watch.
 //
-// Additions are ignored, because they break nothing that needs an immediate repair. The packet
-// filter is not watched, because a subscriber to its events makes every change of a set element
-// more expensive. Package rules polls the filter instead.
+// Additions are ignored, because they break nothing that needs an immediate repair. A router
+// advertisement that renews an address or a route is an addition, too. The packet filter is not
+// watched, because a subscriber to its events makes every change of a set element more expensive.
+// Package rules polls the filter instead.
 func watchHost(changed func()) (stop func(), err error) {
 	c, err := netlink.Dial(unix.NETLINK_ROUTE, nil)
 	if err != nil {
@@ -25,7 +26,8 @@ func watchHost(changed func()) (stop func(), err error) {
 		c.Close()
 		running.Wait()
 	}
-	for _, g := range []uint32{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV4_RULE} {
+	for _, g := range []uint32{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV4_RULE,
+		unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV6_RULE} {
 		if err := c.JoinGroup(g); err != nil {
 			return stop, err
 		}

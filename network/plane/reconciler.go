@@ -217,7 +217,7 @@ func (rc *reconciler) look() {
 // key, and so gets no tasks that need one. With any other trouble, the keys are still reported and
 // the tunnels keep working.
 func (rc *reconciler) report(trouble error) {
-	r := &api.NetworkReport{Ips: rules.HostIPs(), Withheld: rc.ports.report(), Findings: rc.faults}
+	r := &api.NetworkReport{Ips: rules.HostIPs(), Withheld: rc.ports.report(), Findings: rc.faults, Families: rc.families()}
 	if rc.made != nil {
 		trouble = cmp.Or(rc.made.tunnel.Conflict(), trouble, rc.guarded.trouble())
 		r.Keys, r.Tunnel = rc.made.tunnel.Keys(), rc.made.tunnel.Kind()

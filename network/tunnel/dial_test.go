@@ -25,6 +25,7 @@ func TestAddresses(t *testing.T) {
 		"elsewhere":               {[]string{"192.0.2.2", "10.0.0.2"}, []string{"10.0.0.3"}, "[192.0.2.2 10.0.0.2]"},
 		"added behind our NAT":    {[]string{"192.0.2.1", "10.0.0.2"}, []string{"10.0.0.2"}, "[10.0.0.2 192.0.2.1]"},
 		"reported behind our NAT": {[]string{"192.0.2.1"}, []string{"10.0.0.2", "172.17.0.1"}, "[10.0.0.2 192.0.2.1]"},
+		"reported IPv6":           {[]string{"192.0.2.1"}, []string{"10.0.0.2", "2001:db8::2"}, "[10.0.0.2 192.0.2.1]"},
 		"nothing to dial":         {[]string{"192.0.2.1"}, []string{"127.0.0.1", "169.254.0.1", "224.0.0.1", "10.192.0.9", "x"}, "[192.0.2.1]"},
 	} {
 		if got := fmt.Sprint(addresses(self, &api.NetworkPeer{Ips: c.ips, SaidIps: c.said}, []string{"10.192.0.0/12"})); got != c.want {

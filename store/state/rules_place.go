@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/network/families"
 )
 
 // This file has the rules for the tunnel keys, numbers and addresses of nodes. They apply from
@@ -33,6 +34,7 @@ func ruleAddedIPs(x *tx, old, next *api.Node) error {
 	if n := len(next.GetAddedIps()); n > warden.AddedIPsMax {
 		return warden.Errorf(warden.CodeTooLarge, "", "%d added addresses; a node has at most %d", n, warden.AddedIPsMax)
 	}
+	takesIPv6 := x.version() >= warden.IPv6Version
 	for i, text := range next.GetAddedIps() {
 		at, err := netip.ParseAddr(text)
 		switch {
@@ -40,6 +42,11 @@ func ruleAddedIPs(x *tx, old, next *api.Node) error {
 			return invalid("the address %s is added twice", warden.Clip(text))
 		case slices.Contains(old.GetAddedIps(), text):
 			continue
+		case takesIPv6 && families.IsHostIP(at):
+			continue
+		case takesIPv6 && at.Is6():
+			return warden.Hint(invalid("%q is not an IPv6 address that hosts on other links can connect to", warden.Clip(text)),
+				"write an address of the host, such as 2001:db8::7")
 		case err != nil || !at.Is4() || !at.IsGlobalUnicast():
 			return warden.Hint(invalid("%q is not an IPv4 address that other hosts can connect to", warden.Clip(text)), "write an address of the host, such as 192.0.2.7")
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
@@ -29,7 +30,11 @@ func readdress(v *store.View, n *api.Node, r *api.UpdateNodeRequest) (warnings [
 		n.AddedIps = slices.Delete(n.AddedIps, at, at+1)
 	}
 	for _, text := range r.AddressesAdd {
-		if text = plain(text); !slices.Contains(n.AddedIps, text) {
+		text = plain(text)
+		if at, _ := netip.ParseAddr(text); at.Is6() && v.ApplyVersion() < warden.IPv6Version {
+			return nil, needs.Upgrade("adding an address to node "+n.Hostname, "older managers take only IPv4 addresses")
+		}
+		if !slices.Contains(n.AddedIps, text) {
 			n.AddedIps = append(n.AddedIps, text)
 		}
 	}
@@ -38,7 +43,7 @@ func readdress(v *store.View, n *api.Node, r *api.UpdateNodeRequest) (warnings [
 
 // plain returns the canonical form of an IP address. It returns any other text unchanged.
 func plain(text string) string {
-	if at, err := netip.ParseAddr(text); err == nil {
+	if at, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
 		return at.Unmap().String()
 	}
 	return text
