@@ -88,6 +88,7 @@ func (t *task) retell() {
 		status.Message = "waiting for its health check to succeed"
 	} else {
 		status.Silent, status.SilentServers, status.Pull = t.listening.GetSilent(), t.silentServers, t.pull.result
+		status.Ipv6 = t.listening.GetIpv6()
 	}
 	if !proto.Equal(status, t.status) {
 		t.status = status

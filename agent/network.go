@@ -387,7 +387,15 @@ func (t *task) silence() string {
 	if len(t.listening.GetSilent()) == 0 {
 		return ""
 	}
-	text := api.SilenceText(t.listening.GetSilent())
+	var causes []string
+	onlyIPv6 := t.listening.GetOnlyIpv6()
+	if len(onlyIPv6) > 0 {
+		causes = append(causes, "the program listens on "+api.PortsText(onlyIPv6)+" only over IPv6, but must listen on IPv4 too")
+	}
+	if closed := api.PortsWithout(t.listening.GetSilent(), onlyIPv6); len(closed) > 0 {
+		causes = append(causes, api.SilenceText(closed))
+	}
+	text := strings.Join(causes, "; ")
 	if t.listening.GetAwaited() && t.health.State == executor.HealthUnchecked {
 		text += "; the task gets no connections until it listens on the same ports as the other tasks of its service"
 	}

@@ -27,6 +27,7 @@ type fakeNetwork struct {
 	attached map[string]string // network namespaces by task ID
 	calls    []string
 	ready    map[string]bool
+	ports    *api.TaskReady // what the network says about the ports of each task
 	version  string
 	busy     time.Duration // how long a stopping task keeps receiving new connections
 	drains   int           // number of calls of Drain
@@ -115,7 +116,8 @@ func (n *fakeNetwork) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 		last = n.version
 		s := &api.PlaneStatus{Version: n.version, Report: &api.NetworkReport{Keys: []*api.TunnelKey{{PublicKey: make([]byte, 32), Port: 51820}}, Trouble: "a\nb"}}
 		for id, ready := range n.ready {
-			s.Tasks = append(s.Tasks, &api.TaskReady{TaskId: id, Ready: ready})
+			s.Tasks = append(s.Tasks, &api.TaskReady{TaskId: id, Ready: ready,
+				Silent: n.ports.GetSilent(), Ipv6: n.ports.GetIpv6(), OnlyIpv6: n.ports.GetOnlyIpv6()})
 		}
 		changed := n.changed
 		n.mu.Unlock()
@@ -216,6 +218,8 @@ func TestConnectedTaskSurvives(t *testing.T) {
 	c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
 	n.change(func() { n.ready[web.Id] = true; n.ready["gone"] = true })
 	c.await("the task to be ready", func() bool { return c.store.View().Task(web.Id).GetStatus().GetReady() })
+	n.change(func() { n.ports = &api.TaskReady{Ipv6: &api.TaskIPv6{}} })
+	c.await("the task to take IPv6 clients", func() bool { return c.store.View().Task(web.Id).GetStatus().GetIpv6() != nil })
 	stop()
 	version := c.store.View().Task(web.Id).GetMeta().GetVersion()
 	c.agent = c.newAgent()
@@ -236,6 +240,19 @@ func TestConnectedTaskSurvives(t *testing.T) {
 	defer n.mu.Unlock()
 	if err != nil || n.drains > 0 {
 		t.Errorf("StopAll = %v after %d calls of Drain; a node that leaves does not wait for others", err, n.drains)
+	}
+}
+
+func TestProgramListensOnlyOnIPv6(t *testing.T) {
+	c, n, web, _, _ := connected(t)
+	c.run()
+	c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
+	ports := []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: 80}, {Protocol: api.Protocol_PROTOCOL_TCP, Port: 443}}
+	n.change(func() { n.ready[web.Id], n.ports = false, &api.TaskReady{Silent: ports, OnlyIpv6: ports[:1]} })
+	c.await("a reason", func() bool { return c.store.View().Task(web.Id).Reason() != "" })
+	const want = "the program listens on port 80/tcp only over IPv6, but must listen on IPv4 too; nothing listens on port 443/tcp, or only on 127.0.0.1"
+	if got := c.store.View().Task(web.Id).Reason(); got != want {
+		t.Errorf("Reason() = %q, want %q", got, want)
 	}
 }
 

@@ -482,6 +482,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 		Ready: t.serves() && state == api.TaskState_TASK_RUNNING, Health: api.Health(t.health.State), Exposed: t.exposed}
 	if state == api.TaskState_TASK_RUNNING {
 		t.status.Silent, t.status.SilentServers, t.status.Pull = t.listening.GetSilent(), t.silentServers, t.pull.result
+		t.status.Ipv6 = t.listening.GetIpv6()
 	}
 	t.status.ImageCommand, t.status.Reloading = imageCommand(t.exec), t.reloading(state)
 	t.status.OutOfMemory = problem == memoryKill

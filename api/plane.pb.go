@@ -333,7 +333,9 @@ type TaskReady struct {
 	// of its service listen.
 	Awaited bool `protobuf:"varint,4,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	// See TaskStatus.ipv6.
-	Ipv6          *TaskIPv6 `protobuf:"bytes,5,opt,name=ipv6,proto3" json:"ipv6,omitempty"`
+	Ipv6 *TaskIPv6 `protobuf:"bytes,5,opt,name=ipv6,proto3" json:"ipv6,omitempty"`
+	// The silent ports on which the task listens over IPv6, whether it has an IPv6 address or not.
+	OnlyIpv6      []*HostPort `protobuf:"bytes,6,rep,name=only_ipv6,json=onlyIpv6,proto3" json:"only_ipv6,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +401,13 @@ func (x *TaskReady) GetAwaited() bool {
 func (x *TaskReady) GetIpv6() *TaskIPv6 {
 	if x != nil {
 		return x.Ipv6
+	}
+	return nil
+}
+
+func (x *TaskReady) GetOnlyIpv6() []*HostPort {
+	if x != nil {
+		return x.OnlyIpv6
 	}
 	return nil
 }
@@ -606,13 +615,14 @@ const file_plane_proto_rawDesc = "" +
 	"\fipv6_allowed\x18\xf2\x01 \x01(\bR\vipv6Allowed\"7\n" +
 	"\n" +
 	"PlanePorts\x12)\n" +
-	"\x05ports\x18\x01 \x03(\v2\x13.warden.v1.HostPortR\x05ports\"\xaa\x01\n" +
+	"\x05ports\x18\x01 \x03(\v2\x13.warden.v1.HostPortR\x05ports\"\xdc\x01\n" +
 	"\tTaskReady\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12+\n" +
 	"\x06silent\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12\x18\n" +
 	"\aawaited\x18\x04 \x01(\bR\aawaited\x12'\n" +
-	"\x04ipv6\x18\x05 \x01(\v2\x13.warden.v1.TaskIPv6R\x04ipv6\"J\n" +
+	"\x04ipv6\x18\x05 \x01(\v2\x13.warden.v1.TaskIPv6R\x04ipv6\x120\n" +
+	"\tonly_ipv6\x18\x06 \x03(\v2\x13.warden.v1.HostPortR\bonlyIpv6\"J\n" +
 	"\rAttachRequest\x12#\n" +
 	"\x04task\x18\x01 \x01(\v2\x0f.warden.v1.TaskR\x04task\x12\x14\n" +
 	"\x05netns\x18\x02 \x01(\tR\x05netns\"\r\n" +
@@ -681,38 +691,39 @@ var file_plane_proto_depIdxs = []int32{
 	11, // 6: warden.v1.PlanePorts.ports:type_name -> warden.v1.HostPort
 	11, // 7: warden.v1.TaskReady.silent:type_name -> warden.v1.HostPort
 	14, // 8: warden.v1.TaskReady.ipv6:type_name -> warden.v1.TaskIPv6
-	15, // 9: warden.v1.AttachRequest.task:type_name -> warden.v1.Task
-	0,  // 10: warden.v1.Plane.Hello:input_type -> warden.v1.PlaneHello
-	16, // 11: warden.v1.Plane.Update:input_type -> warden.v1.NetworkSet
-	2,  // 12: warden.v1.Plane.Guard:input_type -> warden.v1.PlaneCharter
-	5,  // 13: warden.v1.Plane.Attach:input_type -> warden.v1.AttachRequest
-	7,  // 14: warden.v1.Plane.Detach:input_type -> warden.v1.DetachRequest
-	7,  // 15: warden.v1.Plane.Drain:input_type -> warden.v1.DetachRequest
-	0,  // 16: warden.v1.Plane.Watch:input_type -> warden.v1.PlaneHello
-	3,  // 17: warden.v1.Plane.Reserve:input_type -> warden.v1.PlanePorts
-	3,  // 18: warden.v1.Plane.Release:input_type -> warden.v1.PlanePorts
-	17, // 19: warden.v1.Plane.Check:input_type -> warden.v1.CheckNetworkRequest
-	0,  // 20: warden.v1.Plane.State:input_type -> warden.v1.PlaneHello
-	0,  // 21: warden.v1.Plane.End:input_type -> warden.v1.PlaneHello
-	0,  // 22: warden.v1.Plane.Remove:input_type -> warden.v1.PlaneHello
-	1,  // 23: warden.v1.Plane.Hello:output_type -> warden.v1.PlaneStatus
-	18, // 24: warden.v1.Plane.Update:output_type -> warden.v1.NetworkAck
-	8,  // 25: warden.v1.Plane.Guard:output_type -> warden.v1.DetachReply
-	6,  // 26: warden.v1.Plane.Attach:output_type -> warden.v1.AttachReply
-	8,  // 27: warden.v1.Plane.Detach:output_type -> warden.v1.DetachReply
-	8,  // 28: warden.v1.Plane.Drain:output_type -> warden.v1.DetachReply
-	1,  // 29: warden.v1.Plane.Watch:output_type -> warden.v1.PlaneStatus
-	8,  // 30: warden.v1.Plane.Reserve:output_type -> warden.v1.DetachReply
-	8,  // 31: warden.v1.Plane.Release:output_type -> warden.v1.DetachReply
-	19, // 32: warden.v1.Plane.Check:output_type -> warden.v1.CheckNetworkReply
-	16, // 33: warden.v1.Plane.State:output_type -> warden.v1.NetworkSet
-	8,  // 34: warden.v1.Plane.End:output_type -> warden.v1.DetachReply
-	8,  // 35: warden.v1.Plane.Remove:output_type -> warden.v1.DetachReply
-	23, // [23:36] is the sub-list for method output_type
-	10, // [10:23] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	11, // 9: warden.v1.TaskReady.only_ipv6:type_name -> warden.v1.HostPort
+	15, // 10: warden.v1.AttachRequest.task:type_name -> warden.v1.Task
+	0,  // 11: warden.v1.Plane.Hello:input_type -> warden.v1.PlaneHello
+	16, // 12: warden.v1.Plane.Update:input_type -> warden.v1.NetworkSet
+	2,  // 13: warden.v1.Plane.Guard:input_type -> warden.v1.PlaneCharter
+	5,  // 14: warden.v1.Plane.Attach:input_type -> warden.v1.AttachRequest
+	7,  // 15: warden.v1.Plane.Detach:input_type -> warden.v1.DetachRequest
+	7,  // 16: warden.v1.Plane.Drain:input_type -> warden.v1.DetachRequest
+	0,  // 17: warden.v1.Plane.Watch:input_type -> warden.v1.PlaneHello
+	3,  // 18: warden.v1.Plane.Reserve:input_type -> warden.v1.PlanePorts
+	3,  // 19: warden.v1.Plane.Release:input_type -> warden.v1.PlanePorts
+	17, // 20: warden.v1.Plane.Check:input_type -> warden.v1.CheckNetworkRequest
+	0,  // 21: warden.v1.Plane.State:input_type -> warden.v1.PlaneHello
+	0,  // 22: warden.v1.Plane.End:input_type -> warden.v1.PlaneHello
+	0,  // 23: warden.v1.Plane.Remove:input_type -> warden.v1.PlaneHello
+	1,  // 24: warden.v1.Plane.Hello:output_type -> warden.v1.PlaneStatus
+	18, // 25: warden.v1.Plane.Update:output_type -> warden.v1.NetworkAck
+	8,  // 26: warden.v1.Plane.Guard:output_type -> warden.v1.DetachReply
+	6,  // 27: warden.v1.Plane.Attach:output_type -> warden.v1.AttachReply
+	8,  // 28: warden.v1.Plane.Detach:output_type -> warden.v1.DetachReply
+	8,  // 29: warden.v1.Plane.Drain:output_type -> warden.v1.DetachReply
+	1,  // 30: warden.v1.Plane.Watch:output_type -> warden.v1.PlaneStatus
+	8,  // 31: warden.v1.Plane.Reserve:output_type -> warden.v1.DetachReply
+	8,  // 32: warden.v1.Plane.Release:output_type -> warden.v1.DetachReply
+	19, // 33: warden.v1.Plane.Check:output_type -> warden.v1.CheckNetworkReply
+	16, // 34: warden.v1.Plane.State:output_type -> warden.v1.NetworkSet
+	8,  // 35: warden.v1.Plane.End:output_type -> warden.v1.DetachReply
+	8,  // 36: warden.v1.Plane.Remove:output_type -> warden.v1.DetachReply
+	24, // [24:37] is the sub-list for method output_type
+	11, // [11:24] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_plane_proto_init() }

@@ -26,6 +26,11 @@ func (p *HostPort) In(ports []*HostPort) bool {
 	return slices.ContainsFunc(ports, func(o *HostPort) bool { return o.GetProtocol() == p.GetProtocol() && o.GetPort() == p.GetPort() })
 }
 
+// PortsWithout returns the ports that are not among others.
+func PortsWithout(ports, others []*HostPort) []*HostPort {
+	return slices.DeleteFunc(slices.Clone(ports), func(p *HostPort) bool { return p.In(others) })
+}
+
 // SilenceText returns the message which tells users that a task does not listen on the given ports.
 func SilenceText(ports []*HostPort) string {
 	var all []string

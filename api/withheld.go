@@ -18,8 +18,8 @@ func portTexts(ports []*HostPort) (all []string) {
 	return all
 }
 
-// Text says who has the ports of a host instead of a service.
-func (h PortHolder) Text(ports []*HostPort) string {
+// PortsText names the first of the ports, such as "ports 80/tcp, 443/tcp", and counts the others.
+func PortsText(ports []*HostPort) string {
 	which := "port " + strings.Join(portTexts(ports), ", ")
 	if len(ports) > 1 {
 		which = strings.Replace(which, "port", "ports", 1)
@@ -27,6 +27,12 @@ func (h PortHolder) Text(ports []*HostPort) string {
 	if more := len(ports) - withheldShown; more > 0 {
 		which += fmt.Sprintf(" and %d more", more)
 	}
+	return which
+}
+
+// Text says who has the ports of a host instead of a service.
+func (h PortHolder) Text(ports []*HostPort) string {
+	which := PortsText(ports)
 	switch h {
 	case PortHolder_PORT_HOLDER_WARDEN:
 		return "Warden itself uses " + which

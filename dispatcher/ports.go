@@ -20,6 +20,14 @@ func cutPorts(reported []*api.HostPort) (ports []*api.HostPort) {
 	return ports
 }
 
+// cutIPv6 returns a copy of s.Ipv6 whose ports are cut. The result is nil if the task does not run.
+func cutIPv6(s *api.TaskStatus) *api.TaskIPv6 {
+	if s.GetIpv6() == nil || s.GetState() != api.TaskState_TASK_RUNNING {
+		return nil
+	}
+	return &api.TaskIPv6{Silent: cutPorts(s.GetIpv6().GetSilent())}
+}
+
 // managerPortsMax limits the ports that a node may report for its manager.
 const managerPortsMax = 8
 
@@ -61,6 +69,10 @@ func storable(v *store.View, r *api.TaskReport) *api.TaskReport {
 	if r.GetStatus().GetPull() != nil && v.ApplyVersion() < warden.PullVersion {
 		r = api.Clone(r)
 		r.Status.Pull = nil
+	}
+	if r.GetStatus().GetIpv6() != nil && v.ApplyVersion() < warden.IPv6Version {
+		r = api.Clone(r)
+		r.Status.Ipv6 = nil
 	}
 	if len(r.GetStatus().GetSilent())+len(r.GetStatus().GetExposed()) == 0 || v.ApplyVersion() >= warden.RunVersion {
 		return r

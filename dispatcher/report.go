@@ -153,7 +153,7 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
 		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent()),
 		MissingVolume: warden.Cut(s.GetMissingVolume(), reportTextMax), Exposed: cutPorts(s.GetExposed()), OutOfMemory: s.GetOutOfMemory(),
-		LeaseEnded: s.GetLeaseEnded(), Pull: s.CutPull(),
+		LeaseEnded: s.GetLeaseEnded(), Pull: s.CutPull(), Ipv6: cutIPv6(s),
 		SilentServers: s.GetSilentServers(), ImageCommand: api.CutCommand(s.GetImageCommand()), Reloading: s.CutReloading()}}
 }
 
@@ -329,7 +329,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 // isNews reports whether the status s adds anything to the known statuses, which are ordered from
 // oldest to newest. A later state is news. For a starting or running task, so are newer secrets and
 // a change of readiness, health, error, silent servers, silent or exposed ports, or the reports on
-// reloading and pulling. For an accepted task, so is a change of the missing volume.
+// reloading, pulling and IPv6. For an accepted task, so is a change of the missing volume.
 func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	var last *api.TaskStatus
 	for _, k := range known {
@@ -345,7 +345,7 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || !samePorts(s.GetSilent(), last.GetSilent()) ||
 			!samePorts(s.GetExposed(), last.GetExposed()) || s.GetRefreshes() > last.GetRefreshes() ||
 			!slices.Equal(s.GetSilentServers(), last.GetSilentServers()) || !proto.Equal(s.CutReloading(), last.CutReloading()) ||
-			!proto.Equal(s.CutPull(), last.CutPull()))
+			!proto.Equal(s.CutPull(), last.CutPull()) || !proto.Equal(cutIPv6(s), cutIPv6(last)))
 	}
 	return s.GetState() > last.GetState()
 }

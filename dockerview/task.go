@@ -82,6 +82,9 @@ func Task(t *api.Task) Object {
 		request := Object{{"Image", next.GetImage()}, {"AskedAt", Stamp(next.GetAskedNs())}}
 		view = append(view, Member{"NextImage", append(request, login(next.GetLogin())...)})
 	}
+	if st.GetIpv6() != nil {
+		view = append(view, Member{"IPv6", Object{{"SilentPorts", List(portTexts(st.GetIpv6().GetSilent()))}}})
+	}
 	if pull := st.GetPull(); pull != nil {
 		view = append(view, Member{"Pull", Object{{"Done", pull.GetError() == ""}, {"Err", pull.GetError()}}})
 	}

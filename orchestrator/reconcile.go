@@ -739,7 +739,7 @@ func edit(t *api.Task) *api.Task {
 			TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(),
 			Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(), MissingVolume: s.GetMissingVolume(),
 			OutOfMemory: s.GetOutOfMemory(), SilentServers: s.GetSilentServers(), ImageCommand: s.GetImageCommand(),
-			Reloading: s.GetReloading(), LeaseEnded: s.GetLeaseEnded(), Pull: s.GetPull()},
+			Reloading: s.GetReloading(), LeaseEnded: s.GetLeaseEnded(), Pull: s.GetPull(), Ipv6: s.GetIpv6()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

@@ -88,8 +88,9 @@ func taskOf(t *api.Task) *api.TaskEndpoint {
 		return nil
 	}
 	e := &api.TaskEndpoint{TaskId: t.GetId(), ServiceId: t.GetServiceId(), Address: t.GetAddress(), Ready: t.Routed()}
-	if status := t.GetStatus(); e.Ready && len(status.GetSilent()) > 0 {
-		e.Silent, e.Checked = status.GetSilent(), status.GetHealth() != api.Health_HEALTH_UNSPECIFIED
+	if status := t.GetStatus(); e.Ready && (len(status.GetSilent()) > 0 || status.GetIpv6() != nil) {
+		e.Silent, e.Ipv6 = status.GetSilent(), status.GetIpv6()
+		e.Checked = status.GetHealth() != api.Health_HEALTH_UNSPECIFIED
 	}
 	return e
 }

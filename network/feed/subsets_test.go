@@ -389,3 +389,28 @@ func TestSubsetsAfterARestore(t *testing.T) {
 		}
 	})
 }
+
+// TestAChangeOfIPv6ReachesNodes changes nothing else in the tasks of a small service, and in those
+// of a service with subsets.
+func TestAChangeOfIPv6ReachesNodes(t *testing.T) {
+	for _, replicas := range []int{3, wholeMax + 50} {
+		s := newSite(t, 100)
+		s.scale(replicas)
+		n := s.connect(nil, s.feed, "n1")
+		for _, want := range []*api.TaskIPv6{nil, {}, {Silent: []*api.HostPort{{Port: 81}}}, nil} {
+			for _, task := range s.Tasks() {
+				s.setStatus(task, &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Ready: true, Health: api.Health_HEALTH_HEALTHY, Ipv6: want})
+			}
+			s.commit()
+			n.checkUpdate(s)
+			if heard := len(n.Ports().Tasks); heard == 0 || (heard < replicas) != (replicas > wholeMax) {
+				t.Fatalf("the node hears of %d of %d tasks", heard, replicas)
+			}
+			for _, e := range n.Ports().Tasks {
+				if !proto.Equal(e.Ipv6, want) || e.Checked != (want != nil) {
+					t.Fatalf("with %d tasks, the node has %v, want the IPv6 report %v", replicas, e, want)
+				}
+			}
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"slices"
 	"sync"
@@ -95,7 +96,8 @@ type made struct {
 type attached struct {
 	task     *api.Task
 	ns       *os.File
-	networks []string // the IDs under which managers send them
+	networks []string   // the IDs under which managers send them
+	ipv6     netip.Addr // the IPv6 address that the readiness watcher knows
 }
 
 // ownNetns is the path of this process's network namespace.
@@ -453,8 +455,11 @@ func (rc *reconciler) open() error {
 }
 
 // watchReady passes changed tasks to the readiness watcher. It also watches a local task again if
-// the published ports of its service have changed.
+// the published ports of its service or its IPv6 address have changed.
 func (rc *reconciler) watchReady(d network.Delta) {
+	if d.Settings {
+		rc.watchIPv6()
+	}
 	for _, e := range d.Tasks {
 		rc.made.ready.Know(e.ID, rc.believed().Ports().Tasks[e.ID])
 	}
@@ -470,9 +475,19 @@ func (rc *reconciler) watchReady(d network.Delta) {
 	}
 }
 
+// watchIPv6 watches the tasks again that have got or lost their IPv6 address.
+func (rc *reconciler) watchIPv6() {
+	for id, a := range rc.attached {
+		if a.ipv6 != rc.made.rules.TaskIPv6(id) {
+			rc.watch(a)
+		}
+	}
+}
+
 func (rc *reconciler) watch(a *attached) {
+	a.ipv6 = rc.made.rules.TaskIPv6(a.task.GetId())
 	ports := rc.believed().Ports().Services[a.task.GetServiceId()].GetPorts()
-	if err := rc.made.ready.Watch(a.task, ports, a.netns()); err != nil {
+	if err := rc.made.ready.WatchWithIPv6(a.task, ports, a.netns(), a.ipv6); err != nil {
 		rc.logger.Error("cannot find out when a task is ready", "task_id", a.task.GetId(), "error", err)
 	}
 }
@@ -498,6 +513,7 @@ func (rc *reconciler) mend() error {
 	}
 	findings, merr := rc.made.rules.Mend(ctx)
 	rc.findings = findings
+	rc.watchIPv6()
 	chans.Notify(rc.mended)
 	return errors.Join(held, err, merr)
 }

@@ -11,8 +11,14 @@ import (
 
 // sight is the result of one poll of a task's sockets.
 type sight struct {
-	listens bool            // the task listens on a port that others can reach
-	silent  []*api.HostPort // the target ports of published ports on which it does not listen
+	ports   []*api.PortConfig // the ports that were polled
+	listens bool              // the task listens on a port that others can reach
+	silent  []*api.HostPort   // the target ports of published ports on which it does not listen
+	// onlyIPv6 has those of the silent ports on which it listens over IPv6.
+	onlyIPv6 []*api.HostPort
+	ipv6     *api.TaskIPv6 // nil if the task takes no IPv6 clients
+	// lagsIPv6 is true if the other tasks of the service listen over IPv6 on a port of ipv6.Silent.
+	lagsIPv6 bool
 }
 
 // progress decides from a series of polls when a task is ready. It reads no clock.
@@ -42,21 +48,32 @@ func (p *progress) next(s sight, awaited bool, age time.Duration) *api.TaskReady
 		p.changed = age
 	}
 	p.last, p.hasListened, p.fewest = s, p.hasListened || s.listens, min(p.fewest, len(s.silent))
-	if len(s.silent) == 0 {
+	switch {
+	case s.lagsIPv6 && age-p.changed < ipv6Time:
+	case len(s.silent) == 0:
 		p.ready = p.ready || s.listens || age >= silentMax
-	} else {
+	default:
 		p.ready = p.ready || s.listens && !awaited && age-p.changed >= partTime
 	}
-	now := &api.TaskReady{TaskId: p.told.GetTaskId(), Ready: p.ready, Silent: s.silent, Awaited: awaited && !p.ready}
-	if !p.ready && age < silentMax || proto.Equal(now, p.told) {
+	now := &api.TaskReady{TaskId: p.told.GetTaskId(), Ready: p.ready}
+	switch {
+	case p.ready || age >= silentMax:
+		now.Silent, now.OnlyIpv6, now.Ipv6, now.Awaited = s.silent, s.onlyIPv6, s.ipv6, awaited && !p.ready
+	case s.ipv6 != nil: // A health check may let clients in before the task counts as ready here.
+		now.Ipv6 = &api.TaskIPv6{}
+	}
+	if proto.Equal(now, p.told) {
 		return nil
 	}
 	p.told = now
 	return now
 }
 
-// isComplete reports whether the task is ready and listens on all published ports.
-func (p *progress) isComplete() bool { return p.ready && len(p.last.silent) == 0 }
+// hasAllIPv4 reports whether the task is ready and listens on all published ports over IPv4.
+func (p *progress) hasAllIPv4() bool { return p.ready && len(p.last.silent) == 0 }
+
+// isComplete is like hasAllIPv4, for all families in which the task takes clients.
+func (p *progress) isComplete() bool { return p.hasAllIPv4() && len(p.last.ipv6.GetSilent()) == 0 }
 
 // pause returns the time until the next poll of a task of this age.
 func (p *progress) pause(age time.Duration) time.Duration {

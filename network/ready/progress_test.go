@@ -57,7 +57,7 @@ func TestProgress(t *testing.T) {
 			if second < c.https {
 				s.silent = append(s.silent, tcpPorts(443)...)
 			}
-			if r := p.next(s, others.listenOnAny("web", s.silent), time.Duration(second)*time.Second); r != nil {
+			if r := p.next(s, others.listenOnAny("web", false, s.silent), time.Duration(second)*time.Second); r != nil {
 				reports = append(reports, fmt.Sprintf("%ds %s", second, textOf(r)))
 			}
 		}
@@ -92,7 +92,7 @@ func TestUnpublishedPort(t *testing.T) {
 		if err := w.Watch(task, ports, path); err != nil {
 			t.Fatal(err)
 		}
-		if s := w.look(w.tasks["db"], ports); s.listens != (networks != nil) || len(s.silent) != 1 {
+		if s := w.look(w.tasks["db"], goal{ports: ports}); s.listens != (networks != nil) || len(s.silent) != 1 {
 			t.Errorf("with the networks %v, the task listens: %t, and is silent at %v", networks, s.listens, s.silent)
 		}
 		w.Close()

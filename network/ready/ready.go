@@ -10,6 +10,9 @@
 //   - A task without published ports is ready when it listens on any port, or after 5 s, since it
 //     may be only a client.
 //   - A range of ports does not count as published here; see withoutRanges.
+//   - These rules are about IPv4. If all ready tasks of the service listen on a port over IPv6, a
+//     task gets 5 s to do the same, so that an update refuses no IPv6 client. It is then ready
+//     anyway, because the new version may have no IPv6.
 //
 // A ready task stays ready, as in Docker when a service has no health check. If a server stops
 // listening for a moment, for example to reload its configuration, it still gets connections, and
@@ -34,11 +37,14 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
+	"warden/internal/network/ipv6"
 )
 
 const (
 	silentMax = 5 * time.Second // a task without published ports is ready after this time
 	partTime  = 2 * time.Second // a task that listens has this time to open its other ports
+	ipv6Time  = 5 * time.Second // and this time to open them over IPv6, if the other tasks have
 	// pauseMin and pauseMax bound the interval between polls. The interval grows while the task
 	// opens no new port.
 	pauseMin = 20 * time.Millisecond
@@ -53,7 +59,7 @@ type Watcher struct {
 
 	turn sync.Mutex // held during a poll, so that only one task is polled at a time
 
-	mu    sync.Mutex // guards tasks, and the fields ports and done of each task
+	mu    sync.Mutex // guards tasks, and the fields goal and done of each task
 	tasks map[string]*watched
 }
 
@@ -64,14 +70,23 @@ type watched struct {
 	inNetwork bool // other tasks can reach its unpublished ports
 	done      bool // polling has ended, because the task is ready and listens on all ports
 	address   netip.Addr
-	ports     []*api.PortConfig
+	goal      goal
 	tables    tables
+	wake      chan struct{} // signals a new goal
 	end       context.CancelFunc
 	ended     chan struct{}
 }
 
+// goal says where a task is expected to listen.
+type goal struct {
+	ports []*api.PortConfig // without ranges
+	ipv6  netip.Addr        // the zero address if the task takes no IPv6 clients
+}
+
+func (g goal) equal(o goal) bool { return g.ipv6 == o.ipv6 && samePorts(g.ports, o.ports) }
+
 // New returns a watcher that calls report when a task becomes ready, and when the task's silent
-// ports change. A task that is not ready is first reported after 5 s.
+// ports change. The ports of a task that is not ready are first reported after 5 s.
 //
 // Watch and Stop wait for a running call of report. Therefore report must not call the watcher, and
 // must not take a lock that a caller of Watch or Stop holds.
@@ -86,12 +101,25 @@ func New(report func(*api.TaskReady)) *Watcher {
 // path of the task's network namespace and is needed only during the call. The namespace stays open
 // until polling ends or Stop is called.
 func (w *Watcher) Watch(task *api.Task, ports []*api.PortConfig, netns string) error {
-	ports = withoutRanges(ports, task.GetSpec().GetEdition())
+	return w.WatchWithIPv6(task, ports, netns, netip.Addr{})
+}
+
+// WatchWithIPv6 is like Watch for a task that also has the IPv6 address address6, unless that is
+// the zero address. Call it again when the address changes.
+func (w *Watcher) WatchWithIPv6(task *api.Task, ports []*api.PortConfig, netns string, address6 netip.Addr) error {
+	g := goal{ports: withoutRanges(ports, task.GetSpec().GetEdition())}
+	if len(ports) > 0 {
+		g.ipv6 = address6
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	was := w.tasks[task.GetId()]
-	if was != nil && (!was.done || samePorts(was.ports, ports)) {
-		was.ports = ports
+	if was != nil && was.goal.equal(g) {
+		return nil
+	}
+	if was != nil && !was.done {
+		was.goal = g
+		chans.Notify(was.wake)
 		return nil
 	}
 	op := "watching the ports of task " + task.GetId()
@@ -108,10 +136,10 @@ func (w *Watcher) Watch(task *api.Task, ports []*api.PortConfig, netns string) e
 	}
 	ctx, end := context.WithCancel(context.Background())
 	t := &watched{id: task.GetId(), service: task.GetServiceId(), inNetwork: len(task.GetSpec().NetworkIDs()) > 0,
-		address: address, ports: ports, tables: tables, end: end, ended: make(chan struct{})}
+		address: address, goal: g, tables: tables, wake: make(chan struct{}, 1), end: end, ended: make(chan struct{})}
 	w.tasks[t.id] = t
 	p := newProgress(t.id, was != nil || task.GetStatus().GetReady())
-	if first := p.next(t.sight(ports), false, 0); first != nil {
+	if first := w.judge(t, p, t.sight(g), 0); first != nil {
 		w.report(first)
 	}
 	if t.done = p.isComplete(); t.done {
@@ -164,11 +192,10 @@ func (w *Watcher) Close() {
 func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 	for began := time.Now(); ; {
 		w.mu.Lock()
-		ports := t.ports
+		g := t.goal
 		w.mu.Unlock()
 		age := time.Since(began)
-		seen := w.look(t, ports)
-		news := p.next(seen, w.siblings.listenOnAny(t.service, seen.silent), age)
+		news := w.judge(t, p, w.look(t, g), age)
 		if ctx.Err() != nil {
 			return
 		}
@@ -176,37 +203,72 @@ func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 			w.report(news)
 		}
 		w.mu.Lock()
-		t.done = p.isComplete() && samePorts(ports, t.ports)
+		t.done = p.isComplete() && g.equal(t.goal)
 		done := t.done
 		w.mu.Unlock()
-		if done || !warden.Sleep(ctx, p.pause(age)) {
+		if done {
+			return
+		}
+		select {
+		case <-time.After(p.pause(age)):
+		case <-t.wake:
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
+// judge compares a poll with the other tasks of the service, and returns the report to send, or nil.
+func (w *Watcher) judge(t *watched, p *progress, s sight, age time.Duration) *api.TaskReady {
+	if p.hasAllIPv4() && samePorts(s.ports, p.last.ports) {
+		// Polling goes on only for IPv6, and must not take a reloading server's IPv4 clients.
+		s.silent, s.onlyIPv6 = nil, nil
+	}
+	s.lagsIPv6 = w.siblings.listenOnAny(t.service, true, s.ipv6.GetSilent())
+	return p.next(s, w.siblings.listenOnAny(t.service, false, s.silent), age)
+}
+
 // look polls one task at a time. After each poll it sleeps three times as long as the poll took,
 // which limits polling to a quarter of a core.
-func (w *Watcher) look(t *watched, ports []*api.PortConfig) sight {
+func (w *Watcher) look(t *watched, g goal) sight {
 	w.turn.Lock()
 	defer w.turn.Unlock()
 	began := time.Now()
 	defer func() { time.Sleep(3 * time.Since(began)) }()
-	return t.sight(ports)
+	return t.sight(g)
 }
 
 // sight reads from the kernel on which ports the task listens.
-func (t *watched) sight(ports []*api.PortConfig) (s sight) {
-	if !t.tables.readable || len(ports) == 0 {
-		return sight{listens: t.tables.readable && t.tables.any()}
+func (t *watched) sight(g goal) (s sight) {
+	s.ports = g.ports
+	if g.ipv6.IsValid() {
+		s.ipv6 = &api.TaskIPv6{}
 	}
-	for _, p := range ports {
+	if !t.tables.readable || len(g.ports) == 0 {
+		s.listens = t.tables.readable && t.tables.any()
+		return s
+	}
+	var seen []*api.HostPort
+	for _, p := range g.ports {
 		target := &api.HostPort{Protocol: p.GetProtocol(), Port: p.GetTarget()}
+		if target.In(seen) { // two published ports can have one target
+			continue
+		}
+		seen = append(seen, target)
+		listensAt := func(a netip.Addr) bool {
+			return t.tables.listens(target.Protocol, netip.AddrPortFrom(a, uint16(target.Port)))
+		}
 		switch {
-		case t.tables.listens(p.GetProtocol(), netip.AddrPortFrom(t.address, uint16(p.GetTarget()))):
+		case listensAt(t.address):
 			s.listens = true
-		case !target.In(s.silent): // two published ports can have one target
+		// The second look at IPv4 is for a socket of both families that has just been opened.
+		case listensAt(ipv6.OfTask(t.address)) && !listensAt(t.address):
+			s.silent, s.onlyIPv6 = append(s.silent, target), append(s.onlyIPv6, target)
+		default:
 			s.silent = append(s.silent, target)
+		}
+		if s.ipv6 != nil && !listensAt(g.ipv6) {
+			s.ipv6.Silent = append(s.ipv6.Silent, target)
 		}
 	}
 	s.listens = s.listens || t.inNetwork && t.tables.any()

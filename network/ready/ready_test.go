@@ -187,7 +187,7 @@ func TestSilent(t *testing.T) {
 		ready := false
 		w := New(func(r *api.TaskReady) { ready = r.GetReady() })
 		began := time.Now()
-		if w.wait(t.Context(), &watched{ports: []*api.PortConfig{{Target: 80}}}, newProgress("", false)); !ready {
+		if w.wait(t.Context(), &watched{goal: goal{ports: []*api.PortConfig{{Target: 80}}}}, newProgress("", false)); !ready {
 			t.Fatal("not ready")
 		}
 		if d := time.Since(began); d < silentMax || d > silentMax+time.Second {

@@ -16,9 +16,11 @@ type siblings struct {
 }
 
 // countOf is a key of siblings.counts. Its value is the number of ready tasks of the service that
-// do not listen on the port. A key without a port counts all ready tasks of the service.
+// do not listen on the port. A key without a port counts all ready tasks of the service. For
+// IPv6, only the tasks that take IPv6 clients count.
 type countOf struct {
 	service  string
+	isIPv6   bool
 	protocol api.Protocol
 	port     uint32
 }
@@ -41,14 +43,21 @@ func (s *siblings) put(id string, t *api.TaskEndpoint) {
 }
 
 func (s *siblings) count(t *api.TaskEndpoint, n int) {
+	s.countFamily(t.GetServiceId(), false, t.GetSilent(), n)
+	if t.GetIpv6() != nil {
+		s.countFamily(t.GetServiceId(), true, t.GetIpv6().GetSilent(), n)
+	}
+}
+
+func (s *siblings) countFamily(service string, isIPv6 bool, silent []*api.HostPort, n int) {
 	add := func(p *api.HostPort) {
-		of := countOf{t.GetServiceId(), p.GetProtocol(), p.GetPort()}
+		of := countOf{service, isIPv6, p.GetProtocol(), p.GetPort()}
 		if s.counts[of] += n; s.counts[of] == 0 {
 			delete(s.counts, of)
 		}
 	}
 	add(nil)
-	for _, p := range t.GetSilent() {
+	for _, p := range silent {
 		add(p)
 	}
 }
@@ -56,10 +65,10 @@ func (s *siblings) count(t *api.TaskEndpoint, n int) {
 // listenOnAny reports whether one of the ports is open in every ready task of the service. It
 // returns false if no task is ready. A port that only some tasks open, such as a leader's, does not
 // count.
-func (s *siblings) listenOnAny(service string, ports []*api.HostPort) bool {
+func (s *siblings) listenOnAny(service string, isIPv6 bool, ports []*api.HostPort) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.counts[countOf{service: service}] > 0 && slices.ContainsFunc(ports, func(p *api.HostPort) bool {
-		return s.counts[countOf{service, p.GetProtocol(), p.GetPort()}] == 0
+	return s.counts[countOf{service: service, isIPv6: isIPv6}] > 0 && slices.ContainsFunc(ports, func(p *api.HostPort) bool {
+		return s.counts[countOf{service, isIPv6, p.GetProtocol(), p.GetPort()}] == 0
 	})
 }

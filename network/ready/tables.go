@@ -51,9 +51,12 @@ func (t tables) bound() {
 
 func (t tables) close() { unix.Close(t.fd) }
 
-// listens reports whether a socket would receive packets that another task sends to the address.
+// listens reports whether a socket would receive packets that others send to the address.
 func (t tables) listens(p api.Protocol, to netip.AddrPort) bool {
 	r := request{family: unix.AF_INET, protocol: unix.IPPROTO_TCP, local: to}
+	if to.Addr().Is6() {
+		r.family = unix.AF_INET6
+	}
 	if p == api.Protocol_PROTOCOL_UDP {
 		r.protocol = unix.IPPROTO_UDP
 	}
