@@ -34,6 +34,7 @@ type Host struct {
 	clock            *clock
 	tool             *testcluster.Tool
 	system           *System // nil without WithSystem
+	lacksIPv4        bool    // with WithOnlyIPv6; the host then does not have the address IP
 	// port is the host's port on the bridge. b.mu guards port and the fields below.
 	port      string
 	isRelayed bool     // the host is connected to a relay, not to the bridge
@@ -143,8 +144,10 @@ func (h *Host) plugIn() error {
 		return err
 	}
 	own := fmt.Sprintf("link set lo up\nlink set eth0 addrgenmode none\naddr add %s/24 dev eth0\nlink set eth0 up\n", h.IP)
-	_, err := h.ns.run(own, "ip", "-batch", "-")
-	return err
+	if _, err := h.ns.run(own, "ip", "-batch", "-"); err != nil || h.IP6 == "" {
+		return err
+	}
+	return h.addIPv6()
 }
 
 // Hosts makes hosts with the same options and starts their daemons, all at once.
@@ -225,7 +228,12 @@ func (b *Bed) AwaitReady(at *Host, n int) {
 }
 
 // Address is where the daemon serves as a manager, unless the test sets WARDEN_LISTEN.
-func (h *Host) Address() string { return h.IP + ":2377" }
+func (h *Host) Address() string {
+	if h.lacksIPv4 {
+		return h.At(IPv6, 2377)
+	}
+	return h.At(IPv4, 2377)
+}
 
 // Setenv adds variables of the form NAME=VALUE to the environment of the daemon's next starts.
 func (h *Host) Setenv(variables ...string) { h.env = append(h.env, variables...) }

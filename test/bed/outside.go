@@ -22,17 +22,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// Clients are in a network of their own, 10.67.0.0/24 and fd67::/64. The namespace with the bridge
-// is the router between it and the hosts'.
-
-// WithIPv6 gives the host an IPv6 address, too.
-func WithIPv6() Option {
-	return func(h *Host) error {
-		h.IP6 = "fd66::" + h.IP[strings.LastIndex(h.IP, ".")+1:]
-		_, err := h.ns.run("", "ip", "addr", "add", h.IP6+"/64", "dev", "eth0", "nodad")
-		return err
-	}
-}
+// Clients are in a network of their own, 10.67.0.0/24 and 2001:db8:67::/64. The namespace with the
+// bridge is the router between it and the hosts'.
 
 // Client makes a machine without a daemon outside of the hosts' network. Hosts reach it, and all
 // else that is not in their own network, by a router, from the first client on.
@@ -58,7 +49,7 @@ func (b *Bed) newClient(name string) (*Host, error) {
 	defer b.mu.Unlock()
 	b.clients = append(b.clients, h)
 	n := len(b.clients)
-	h.IP, h.IP6 = fmt.Sprintf("10.67.0.%d", n), fmt.Sprintf("fd67::%d", n)
+	h.IP, h.IP6 = fmt.Sprintf("10.67.0.%d", n), clientsIPv6+strconv.Itoa(n)
 	if n == 1 {
 		if err := b.makeRouter(); err != nil {
 			return nil, err
@@ -73,7 +64,8 @@ func (b *Bed) newClient(name string) (*Host, error) {
 	if _, err := b.wire.run(wire, "ip", "-batch", "-"); err != nil {
 		return nil, err
 	}
-	own := fmt.Sprintf("link set lo up\naddr add %s/24 dev eth0\naddr add %s/64 dev eth0 nodad\nlink set eth0 up\nroute add default via 10.67.0.254\nroute add default via fd67::fe\n", h.IP, h.IP6)
+	own := fmt.Sprintf("link set lo up\naddr add %s/24 dev eth0\naddr add %s/64 dev eth0 nodad\nlink set eth0 up\n"+
+		"route add default via 10.67.0.254\nroute add default via %sfe\n", h.IP, h.IP6, clientsIPv6)
 	if _, err := h.ns.run(own, "ip", "-batch", "-"); err != nil {
 		return nil, err
 	}
@@ -83,8 +75,9 @@ func (b *Bed) newClient(name string) (*Host, error) {
 
 // makeRouter makes the clients' network and joins it to the hosts'.
 func (b *Bed) makeRouter() error {
-	const lines = "link add bridge1 type bridge\nlink set bridge1 up\naddr add 10.67.0.254/24 dev bridge1\naddr add fd67::fe/64 dev bridge1 nodad\n" +
-		"addr add 10.66.0.254/24 dev bridge0\naddr add fd66::fe/64 dev bridge0 nodad\n"
+	const lines = "link add bridge1 type bridge\nlink set bridge1 up\naddr add 10.67.0.254/24 dev bridge1\naddr add 10.66.0.254/24 dev bridge0\n" +
+		"addr add " + clientsIPv6 + "fe/64 dev bridge1 nodad\naddr add " + routerLinkLocal + "/64 dev bridge1 nodad\n" +
+		"addr add " + hostsIPv6 + "fe/64 dev bridge0 nodad\naddr add " + routerLinkLocal + "/64 dev bridge0 nodad\n"
 	_, err := b.wire.run(lines, "ip", "-batch", "-")
 	if err == nil {
 		_, err = b.wire.run("", "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward && echo 1 > /proc/sys/net/ipv6/conf/all/forwarding")
@@ -94,9 +87,12 @@ func (b *Bed) makeRouter() error {
 
 // useRouter gives the host the way to the outside.
 func (h *Host) useRouter() error {
+	if h.lacksIPv4 {
+		return nil // see Advertise
+	}
 	_, err := h.ns.run("", "ip", "route", "replace", "default", "via", "10.66.0.254")
 	if err == nil && h.IP6 != "" {
-		_, err = h.ns.run("", "ip", "route", "replace", "default", "via", "fd66::fe")
+		_, err = h.ns.run("", "ip", "route", "replace", "default", "via", hostsIPv6+"fe")
 	}
 	return err
 }

@@ -38,8 +38,8 @@ func (h *Host) Shutdown() {
 // everything that was written, synced or not: test/powerloss tests the loss of unsynced writes.
 func (h *Host) PowerOff() {
 	h.b.t.Helper()
-	if h.engine != nil || h.isRelayed || h.IP6 != "" {
-		h.b.t.Fatalf("%s cannot boot again: it has an engine, a delay or an IPv6 address", h.Name)
+	if h.engine != nil || h.isRelayed || h.lacksIPv4 {
+		h.b.t.Fatalf("%s cannot boot again: it has an engine, a delay or no IPv4 address", h.Name)
 	}
 	h.b.note("power %s off", h.Name)
 	if _, err := h.b.wire.run("", "ip", "link", "delete", h.port); err != nil {

@@ -107,7 +107,7 @@ var firewalldRulesets = []ruleset{
 	{name: "the default zone", load: startFirewalld, want: "--zone=public"},
 	{name: "the zones of a device and a source", isIPv6: true,
 		want: "(?s)--zone=dmz.*--zone=work", not: "public|drop", reload: "firewall-cmd --reload",
-		load: `firewall-cmd --permanent --zone=dmz --add-interface=eth0; firewall-cmd --permanent --zone=work --add-source=fd66::/64
+		load: `firewall-cmd --permanent --zone=dmz --add-interface=eth0; firewall-cmd --permanent --zone=work --add-source=2001:db8:66::/64
 firewall-cmd --permanent --zone=drop --add-source=BANNED; firewall-cmd --reload`},
 }
 

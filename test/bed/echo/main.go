@@ -1,6 +1,7 @@
 // Command echo is what services of tests with networks run, and what their callers use.
 //
-//   - "echo serve NAME PORT..." answers at each port, by TCP and UDP
+//   - "echo serve NAME PORT..." answers at each port, by TCP and UDP, in both families. With
+//     "0.0.0.0:PORT", it answers only over IPv4
 //   - "echo call tcp|udp ADDRESS" asks once and prints the answer
 //   - "echo hold ADDRESS" opens a connection, sends a line each 100 ms until SIGTERM, and says
 //     whether all came back
@@ -118,11 +119,16 @@ func serve(name string, ports []string) error {
 	var open sync.WaitGroup // connections
 	var all []io.Closer
 	for _, port := range ports {
-		l, err := net.Listen("tcp", ":"+port)
+		version := ""
+		port, isOnlyIPv4 := strings.CutPrefix(port, "0.0.0.0:")
+		if isOnlyIPv4 {
+			version = "4"
+		}
+		l, err := net.Listen("tcp"+version, ":"+port)
 		if err != nil {
 			return err
 		}
-		p, err := net.ListenPacket("udp", ":"+port)
+		p, err := net.ListenPacket("udp"+version, ":"+port)
 		if err != nil {
 			return err
 		}
