@@ -20,6 +20,6 @@ func (d *diagnosis) silentPorts(s *api.Service, tasks []*api.Task) {
 		d.find(nil, "silent-port",
 			fmt.Sprintf("make the program listen there, or stop publishing the port: `wardenctl service update --publish-rm %s %s`",
 				silent[0].Text(), name),
-			"in the tasks of service %s, %s", name, api.SilenceText(silent))
+			"in the tasks of service %s, %s or over IPv6", name, api.SilenceText(silent))
 	}
 }

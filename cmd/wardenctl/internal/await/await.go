@@ -184,7 +184,7 @@ func (a *Flags) WarnOfGaps(name string, s *api.Service, p convergence.Progress) 
 		a.C.Warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %[1]s`", name)
 	}
 	if len(p.Silent) > 0 {
-		a.C.Warn("service %s runs, but %s", name, api.SilenceText(p.Silent))
+		a.C.Warn("service %s runs, but %s or over IPv6", name, api.SilenceText(p.Silent))
 	}
 }
 

@@ -95,6 +95,9 @@ func tasksCommand(c *cli.Run) *cobra.Command {
 				s, err := d.Service(ctx, ref, flags.Local)
 				r.Services = append(r.Services, s.GetId())
 				SayPaused(ctx, c, d, s)
+				if flags.Format == "" && !flags.Quiet {
+					sayWithoutIPv6(ctx, c, d, s, flags.Local)
+				}
 				return "", err
 			}); err != nil {
 				return err

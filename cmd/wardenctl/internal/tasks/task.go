@@ -105,10 +105,21 @@ func TaskListing(tasks *cli.Lines, flags *cli.ListFlags, now time.Time) ui.Listi
 			"ID": flags.ID(t.GetId()), "Name": shown, "Image": flags.Image(t.GetSpec().GetImage()), "Node": node, "NodeID": t.GetNodeId(),
 			"Service": service, "Slot": fmt.Sprint(t.GetSlot()), "Zone": t.GetSpec().GetZone(),
 			"DesiredState": ui.Title(t.ShownDesiredState().Word()), "CurrentState": currentState(t, now), "UpToDate": fresh,
-			"Address": t.GetAddress(), "Error": t.Reason(),
+			"Address": t.GetAddress(), "Error": cmp.Or(t.Reason(), whyNoIPv6Clients(t)),
 		}
 	})
 	return l
+}
+
+// whyNoIPv6Clients names the published ports on which a task listens only over IPv4, or returns "".
+// The task is healthy, so this is no part of Task.Reason, on which deploys and `status` act. Pure.
+func whyNoIPv6Clients(t *api.Task) string {
+	onlyIPv4 := api.PortsWithout(t.GetStatus().GetIpv6().GetSilent(), t.GetStatus().GetSilent())
+	if len(onlyIPv4) == 0 || !t.Routed() {
+		return ""
+	}
+	return "IPv6 clients are refused: the program listens on " + api.PortsText(onlyIPv4) + " only over IPv4; " +
+		"make it listen on [::] too, or use a proxy"
 }
 
 // currentState returns the state and its age: "Running 5 minutes ago". Pure.
