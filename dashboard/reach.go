@@ -60,6 +60,10 @@ func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 	default:
 		say("All of its networks are internal, so its tasks can call neither published ports nor hosts outside the cluster.")
 	}
+	if row.Net == netOwn && s.hasEgress(specs[0]) && s.zoneNamed(row.Zone).GetTaskPolicy().GetIpv6Allowed() {
+		say("Its zone allows IPv6 towards the outside, both for published ports and for the tasks' calls. " +
+			"A private IPv6 address needs an entry on the egress list.")
+	}
 	if zone := s.zoneNamed(row.Zone); row.Net == netOwn && len(zone.GetHostPorts()) > 0 {
 		say("Its zone lets the tasks call these ports of their own node: " + strings.Join(hostPorts(zone), ", ") + ".")
 	}

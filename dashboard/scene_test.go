@@ -296,6 +296,21 @@ func TestReach(t *testing.T) {
 	})
 }
 
+func TestReachNamesIPv6(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		edge, vault := storetest.Zone("edge"), storetest.Network("vault", "edge")
+		edge.TaskPolicy, vault.Internal = &api.TaskPolicy{Ipv6Allowed: true}, true
+		web, db := storetest.Attach(storetest.Service("web", "edge")), storetest.Attach(storetest.Service("db", "edge"), vault)
+		other := storetest.Attach(storetest.Service("other", "default"))
+		b := newWorld(t, edge, vault, web, db, other).open(root)
+		for sv, want := range map[*api.Service]bool{web: true, db: false, other: false} {
+			if row := b.service(sv.Id); strings.Contains(fmt.Sprint(row.Reach), "IPv6") != want {
+				t.Errorf("the reach of %s = %q, want IPv6: %t", row.Name, row.Reach, want)
+			}
+		}
+	})
+}
+
 // A paused update leads to the logs, and to a rollback only if that would end the pause.
 func TestStepsOfAPausedUpdate(t *testing.T) {
 	for want, status := range map[string]*api.UpdateStatus{

@@ -46,6 +46,7 @@ zones:                             # see `wardenctl zone create --help`
     egress-add:
       - 10.1.2.3:5432
       - 0.0.0.0/0:443
+    ipv6: allow                    # published ports also answer on the nodes' IPv6 addresses
     log-forward: tcp+tls://10.0.0.4:6514
     offline-limit: 12h             # a node that hears no manager for this long stops its tasks
     identity-dns: ["*.shop.example.org"]  # a value that starts with * needs quotes

@@ -343,7 +343,8 @@ func checkAskedContainer(c Container, image, network string) error {
 		case err != nil:
 			return invalid("the DNS server %q is not an IP address", warden.Clip(s))
 		case network == NetworkOwn && !a.Is4():
-			return warden.Hint(invalid("the DNS server %s has an IPv6 address, and tasks in a network have only IPv4", s), "use its IPv4 address")
+			return warden.Hint(invalid("the DNS server %s has an IPv6 address, and tasks in a network can name only IPv4 servers", s),
+				"use its IPv4 address; or leave out --dns, because the servers of a node may have IPv6 addresses")
 		case network == NetworkOwn && a.IsLoopback():
 			return warden.Hint(invalid("the DNS server %s is in the task itself", s), "use an address that tasks can reach; without --dns, they ask the servers of their node")
 		}

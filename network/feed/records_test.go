@@ -41,3 +41,16 @@ func TestAPeerHasItsReportedAddressesOfBothFamilies(t *testing.T) {
 		t.Errorf("peerOf(%v).SaidIps = %v, want %v", report, p.SaidIps, want)
 	}
 }
+
+// With IPv6, the entries for private addresses count in an open zone too.
+func TestNodesGetTheEgressEntriesThatCount(t *testing.T) {
+	for _, listed := range []bool{false, true} {
+		for _, ipv6 := range []bool{false, true} {
+			p := &api.TaskPolicy{EgressListed: listed, Ipv6Allowed: ipv6, EgressAllowed: []string{"fd12::5"}}
+			s := settingsOf(nil, &api.Zone{TaskPolicy: p}, nil, nil, nil)
+			if s.EgressListed != listed || s.Ipv6Allowed != ipv6 || (len(s.EgressAllowed) == 1) != (listed || ipv6) {
+				t.Errorf("settingsOf(a zone with %v) = %v", p, s)
+			}
+		}
+	}
+}

@@ -26,7 +26,7 @@ func order(service, hostname, in string, ports ...*api.PortConfig) *api.ServiceS
 
 func signed() *api.PlaneCharter {
 	return &api.PlaneCharter{Zone: "vault", AddressPools: []string{"10.192.0.0/12"}, HostPorts: []*api.HostPort{{Port: 9100}},
-		EgressListed: true, EgressAllowed: []string{"192.0.2.7:443/tcp"},
+		EgressListed: true, EgressAllowed: []string{"192.0.2.7:443/tcp"}, Ipv6Allowed: true,
 		Networks: []*api.NetworkLine{{Name: "back", Internal: true, Subnet: "172.20.0.0/24"}, {Name: "front", Subnet: "10.200.0.0/24"}},
 		Orders: []*api.ServiceSpec{order("DB", "pg-{{.Task.Slot}}", "back"), order("web", "www.example.com.", "front", &api.PortConfig{Published: 8080, Target: 80}),
 			order("probe", "{{.Node.Hostname}}", "front")}}
@@ -44,14 +44,15 @@ type tables struct {
 func honest() *tables {
 	return &tables{
 		&api.NetworkSettings{Zone: "vault", Number: 1, Address: "10.192.0.1", Blocks: []string{"10.192.0.0/26"}, Pools: []string{"10.192.0.0/12", "172.20.0.0/24"},
-			Epoch: 2, HostPorts: signed().HostPorts, DataPathPort: 7000, EgressListed: true, EgressAllowed: signed().EgressAllowed},
+			Epoch: 2, HostPorts: signed().HostPorts, DataPathPort: 7000, EgressListed: true, EgressAllowed: signed().EgressAllowed, Ipv6Allowed: true},
 		&api.NetworkPeer{NodeId: "n", Number: 2, Address: "10.192.1.1", Blocks: []string{"10.192.1.0/26"}, Ips: []string{"192.0.2.1"}, SaidIps: []string{"192.0.2.2"},
 			Keys: []*api.TunnelKey{{Epoch: 2}}, Zone: "vault"},
 		&api.Network{Id: networkID("back"), Name: "back", Internal: true},
 		&api.ServiceEndpoint{ServiceId: "s", Name: "DB", Aliases: []string{"DB-alias"}, VirtualIp: "172.20.0.5", EarlyPeers: true},
 		&api.ServiceEndpoint{ServiceId: "s", Name: "web", Ports: signed().Orders[1].Ports, Subsets: 4},
 		&api.TaskEndpoint{TaskId: id("t"), ServiceId: "s", Address: "10.192.1.2", Ready: true, Silent: []*api.HostPort{{Port: 1}}, Checked: true,
-			Hostname: "pg-3", Slot: "3", Stopping: true, Edition: 6, AwaitsHealth: true, ExcludedPorts: []*api.HostPort{{Port: 2}}},
+			Hostname: "pg-3", Slot: "3", Stopping: true, Edition: 6, AwaitsHealth: true, ExcludedPorts: []*api.HostPort{{Port: 2}},
+			Ipv6: &api.TaskIPv6{Silent: []*api.HostPort{{Port: 3}}}},
 	}
 }
 
@@ -78,6 +79,7 @@ var cases = []struct {
 	{"host port", func(x *tables) { x.settings.HostPorts[0].Port = 22 }, same},
 	{"open egress", func(x *tables) { x.settings.EgressListed = false }, same},
 	{"egress entry", func(x *tables) { x.settings.EgressAllowed = []string{"0.0.0.0/0"} }, same},
+	{"no IPv6", func(x *tables) { x.settings.Ipv6Allowed = false }, same},
 	{"own address", func(x *tables) { x.settings.Address = "192.0.2.9" }, func(x *tables) { x.settings.Address = "" }},
 	{"own block", func(x *tables) { x.settings.Blocks = append(x.settings.Blocks, "192.0.2.0/24") }, same},
 	{"peer's blocks", func(x *tables) {
@@ -119,6 +121,15 @@ func TestView(t *testing.T) {
 		if !slices.EqualFunc(got.all(), want.all(), proto.Equal) {
 			t.Errorf("Update(%s) = %v, want %v", c.name, got.all(), want.all())
 		}
+	}
+}
+
+func TestManagersCannotTurnIPv6On(t *testing.T) {
+	forbidden, sent := signed(), honest()
+	forbidden.Ipv6Allowed = false
+	c := NewCharter(forbidden)
+	if s, task := c.settings(sent.settings), c.task(ports, sent.task); s.Ipv6Allowed || task.Ipv6 != nil {
+		t.Errorf("a node whose charter forbids IPv6 believes the settings %v and the task %v", s, task)
 	}
 }
 

@@ -47,3 +47,14 @@ func TestEgressListCountsFromItsVersionOn(t *testing.T) {
 		}
 	}
 }
+
+// Replicas must write the same audit record, and an older one does not know the switch.
+func TestTheIPv6SwitchIsAuditedFromItsVersionOn(t *testing.T) {
+	for version, want := range map[uint32]bool{warden.IPv6Version - 1: false, warden.IPv6Version: true} {
+		w := newWorldOf(t, version)
+		w.ok(put(w.s.View().Zone("default"), func(z *api.Zone) { z.TaskPolicy = &api.TaskPolicy{Ipv6Allowed: true, ExecForbidden: true} }))
+		if record := fmt.Sprint(w.wantActions("update zone")); strings.Contains(record, "ipv6_allowed") != want {
+			t.Errorf("version %d: the audit record is %s, want ipv6_allowed: %t", version, record, want)
+		}
+	}
+}

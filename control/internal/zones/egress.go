@@ -15,17 +15,12 @@ import (
 func egressWarnings(s *core.Call, v *store.View, now, next *api.Zone, r *api.UpdateZoneRequest) []string {
 	warnings := next.TaskPolicy.EgressWarnings(next.Name, now.TaskPolicy, r)
 	if !r.ChangesEgress() || !next.TaskPolicy.GetEgressListed() {
+		closesIPv6 := now.TaskPolicy.GetIpv6Allowed() && (!next.TaskPolicy.GetIpv6Allowed() || len(r.EgressRemove) > 0)
+		if closesIPv6 {
+			warnings = append(warnings, awayNodes(s, v, next)...)
+		}
 		return warnings
 	}
-	var away []string
-	// Any manager checks plans, but only the leader knows which nodes are away.
-	leads := s.Store.IsLeader()
-	for _, n := range v.Nodes() {
-		if leads && n.Zone == next.Name && s.Cluster.NodeStates([]string{n.Id})[0].Liveness != api.Liveness_LIVENESS_READY {
-			away = append(away, n.Hostname)
-		}
-	}
-	slices.Sort(away)
 	narrows := !now.TaskPolicy.GetEgressListed() || len(r.EgressRemove) > 0
 	callers := servicesWhere(v, func(sv *api.Service) bool {
 		t := sv.GetSpec().GetTask()
@@ -33,8 +28,22 @@ func egressWarnings(s *core.Call, v *store.View, now, next *api.Zone, r *api.Upd
 	})
 	return slices.Concat(warnings, escapes(v, next),
 		report.Line("these services have shares or log servers, which need entries too. A task stops if its share lacks one: ", callers, ""),
-		report.Line("these nodes keep their earlier rules until they reach a manager: ", away, ""),
+		awayNodes(s, v, next),
 		report.Line("these nodes ignore the egress list, and get no new tasks until they are upgraded: ", olderNodes(v, next, warden.EgressVersion), ""))
+}
+
+// awayNodes warns of the nodes that a change of their zone does not reach at once.
+func awayNodes(s *core.Call, v *store.View, z *api.Zone) []string {
+	var away []string
+	// Any manager checks plans, but only the leader knows which nodes are away.
+	leads := s.Store.IsLeader()
+	for _, n := range v.Nodes() {
+		if leads && n.Zone == z.Name && s.Cluster.NodeStates([]string{n.Id})[0].Liveness != api.Liveness_LIVENESS_READY {
+			away = append(away, n.Hostname)
+		}
+	}
+	slices.Sort(away)
+	return report.Line("these nodes keep their earlier rules until they reach a manager: ", away, "")
 }
 
 // EgressEscapes names the tasks that the egress lists of their zones do not bind. Pure.

@@ -65,6 +65,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 			needs.NetShares.CheckIf(len(policy.GetShareServers()) > 0, op, version),
 			needs.Protected.CheckIf(len(policy.GetProtectedServices()) > 0, op, version),
 			needs.IPv6.CheckIf(policy.GetIpv6Allowed(), op, version),
+			warden.Wrap(op, specrule.CheckZoneIPv6(policy)),
 			needs.Egress.CheckIf(policy.HasEgress(), op, version),
 			needs.Containers.CheckIf(policy != nil, op, version),
 			needs.Networks.CheckIf(z.HostNetworkForbidden || len(z.HostPorts) > 0, op, version),
@@ -111,6 +112,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 			needs.Audiences.CheckIf(len(r.AudiencesAdd) > 0, op, version),
 			needs.NetShares.CheckIf(len(r.ShareServersAdd) > 0, op, version),
 			needs.IPv6.CheckIf(z.TaskPolicy.GetIpv6Allowed(), op, version),
+			warden.Wrap(op, specrule.CheckZoneIPv6(z.TaskPolicy)),
 			needs.Egress.CheckIf(z.TaskPolicy.HasEgress(), op, version),
 			warden.Wrap(op, z.CheckAudiences()),
 			needs.Offline.CheckIf(now.OfflineLimitNs != z.OfflineLimitNs, op, version),
@@ -138,7 +140,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		}
 		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, ownedWarnings(v, z.Name, asked.OwnedAdd),
 			protection, identityDNSWarnings(v, now, z, asked.IdentityDnsRemove), audienceWarnings(v, now, z, asked.AudiencesRemove),
-			QuotaWarnings(v, v.Cluster(), z), egressWarnings(s, v, now, z, asked), deployWarnings(now, z))
+			QuotaWarnings(v, v.Cluster(), z), egressWarnings(s, v, now, z, asked), ipv6Warnings(v, now, z), deployWarnings(now, z))
 		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
 			c.Warnings = append(c.Warnings,
 				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)

@@ -19,6 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard"
 	"warden/guard/signer"
+	"warden/internal/clients/specrule"
 )
 
 // founding holds the flags of "zone guard".
@@ -186,7 +187,7 @@ func (f *founding) start(ctx context.Context, d *cli.Daemon, z *signer.Zone, dir
 	if rules.TaskPolicy, err = f.zone.TaskPolicy.Normalized(); err != nil {
 		return err
 	}
-	if err := signing.CheckHostPortCount(rules); err != nil {
+	if err := cmp.Or(signing.CheckHostPortCount(rules), specrule.CheckZoneIPv6(rules.TaskPolicy)); err != nil {
 		return err
 	}
 	warnOfEgress(f.c, z.Name(), nil, rules.TaskPolicy, &api.UpdateZoneRequest{EgressAdd: f.zone.TaskPolicy.GetEgressAllowed()})

@@ -17,6 +17,7 @@ import (
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/guard"
 	"warden/guard/signer"
+	"warden/internal/clients/specrule"
 	"warden/internal/typed"
 )
 
@@ -139,7 +140,7 @@ func (u *rulesChange) apply(rules *api.CharterRules, r *api.UpdateZoneRequest) (
 			rules.AddressPools = append(rules.AddressPools, pool)
 		}
 	}
-	return cmp.Or(checkGuardable(r.ExecForbidden, r.ReadApi), u.owners.apply(rules.Owners, "owner"),
+	return cmp.Or(checkGuardable(r.ExecForbidden, r.ReadApi), specrule.CheckZoneIPv6(rules.TaskPolicy), u.owners.apply(rules.Owners, "owner"),
 		u.deployers.apply(rules.Deployers, "deployer"))
 }
 
@@ -179,8 +180,11 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 	if !proto.Equal(old.Key, next.Key) {
 		c.Warn("a node that lacks the new zone key loses its tunnels and starts no task")
 	}
+	ports := map[string][]*api.PortConfig{}
 	for _, service := range charter.Services() {
-		t := charter.Orders(service)[0].Spec.GetTask()
+		spec := charter.Orders(service)[0].Spec
+		ports[service] = spec.GetPorts()
+		t := spec.GetTask()
 		if t == nil {
 			continue
 		}
@@ -191,6 +195,9 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 		if next.TaskPolicy.GetEgressListed() && (onHost || t.UsesEngineBridge()) {
 			c.Warn("the egress list does not limit the running tasks of service %s: give it a network of its own, and tidy its old orders", service)
 		}
+	}
+	for _, warning := range specrule.IPv6Openings(old.TaskPolicy, next.TaskPolicy, ports) {
+		c.Warn("%s", warning)
 	}
 }
 
