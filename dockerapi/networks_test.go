@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/store/storetest"
 )
 
 // TestNetworks creates, inspects and filters networks through Docker's API.
@@ -81,8 +82,23 @@ func TestNetworksThatAreRefused(t *testing.T) {
 	w.fails("POST /networks/create", `{"Name":"n","Driver":"macvlan","Scope":"local","EnableIPv4":false,"EnableIPv6":true,"Ingress":true,"ConfigOnly":true,
 		"ConfigFrom":{"Network":"x"},"Options":{"parent":"eth0"},"IPAM":{"Driver":"dhcp","Options":{"a":"b"},"Config":[{"Subnet":"10.9.0.0/24"},
 		{"Subnet":"10.8.0.0/24","Gateway":"10.8.0.1","IPRange":"10.8.0.0/25","AuxiliaryAddresses":{"a":"10.8.0.2"}}]}}`, 400,
-		"Driver: ", "Scope: ", "EnableIPv4: ", "EnableIPv6: ", "Ingress: ", "ConfigOnly: ", "ConfigFrom: ", `option "parent"`, "IPAM.Driver: ", "IPAM.Options: ",
+		"Driver: ", "Scope: ", "EnableIPv4: ", "Ingress: ", "ConfigOnly: ", "ConfigFrom: ", `option "parent"`, "IPAM.Driver: ", "IPAM.Options: ",
 		"Config[1].Subnet: ", "Config[1].Gateway: ", "Config[1].IPRange: ", "Config[1].AuxiliaryAddresses: ")
+}
+
+func TestEnableIPv6NeedsAZoneWithIPv6(t *testing.T) {
+	const create, posted = "POST /networks/create", `{"Name":"n","EnableIPv6":true}`
+	newWorldOf(t, warden.IPv6Version-1).fails(create, posted, 400, "older managers")
+	zone := storetest.Zone("edge")
+	zone.TaskPolicy = &api.TaskPolicy{Ipv6Allowed: true}
+	w := newWorld(t, zone)
+	w.fails(create, posted, 403, "wardenctl zone update --ipv6 allow default")
+	edge := w.with("Warden-Zone", "edge")
+	edge.fails(create, `{"Name":"n","EnableIPv6":true,"IPAM":{"Config":[{"Subnet":"fd12::/64"}]}}`, 400, "no IPv6 subnet")
+	ask[network.CreateResponse](edge, create, posted)
+	if n := ask[network.Network](edge, "GET /networks/n", nil); !n.EnableIPv6 || len(n.Options) > 0 {
+		t.Errorf("GET /networks/n = %+v, want EnableIPv6 and no options", n)
+	}
 }
 
 func TestTheMTUOptionCountsOrIsWarnedOf(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/clients/specrule"
 )
 
 // Docker's driver and scope for Warden's only kind of network.
@@ -21,10 +22,14 @@ const (
 // bridge. Such a network is an overlay too, but Compose refuses it unless it shows that driver.
 const postedDriver = "warden.posted-driver"
 
+// WhyNoIPv6Subnet is the reason for refusing an IPv6 subnet.
+const WhyNoIPv6Subnet = "a network has no IPv6 subnet, because tasks reach each other over IPv4"
+
 // HostNetworkID is the ID of HostNetwork.
 const HostNetworkID = "host000000000000000000000"
 
-// ParseNetwork returns the request that creates the network.
+// ParseNetwork returns the request that creates the network. Managers refuse EnableIPv6 unless the
+// network's zones allow IPv6.
 func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkRequest, Findings) {
 	labels, zones, found := splitZones(spec.Labels, opt)
 	r := &api.CreateNetworkRequest{Name: spec.Name, Labels: labels, Zones: zones, Internal: spec.Internal, Attachable: spec.Attachable}
@@ -39,8 +44,6 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 		"leave the driver out. A service that needs its node's network joins the network `host`")
 	refuse(spec.Scope != "" && spec.Scope != networkScope, "Scope", "all networks have the scope swarm", leaveItOut)
 	refuse(spec.EnableIPv4 != nil && !*spec.EnableIPv4, "EnableIPv4", "tasks have IPv4 addresses", leaveItOut)
-	refuse(spec.EnableIPv6 != nil && *spec.EnableIPv6, "EnableIPv6", "tasks have IPv4 addresses only",
-		leaveItOut+". A service in the network host has the IPv6 addresses of its node")
 	refuse(spec.Ingress, "Ingress", "published ports need no network", leaveItOut)
 	refuse(spec.ConfigOnly, "ConfigOnly", "networks cannot share a configuration", "give each network its own settings")
 	refuse(spec.ConfigFrom != nil && spec.ConfigFrom.Network != "", "ConfigFrom", "networks cannot share a configuration", "give each network its own settings")
@@ -50,6 +53,10 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 		refuse(len(ipam.Options) > 0, "IPAM.Options", "the managers give out all addresses", "leave them out")
 		for i, c := range ipam.Config {
 			field := indexed("IPAM.Config", i) + "."
+			if c.Subnet.Addr().Is6() {
+				found.refuse(field+"Subnet", WhyNoIPv6Subnet, leaveItOut+"; IPv6 towards the outside needs no subnet")
+				continue
+			}
 			refuse(c.Subnet.IsValid() && r.Subnet != "", field+"Subnet", "a network has one subnet, for its virtual IPs", "keep one IPv4 subnet")
 			refuse(c.Gateway.IsValid(), field+"Gateway", "the node of a task is its gateway", leaveItOut)
 			refuse(c.IPRange.IsValid(), field+"IPRange", fromPools, "choose the addresses of all tasks with `docker swarm init --default-addr-pool`")
@@ -79,11 +86,20 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 	if opt.ApplyVersion >= warden.DockerFieldsVersion {
 		r.Options = spec.Options
 		if spec.Driver == network.NetworkBridge {
-			r.Options = map[string]string{postedDriver: spec.Driver}
-			maps.Copy(r.Options, spec.Options)
+			r.Options = withOption(r.Options, postedDriver, spec.Driver)
 		}
 	}
+	if spec.EnableIPv6 != nil && *spec.EnableIPv6 {
+		r.Options = withOption(r.Options, specrule.IPv6Option, "true")
+	}
 	return r, found
+}
+
+// withOption returns a copy of the options with one more.
+func withOption(options map[string]string, key, value string) map[string]string {
+	all := map[string]string{key: value}
+	maps.Copy(all, options)
+	return all
 }
 
 // FormatNetwork shows a network.
@@ -91,9 +107,10 @@ func FormatNetwork(n *api.Network) network.Network {
 	shown := network.Network{
 		Name: n.GetName(), ID: n.GetId(), Created: timeOf(n.GetMeta().GetCreatedNs()), Scope: networkScope, Driver: networkDriver, EnableIPv4: true,
 		IPAM: network.IPAM{Driver: "default", Config: []network.IPAMConfig{}}, Internal: n.GetInternal(), Attachable: n.GetAttachable(),
-		Options: map[string]string{}, Labels: shownLabels(n),
+		Options: map[string]string{}, Labels: shownLabels(n), EnableIPv6: specrule.AsksForIPv6(n.GetOptions()),
 	}
 	maps.Copy(shown.Options, n.GetOptions())
+	delete(shown.Options, specrule.IPv6Option)
 	if delete(shown.Options, postedDriver); n.GetOptions()[postedDriver] == network.NetworkBridge {
 		shown.Driver = network.NetworkBridge
 	}

@@ -142,6 +142,7 @@ func TestNetworksComeBackAsPosted(t *testing.T) {
 		posted := network.CreateRequest{Name: "net", Driver: "overlay", Labels: labels,
 			Internal: rapid.Bool().Draw(t, "internal"), Attachable: rapid.Bool().Draw(t, "attachable"),
 			Options: rapid.MapOf(rapid.SampledFrom([]string{"encrypted", "com.docker.network.driver.mtu"}), rapid.Just("1")).Draw(t, "options")}
+		posted.EnableIPv6 = new(rapid.Bool().Draw(t, "IPv6"))
 		if rapid.Bool().Draw(t, "subnet") {
 			posted.IPAM = &network.IPAM{Config: []network.IPAMConfig{{Subnet: netip.MustParsePrefix("10.9.0.0/24")}}}
 		}

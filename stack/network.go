@@ -1,6 +1,7 @@
 package stack
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/clients/specrule"
 	"warden/stack/compose"
 )
 
@@ -45,6 +47,48 @@ func (p *planner) planNetworks() {
 		}
 		p.networks = append(p.networks, c)
 	}
+}
+
+// checkIPv6 reports each enable_ipv6 that a zone forbids. Managers see only the new networks, and do
+// not know the line. A network that has the setting already gets a warning, so that a zone which
+// turns IPv6 off blocks no deploy.
+func (p *planner) checkIPv6(ctx context.Context) error {
+	asks := func(c *networkChange) bool { return specrule.AsksForIPv6(c.request.Options) }
+	if !slices.ContainsFunc(p.networks, asks) {
+		return nil
+	}
+	policies, err := p.zonePolicies(ctx)
+	if err != nil {
+		return err
+	}
+	for _, c := range p.networks {
+		had := specrule.AsksForIPv6(p.now.records[key{c.Kind, c.Name}].object.GetNetwork().GetOptions())
+		for _, zone := range c.Zones {
+			policy, isKnown := policies[zone]
+			switch err := specrule.CheckNetworkIPv6(c.request.Options, zone, policy); {
+			case err == nil || !isKnown:
+			case had:
+				p.report(c.origin, "EnableIPv6", "", "has no effect, because "+err.Error(), warden.HintOf(err))
+			default:
+				p.refuse(c.origin, "EnableIPv6", err)
+				delete(c.request.Options, specrule.IPv6Option) // The managers would repeat the refusal.
+			}
+		}
+	}
+	return nil
+}
+
+// zonePolicies returns the policies of the zones that the caller sees, by name.
+func (p *planner) zonePolicies(ctx context.Context) (map[string]*api.TaskPolicy, error) {
+	if e := p.opt.Guarded; e != nil {
+		return map[string]*api.TaskPolicy{e.Charter().Zone(): e.Charter().Rules().GetTaskPolicy()}, nil
+	}
+	reply, err := p.client.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_ZONE})
+	policies := map[string]*api.TaskPolicy{}
+	for _, o := range reply.GetObjects() {
+		policies[o.GetZone().GetName()] = o.GetZone().GetTaskPolicy()
+	}
+	return policies, err
 }
 
 // compareNetwork reports where the file differs from an existing network, which cannot be changed.

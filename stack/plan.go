@@ -159,6 +159,9 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 		}
 	}
 	p.planNetworks()
+	if err := p.checkIPv6(ctx); err != nil {
+		return nil, err
+	}
 	// A file that could not be read has a stand-in value, which must not be compared with a secret.
 	if err := p.planFiles(ctx, files, !guarded && Errors(Problems(ofFiles)) == 0); err != nil {
 		return nil, err

@@ -63,8 +63,6 @@ var dockerFlags = map[string][]dockerFlag{
 		{"scope", "", []string{dockerview.NetworkScope}, "all networks have the scope swarm", leaveOut},
 		{"ingress", "", []string{"false"}, "published ports need no network", "publish ports with `wardenctl service create --publish`"},
 		{"ipv4", "", []string{"true"}, "tasks have IPv4 addresses", leaveOut},
-		{"ipv6", "", []string{"false"}, "tasks have IPv4 addresses only",
-			leaveOut + "; a service with --network host has the IPv6 addresses of its node"},
 		{"gateway", "", nil, "the node of a task is its gateway", leaveOut},
 		{"ip-range", "", nil, "tasks get their addresses from their node",
 			"choose the addresses of all tasks with `wardenctl swarm init --default-addr-pool`"},

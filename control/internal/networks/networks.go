@@ -13,6 +13,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
+	"warden/internal/clients/specrule"
 	"warden/store"
 )
 
@@ -60,6 +61,11 @@ func CreateNetwork(ctx context.Context, s *core.Call, r *api.CreateNetworkReques
 		for _, z := range zones {
 			if v.Zone(z) == nil {
 				return c, lookup.NoZone(op, z)
+			}
+			// In a guarded zone, the signer has checked this. A push must be able to create a
+			// signed network again, whatever the zone has forbidden since.
+			if err := specrule.CheckNetworkIPv6(r.Options, z, v.Zone(z).TaskPolicy); err != nil && v.Zone(z).Guard == nil {
+				return c, warden.Wrap(op, err)
 			}
 		}
 		if v.NetworkByName(r.Name) != nil {

@@ -17,8 +17,10 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerspec"
 	"warden/dockerview"
 	"warden/internal/clients/browse"
+	"warden/internal/clients/specrule"
 	"warden/internal/typed"
 )
 
@@ -30,8 +32,9 @@ func Command(c *cli.Run) *cobra.Command {
 
 func createCommand(c *cli.Run) *cobra.Command {
 	var (
-		request api.CreateNetworkRequest
+		request = api.CreateNetworkRequest{Options: map[string]string{}}
 		labels  = opt.Pairs{}
+		ipv6    bool
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
@@ -60,6 +63,12 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 			if err := d.NeedsIf(ctx, len(request.GetOptions()) > 0, warden.NetworkMTUVersion, "--opt "+api.MTUOption); err != nil {
 				return err
 			}
+			if err := d.NeedsIf(ctx, ipv6, warden.IPv6Version, "--ipv6"); err != nil {
+				return err
+			}
+			if ipv6 {
+				request.Options[specrule.IPv6Option] = "true"
+			}
 			request.Name, request.Labels = args[0], labels
 			if len(request.Zones) == 0 {
 				if err := c.ConfirmDefaultZone(ctx, c.WarnOfDefaultZone(ctx, d, "network "+request.Name)); err != nil {
@@ -84,6 +93,9 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 	flags.BoolVar(&request.Attachable, "attachable", false,
 		"record the network as attachable, as files written for Docker expect; only tasks of services can join it")
 	subnet := &opt.EachOf{Kind: "string", Take: func(text string) error {
+		if strings.Contains(text, ":") {
+			return opt.Refuse("subnet", dockerspec.WhyNoIPv6Subnet, "leave out the IPv6 subnet; IPv6 towards the outside needs none")
+		}
 		if request.Subnet != "" || strings.Contains(text, ",") {
 			return opt.Refuse("subnet", "a network has only one subnet",
 				"give one prefix, or leave out --subnet: the network then grows as needed")
@@ -96,6 +108,7 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 	flags.VarP(&opt.EachOf{Kind: "value", Take: func(text string) error { return takeOption(&request, text) }}, "opt", "o",
 		"set the MTU of tasks with "+api.MTUOption+"=BYTES (default: nodes probe their paths)")
 	flags.BoolVar(&request.Internal, "internal", false, "do not connect the network to the world outside the cluster")
+	flags.BoolVar(&ipv6, "ipv6", false, "fail unless the network's zones allow IPv6; the zone alone decides whether tasks have it")
 	flags.VarP(labels, "label", "l", "set a label (repeatable)")
 	flags.StringArrayVar(&request.Zones, "zone", nil,
 		"`ZONE` whose services can use the network (repeatable; default \""+warden.DefaultZone+"\")")

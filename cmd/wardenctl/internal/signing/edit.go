@@ -14,6 +14,7 @@ import (
 	"warden/guard"
 	"warden/guard/deploy"
 	"warden/guard/signer"
+	"warden/internal/clients/specrule"
 	"warden/remote"
 )
 
@@ -158,6 +159,9 @@ func SignNetwork(ctx context.Context, c *cli.Run, d *cli.Daemon, r *api.CreateNe
 		return !Proposes(c), RefusePropose(c)
 	}
 	r.Zones = zones
+	if err := specrule.CheckNetworkIPv6(r.Options, e.Charter().Zone(), e.Charter().Rules().GetTaskPolicy()); err != nil {
+		return false, warden.Wrap("creating network "+r.Name, err)
+	}
 	if err := e.CreateNetwork(r); err != nil {
 		return false, err
 	}
