@@ -79,6 +79,7 @@ type setup struct {
 	sources []*discovery.Source
 	request api.LocalJoinRequest
 	daemon  runningDaemon
+	joined  string // the zone that the host has joined in this run
 	changed bool
 	differs bool // the host is not as the command line asks
 }
@@ -138,6 +139,7 @@ func (s *setup) run(ctx context.Context) error {
 	if s.first && s.member == nil {
 		s.adviseInit()
 	}
+	s.adviseIPv6()
 	switch {
 	case s.differs:
 		s.say("This host differs from what you asked for: see the warnings.")
@@ -167,6 +169,7 @@ func (s *setup) join(ctx context.Context) error {
 		if got := reply.GetRole().Word(); got != s.nodeRole() {
 			return otherRole("the token was for a "+got+", so this host has joined as a "+got, got, reply.GetNodeId())
 		}
+		s.joined = reply.GetZone()
 		s.did("Joined the cluster as a %s: node %s in zone %s.", s.role, plain(reply.GetNodeId()), plain(reply.GetZone()))
 		for _, text := range reply.GetWarnings() {
 			s.warn(text)

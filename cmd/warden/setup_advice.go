@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"warden"
 	"warden/advertise"
 	"warden/api"
 	"warden/ca"
@@ -22,6 +23,7 @@ import (
 	"warden/cmd/warden/internal/hostsetup"
 	"warden/internal/shellword"
 	"warden/metrics"
+	"warden/network/rules"
 )
 
 // adviceTime is how long a firewall or a manager may take to answer a question.
@@ -108,6 +110,23 @@ func (s *setup) dataPath(ctx context.Context) (path api.DataPath, isKnown bool) 
 		return err
 	})
 	return path, isKnown
+}
+
+// adviseIPv6 names the switch without which the tasks of a host with only IPv6 are cut off. A node
+// cannot ask whether its zone has the switch.
+func (s *setup) adviseIPv6() {
+	host, _ := thisHost()
+	families, _ := rules.HostFamilies()
+	if s.role == ca.RoleManager || !hostsetup.NeedsIPv6(host, families) {
+		return
+	}
+	zone := cmp.Or(s.joined, warden.DefaultZone)
+	if s.member != nil {
+		zone = s.zone()
+	}
+	s.say("This host reaches the outside only over IPv6, so its tasks need a zone that allows IPv6. "+
+		"The zone's published ports then answer IPv6 clients on all its nodes. Unless you have done so, run on a manager:\n"+
+		"    wardenctl zone update --ipv6 allow %s", plain(zone))
 }
 
 func (s *setup) adviseInit() {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"warden/advertise"
+	"warden/api"
 	"warden/cmd/warden/internal/convert"
 	"warden/test/leaktest"
 	"warden/tokens"
@@ -74,6 +75,29 @@ func TestOwnAddress(t *testing.T) {
 	} {
 		if got := fmt.Sprint(OwnAddress(host, strings.Fields(c[0]), strings.Fields(c[1]))); !strings.Contains(got, c[2]) {
 			t.Errorf("OwnAddress(%q, %q) = %s, want %s", c[0], c[1], got, c[2])
+		}
+	}
+}
+
+func TestNeedsIPv6(t *testing.T) {
+	for _, c := range []struct {
+		addresses              string
+		routes4, routes6, want bool
+	}{
+		{"10.0.0.1 2001:db8::1", true, true, false},
+		{"10.0.0.1 2001:db8::1", false, true, true},
+		{"10.0.0.1 fd00::1", false, false, false},
+		{"fd00::1 169.254.0.7", false, false, true},
+		{"fe80::1", false, false, false},
+	} {
+		card := advertise.Interface{Name: "eth0"}
+		for text := range strings.FieldsSeq(c.addresses) {
+			card.Addrs = append(card.Addrs, netip.MustParseAddr(text))
+		}
+		bridge := advertise.Interface{Name: "docker0", Reach: advertise.Inward, Addrs: []netip.Addr{netip.MustParseAddr("172.17.0.1")}}
+		families := &api.HostFamilies{RoutesIpv4: c.routes4, RoutesIpv6: c.routes6}
+		if got := NeedsIPv6(advertise.Host{Interfaces: []advertise.Interface{card, bridge}}, families); got != c.want {
+			t.Errorf("NeedsIPv6(%s, %v) = %t, want %t", c.addresses, families, got, c.want)
 		}
 	}
 }

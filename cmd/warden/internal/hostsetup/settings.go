@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"syscall"
 
 	"warden/advertise"
+	"warden/api"
 	"warden/cmd/warden/internal/convert"
 )
 
@@ -51,6 +53,19 @@ func Resolve(host advertise.Host, text string) netip.Addr {
 		return netip.Addr{}
 	}
 	return at.AddrPort().Addr().Unmap()
+}
+
+// NeedsIPv6 reports whether only IPv6 leads to the internet, or the host has addresses only in IPv6.
+// Pure.
+func NeedsIPv6(host advertise.Host, families *api.HostFamilies) bool {
+	has := func(is func(netip.Addr) bool) bool {
+		return slices.ContainsFunc(host.Interfaces, func(i advertise.Interface) bool {
+			isUsable := func(a netip.Addr) bool { return is(a) && a.IsGlobalUnicast() }
+			return i.Reach != advertise.Inward && slices.ContainsFunc(i.Addrs, isUsable)
+		})
+	}
+	routesOnlyIPv6 := families.GetRoutesIpv6() && !families.GetRoutesIpv4()
+	return routesOnlyIPv6 || (has(netip.Addr.Is6) && !has(netip.Addr.Is4))
 }
 
 // Missing returns the lines that the settings lack. A variable that is set stays as it is, even if
