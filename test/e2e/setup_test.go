@@ -126,17 +126,17 @@ wardenctl swarm join-token --zone pci worker >guarded; wardenctl zone charter -q
 // TestSetupWithoutIPv4 sets up hosts that have only IPv6, and runs the command that they print.
 func TestSetupWithoutIPv4(t *testing.T) {
 	t.Parallel()
-	hosts := bed.New(t).Hosts([]string{"m1", "w1"}, bed.WithIPv6(), bed.WithSystem(""))
+	hosts := bed.New(t).Hosts([]string{"m1", "w1"}, bed.WithOnlyIPv6(), bed.WithSystem(""))
 	dir := t.TempDir()
 	m1, w1 := initHost{t, hosts[0], dir}, initHost{t, hosts[1], dir}
 	for _, h := range []initHost{m1, w1} {
 		h.host.Setenv("WARDEN_LISTEN=0.0.0.0:2377") // the default outside a bed
-		h.wants("ip -4 addr flush dev eth0; systemctl restart warden", "")
+		h.wants("systemctl restart warden", "")
 	}
 	const allow = `wardenctl zone update --ipv6 allow `
-	m1.wants("warden setup --first server", `(?s)WARDEN_METRICS=\[`+m1.host.IP6+`\]:9377.*`+allow+"default\nThis host is set up.\n$")
+	m1.wants("warden setup --first server", "(?s)"+m1.host.IP6+" is a public address.*"+allow+"default\nThis host is set up.\n$")
 	m1.wants("wardenctl swarm init >/dev/null; wardenctl zone create edge; wardenctl swarm join-token --zone edge worker >token", "")
-	w1.wants("warden setup worker <token | tee said", `(?s)WARDEN_METRICS=\[`+w1.host.IP6+`\]:9377.*`+allow+"edge\nThis host is set up.\n$")
+	w1.wants("warden setup worker <token 2>&1 | tee said", "(?s)"+w1.host.IP6+" is a public address.*"+allow+"edge\nThis host is set up.\n$")
 	m1.wants("grep 'zone update' said | sh -e", "")
 	w1.wants("warden setup worker </dev/null", allow+"edge\nNothing changed.\n$")
 	w1.wants("bash -c ': </dev/tcp/"+m1.host.IP6+"/2376'", "") // Docker's port listens in both families.
