@@ -27,6 +27,7 @@ type world struct {
 
 	nodes    map[string]node            // by ID
 	peers    int                        // the number of nodes that have a tunnel
+	hasIPv6  map[string]bool            // by zone; see followIPv6
 	networks map[string]*api.Network    // by ID
 	services map[string]map[string]bool // by service ID: the scopes that list the service
 	// by service ID: the port scopes of other zones that list its tasks
@@ -90,7 +91,7 @@ func newWorld() *world {
 	return &world{scopes: map[string]*scope{}, nodes: map[string]node{}, networks: map[string]*api.Network{}, services: map[string]map[string]bool{},
 		ports: map[string][]string{}, joins: map[string][][2]string{}, joined: map[[2]string]int{}, tasks: map[string]member{}, uses: map[string]map[string]*uses{},
 		rosters: map[string]*roster{}, large: map[*roster]bool{}, unsettled: map[*roster]bool{},
-		census: map[string]*census{}, progressed: map[string]bool{}}
+		census: map[string]*census{}, progressed: map[string]bool{}, hasIPv6: map[string]bool{}}
 }
 
 // take updates the world from v. changes lists the records that differ since the last call, and
@@ -151,6 +152,11 @@ func (w *world) take(v view, changes store.Changes, now time.Time) {
 		w.evicted = nil
 	}
 	w.every = w.every || len(ids[api.Kind_KIND_CLUSTER]) > 0 || len(ids[api.Kind_KIND_ZONE]) > 0
+	if w.every {
+		for _, n := range w.nodes {
+			w.followIPv6(v, n.zone)
+		}
+	}
 	if w.every || len(w.zones) > 0 {
 		w.pools = map[string][]string{}
 	}
@@ -303,7 +309,7 @@ func (w *world) meet(of, to string, are bool) {
 	for id, n := range w.nodes {
 		if n.zone == of && n.peer != nil {
 			if are {
-				w.put(network.PeersScope(to), name{aPeer, id}, n.peer)
+				w.put(network.PeersScope(to), name{aPeer, id}, w.peerFor(to, n))
 			} else {
 				w.put(network.PeersScope(to), name{aPeer, id}, nil)
 			}
@@ -355,9 +361,10 @@ func (w *world) node(v view, id string) {
 		return
 	}
 	w.nodes[id] = next
+	w.followIPv6(v, next.zone)
 	if next.peer != nil {
 		for _, z := range w.reaches(next.zone) {
-			w.put(network.PeersScope(z), name{aPeer, id}, next.peer)
+			w.put(network.PeersScope(z), name{aPeer, id}, w.peerFor(z, next))
 		}
 	}
 }
