@@ -344,6 +344,7 @@ func TestNetworkRules(t *testing.T) {
 		{"node: another address", "", "", addresses("192.0.2.7", "10.5.0.1")},
 		{"node: an address that is none", warden.CodeInvalid, "not an IPv4 address", addresses("eth1")},
 		{"node: an IPv6 address", "", "", addresses("2001:db8::1", "fd00::1")},
+		{"node: an IPv6 prefix", warden.CodeInvalid, "not an IPv6 address", addresses("2001:db8::/64")},
 		{"node: a link-local IPv6 address", warden.CodeInvalid, "not an IPv6 address", addresses("fe80::1")},
 		{"node: the IPv6 address of a task", warden.CodeInvalid, "not an IPv6 address", addresses("fd77:6172:6465:6e00::ac0:9")},
 		{"node: loopback", warden.CodeInvalid, "not an IPv4 address", addresses("127.0.0.1")},

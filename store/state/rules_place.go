@@ -3,6 +3,7 @@ package state
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
@@ -44,7 +45,7 @@ func ruleAddedIPs(x *tx, old, next *api.Node) error {
 			continue
 		case takesIPv6 && families.IsHostIP(at):
 			continue
-		case takesIPv6 && at.Is6():
+		case takesIPv6 && strings.Count(text, ":") > 1:
 			return warden.Hint(invalid("%q is not an IPv6 address that hosts on other links can connect to", warden.Clip(text)),
 				"write an address of the host, such as 2001:db8::7")
 		case err != nil || !at.Is4() || !at.IsGlobalUnicast():
