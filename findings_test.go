@@ -19,7 +19,7 @@ func TestFindingsGetTheirArguments(t *testing.T) {
 		byCode[k.Code] = k
 	}
 	wants, unused := map[string]int{}, map[string]bool{} // by the name of the kind's variable
-	declaration := regexp.MustCompile(`(\w+) += declare\(\w+, "([a-z-]+)"`)
+	declaration := regexp.MustCompile(`(\w+) += declare\(\w+, "([a-z0-9-]+)"`)
 	sources(t, func(path, text string) {
 		if !strings.HasPrefix(path, "internal/clients/finding/") {
 			return

@@ -2434,8 +2434,8 @@ func (x *NetworkAck) GetDigests() map[string][]byte {
 
 type CheckNetworkRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If set, the node checks the path from this task to address. If empty, the node checks its
-	// network in general.
+	// If set, the node checks the path from this task to address. If empty, the node looks up its
+	// route to address, or checks its network in general if address is empty too.
 	TaskId        string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -30,8 +30,11 @@ const (
 )
 
 // check diagnoses the node's network and returns the problems. If task and address are given, it
-// tests the path from that local task to the address.
+// tests the path from that local task to the address. With only an address, it looks up the route.
 func (rc *reconciler) check(ctx context.Context, task, address string) []*api.NetworkFinding {
+	if to, err := netip.ParseAddr(address); err == nil && task == "" {
+		return routeFindings(to)
+	}
 	rc.mu.Lock()
 	found, isOpen, a := rc.ports.findings(), rc.isOpen, rc.attached[task]
 	var others []string

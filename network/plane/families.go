@@ -1,7 +1,10 @@
 package plane
 
 import (
+	"net/netip"
+
 	"warden/api"
+	"warden/internal/network/ipv6"
 	"warden/network/rules"
 )
 
@@ -17,4 +20,17 @@ func (rc *reconciler) families() *api.HostFamilies {
 		f.Obstacle = rc.made.rules.IPv6Obstacle()
 	}
 	return f
+}
+
+// routeFindings returns a finding if the host has no route to an address outside the cluster.
+func routeFindings(to netip.Addr) []*api.NetworkFinding {
+	if rules.RoutesTo(to) {
+		return nil
+	}
+	hint := "give the host an IPv6 address and a route, or call an IPv4 address"
+	if to.Is4() {
+		hint = "give the host a route. If it has only IPv6, and your provider has NAT64, call " +
+			ipv6.Embed(ipv6.NAT64, netip.PrefixFrom(to, 32)).Addr().String()
+	}
+	return []*api.NetworkFinding{{Class: "no-route", Text: "its host has no route to " + to.String(), Hint: hint}}
 }

@@ -28,12 +28,12 @@ func HostFamilies() (*api.HostFamilies, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &api.HostFamilies{RoutesIpv4: routesTo(internet4), RoutesIpv6: routesTo(internet6), Ipv6Ips: families.Texts(ips)}, nil
+	return &api.HostFamilies{RoutesIpv4: RoutesTo(internet4), RoutesIpv6: RoutesTo(internet6), Ipv6Ips: families.Texts(ips)}, nil
 }
 
-// routesTo reports whether the host has a way to an address outside the cluster. The kernel's
+// RoutesTo reports whether the host has a way to an address outside the cluster. The kernel's
 // lookup also follows the policy rules of a VPN.
-func routesTo(to netip.Addr) bool {
+func RoutesTo(to netip.Addr) bool {
 	found, err := netlink.RouteGet(to.AsSlice())
 	if err != nil || len(found) == 0 {
 		return false

@@ -3,7 +3,6 @@ package networks
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -40,9 +39,7 @@ func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.S
 	d := &diagnosis{v: v, usedUp: v.PoolsUsedUp(), states: states}
 	d.hostNetwork(services)
 	if len(services) == 0 {
-		if slices.ContainsFunc(v.Services(), func(s *api.Service) bool { return len(s.Ports) > 0 }) {
-			d.notes = append(d.notes, onlyIPv4)
-		}
+		d.familyNotes()
 		for _, n := range v.Nodes() {
 			if rootless.Is(n) {
 				d.notes = append(d.notes, &api.NodeFinding{NodeId: n.Id, Hostname: n.Hostname,
@@ -58,6 +55,7 @@ func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.S
 	to := d.service(callee, true)
 	if len(services) == 1 {
 		d.published(callee)
+		d.ipv6Clients(callee)
 		d.silentPorts(callee, to)
 		d.withholders(callee, to)
 		for _, t := range onePerNode(to) {
@@ -192,33 +190,14 @@ func (d *diagnosis) service(s *api.Service, called bool) (tasks []*api.Task) {
 	return tasks
 }
 
-// onlyIPv4 is a note that explains why IPv6 clients get no answer.
-var onlyIPv4 = &api.NodeFinding{Finding: &api.NetworkFinding{Class: "ipv4",
-	Text: "published ports answer on the IPv4 addresses of the nodes, not on their IPv6 addresses"}}
-
 // published says why nobody outside can call the service.
 func (d *diagnosis) published(s *api.Service) {
-	if len(s.Ports) > 0 {
-		d.notes = append(d.notes, onlyIPv4)
-	}
 	t := s.GetSpec().GetTask()
-	for _, n := range d.v.Nodes() {
-		if len(s.Ports) > 0 && n.Zone == t.GetZone() && n.Connects() && isIPv6Only(n) {
-			d.find(n, "no-ipv4", "call another node, or give this one an IPv4 address",
-				"published ports do not answer on IPv6 addresses, and it has no IPv4 address")
-		}
-	}
 	if t.OwnNetwork() && len(s.Ports) == 0 && len(t.GetNetwork().GetNetworks()) == 0 {
 		name := s.GetSpec().GetName()
 		d.find(nil, "no-port", fmt.Sprintf("`wardenctl service update --publish-add PORT %s`, or --network-add NAME", name),
 			"service %s publishes no port and is in no network, so nobody can call it", name)
 	}
-}
-
-// isIPv6Only tells whether a node has no IPv4 address that others could call. Pure.
-func isIPv6Only(n *api.Node) bool {
-	seen, err := netip.ParseAddr(n.Ip)
-	return err == nil && !seen.Unmap().Is4() && len(n.GetDescription().GetNetwork().GetIps()) == 0
 }
 
 // between says why tasks of one service cannot call the other.

@@ -141,7 +141,7 @@ func find(r report.Status, v *store.View, in inputs) {
 		r.Join(cluster.Rotations(v, in.states), recovery(v, in.states))
 	}
 	r.Add(finding.Upgrading, oldManagers(v))
-	r.Join(networks.Faults(v, r.Nodes, now), networks.MissingBridges(v))
+	r.Join(networks.Faults(v, r.Nodes, now), networks.Families(v, r.Nodes), networks.MissingBridges(v))
 	r.Join(fenced.Findings(v, r.Nodes, now))
 	r.Join(failureLoops(v, now), blockedServices(v, in.gapsOf))
 	reportTasks(r, v, now)

@@ -99,7 +99,7 @@ func TestKindsAreWellFormed(t *testing.T) {
 	seen := map[string]bool{}
 	for _, k := range finding.Kinds() {
 		switch {
-		case seen[k.Code] || !regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`).MatchString(k.Code):
+		case seen[k.Code] || !regexp.MustCompile(`^[a-z][a-z0-9]*(-[a-z0-9]+)*$`).MatchString(k.Code):
 			t.Errorf("the code %q is taken or malformed", k.Code)
 		case strings.HasSuffix(k.Text, "$Text") && k.Means == "":
 			t.Errorf("%s has no words for the manual", k.Code)

@@ -1,12 +1,24 @@
 package families
 
-import "warden/api"
+import (
+	"warden"
+	"warden/api"
+)
 
 // An Obstacle says why a node's tasks have no IPv6 although their zone allows it.
 type Obstacle struct {
 	Word   string // for programs
 	Reason string
 	Remedy string
+}
+
+// ObstacleAt is like ObstacleOf for the node's report, but also knows that an older node gives its
+// tasks no IPv6.
+func ObstacleAt(n *api.Node) Obstacle {
+	if n.GetDescription().GetApplyVersion() < warden.IPv6Version {
+		return Obstacle{"old-node", "the node runs an older release", "upgrade it"}
+	}
+	return ObstacleOf(Of(n))
 }
 
 // ObstacleOf returns the obstacle in a report. It returns the zero value if there is none.

@@ -31,12 +31,15 @@ func checkCommand(c *cli.Run) *cobra.Command {
 Without arguments, it checks the network of all nodes. With one service, it finds out why nobody can call this service. With two,
 it finds out why the first cannot call the second: for example, they share no network, no task is ready, or a firewall closes a
 UDP port between two nodes. With a service and an IP address, it names the rule that allows or refuses the call, such as the
-zone's egress list. It sends no packet to that address.
+zone's egress list, and the nodes that have no route there. It sends no packet to that address.
 
-Notes at the end name addresses that only a node itself reports, and the services on the host network, which reach every task of
-their nodes. The exit code is 1 if something is wrong.`,
-		Example: "  wardenctl network check\n  wardenctl network check web db\n  wardenctl network check web 10.1.2.3:5432",
-		Args:    opt.Takes(0, 2),
+Notes at the end say why IPv6 clients are refused. They also name addresses that only a node itself reports, and the services on
+the host network, which reach every task of their nodes. The exit code is 1 if something is wrong.`,
+		Example: `  wardenctl network check
+  wardenctl network check web db
+  wardenctl network check web 10.1.2.3:5432
+  wardenctl network check web '[2001:db8::1]:5432'`,
+		Args: opt.Takes(0, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(given) > 1 {
 				return nil, opt.NoFiles
