@@ -2,6 +2,7 @@ package rules
 
 import (
 	"errors"
+	"net/netip"
 	"os"
 	"slices"
 
@@ -40,6 +41,23 @@ func Able() (err error) {
 		return nil
 	})
 	return err
+}
+
+// hasModulesForIPv6 tries the table and the latch for IPv6 in a temporary network namespace. Like
+// Able, it assumes the best if the caller may not create one.
+func hasModulesForIPv6() bool {
+	var err error
+	_ = thread.Run(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+			return err
+		}
+		f, t := newFilter("", true), newBatch()
+		defer f.close()
+		_, err = t.table(v6, 0, v6.ruleset(netip.AddrFrom4(gateway), true, true), newElements())
+		err = errors.Join(err, f.send(t), netlink.XfrmPolicyAdd(latchPolicy()))
+		return nil
+	})
+	return err == nil
 }
 
 // missing lists the errors with which the kernel reports a missing feature.

@@ -13,6 +13,7 @@ type backends struct {
 	ports   []*api.PortConfig
 	all     places           // the ready tasks
 	here    map[uint32]bool  // the ready tasks of this node, by address
+	ipv6    map[uint32]bool  // the ready tasks that take IPv6 clients, by address
 	silent  map[uint32][]key // the silent ports of the ready tasks that have any, by address
 }
 
@@ -63,6 +64,9 @@ func (c *cluster) enter(b *backends, t task, isHere bool) {
 	if isHere {
 		put(&b.here, t.address, true)
 	}
+	if t.hasIPv6 {
+		put(&b.ipv6, t.address, true)
+	}
 	if len(t.silent) > 0 {
 		put(&b.silent, t.address, t.silent)
 	}
@@ -83,6 +87,7 @@ func (c *cluster) leave(b *backends, address uint32) {
 	}
 	c.closePorts(b, address)
 	delete(b.here, address)
+	delete(b.ipv6, address)
 	delete(b.silent, address)
 }
 
@@ -94,45 +99,64 @@ func put[V any](m *map[uint32]V, k uint32, v V) {
 	(*m)[k] = v
 }
 
+// familiesOf returns the families in which a ready task takes clients.
+func (b *backends) familiesOf(address uint32) []family {
+	if b.ipv6[address] {
+		return bothFamilies
+	}
+	return bothFamilies[:1]
+}
+
 // openPorts adds a ready task as a backend of its service's published ports. It skips ports on
 // which the task does not listen, and skips host-mode ports if the task is on another node.
 func (c *cluster) openPorts(b *backends, address uint32) {
-	for _, config := range b.ports {
-		if isHostMode(config) && !b.here[address] || slices.Contains(b.silent[address], targetOf(config)) {
-			continue
+	for _, v := range b.familiesOf(address) {
+		for _, config := range b.ports {
+			isElsewhere := isHostMode(config) && !b.here[address]
+			if !isElsewhere && !slices.Contains(b.silent[address], v.port(targetOf(config))) {
+				c.openPort(v, config, address)
+			}
 		}
-		k := published(config)
-		p := c.answering[k]
-		if p == nil {
-			p = &port{targets: map[uint32]uint32{}}
-			c.answering[k] = p
-		}
-		if isHostMode(config) {
-			c.e.put(setHostMode, k, value{})
-		}
-		if i := p.add(address); i >= 0 {
-			p.targets[address] = config.GetTarget()
-			c.place(setPortTasks, setPorts, k, p.addresses, p.targets, i)
-		}
+	}
+}
+
+func (c *cluster) openPort(v family, config *api.PortConfig, address uint32) {
+	k := published(config)
+	p := c.answering[v.port(k)]
+	if p == nil {
+		p = &port{targets: map[uint32]uint32{}}
+		c.answering[v.port(k)] = p
+	}
+	if isHostMode(config) {
+		c.e.put(v.content(setHostMode), k, value{})
+	}
+	if i := p.add(address); i >= 0 {
+		p.targets[address] = config.GetTarget()
+		c.place(v.content(setPortTasks), v.content(setPorts), k, p.addresses, p.targets, i)
 	}
 }
 
 // closePorts undoes openPorts.
 func (c *cluster) closePorts(b *backends, address uint32) {
-	for _, config := range b.ports {
-		k := published(config)
-		p := c.answering[k]
-		if p == nil {
-			continue
+	for _, v := range b.familiesOf(address) {
+		for _, config := range b.ports {
+			c.closePort(v, published(config), address)
 		}
-		if i := p.remove(address); i >= 0 {
-			delete(p.targets, address)
-			c.place(setPortTasks, setPorts, k, p.addresses, p.targets, i)
-		}
-		if len(p.addresses) == 0 {
-			delete(c.answering, k)
-			c.e.del(setHostMode, k)
-		}
+	}
+}
+
+func (c *cluster) closePort(v family, k key, address uint32) {
+	p := c.answering[v.port(k)]
+	if p == nil {
+		return
+	}
+	if i := p.remove(address); i >= 0 {
+		delete(p.targets, address)
+		c.place(v.content(setPortTasks), v.content(setPorts), k, p.addresses, p.targets, i)
+	}
+	if len(p.addresses) == 0 {
+		delete(c.answering, v.port(k))
+		c.e.del(v.content(setHostMode), k)
 	}
 }
 
@@ -140,7 +164,7 @@ func (c *cluster) closePorts(b *backends, address uint32) {
 // tasks, it writes element i and deletes the element past the end of the list. In the map sizes, it
 // writes the size class of the list. k is the virtual IP or the published port.
 func (c *cluster) place(tasks, sizes int, k key, row []uint32, targets map[uint32]uint32, i int) {
-	at := func(i int) key { k := k; k[len(sets[sizes].key)] = uint32(i); return k }
+	at := func(i int) key { k := k; k[len(sets[sizes%setsCount].key)] = uint32(i); return k }
 	if i < len(row) {
 		c.e.put(tasks, at(i), value{row[i], targets[row[i]]})
 	}

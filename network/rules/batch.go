@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"syscall"
 
 	"github.com/google/nftables"
@@ -175,13 +174,13 @@ func (t *batch) zone(register uint32) {
 	})
 }
 
-// set adds an empty set. id must be unique among the sets of the batch.
-func (t *batch) set(s *set, id int) {
-	keys := datatype(s.key)
+// set adds an empty set.
+func (t *batch) set(s *set) {
+	keys, table := datatype(s.key), s.family.table()
 	t.message(unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, table, func() {
 		t.text(unix.NFTA_SET_TABLE, table.Name)
 		t.text(unix.NFTA_SET_NAME, s.name)
-		t.number(unix.NFTA_SET_ID, uint32(id))
+		t.number(unix.NFTA_SET_ID, uint32(s.family)*setsCount+uint32(s.id)+1) // unique in the batch
 		t.number(unix.NFTA_SET_KEY_TYPE, keys.GetNFTMagic())
 		t.number(unix.NFTA_SET_KEY_LEN, keys.Bytes)
 		var flags uint32
@@ -221,6 +220,7 @@ const attributeFieldLength = 1
 
 // flush deletes all elements of a set.
 func (t *batch) flush(s *set) {
+	table := s.family.table()
 	t.message(unix.NFT_MSG_DELSETELEM, 0, table, func() {
 		t.text(unix.NFTA_SET_ELEM_LIST_TABLE, table.Name)
 		t.text(unix.NFTA_SET_ELEM_LIST_SET, s.name)
@@ -235,13 +235,19 @@ type element struct {
 
 // elements adds elements to a set or deletes them, depending on the message type kind.
 func (t *batch) elements(kind uint16, s *set, all []element) {
-	for part := range slices.Chunk(all, perMessage) {
+	t.list(kind, s, len(all), func(i int) { t.element(kind, s, &all[i]) })
+}
+
+// list appends the messages for n elements. It calls write to append the attributes of each.
+func (t *batch) list(kind uint16, s *set, n int, write func(i int)) {
+	table := s.family.table()
+	for first := 0; first < n; first += perMessage {
 		t.message(kind, unix.NLM_F_CREATE, table, func() {
 			t.text(unix.NFTA_SET_ELEM_LIST_TABLE, table.Name)
 			t.text(unix.NFTA_SET_ELEM_LIST_SET, s.name)
 			t.nest(unix.NFTA_SET_ELEM_LIST_ELEMENTS|nested, func() {
-				for i := range part {
-					t.nest(unix.NFTA_LIST_ELEM|nested, func() { t.element(kind, s, &part[i]) })
+				for i := first; i < min(first+perMessage, n); i++ {
+					t.nest(unix.NFTA_LIST_ELEM|nested, func() { write(i) })
 				}
 			})
 		})

@@ -31,7 +31,10 @@ func TestMain(m *testing.M) {
 func namespace(t testing.TB) string {
 	t.Helper()
 	path := wire.Space(t)
-	within(t, path, func() error { return wire.Address("lo", "127.0.0.1/8") })
+	within(t, path, func() error {
+		// Neighbour discovery would wait a second for the device's link-local address.
+		return errors.Join(wire.Address("lo", "127.0.0.1/8"), conf6("default", "accept_dad", 0).set())
+	})
 	return path
 }
 
@@ -65,12 +68,35 @@ func cable(t testing.TB, from, name, to, peer string) {
 func address(t testing.TB, netns, name, prefix string) {
 	t.Helper()
 	within(t, netns, func() error { return wire.Address(name, prefix) })
+	if twin := twinOf(t, prefix); twin != prefix {
+		address6(t, netns, name, twin)
+	}
+}
+
+// address6 gives a device an IPv6 address that is usable at once. As in IPv4, the device's first
+// address stays the usual source.
+func address6(t testing.TB, netns, name, prefix string) {
+	t.Helper()
+	within(t, netns, func() error {
+		link, err := netlink.LinkByName(name)
+		if err != nil {
+			return err
+		}
+		has, err := netlink.AddrList(link, netlink.FAMILY_V6)
+		a := &netlink.Addr{IPNet: ipNet(netip.MustParsePrefix(prefix)), Flags: unix.IFA_F_NODAD}
+		if slices.ContainsFunc(has, func(a netlink.Addr) bool { return a.IP.IsGlobalUnicast() }) {
+			a.ValidLft = 3600 // without a preferred lifetime
+		}
+		return errors.Join(err, netlink.AddrAdd(link, a))
+	})
 }
 
 // gate adds a default route.
 func gate(t testing.TB, netns, via string) {
 	t.Helper()
-	within(t, netns, func() error { return netlink.RouteAdd(&netlink.Route{Gw: net.ParseIP(via)}) })
+	for _, via := range withTwin(t, via) {
+		within(t, netns, func() error { return netlink.RouteAdd(&netlink.Route{Gw: net.ParseIP(via)}) })
+	}
 }
 
 // tunnelNet is an unencrypted fake of the tunnels between nodes. Like WireGuard, it accepts a
@@ -163,10 +189,10 @@ func serve(t testing.TB, netns, name, at string) *server {
 	var tcp net.Listener
 	var udp net.PacketConn
 	within(t, netns, func() (err error) {
-		if tcp, err = net.Listen("tcp4", at); err != nil {
+		if tcp, err = net.Listen("tcp", twinOf(t, at)); err != nil {
 			return err
 		}
-		udp, err = net.ListenPacket("udp4", at)
+		udp, err = net.ListenPacket("udp", twinOf(t, at))
 		return err
 	})
 	answer := func(caller net.Addr) []byte {
@@ -229,7 +255,7 @@ func ask(netns, protocol, at string, patience time.Duration) string {
 	deadline := time.Now().Add(patience)
 	var answer string
 	err := inside(netns, func() error {
-		c, err := (&net.Dialer{Deadline: deadline}).Dial(protocol+"4", at)
+		c, err := (&net.Dialer{Deadline: deadline}).Dial(protocol, at)
 		if err != nil {
 			return err
 		}
@@ -345,4 +371,20 @@ func unwrap(err error) error {
 
 func routeTo(prefix, via string) error {
 	return netlink.RouteAdd(&netlink.Route{Dst: ipNet(netip.MustParsePrefix(prefix)), Gw: net.ParseIP(via)})
+}
+
+// ownRules returns Warden's policy rules in the calling thread's namespace.
+func ownRules() ([]netlink.Rule, error) {
+	four, err := netlink.RuleList(netlink.FAMILY_V4)
+	six, listed := netlink.RuleList(netlink.FAMILY_V6)
+	return slices.DeleteFunc(append(four, six...), func(r netlink.Rule) bool { return r.Protocol != protocolOurs }), errors.Join(err, listed)
+}
+
+// deleteOwnRules deletes the rules that ownRules returns.
+func deleteOwnRules() error {
+	rules, err := ownRules()
+	for _, r := range rules {
+		err = errors.Join(err, netlink.RuleDel(&r))
+	}
+	return err
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/network/ipv6"
 )
 
 // partTime is how long a task that was just removed from load balancing has to answer pending
@@ -25,10 +26,10 @@ const partTime = 300 * time.Millisecond
 // previous pass. The work of a failed pass is kept until a later pass succeeds.
 type cutter struct {
 	netns     string
-	isStale   func(f connection, host map[uint32]bool) bool // Host.isStale
-	isRefused func(f connection, host map[uint32]bool) bool // Host.isRefused
-	mu        sync.Mutex                                    // guards the fields below
-	next      *sweep                                        // the pending requests, or nil
+	isStale   func(f connection, host hostSet) bool // Host.isStale
+	isRefused func(f connection, host hostSet) bool // Host.isRefused
+	mu        sync.Mutex                            // guards the fields below
+	next      *sweep                                // the pending requests, or nil
 	// the work that the last pass may have left undone
 	failed  sweep
 	isAtIt  bool
@@ -178,7 +179,7 @@ func (c *cutter) pass(p sweep) error {
 	var unlisted error
 	later := sweep{isRepetition: true, judge: p.judge}
 	if p.recheck {
-		var host map[uint32]bool
+		var host hostSet
 		host, unlisted = hostAddresses()
 		p.fateOf = func(f connection) fate {
 			if unlisted != nil {
@@ -201,7 +202,7 @@ func (c *cutter) pass(p sweep) error {
 }
 
 // fateOf checks a connection against the rules. host has the addresses of the host.
-func (c *cutter) fateOf(f connection, host map[uint32]bool, judge bool) fate {
+func (c *cutter) fateOf(f connection, host hostSet, judge bool) fate {
 	switch {
 	case c.isStale(f, host):
 		return fateDeleted
@@ -236,14 +237,14 @@ func (p sweep) read() (cuts []*batch, waiting map[string]bool, err error) {
 			its = p.fateOf(c)
 		}
 		switch {
-		case p.gone[c.to], !c.answered && len(p.overdue) > 0 && p.overdue[c.name()]:
-		case p.gone[c.from]:
+		case p.gone[of4(c.to)], !c.answered && len(p.overdue) > 0 && p.overdue[c.name()]:
+		case p.gone[of4(c.from)]:
 			tuple = nl.CTA_TUPLE_ORIG
 		case its == fateDeleted:
 		case its == fateBarred:
 			request = nl.IPCTNL_MSG_CT_NEW // without NLM_F_CREATE, this changes the entry
 		default:
-			if !c.answered && p.parting[c.to] {
+			if !c.answered && p.parting[of4(c.to)] {
 				waiting[c.name()] = true
 			}
 			return
@@ -253,7 +254,7 @@ func (p sweep) read() (cuts []*batch, waiting map[string]bool, err error) {
 		}
 		found++
 		t := cuts[len(cuts)-1]
-		at := t.header(unix.NFNL_SUBSYS_CTNETLINK<<8|request, 0, unix.AF_INET, 0)
+		at := t.header(unix.NFNL_SUBSYS_CTNETLINK<<8|request, 0, byte(c.family.number()), 0)
 		if request == nl.IPCTNL_MSG_CT_NEW {
 			t.number(nl.CTA_MARK, markBarred)
 		}
@@ -286,13 +287,14 @@ func send(cuts []*batch) error {
 	return err
 }
 
-// connection is an entry of the conntrack table.
+// connection is an entry of the conntrack table. A task has its IPv4 address here in both families.
 type connection struct {
+	family family
 	// the addresses of the client and of the actual server
-	from, to uint32
+	from, to netip.Addr
 	// the address to which the client sends, before NAT
-	called                                 uint32
-	seenAs                                 uint32 // the client's address as the server sees it
+	called                                 netip.Addr
+	seenAs                                 netip.Addr // the client's address as the server sees it
 	fromPort, toPort, calledPort, seenPort uint32
 	protocol                               byte
 	mark                                   uint32
@@ -312,13 +314,16 @@ func (c connection) name() (name string) {
 	return name
 }
 
-// connections calls each for every IPv4 connection in the calling thread's network namespace. It
+// connections calls each for every connection in the calling thread's network namespace. It
 // streams the entries, because there may be hundreds of thousands.
 func connections(each func(connection)) error {
 	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_CTNETLINK<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
-	req.AddRawData([]byte{unix.AF_INET, unix.NFNETLINK_V0, 0, 0})
+	req.AddRawData([]byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, 0})
 	return req.ExecuteIter(unix.NETLINK_NETFILTER, 0, func(m []byte) bool {
 		c := connection{message: m[4:]}
+		if m[0] == unix.AF_INET6 {
+			c.family = v6
+		}
 		for kind, tuple := range attributes(c.message) {
 			switch kind {
 			case nl.CTA_TUPLE_ORIG:
@@ -334,18 +339,29 @@ func connections(each func(connection)) error {
 				c.isExpected = bigEndian(tuple)&statusExpected != 0
 			}
 		}
-		if c.from != 0 && c.to != 0 {
+		if isHostAddress(c.from) && isHostAddress(c.to) {
 			each(c)
 		}
 		return true
 	})
 }
 
-// ends are the sender and the receiver of the packets of one direction. An address that is not
-// IPv4 is 0.
+func isHostAddress(a netip.Addr) bool { return a.IsValid() && !a.IsUnspecified() }
+
+// ends are the sender and the receiver of the packets of one direction.
 type ends struct {
-	protocol                                         byte
-	source, sourcePort, destination, destinationPort uint32
+	protocol                    byte
+	source, destination         netip.Addr
+	sourcePort, destinationPort uint32
+}
+
+// plainAddress reads an address. For a task's IPv6 address, it returns the task's IPv4 address.
+func plainAddress(b []byte) netip.Addr {
+	a, _ := netip.AddrFromSlice(b)
+	if ipv6.Tasks.Contains(a) {
+		return ipv6.Embedded(a)
+	}
+	return a
 }
 
 // directionOf parses a conntrack tuple.
@@ -353,10 +369,10 @@ func directionOf(tuple []byte) (e ends) {
 	for part, list := range attributes(tuple) {
 		for kind, content := range attributes(list) {
 			switch n := bigEndian(content); [2]uint16{part, kind} {
-			case [2]uint16{nl.CTA_TUPLE_IP, nl.CTA_IP_V4_SRC}:
-				e.source = n
-			case [2]uint16{nl.CTA_TUPLE_IP, nl.CTA_IP_V4_DST}:
-				e.destination = n
+			case [2]uint16{nl.CTA_TUPLE_IP, nl.CTA_IP_V4_SRC}, [2]uint16{nl.CTA_TUPLE_IP, nl.CTA_IP_V6_SRC}:
+				e.source = plainAddress(content)
+			case [2]uint16{nl.CTA_TUPLE_IP, nl.CTA_IP_V4_DST}, [2]uint16{nl.CTA_TUPLE_IP, nl.CTA_IP_V6_DST}:
+				e.destination = plainAddress(content)
 			case [2]uint16{nl.CTA_TUPLE_PROTO, nl.CTA_PROTO_NUM}:
 				e.protocol = byte(n)
 			case [2]uint16{nl.CTA_TUPLE_PROTO, nl.CTA_PROTO_SRC_PORT}:
@@ -377,14 +393,10 @@ func bigEndian(b []byte) (n uint32) {
 	return n
 }
 
-// Openers returns how many IPv4 connections each address has opened, according to the conntrack
-// table of the calling thread's network namespace.
+// Openers returns how many connections each address has opened, according to the conntrack table of
+// the calling thread's network namespace. A task's IPv6 connections count for its IPv4 address.
 func Openers() (map[netip.Addr]int, error) {
-	open := map[uint32]int{}
+	open := map[netip.Addr]int{}
 	err := connections(func(c connection) { open[c.from]++ })
-	all := make(map[netip.Addr]int, len(open))
-	for from, n := range open {
-		all[to4(from)] = n
-	}
-	return all, err
+	return open, err
 }

@@ -50,7 +50,7 @@ func TestYoungCallsStay(t *testing.T) {
 			Forward: netlink.IPTuple{SrcIP: young, DstIP: task.To4(), SrcPort: 4000, DstPort: 80, Protocol: unix.IPPROTO_UDP},
 			Reverse: netlink.IPTuple{SrcIP: task.To4(), DstIP: young, SrcPort: 80, DstPort: 4000, Protocol: unix.IPPROTO_UDP}})
 		cuts, _, err4 := sweep{overdue: waiting}.read()
-		return errors.Join(err1, err2, err3, err4, send(cuts), connections(func(c connection) { left = append(left, to4(c.from).String()) }))
+		return errors.Join(err1, err2, err3, err4, send(cuts), connections(func(c connection) { left = append(left, c.from.String()) }))
 	})
 	if len(left) != 1 || left[0] != "10.193.9.9" {
 		t.Errorf("the calls of %q are left, want that of 10.193.9.9", left)

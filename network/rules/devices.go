@@ -40,6 +40,9 @@ func (h *Host) devices() error {
 	if err := h.followTunnels(); err != nil {
 		return err
 	}
+	if err := h.followIPv6(); err != nil {
+		return err
+	}
 	if err := h.forward(); err != nil {
 		return fmt.Errorf("turning on forwarding: %w", err)
 	}
@@ -58,14 +61,12 @@ func (h *Host) forward() error {
 		if is, err := on.isSet(); err != nil || is {
 			return err
 		}
-		all, err := h.rt.LinkList()
+		all, err := h.hostDevices()
 		if err != nil {
 			return err
 		}
 		for _, link := range all {
-			if !strings.HasPrefix(link.Attrs().Name, ours[:2]) {
-				h.elements.put(setClosed, key{uint32(link.Attrs().Index)}, value{})
-			}
+			h.elements.put(setClosed, key{uint32(link.Attrs().Index)}, value{})
 		}
 		if h.isLoaded { // block the traffic before turning forwarding on
 			if err := h.filter.update(h.elements); err != nil {
@@ -130,10 +131,17 @@ func (h *Host) passDevice() error {
 	if err := h.rt.LinkSetUp(link); err != nil {
 		return err
 	}
-	back := &netlink.Neigh{LinkIndex: index, State: netlink.NUD_PERMANENT, IP: backAddress.AsSlice(), HardwareAddr: passMAC(0)}
-	if err := h.rt.NeighSet(back); err != nil {
-		return err
+	if h.filter.hasIPv6 {
+		if err := h.addHostIPv6(link); err != nil {
+			return err
+		}
 	}
+	for _, v := range h.filter.families() {
+		if err := h.rt.NeighSet(permanent(index, v.nextHop(backAddress), passMAC(0))); err != nil {
+			return err
+		}
+	}
+	h.routes.put(route{tableLast, everywhere}, hop{device: passing})
 	if !h.filter.isBlind {
 		h.routes.put(route{tableBack, everywhere}, hop{device: passing, via: backAddress})
 	}
@@ -211,15 +219,19 @@ func (h *Host) recover() error {
 		}
 		h.add(&local{Local: Local{TaskID: id, Address: to4(address).String()}, address: address})
 	}
+	return errors.Join(h.recoverClosed(v4, all), h.recoverClosed(v6, all))
+}
+
+func (h *Host) recoverClosed(v family, devices []netlink.Link) error {
 	closed, err := netdump.Whole(func() (map[key]value, error) {
 		found := map[key]value{}
-		return found, h.filter.read(&sets[setClosed], func(k key, v value) { found[k] = v })
+		return found, h.filter.read(v.set(setClosed), func(k key, _ value) { found[k] = value{} })
 	})
-	for k, v := range closed {
+	for k := range closed {
 		// A table that was loaded from a saved ruleset can hold indexes of devices that do not
 		// exist.
-		if slices.ContainsFunc(all, func(l netlink.Link) bool { return uint32(l.Attrs().Index) == k[0] }) {
-			h.elements.put(setClosed, k, v)
+		if slices.ContainsFunc(devices, func(l netlink.Link) bool { return uint32(l.Attrs().Index) == k[0] }) {
+			h.elements.put(v.content(setClosed), k, value{})
 		}
 	}
 	return ignore(err, unix.ENOENT)
@@ -244,7 +256,7 @@ func (h *Host) connect(l Local, netns string) error {
 	case len(l.Networks) > attachments:
 		return warden.Errorf(warden.CodeTooLarge, "", "the task is in %d networks; the limit is %d", len(l.Networks), attachments)
 	}
-	if h.awaitsOrders(address) {
+	if h.awaitsOrders(to4(address)) {
 		h.cutter.cut(sweep{recheck: true, judge: true}) // the pass waits for h.mu
 	}
 	isReused := false
@@ -341,9 +353,7 @@ func (h *Host) plug(l *local) error {
 	if err := inside(l.netns, func() error { return h.taskEnd(l, mtu) }); err != nil {
 		return fmt.Errorf("setting up the task's end of %s: %w", name, err)
 	}
-	return h.rt.NeighSet(&netlink.Neigh{
-		LinkIndex: link.Attrs().Index, State: netlink.NUD_PERMANENT, IP: to4(l.address).AsSlice(), HardwareAddr: taskMAC(l.address),
-	})
+	return h.rt.NeighSet(permanent(link.Attrs().Index, to4(l.address), taskMAC(l.address)))
 }
 
 func (h *Host) newDevice(l *local, name string, mtu int) error {
@@ -382,21 +392,22 @@ func (h *Host) taskEnd(l *local, mtu int) error {
 	}
 	index := link.Attrs().Index
 	own := to4(l.address)
-	return firstError(
+	err = firstError(
 		func() error { return rt.LinkSetUp(lo) },
 		func() error { return rt.LinkSetMTU(link, mtu) },
-		func() error {
-			return l.setDefaults(sysctl{"ipv6/conf/" + taskEnd + "/disable_ipv6", 1}, sysctl{"ipv4/ip_unprivileged_port_start", 0})
-		},
+		func() error { return l.setDefaults(sysctl{"ipv4/ip_unprivileged_port_start", 0}) },
+		func() error { return h.switchTaskEnd(rt, l, link) },
 		func() error { return rt.LinkSetUp(link) },
 		func() error { return rt.AddrReplace(link, &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(own, 32))}) },
-		func() error {
-			return rt.NeighSet(&netlink.Neigh{LinkIndex: index, State: netlink.NUD_PERMANENT, IP: gateway[:], HardwareAddr: hostMAC})
-		},
+		func() error { return rt.NeighSet(permanent(index, netip.AddrFrom4(gateway), hostMAC)) },
 		func() error {
 			return h.taskRoutes(rt, l, netlink.Route{LinkIndex: index, Gw: gateway[:], Flags: int(netlink.FLAG_ONLINK), Src: own.AsSlice()})
 		},
 	)
+	if err == nil {
+		h.addTaskIPv6(rt, l, link)
+	}
+	return err
 }
 
 // setDefaults sets those sysctls that the task's spec does not name. The calling thread must be in

@@ -23,22 +23,31 @@ const routesAsked = 256
 func (h *Host) Diverted() *api.NetworkFinding {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	rules := slices.DeleteFunc(h.foreignRules(), func(r netlink.Rule) bool { return r.Priority > h.priority+rankPool })
+	for _, v := range h.filter.families() {
+		if f := h.diverted(v); f != nil {
+			return f
+		}
+	}
+	return nil
+}
+
+func (h *Host) diverted(v family) *api.NetworkFinding {
+	rules := slices.DeleteFunc(h.foreignRules(v), func(r netlink.Rule) bool { return r.Priority > h.priority[v]+rankPool })
 	if len(rules) == 0 {
 		return nil
 	}
 	var targets []netip.Addr
 	for at, hop := range h.routes.has {
-		if at.table == tableNodes && hop.device != "" && hop.device != passing {
+		if at.table == tableNodes && familyOf(at.prefix.Addr()) == v && hop.device != "" && hop.device != passing {
 			targets = append(targets, at.prefix.Addr())
 		}
 	}
 	slices.SortFunc(targets, netip.Addr.Compare)
 	for _, to := range targets[:min(len(targets), routesAsked)] {
-		if rule := h.takenBy(rules, to, &netlink.RouteGetOptions{SrcAddr: to4(h.own.address).AsSlice()}); rule != "" {
+		if rule := h.takenBy(rules, to, &netlink.RouteGetOptions{SrcAddr: pick(v, to4(h.own.address), hostIPv6).AsSlice()}); rule != "" {
 			return &api.NetworkFinding{Class: api.FindingDiverted,
 				Text: "the traffic of tasks does not reach the cluster, because of this host's " + rule,
-				Hint: fmt.Sprintf("give the rule a priority above %d; `ip rule` shows it", usualPriority+rankBack)}
+				Hint: fmt.Sprintf("give the rule a priority above %d; `%s` shows it", usualPriority+rankBack, pick(v, "ip rule", "ip -6 rule"))}
 		}
 	}
 	return nil
@@ -49,7 +58,7 @@ func (h *Host) Diverted() *api.NetworkFinding {
 func (h *Host) PolicyFor(addresses []string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	rules := slices.DeleteFunc(h.foreignRules(), func(r netlink.Rule) bool { return r.Table == unix.RT_TABLE_MAIN || r.Table == unix.RT_TABLE_UNSPEC })
+	rules := slices.DeleteFunc(h.foreignRules(v4), func(r netlink.Rule) bool { return r.Table == unix.RT_TABLE_MAIN || r.Table == unix.RT_TABLE_UNSPEC })
 	for _, text := range addresses {
 		if to, ok := parse4(text); ok {
 			if rule := h.takenBy(rules, to4(to), &netlink.RouteGetOptions{}); rule != "" {
@@ -60,10 +69,10 @@ func (h *Host) PolicyFor(addresses []string) string {
 	return ""
 }
 
-// foreignRules returns the IPv4 policy rules of other programs, in the kernel's order. The rule for
+// foreignRules returns the policy rules of other programs, in the kernel's order. The rule for
 // the host's own addresses is not among them.
-func (h *Host) foreignRules() []netlink.Rule {
-	all, _ := h.rt.RuleList(netlink.FAMILY_V4) // Mend reports the error if the rules cannot be read
+func (h *Host) foreignRules(v family) []netlink.Rule {
+	all, _ := h.rt.RuleList(v.number()) // Mend reports the error if the rules cannot be read
 	return slices.DeleteFunc(all, func(r netlink.Rule) bool { return r.Protocol == protocolOurs || r.Table == unix.RT_TABLE_LOCAL })
 }
 

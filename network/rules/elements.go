@@ -3,9 +3,13 @@ package rules
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
+
+	"warden/internal/network/ipv6"
 )
 
 // These constants identify the nftables sets and maps. The rules are fixed, and everything that
@@ -47,7 +51,8 @@ const (
 type kind int
 
 const (
-	kindAddress kind = iota
+	kindAddress  kind = iota
+	kindAddress6      // in a key or value, the IPv6 address of the task with this IPv4 address
 	kindProtocol
 	kindPort
 	kindNumber  // an integer in host byte order
@@ -60,8 +65,8 @@ const (
 
 var types = map[kind]nftables.SetDatatype{
 	kindAddress: nftables.TypeIPAddr, kindProtocol: nftables.TypeInetProto, kindPort: nftables.TypeInetService,
-	kindNetwork: nftables.TypeClassID,
-	kindNumber:  nftables.TypeMark, kindIndex: nftables.TypeIFIndex, kindBytes: nftables.TypeIPAddr, kindDevice: nftables.TypeIFName, kindChain: nftables.TypeVerdict,
+	kindNetwork: nftables.TypeClassID, kindAddress6: nftables.TypeIP6Addr,
+	kindNumber: nftables.TypeMark, kindIndex: nftables.TypeIFIndex, kindBytes: nftables.TypeIPAddr, kindDevice: nftables.TypeIFName, kindChain: nftables.TypeVerdict,
 }
 
 type set struct {
@@ -72,36 +77,91 @@ type set struct {
 	// hasEnds marks an interval set of address . protocol . port. The key of an element is the
 	// start of its ranges, and the value has the last address and the last port.
 	hasEnds bool
+	inIPv6  twin
+
+	// family.sets fills in these fields.
+	family family
+	id     int
 }
 
+// twin says what the set of the same name holds in the table for IPv6.
+type twin int
+
+const (
+	twinNone twin = iota // that table has no such set
+	twinSame             // the same elements
+	twinOwn              // elements of its own, which name no address except those of tasks
+	twinWide             // elements with IPv6 addresses of hosts; see wide.go
+)
+
 var sets = [setsCount]set{
-	setPools:        {name: "pools", key: []kind{kindAddress}, isRanges: true},
-	setNodes:        {name: "nodes", key: []kind{kindAddress}},
-	setSources:      {name: "sources", key: []kind{kindAddress}},
+	setPools:        {name: "pools", key: []kind{kindAddress}, isRanges: true, inIPv6: twinWide},
+	setNodes:        {name: "nodes", key: []kind{kindAddress}, inIPv6: twinWide},
+	setSources:      {name: "sources", key: []kind{kindAddress}, inIPv6: twinWide},
 	setGateways:     {name: "gateways", key: []kind{kindAddress}},
 	setPassers:      {name: "passers", key: []kind{kindAddress, kindBytes}},
-	setTasks:        {name: "tasks", key: []kind{kindDevice, kindAddress}},
-	setSelf:         {name: "self", key: []kind{kindAddress, kindAddress}},
-	setInternal:     {name: "internal", key: []kind{kindAddress}},
+	setTasks:        {name: "tasks", key: []kind{kindDevice, kindAddress}, inIPv6: twinSame},
+	setSelf:         {name: "self", key: []kind{kindAddress, kindAddress}, inIPv6: twinSame},
+	setInternal:     {name: "internal", key: []kind{kindAddress}, inIPv6: twinSame},
 	setNetworks:     {name: "networks", key: []kind{kindAddress, kindNumber}, value: []kind{kindNetwork}},
 	setMembers:      {name: "members", key: []kind{kindNetwork, kindAddress}},
 	setVirtual:      {name: "virtual", key: []kind{kindAddress}, value: []kind{kindChain}, chain: virtualName},
 	setVirtualTasks: {name: "virtual_tasks", key: []kind{kindAddress, kindNumber}, value: []kind{kindAddress}},
-	setPorts:        {name: "ports", key: []kind{kindProtocol, kindPort}, value: []kind{kindChain}, chain: portName},
-	setPortTasks:    {name: "port_tasks", key: []kind{kindProtocol, kindPort, kindNumber}, value: []kind{kindAddress, kindPort}},
-	setPublished:    {name: "published", key: []kind{kindAddress, kindProtocol, kindPort}},
-	setHostPorts:    {name: "host_ports", key: []kind{kindProtocol, kindPort}},
-	setTaken:        {name: "taken", key: []kind{kindProtocol, kindPort}},
-	setClosed:       {name: "closed", key: []kind{kindIndex}},
-	setHostMode:     {name: "host_mode", key: []kind{kindProtocol, kindPort}},
-	setOwnIPs:       {name: "own_ips", key: []kind{kindAddress}},
-	setZoneNodes:    {name: "zone_nodes", key: []kind{kindAddress}},
+	setPorts:        {name: "ports", key: []kind{kindProtocol, kindPort}, value: []kind{kindChain}, chain: portName, inIPv6: twinOwn},
+	setPortTasks:    {name: "port_tasks", key: []kind{kindProtocol, kindPort, kindNumber}, value: []kind{kindAddress, kindPort}, inIPv6: twinOwn},
+	setPublished:    {name: "published", key: []kind{kindAddress, kindProtocol, kindPort}, inIPv6: twinSame},
+	setHostPorts:    {name: "host_ports", key: []kind{kindProtocol, kindPort}, inIPv6: twinSame},
+	setTaken:        {name: "taken", key: []kind{kindProtocol, kindPort}, inIPv6: twinOwn},
+	setClosed:       {name: "closed", key: []kind{kindIndex}, inIPv6: twinOwn},
+	setHostMode:     {name: "host_mode", key: []kind{kindProtocol, kindPort}, inIPv6: twinOwn},
+	setOwnIPs:       {name: "own_ips", key: []kind{kindAddress}, inIPv6: twinWide},
+	setZoneNodes:    {name: "zone_nodes", key: []kind{kindAddress}, inIPv6: twinWide},
 	setNodeGateways: {name: "node_gateways", key: []kind{kindAddress}, value: []kind{kindAddress}},
-	setTakenAt:      {name: "taken_at", key: []kind{kindAddress, kindProtocol, kindPort}},
-	setOutsideHosts: {name: "outside_hosts", key: []kind{kindAddress}, isRanges: true},
-	setOutsidePorts: {name: "outside_ports", key: []kind{kindAddress, kindProtocol, kindPort}, hasEnds: true},
-	setBridges:      {name: "bridges", key: []kind{kindIndex}},
+	setTakenAt:      {name: "taken_at", key: []kind{kindAddress, kindProtocol, kindPort}, inIPv6: twinWide},
+	setOutsideHosts: {name: "outside_hosts", key: []kind{kindAddress}, isRanges: true, inIPv6: twinWide},
+	setOutsidePorts: {name: "outside_ports", key: []kind{kindAddress, kindProtocol, kindPort}, hasEnds: true, inIPv6: twinWide},
+	setBridges:      {name: "bridges", key: []kind{kindIndex}, inIPv6: twinSame},
 }
+
+// sets returns the sets of the family's table.
+func (v family) sets() []set { return setsOf[v] }
+
+var setsOf = [...][]set{v4: declareSets(v4), v6: declareSets(v6)}
+
+func declareSets(v family) (all []set) {
+	widened := func(kinds []kind) []kind {
+		kinds = slices.Clone(kinds)
+		for i, k := range kinds {
+			if k == kindAddress {
+				kinds[i] = pick(v, kindAddress, kindAddress6)
+			}
+		}
+		return kinds
+	}
+	for id, s := range sets {
+		if v == v4 || s.inIPv6 != twinNone {
+			s.family, s.id, s.key, s.value = v, id, widened(s.key), widened(s.value)
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// set returns one set of the family's table.
+func (v family) set(id int) *set {
+	return &v.sets()[slices.IndexFunc(v.sets(), func(s set) bool { return s.id == id })]
+}
+
+// content returns the index in elements.has of the elements that a set has in the family.
+func (v family) content(set int) int {
+	if v == v6 && sets[set].inIPv6 == twinOwn {
+		return setsCount + set
+	}
+	return set
+}
+
+func (s *set) content() int { return s.family.content(s.id) }
+func (s *set) isWide() bool { return s.family == v6 && s.inIPv6 == twinWide }
 
 // A key or value uses as many parts as its set declares. The remaining parts are 0.
 type (
@@ -120,13 +180,16 @@ type (
 // elements holds the desired content of the sets, and the changes that the kernel has not received
 // yet.
 type elements struct {
-	has     [setsCount]map[key]value
-	changed map[ref]was // the kernel's current value of each changed element
-	isNew   bool        // the sets are not loaded yet, so changes need no tracking
+	has     [2 * setsCount]map[key]value // see family.content
+	changed map[ref]was                  // the kernel's current value of each changed element
+	isNew   bool                         // the sets are not loaded yet, so changes need no tracking
+
+	wide        [setsCount]wideSet
+	changedWide map[int]bool
 }
 
 func newElements() *elements {
-	e := &elements{changed: map[ref]was{}, isNew: true}
+	e := &elements{changed: map[ref]was{}, changedWide: map[int]bool{}, isNew: true}
 	for i := range e.has {
 		e.has[i] = map[key]value{}
 	}
@@ -134,7 +197,20 @@ func newElements() *elements {
 }
 
 // isPending reports whether the kernel may lack some of the desired content.
-func (e *elements) isPending() bool { return e.isNew || len(e.changed) > 0 }
+func (e *elements) isPending() bool { return e.isNew || len(e.changed)+len(e.changedWide) > 0 }
+
+// settle notes that the kernel has received all changes.
+func (e *elements) settle() {
+	clear(e.changed)
+	clear(e.changedWide)
+}
+
+// keep takes over what the given sets of old hold in both families. e must be new.
+func (e *elements) keep(old *elements, ids ...int) {
+	for _, set := range ids {
+		e.has[set], e.has[v6.content(set)], e.wide[set] = old.has[set], old.has[v6.content(set)], old.wide[set]
+	}
+}
 
 func (e *elements) note(set int, k key) {
 	if e.isNew {
@@ -194,6 +270,9 @@ func encode(b []byte, kinds []kind, parts []uint32) []byte {
 			b = append(b, byte(v>>8), byte(v), 0, 0)
 		case kindNumber, kindNetwork, kindIndex:
 			b = binary.NativeEndian.AppendUint32(b, v)
+		case kindAddress6:
+			address := ipv6.OfTask(to4(v)).As16()
+			b = append(b, address[:]...)
 		case kindDevice:
 			name := taskDevice(v)
 			b = append(append(b, name...), make([]byte, unix.IFNAMSIZ-len(name))...)
@@ -206,6 +285,8 @@ func encode(b []byte, kinds []kind, parts []uint32) []byte {
 
 // taskDevice returns the name of the device of a task of this node.
 func taskDevice(address uint32) string { return fmt.Sprintf("wdt%08x", address) }
+
+func isTaskDevice(name string) bool { return strings.HasPrefix(name, tasks[:3]) }
 
 func datatype(kinds []kind) nftables.SetDatatype {
 	if len(kinds) == 1 {

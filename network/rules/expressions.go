@@ -55,18 +55,19 @@ func transport(register, offset, size uint32) expr.Any {
 	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: size}
 }
 
-func saddr(register uint32) expr.Any { return ipHeader(register, 12, 4) }
-func daddr(register uint32) expr.Any { return ipHeader(register, 16, 4) }
 func dport(register uint32) expr.Any { return transport(register, 2, 2) }
 func proto(register uint32) expr.Any { return &expr.Meta{Key: expr.MetaKeyL4PROTO, Register: register} }
-
-// ipProtocol loads the same value as proto, but from the packet's header.
-func ipProtocol(register uint32) expr.Any { return ipHeader(register, 9, 1) }
 
 // hasOptions matches packets whose IP header is longer than the usual five words.
 func hasOptions() exprs {
 	length := &expr.Bitwise{SourceRegister: r0, DestRegister: r0, Len: 1, Mask: []byte{0x0f}, Xor: []byte{0}}
 	return exprs{ipHeader(r0, 0, 1), length, notEqualTo([]byte{5})}
+}
+
+// hasExtension matches IPv6 packets that have an extension header of this type.
+func hasExtension(header byte) exprs {
+	exists := &expr.Exthdr{DestRegister: r0, Type: header, Len: 1, Flags: unix.NFT_EXTHDR_F_PRESENT, Op: expr.ExthdrOpIpv6}
+	return exprs{exists, equalTo([]byte{1})}
 }
 
 // called loads the protocol into r0 and the destination port into r1.
@@ -91,10 +92,6 @@ func notIn(set int) exprs {
 func find(set int, register uint32) exprs {
 	return exprs{&expr.Lookup{SourceRegister: r0, DestRegister: register, IsDestRegSet: true, SetName: sets[set].name}}
 }
-
-func from(set int) exprs    { return append(exprs{saddr(r0)}, in(set)...) }
-func notFrom(set int) exprs { return append(exprs{saddr(r0)}, notIn(set)...) }
-func to(set int) exprs      { return append(exprs{daddr(r0)}, in(set)...) }
 
 // isHost matches packets whose destination is an address of the host. If source is true, it tests
 // the source address instead.
@@ -161,10 +158,6 @@ func number(v uint32) exprs { return exprs{&expr.Immediate{Register: r0, Data: n
 // plain number would work, but nft could not parse its own output for such a rule.
 func constant(register, v uint32) expr.Any {
 	return &expr.Numgen{Register: register, Modulus: 1, Offset: v, Type: unix.NFT_NG_RANDOM}
-}
-
-func snat(address []byte) exprs {
-	return exprs{&expr.Immediate{Register: r0, Data: address}, &expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: r0}}
 }
 
 func accept() exprs           { return exprs{&expr.Verdict{Kind: expr.VerdictAccept}} }

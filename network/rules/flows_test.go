@@ -3,6 +3,7 @@ package rules
 import (
 	"errors"
 	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -18,13 +19,14 @@ const syslog = "syslog0000000000000000000"
 type sender struct {
 	l    *lab
 	name string
+	to   string
 	conn net.Conn
 }
 
 func (l *lab) sender(from, to string) *sender {
 	l.Helper()
-	s := &sender{l: l, name: from + " -> " + to}
-	within(l, l.at[from], func() (err error) { s.conn, err = net.Dial("udp4", to); return err })
+	s := &sender{l: l, name: from + " -> " + to, to: to}
+	within(l, l.at[from], func() (err error) { s.conn, err = net.Dial("udp", twinOf(l, to)); return err })
 	l.Cleanup(func() { s.conn.Close() })
 	return s
 }
@@ -37,6 +39,7 @@ const nobody = "nobody"
 // timeout.
 func (s *sender) gets(when, want string) {
 	s.l.Helper()
+	want = answerOf(s.l, s.to, want)
 	for b, end := make([]byte, 64), time.Now().Add(patience); ; {
 		_, err := s.conn.Write([]byte("?"))
 		if errors.Is(err, unix.ECONNREFUSED) { // the error belongs to an earlier datagram
@@ -136,6 +139,9 @@ func TestSteadySenders(t *testing.T) {
 	l.publish(syslog, bothPorts(5514, 8081, ingress), c1)
 	all("with another target", "second")
 	l.publish(syslog, bothPorts(5514, 8080, hostMode), b3, c1)
+	if familyUnder(t) == v6 { // a1 cannot call such a port of another node
+		senders = slices.Delete(senders, 3, 4)
+	}
 	all("with mode host", "b3")
 	l.publish(syslog, nil)
 	all("when the port is withdrawn", nobody)
@@ -186,7 +192,7 @@ func TestSteadySenderAfterAFlush(t *testing.T) {
 	h := l.hosts["a"]
 	within(t, l.at["a"], func() error {
 		c := &nftables.Conn{}
-		of := c.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: "other"})
+		of := c.AddTable(&nftables.Table{Family: familyUnder(t).table().Family, Name: "other"})
 		chain := hook("nat", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, 0)
 		chain.Table = of
 		c.AddRule(&nftables.Rule{Table: of, Chain: c.AddChain(chain), Exprs: rule(state(open), accept())})
@@ -207,7 +213,7 @@ func TestSteadyPeerOfAProgram(t *testing.T) {
 	l := newLab(t, Config{})
 	s := l.sender("client", "10.99.0.1:5514")
 	within(t, l.at["a"], func() error {
-		program, err := net.DialUDP("udp4", &net.UDPAddr{Port: 5514}, s.conn.LocalAddr().(*net.UDPAddr))
+		program, err := net.DialUDP("udp", &net.UDPAddr{Port: 5514}, s.conn.LocalAddr().(*net.UDPAddr))
 		if err != nil {
 			return err
 		}
@@ -230,7 +236,7 @@ func TestGoodFlowsStay(t *testing.T) {
 		h.cutter.wait()
 	}
 	paths(l)
-	l.try("a1", "udp", "10.99.0.3:5514", "c1 sees 10.192.3.1")
+	l.try("a1", "udp", "10.99.0.3:5514", l.onlyInIPv4("c1 sees 10.192.3.1"))
 	l.try("client", "udp", "10.99.0.2:5514", "b3 sees 10.99.0.100")
 	check := func(when string) {
 		for node, h := range l.hosts {
@@ -238,7 +244,7 @@ func TestGoodFlowsStay(t *testing.T) {
 				host, err := hostAddresses()
 				return errors.Join(err, connections(func(c connection) {
 					if c.protocol == unix.IPPROTO_UDP && h.isStale(c, host) {
-						t.Errorf("%s, node %s would cut the flow from %s to %s:%d", when, node, to4(c.from), to4(c.called), c.calledPort)
+						t.Errorf("%s, node %s would cut the flow from %s to %s:%d", when, node, c.from, c.called, c.calledPort)
 					}
 				}))
 			})
@@ -253,7 +259,7 @@ func TestGoodFlowsStay(t *testing.T) {
 		h.cutter.wait()
 		within(t, l.at[node], func() error {
 			return connections(func(c connection) {
-				if c.protocol == unix.IPPROTO_UDP && c.calledPort == 80 && to4(c.from).String() == "10.99.0.100" {
+				if c.protocol == unix.IPPROTO_UDP && c.calledPort == 80 && c.from.String() == twinOf(t, "10.99.0.100") {
 					n++
 				}
 			})

@@ -39,7 +39,7 @@ func (h *Host) watch() error {
 		if g.filter, err = openSocket(); err != nil {
 			return err
 		}
-		if g.socket, err = nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_IPV4_RULE); err != nil {
+		if g.socket, err = nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE); err != nil {
 			unix.Close(g.filter)
 		}
 		return err

@@ -58,12 +58,14 @@ func (f *filter) isIntact(e *elements, all bool) (bool, error) {
 		return false, err
 	}
 	begun := time.Now()
-	for i := range sets {
-		if len(e.has[i]) > large && !all {
-			continue
-		}
-		if same, err := f.hasElements(&sets[i], e.has[i]); err != nil || !same {
-			return false, err
+	for _, v := range f.families() {
+		for _, s := range v.sets() {
+			if len(e.has[s.content()]) > large && !all {
+				continue
+			}
+			if same, err := f.hasElements(&s, e); err != nil || !same {
+				return false, err
+			}
 		}
 	}
 	if all {
@@ -88,9 +90,12 @@ func (f *filter) remember() error {
 	return ignore(err, nl.ErrDumpInterrupted)
 }
 
-// hasElements reports whether the kernel's set s holds exactly the elements in want.
-func (f *filter) hasElements(s *set, want map[key]value) (bool, error) {
-	found, wrong := 0, 0
+// hasElements reports whether the kernel's set s holds exactly its elements in e.
+func (f *filter) hasElements(s *set, e *elements) (bool, error) {
+	if s.isWide() {
+		return f.hasWide(s, e.wide[s.id])
+	}
+	want, found, wrong := e.has[s.content()], 0, 0
 	err := f.read(s, func(k key, v value) {
 		if w, ok := want[k]; !ok || w != v && s.chain == nil {
 			wrong++
@@ -102,12 +107,18 @@ func (f *filter) hasElements(s *set, want map[key]value) (bool, error) {
 
 // read calls take for each element of the kernel's set s.
 func (f *filter) read(s *set, take func(key, value)) error {
+	return f.readRaw(s, func(el []byte) { take(s.decode(el)) })
+}
+
+// readRaw calls take with the attributes of each element of the kernel's set s.
+func (f *filter) readRaw(s *set, take func(el []byte)) error {
+	table := s.family.table()
 	ask := append(textAttribute(unix.NFTA_SET_ELEM_LIST_TABLE, table.Name), textAttribute(unix.NFTA_SET_ELEM_LIST_SET, s.name)...)
 	return f.dump(unix.NFT_MSG_GETSETELEM, byte(table.Family), ask, func(m []byte) {
 		for kind, list := range attributes(m) {
 			if kind == unix.NFTA_SET_ELEM_LIST_ELEMENTS {
 				for _, el := range attributes(list) {
-					take(s.decode(el))
+					take(el)
 				}
 			}
 		}
@@ -147,8 +158,8 @@ func (s *set) decode(el []byte) (k key, v value) {
 func decode(kinds []kind, b []byte, parts []uint32) {
 	for i, k := range kinds {
 		size := 4
-		if k == kindDevice {
-			size = unix.IFNAMSIZ
+		if k == kindDevice || k == kindAddress6 {
+			size = 16
 		}
 		if len(b) < min(size, 2) {
 			return
@@ -162,6 +173,8 @@ func decode(kinds []kind, b []byte, parts []uint32) {
 			return
 		case k == kindNumber || k == kindNetwork || k == kindIndex:
 			parts[i] = binary.NativeEndian.Uint32(b)
+		case k == kindAddress6:
+			parts[i] = of4(plainAddress(b[:size]))
 		case k == kindDevice:
 			_, _ = fmt.Sscanf(string(b[:size]), tasks[:3]+"%08x", &parts[i])
 		default:
@@ -215,8 +228,8 @@ func generationOn(socket int) (uint32, error) {
 // have no packet counters, so the hash changes only if a program modifies them.
 func (f *filter) digest() (sum [sha256.Size]byte, rules int, err error) {
 	all := sha256.New()
-	for _, of := range f.tables() {
-		n, err := f.writeTable(all, of)
+	for _, v := range bothFamilies {
+		n, err := f.writeTable(all, v.table())
 		if err != nil {
 			return sum, 0, err
 		}

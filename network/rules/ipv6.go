@@ -1,11 +1,40 @@
 package rules
 
 import (
+	"context"
+	"errors"
 	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"warden/api"
 	"warden/internal/network/ipv6"
 )
+
+// This file turns IPv6 on and off for the host's tasks. Both changes fail closed, because the latch
+// is in place before a device gets IPv6, and stays until the last device has lost it.
+
+// hostIPv6 is the address of the VXLAN device on every node. A host without another IPv6 address
+// needs it to send ICMPv6 errors. It lies outside ipv6.Tasks, so that the rule at lastPriority does
+// not give the host's own programs a route.
+var hostIPv6 = netip.MustParseAddr("fd77:6172:6465:6e01::2")
+
+// modulesPause is how long a failed trial of the kernel's modules counts.
+const modulesPause = time.Minute
+
+// ipv6State is what a Host knows about IPv6 on its host.
+type ipv6State struct {
+	obstacle   api.IPv6Obstacle
+	hasModules bool
+	tried      time.Time // when hasModules was last found out
+	// isSettled is true if the devices of tasks agree with filter.hasIPv6. At first they are as an
+	// earlier process has left them.
+	isSettled bool
+}
 
 // HasIPv6 reports whether the zone allows IPv6, and the host gives it to tasks. Apply and Mend can
 // change the answer.
@@ -19,7 +48,7 @@ func (h *Host) HasIPv6() bool {
 func (h *Host) IPv6Obstacle() api.IPv6Obstacle {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.obstacle
+	return h.ipv6.obstacle
 }
 
 // TaskIPv6 returns the IPv6 address of an attached task, or the zero address if it has none. Apply,
@@ -32,4 +61,128 @@ func (h *Host) TaskIPv6(taskID string) netip.Addr {
 		return netip.Addr{}
 	}
 	return ipv6.OfTask(to4(l.address))
+}
+
+// findObstacle says why the host cannot give IPv6 to the tasks of a zone that allows it.
+func (h *Host) findObstacle() api.IPv6Obstacle {
+	if !h.own.ipv6 {
+		return api.IPv6Obstacle_IPV6_OBSTACLE_UNSPECIFIED
+	}
+	var disabled string
+	_ = inside(h.cfg.Netns, func() (err error) { // a kernel without IPv6 lacks the setting
+		disabled, err = conf6("all", "disable_ipv6", 0).read()
+		return err
+	})
+	switch {
+	case disabled != "0":
+		return api.IPv6Obstacle_IPV6_OBSTACLE_TURNED_OFF
+	case h.mtu < ipv6.MinMTU:
+		return api.IPv6Obstacle_IPV6_OBSTACLE_MTU
+	}
+	if !h.ipv6.hasModules && time.Since(h.ipv6.tried) > modulesPause {
+		h.ipv6.hasModules, h.ipv6.tried = hasModulesForIPv6(), time.Now()
+	}
+	if !h.ipv6.hasModules {
+		return api.IPv6Obstacle_IPV6_OBSTACLE_MODULES
+	}
+	return api.IPv6Obstacle_IPV6_OBSTACLE_UNSPECIFIED
+}
+
+// missesIPv6Change reports whether root has turned IPv6 on or off since followIPv6 last ran.
+func (h *Host) missesIPv6Change() bool { return h.findObstacle() != h.ipv6.obstacle }
+
+// followIPv6 decides whether tasks have IPv6. After a change, the whole state must be loaded.
+func (h *Host) followIPv6() error {
+	h.ipv6.obstacle = h.findObstacle()
+	isOn := h.own.ipv6 && h.ipv6.obstacle == api.IPv6Obstacle_IPV6_OBSTACLE_UNSPECIFIED
+	h.routes.switchIPv6(isOn)
+	if isOn != h.filter.hasIPv6 {
+		h.filter.hasIPv6, h.ipv6.isSettled = isOn, false
+		h.isLoaded, h.elements.isNew = false, true
+		h.elements.settle()
+	}
+	switch {
+	case !isOn:
+		return h.unforwardIPv6()
+	case !h.ipv6.isSettled:
+		return h.policy()
+	}
+	return nil
+}
+
+// switchTasks turns IPv6 on or off at the devices of running tasks, if that is still due.
+func (h *Host) switchTasks() error {
+	if h.ipv6.isSettled {
+		return nil
+	}
+	return h.mendTasks(context.Background())
+}
+
+// quietIPv6 returns the settings that turn IPv6 on for a device, without a link-local address and
+// without router advertisements.
+func quietIPv6(device string) []sysctl {
+	return []sysctl{conf6(device, "addr_gen_mode", 1), conf6(device, "accept_ra", 0), conf6(device, "disable_ipv6", 0)}
+}
+
+// addHostIPv6 gives a device the address hostIPv6, unless it has it: each write would wake all
+// programs that watch addresses. The address is deprecated, so the host prefers any other source.
+func (h *Host) addHostIPv6(link netlink.Link) error {
+	const forever = 1<<32 - 1
+	address := &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(hostIPv6, 128)), Flags: unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE, ValidLft: forever}
+	return ignore(h.rt.AddrAdd(link, address), unix.EEXIST)
+}
+
+// givesIPv6 reports whether a task is meant to have an IPv6 address.
+func (h *Host) givesIPv6(l *local) bool {
+	return h.filter.hasIPv6 && h.taskMTU(l) >= ipv6.MinMTU && !l.disablesIPv6()
+}
+
+// disablesIPv6 reports whether the task's spec turns IPv6 off for its device.
+func (l *local) disablesIPv6() bool {
+	for name, value := range l.Sysctls {
+		isNamed := func(device string) bool {
+			return strings.ReplaceAll(name, ".", "/") == "net/"+conf6(device, "disable_ipv6", 0).name
+		}
+		if strings.TrimSpace(value) != "0" && slices.ContainsFunc([]string{"all", "default", taskEnd}, isNamed) {
+			return true
+		}
+	}
+	return false
+}
+
+// switchTaskEnd turns IPv6 on or off at the task's end of its veth pair. The calling thread and rt
+// must be in the task's namespace. It leaves the loopback device alone, because a running program
+// may not expect localhost to lead to ::1.
+func (h *Host) switchTaskEnd(rt *netlink.Handle, l *local, link netlink.Link) error {
+	if h.givesIPv6(l) {
+		return l.setDefaults(quietIPv6(taskEnd)...)
+	}
+	if l.hasIPv6 { // the task's spec may keep IPv6 on
+		address, route := h.taskIPv6(l, link)
+		_ = errors.Join(rt.RouteDel(route), rt.AddrDel(link, address))
+		l.hasIPv6 = false
+	}
+	return l.setDefaults(conf6(taskEnd, "disable_ipv6", 1))
+}
+
+// addTaskIPv6 gives a task its IPv6 address and default route, if it is meant to have them. It
+// returns no error, because a task that may change its device must keep IPv4. Mend tries again.
+func (h *Host) addTaskIPv6(rt *netlink.Handle, l *local, link netlink.Link) {
+	if !h.givesIPv6(l) {
+		return
+	}
+	address, route := h.taskIPv6(l, link)
+	next := permanent(link.Attrs().Index, v6.nextHop(netip.AddrFrom4(gateway)), hostMAC)
+	l.hasIPv6 = errors.Join(rt.AddrReplace(link, address), rt.NeighSet(next), rt.RouteReplace(route)) == nil
+}
+
+// taskIPv6 returns the IPv6 address and the default route of a task. Nothing probes the paths out of
+// the cluster, so the route has no large MTU unless the operator has chosen one.
+func (h *Host) taskIPv6(l *local, link netlink.Link) (*netlink.Addr, *netlink.Route) {
+	address := &netlink.Addr{IPNet: ipNet(ipv6.Embed(ipv6.Tasks, single(l.address))), Flags: unix.IFA_F_NODAD}
+	route := &netlink.Route{LinkIndex: link.Attrs().Index, Gw: v6.nextHop(netip.AddrFrom4(gateway)).AsSlice()}
+	if l.MTU == 0 && h.mtu > tunnelMTU {
+		route.MTU = tunnelMTU
+	}
+	return address, route
 }

@@ -3,12 +3,14 @@ package rules
 import (
 	"fmt"
 	"net"
+	"net/netip"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"warden/api"
+	"warden/internal/network/ipv6"
 )
 
 // trackingFirewall accepts everything, but keeps the kernel tracking connections.
@@ -36,7 +38,7 @@ func (l *lab) restoreTable(node string) {
 func (l *lab) connect(from, protocol, to string) (c net.Conn) {
 	l.Helper()
 	within(l, l.at[from], func() (err error) {
-		c, err = net.DialTimeout(protocol+"4", to, patience)
+		c, err = net.DialTimeout(protocol, twinOf(l, to), patience)
 		return err
 	})
 	l.Cleanup(func() { c.Close() })
@@ -81,14 +83,18 @@ func TestNothingPassesWithoutTheTable(t *testing.T) {
 		from, source, to string
 		server           *server
 	}{
-		{"b1", "10.192.2.2", "172.30.5.3:8080", l.servers["b2"]},
+		{"b1", "10.192.2.2", l.taskAt("172.30.5.3:8080"), l.servers["b2"]},
 		{"b3", "10.192.2.4", "10.99.0.2:9000", host},
 		{"b2", "172.30.5.3", "10.99.0.100:9000", outside},
 		{"a", "10.192.1.1", "172.30.5.3:8080", l.servers["b2"]},
 		{"a1", "10.192.1.2", "10.99.0.2:9000", host},
 	} {
+		if call.from == "a1" && familyUnder(t) == v6 {
+			continue // its own node refuses the call
+		}
 		all.Go(func() {
-			if l.try(call.from, both, call.to, silence); call.server.sawFrom(call.source) {
+			l.try(call.from, both, call.to, silence)
+			if call.server.sawFrom(call.source) || call.server.sawFrom(ipv6.OfTask(netip.MustParseAddr(call.source)).String()) {
 				t.Errorf("%s -> %s: a packet arrived", call.from, call.to)
 			}
 		})
@@ -106,13 +112,18 @@ func TestNothingPassesWithoutTheTable(t *testing.T) {
 func TestForbiddenConnectionsEndWithTheReload(t *testing.T) {
 	l := newLab(t, Config{unwatched: true, NoEgress: true})
 	within(t, l.at["client"], func() error { return routeTo("172.30.5.0/26", "10.99.0.2") })
+	calls := [][2]string{
+		{"b1", l.taskAt("172.30.5.3:8080")}, {"client", l.taskAt("172.30.5.3:8080")}, {"b2", "10.99.0.100:7000"},
+	}
+	if familyUnder(t) == v6 {
+		within(t, l.at["client"], func() error { return routeTo(ipv6.Tasks.String(), twinOf(t, "10.99.0.2")) })
+		calls = append(calls, [2]string{"b1", "10.99.0.2:9999"})
+	} else { // these calls need the plain tunnel
+		calls = append(calls, [][2]string{{"a", "172.30.5.3:8080"}, {"a", "10.192.2.1:9999"}, {"a1", "10.99.0.2:9999"}, {"b1", "10.192.2.1:9999"}}...)
+	}
 	l.flush("b")
 	open := map[string]net.Conn{}
-	for _, call := range [][2]string{
-		{"b1", "172.30.5.3:8080"}, {"a", "172.30.5.3:8080"}, {"client", "172.30.5.3:8080"},
-		{"b1", "10.192.2.1:9999"}, {"a", "10.192.2.1:9999"}, {"a1", "10.99.0.2:9999"},
-		{"b2", "10.99.0.100:7000"},
-	} {
+	for _, call := range calls {
 		for _, protocol := range []string{"tcp", "udp"} {
 			open[fmt.Sprint(protocol, call)] = l.connect(call[0], protocol, call[1])
 		}
@@ -215,7 +226,7 @@ func (l *lab) judgeAgrees() {
 			}
 			return connections(func(c connection) {
 				if h.isRefused(c, host) {
-					l.Errorf("node %s: isRefused(%s -> %s:%d) = true, want false", name, to4(c.from), to4(c.to), c.toPort)
+					l.Errorf("node %s: isRefused(%s -> %s:%d) = true, want false", name, c.from, c.to, c.toPort)
 				}
 			})
 		})

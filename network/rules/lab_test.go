@@ -32,6 +32,8 @@ type lab struct {
 	states  map[string]*network.State
 	tunnels tunnelNet
 	ways    Ways
+	// If isVerbatim is set, take adds nothing to a set in a test over IPv6.
+	isVerbatim bool
 }
 
 const (
@@ -134,6 +136,9 @@ func labScopes() []*api.NetworkScope {
 // take applies a set to one node.
 func (l *lab) take(node string, set *api.NetworkSet) {
 	l.Helper()
+	if familyUnder(l) == v6 && !l.isVerbatim {
+		set = withIPv6(l, set)
+	}
 	d, err := l.states[node].Take(set)
 	if err == nil {
 		err = l.hosts[node].Apply(l.states[node], d, l.ways)
@@ -166,6 +171,7 @@ func (l *lab) takeAll(scopes ...*api.NetworkScope) {
 // protocols. It checks that the answer is want.
 func (l *lab) try(from, protocols, to, want string) {
 	l.Helper()
+	to, want = twinOf(l, to), answerOf(l, to, want)
 	for p := range strings.SplitSeq(protocols, ",") {
 		wait := patience
 		if want == silence {
@@ -239,7 +245,31 @@ func paths(l *lab) {
 	l.try("a1", both, "10.99.0.2:9999", refused)
 	l.try("a1", both, "10.192.2.1:9999", refused)
 
+	// Tasks do not reach each other over IPv6, even in the same network.
+	if familyUnder(l) == v6 {
+		for _, from := range []string{"a1", "b3"} {
+			l.try(from, both, l.taskAt("10.192.2.2:8080"), refused)
+		}
+		l.try("b1", both, netip.AddrPortFrom(hostIPv6, 9999).String(), refused)
+	}
+
 	l.judgeAgrees()
+}
+
+// TestGuardedPaths checks that a guarded node lets clients reach only the ports in a task's orders.
+func TestGuardedPaths(t *testing.T) {
+	l := newLab(t, Config{Signed: true})
+	for _, node := range []string{"10.99.0.1:80", "10.99.0.2:80"} {
+		l.try("client", both, node, silence)
+	}
+	must(t, l.hosts["b"].SetPorts(map[string][]*api.PortConfig{"b1": bothPorts(80, 8080, ingress)}))
+	for _, node := range []string{"10.99.0.1:80", "10.99.0.2:80"} {
+		l.try("client", both, node, "b1 sees 10.99.0.100")
+	}
+	l.try("a", both, "10.99.0.2:80", "b1 sees 10.192.2.1")
+	l.try("b1", both, "10.99.0.100:7000", "client sees 10.99.0.2")
+	l.try("b2", both, "10.99.0.100:7000", refused)
+	l.try("b1", both, "10.99.0.1:9999", refused)
 }
 
 // TestPassedOnceInTheTable checks that a passed-on connection uses one conntrack entry on each
@@ -247,7 +277,7 @@ func paths(l *lab) {
 func TestPassedOnceInTheTable(t *testing.T) {
 	l := newLab(t, Config{})
 	l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
-	client, a, b := of4(netip.MustParseAddr("10.99.0.100")), of4(netip.MustParseAddr("10.192.1.1")), of4(netip.MustParseAddr("10.192.2.1"))
+	client, a, b := netip.MustParseAddr("10.99.0.100"), netip.MustParseAddr("10.192.1.1"), netip.MustParseAddr("10.192.2.1")
 	for _, node := range []string{"a", "b"} {
 		calls, around := 0, 0
 		within(t, l.at[node], func() error {
@@ -309,11 +339,15 @@ func TestRemove(t *testing.T) {
 				t.Errorf("device %s is left", name)
 			}
 		}
-		rules, err := netlink.RuleList(netlink.FAMILY_V4)
-		if len(rules) != 3 {
-			t.Errorf("policy rules = %v, want those of the kernel alone", rules)
+		rules, err := ownRules()
+		if len(rules) > 0 {
+			t.Errorf("the policy rules %v are left", rules)
 		}
-		return err
+		policies, listed := netlink.XfrmPolicyList(netlink.FAMILY_V6)
+		if len(policies) > 0 {
+			t.Errorf("the IPsec policies %v are left", policies)
+		}
+		return errors.Join(err, listed)
 	})
 }
 
@@ -341,9 +375,9 @@ func TestServiceMoves(t *testing.T) {
 	put(b1(true))
 	seen := map[string]int{}
 	for range 60 {
-		seen[ask(l.at["client"], "tcp", "10.99.0.1:80", patience)]++
+		seen[ask(l.at["client"], "tcp", twinOf(t, "10.99.0.1:80"), patience)]++
 	}
-	if len(seen) != 2 || seen["b1 sees 10.99.0.100"] < 10 || seen["c1 sees 10.99.0.100"] < 10 {
+	if len(seen) != 2 || seen[twinOf(t, "b1 sees 10.99.0.100")] < 10 || seen[twinOf(t, "c1 sees 10.99.0.100")] < 10 {
 		t.Errorf("60 calls to two tasks = %v", seen)
 	}
 
@@ -495,7 +529,7 @@ func TestLostCallParts(t *testing.T) {
 	testcluster.Until(t, "the call is on its way", func() bool {
 		called := false
 		within(t, l.at["a"], func() error {
-			return connections(func(c connection) { called = called || c.to == 0x0ac00202 && !c.answered })
+			return connections(func(c connection) { called = called || of4(c.to) == 0x0ac00202 && !c.answered })
 		})
 		return called
 	})
@@ -516,7 +550,7 @@ func TestNoHostBecomesARouter(t *testing.T) {
 		address(t, l.at["lan"], "eth0", "10.98.0.9/24")
 		gate(t, l.at["lan"], "10.98.0.1")
 		serve(t, l.at["lan"], "lan", ":22")
-		within(t, l.at["client"], func() error { return routeTo("10.98.0.0/24", "10.99.0.2") })
+		within(t, l.at["client"], func() error { return routeTo(twinOf(t, "10.98.0.0/24"), twinOf(t, "10.99.0.2")) })
 		within(t, l.at["b"], sysctl{"ipv4/ip_forward", 0}.set)
 	})
 	l.try("client", both, "10.98.0.9:22", silence)

@@ -12,7 +12,7 @@ func (h *Host) cutLeftovers() {
 	// If the table cannot be read, no address is known to have connections.
 	_ = inside(h.cfg.Netns, func() error {
 		return connections(func(c connection) {
-			for _, address := range [...]uint32{c.from, c.to} {
+			for _, address := range [...]uint32{of4(c.from), of4(c.to)} {
 				if h.inBlocks(address) {
 					gone[address] = true
 				}
@@ -46,14 +46,15 @@ func (h *Host) adoptConnections() {
 	// If the table cannot be read, the clients of a removed node time out.
 	_ = inside(h.cfg.Netns, func() error {
 		return connections(func(f connection) {
+			to := of4(f.to)
 			switch service := services[key{uint32(f.protocol), f.calledPort}]; {
-			case f.called == f.to || !h.inPools(f.to) || f.mark != markPort && c.virtuals[f.called] == "":
+			case f.called == f.to || !h.inPools(f.to) || f.mark != markPort && c.virtuals[of4(f.called)] == "":
 				// Warden did not redirect this connection.
-			case h.inBlocks(f.to) || f.to == h.own.address: // The task is on this node.
-			case c.known[f.to].scopes == 0 && !anyPrefix(f.to, func(p netip.Prefix) bool { return ofPeers[p] }):
-				c.gone[f.to] = true
+			case h.inBlocks(to) || to == h.own.address: // The task is on this node.
+			case c.known[to].scopes == 0 && !anyPrefix(to, func(p netip.Prefix) bool { return ofPeers[p] }):
+				c.gone[to] = true
 			case service != "" && f.mark == markPort:
-				c.unlisted[f.to] = service
+				c.unlisted[to] = service
 			}
 		})
 	})

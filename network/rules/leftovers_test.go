@@ -12,7 +12,7 @@ import (
 func (l *lab) isConnected(node string, task *api.TaskEndpoint) (found bool) {
 	address, _ := parse4(task.Address)
 	within(l.T, l.at[node], func() error {
-		return connections(func(c connection) { found = found || c.to == address })
+		return connections(func(c connection) { found = found || of4(c.to) == address })
 	})
 	return found
 }
@@ -26,7 +26,7 @@ func TestNodeIsRemovedDuringARestart(t *testing.T) {
 			l := newLab(t, Config{})
 			b1 := l.states["a"].Scopes[red].Tasks["b1"]
 			var tcp net.Conn
-			within(t, l.at[call.from], func() (err error) { tcp, err = net.DialTimeout("tcp4", call.to, patience); return err })
+			within(t, l.at[call.from], func() (err error) { tcp, err = net.DialTimeout("tcp", twinOf(t, call.to), patience); return err })
 			defer tcp.Close()
 			restartAfter := func(missed ...*api.NetworkScope) {
 				_, err := l.states["a"].Take(&api.NetworkSet{Scopes: missed})

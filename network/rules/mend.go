@@ -25,9 +25,11 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 		return nil, uncut
 	}
 	err := firstError(
-		func() error { return h.mendDevices(ctx) },
+		h.devices,
+		func() error { return h.mendTasks(ctx) },
 		func() error { return h.filter.mendEgress(h.rt.Handle, h.loadFilter) },
 		h.mendFilter,
+		h.forwardIPv6,
 		func() error { return h.sync() },
 		h.watch,
 	)
@@ -51,12 +53,9 @@ func (h *Host) findings() ([]*api.NetworkFinding, error) {
 	return append(all, h.overlapFindings()...), nil
 }
 
-// mendDevices recreates or reconfigures missing and broken devices. It skips a task whose namespace
-// is gone, because that task has ended and Detach will clean it up.
-func (h *Host) mendDevices(ctx context.Context) error {
-	if err := h.devices(); err != nil {
-		return err
-	}
+// mendTasks recreates or reconfigures the missing and broken devices of tasks. It skips a task whose
+// namespace is gone, because that task has ended and Detach will clean it up.
+func (h *Host) mendTasks(ctx context.Context) error {
 	all, err := h.rt.LinkList()
 	if err != nil {
 		return err
@@ -72,7 +71,8 @@ func (h *Host) mendDevices(ctx context.Context) error {
 				return err
 			}
 		}
-		if link != nil && link.Attrs().MTU == h.taskMTU(l) && link.Attrs().Flags&unix.IFF_UP != 0 || l.netns == "" {
+		isUp := link != nil && link.Attrs().MTU == h.taskMTU(l) && link.Attrs().Flags&unix.IFF_UP != 0
+		if (isUp && l.hasIPv6 == h.givesIPv6(l)) || l.netns == "" {
 			continue
 		}
 		if _, err := os.Stat(l.netns); err != nil || ctx.Err() != nil {
@@ -82,6 +82,7 @@ func (h *Host) mendDevices(ctx context.Context) error {
 			return fmt.Errorf("task %s: %w", l.TaskID, err)
 		}
 	}
+	h.ipv6.isSettled = true
 	return nil
 }
 
@@ -89,10 +90,9 @@ func (h *Host) mendDevices(ctx context.Context) error {
 func (h *Host) Remove() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	closed := h.elements.has[setClosed]
+	err := errors.Join(h.unforward(h.elements.has[setClosed]), h.unforwardIPv6(), h.filter.remove(), h.filter.closeNeighbours())
 	h.clear()
-	h.own = settings{}
-	err := errors.Join(h.unforward(closed), h.filter.remove(), h.filter.closeNeighbours())
+	h.own, h.ipv6, h.filter.hasIPv6 = settings{}, ipv6State{}, false
 	// If another firewall keeps NAT active, existing UDP flows would still be sent to the tasks'
 	// addresses.
 	h.cutter.cut(sweep{recheck: true})

@@ -10,6 +10,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"warden/internal/network/ipv6"
 )
 
 // On a host with large links, the devices of tunnels and tasks have an MTU above tunnelMTU. Routes
@@ -95,8 +97,15 @@ func (h *Host) routeMTU(to hop) int {
 	return min(max(to.mtu, tunnelMTU), h.mtu)
 }
 
-// passMTU returns the MTU of the VXLAN device, which all paths share.
-func (h *Host) passMTU() int { return min(h.mtu, tunnelMTU) - passCost }
+// passMTU returns the MTU of the VXLAN device, which all paths share. If IPv6 needs more than the
+// tunnels leave, the kernel fragments the largest outer packets.
+func (h *Host) passMTU() int {
+	mtu := min(h.mtu, tunnelMTU) - passCost
+	if h.filter.hasIPv6 {
+		return max(mtu, ipv6.MinMTU)
+	}
+	return mtu
+}
 
 // taskMTU returns the MTU of a task's device.
 func (h *Host) taskMTU(l *local) int {

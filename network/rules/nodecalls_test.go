@@ -14,10 +14,10 @@ func TestTaskCallsHostModePort(t *testing.T) {
 	l := newLab(t, Config{})
 	b3, c1 := l.serving("b3", syslog), l.serving("c1", syslog)
 	l.publish(syslog, bothPorts(9100, 8080, hostMode), b3, c1)
-	l.try("b1", both, "10.99.0.3:9100", "c1 sees 10.192.3.1")
+	l.try("b1", both, "10.99.0.3:9100", l.onlyInIPv4("c1 sees 10.192.3.1"))
 	l.try("b1", both, "10.99.0.2:9100", "b3 sees 10.192.2.1")
-	l.try("a1", both, "10.99.0.2:9100", "b3 sees 10.192.2.1")
-	l.try("c1", both, "10.99.0.2:9100", "b3 sees 10.192.2.1")
+	l.try("a1", both, "10.99.0.2:9100", l.onlyInIPv4("b3 sees 10.192.2.1"))
+	l.try("c1", both, "10.99.0.2:9100", l.onlyInIPv4("b3 sees 10.192.2.1"))
 
 	// A task whose networks are all internal is refused, and no task may connect to a node's
 	// address in the pools.
@@ -28,7 +28,7 @@ func TestTaskCallsHostModePort(t *testing.T) {
 	program := serve(t, l.at["a"], "program", ":9100")
 	l.try("client", both, "10.99.0.1:9100", "program sees 10.99.0.100")
 	l.try("b1", both, "10.99.0.1:9100", refused)
-	if program.sawFrom("10.99.0.2") || program.sawFrom("10.192.2.2") {
+	if program.sawFrom(twinOf(t, "10.99.0.2")) || program.sawFrom("10.192.2.2") {
 		t.Error("a task has reached a program of another host")
 	}
 }
@@ -56,10 +56,10 @@ func TestTaskCallsAnotherZone(t *testing.T) {
 	serve(t, l.at["c"], "sshd", ":22")
 	must(t, l.hosts["c"].Taken([]*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: 22}, {Protocol: api.Protocol_PROTOCOL_UDP, Port: 22}}))
 
-	l.try("a1", both, "10.99.0.3:81", "c1 sees 10.192.3.1")
-	l.try("a1", both, "10.99.0.3:80", "c1 sees 10.192.3.1")
+	l.try("a1", both, "10.99.0.3:81", l.onlyInIPv4("c1 sees 10.192.3.1"))
+	l.try("a1", both, "10.99.0.3:80", l.onlyInIPv4("c1 sees 10.192.3.1"))
 	l.try("a1", both, "10.99.0.2:80", "b1 sees 10.192.1.1")
-	l.try("c1", both, "10.99.0.1:80", "b1 sees 10.192.1.1") // node a passes the call on to node b
+	l.try("c1", both, "10.99.0.1:80", l.onlyInIPv4("b1 sees 10.192.1.1")) // node a passes the call on to node b
 	l.try("b2", both, "10.99.0.3:81", refused)
 	l.try("b1", both, "10.99.0.1:81", refused)
 
@@ -68,7 +68,7 @@ func TestTaskCallsAnotherZone(t *testing.T) {
 	l.try("client", both, "10.99.0.3:22", "sshd sees 10.99.0.100")
 	l.try("a1", both, "10.99.0.3:22", refused)
 	l.try("c1", both, "10.99.0.2:9999", refused)
-	l.try("a1", "udp", fmt.Sprint("10.99.0.3:", passPort), silence)
+	l.try("a1", "udp", fmt.Sprint("10.99.0.3:", passPort), l.onlyInIPv4(silence))
 }
 
 // TestSharedNodeAddress checks which node a task reaches at an address that several nodes share.

@@ -4,7 +4,9 @@ import (
 	"maps"
 	"net/netip"
 
+	"warden/api"
 	"warden/internal/network/egress"
+	"warden/internal/network/ipv6"
 )
 
 // A zone's egress list becomes the elements of two sets. setOutsideHosts has the addresses with all
@@ -16,24 +18,35 @@ import (
 // throughput. The cutter ends the connections that a change forbids. The next packet of such a
 // connection then counts as the first one, and is refused.
 
-// limitEgress sets the zone's egress list. A nil list opens the zone.
-func (h *Host) limitEgress(list *egress.List) {
-	h.egress = list
-	prefixes, rules := list.Disjoint()
-	hosts, ports := map[key]value{}, map[key]value{}
-	for first, behind := range ranges(prefixes) {
-		if hosts[key{first, 0}] = (value{}); behind != 0 {
-			hosts[key{behind, 1}] = value{}
-		}
-	}
+// limitEgress sets the zone's egress list.
+func (h *Host) limitEgress(s *api.NetworkSettings) {
+	h.egress[v4] = s.EgressList()
+	prefixes, rules := h.egress[v4].Disjoint()
+	ports := map[key]value{}
 	for _, r := range rules {
-		first := of4(r.Prefix.Addr())
-		last := first | ^uint32(0)>>r.Prefix.Bits()
-		ports[key{first, uint32(r.Protocol), uint32(r.First)}] = value{last, uint32(r.Last)}
+		ports[key{of4(r.Prefix.Addr()), uint32(r.Protocol), uint32(r.First)}] = value{of4(lastOf(r.Prefix)), uint32(r.Last)}
 	}
-	h.elements.replace(setOutsideHosts, hosts)
+	h.elements.replace(setOutsideHosts, rangeElements(prefixes))
 	h.elements.replace(setOutsidePorts, ports)
+	if !s.GetIpv6Allowed() {
+		return
+	}
+	h.egress[v6] = egress.ForIPv6(s.GetEgressListed(), s.GetEgressAllowed())
+	prefixes, rules = h.egress[v6].DisjointIPv6()
+	ports6 := wideSet{}
+	for _, r := range rules {
+		first := wideKey(r.Prefix.Addr(), uint32(r.Protocol), uint32(r.First))
+		last := wideKey(lastOf(r.Prefix), uint32(r.Protocol), uint32(r.Last))
+		ports6[wideElement{key: first, end: last}] = true
+	}
+	h.elements.replaceWide(setOutsideHosts, wideRanges(prefixes))
+	h.elements.replaceWide(setOutsidePorts, ports6)
 }
+
+// closedPrefixes returns the outside addresses that no egress list opens.
+func (v family) closedPrefixes() []netip.Prefix { return pick(v, closedIPv4, ipv6.Closed) }
+
+var closedIPv4 = []netip.Prefix{netip.MustParsePrefix("169.254.0.0/16")}
 
 // replace sets the whole content of a set.
 func (e *elements) replace(set int, next map[key]value) {
@@ -51,9 +64,9 @@ func (e *elements) replace(set int, next map[key]value) {
 // isForbidden reports whether a local task has opened a connection to an outside address that the
 // egress list does not allow. Like the chain outside, it looks at the destination after NAT. host
 // has the addresses of the host. The caller holds h.mu.
-func (h *Host) isForbidden(f connection, host map[uint32]bool) bool {
-	if h.egress == nil || !h.isLocal(f.from) || host[f.to] || h.inPools(f.to) {
+func (h *Host) isForbidden(f connection, host hostSet) bool {
+	if !h.isLocal(f.from) || host[f.to] || h.inPools(f.to) {
 		return false
 	}
-	return !h.egress.Allows(egress.Call(netip.AddrPortFrom(to4(f.to), uint16(f.toPort)), egress.Protocol(f.protocol)))
+	return !h.egress[f.family].Allows(egress.Call(netip.AddrPortFrom(f.to, uint16(f.toPort)), egress.Protocol(f.protocol)))
 }

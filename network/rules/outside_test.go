@@ -22,7 +22,10 @@ import (
 func (l *lab) list(node string, entries ...string) {
 	l.Helper()
 	settings := api.Clone(l.states[node].Settings)
-	settings.EgressListed, settings.EgressAllowed = true, entries
+	settings.EgressListed, settings.EgressAllowed = true, nil
+	for _, entry := range entries {
+		settings.EgressAllowed = append(settings.EgressAllowed, withTwin(l, entry)...)
+	}
 	l.take(node, &api.NetworkSet{Settings: settings})
 }
 
@@ -50,7 +53,9 @@ func (l *lab) pings(from, to string) bool {
 // outsideLab has outside servers on the ports 7000 and 7001 of 10.99.0.100, and on
 // 10.99.0.101:7002.
 func outsideLab(t *testing.T, cfg Config) *lab {
-	l := newLab(t, cfg, func(l *lab) { within(t, l.at["b"], sysctl{"ipv4/icmp_ratelimit", 0}.set) })
+	l := newLab(t, cfg, func(l *lab) {
+		within(t, l.at["b"], func() error { return setAll(sysctl{"ipv4/icmp_ratelimit", 0}, sysctl{"ipv6/icmp/ratelimit", 0}) })
+	})
 	address(t, l.at["client"], "eth0", "10.99.0.101/24")
 	serve(t, l.at["client"], "client", ":7001")
 	serve(t, l.at["client"], "client", "10.99.0.101:7002")
@@ -74,7 +79,7 @@ func TestEgressList(t *testing.T) {
 	}{
 		{nil, "------"},
 		{[]string{"10.99.0.100:7000"}, "+-----"},
-		{[]string{"10.99.0.100:7000/udp", "10.99.0.100/icmp", "::/0"}, "-+---+"},
+		{[]string{"10.99.0.100:7000/udp", "10.99.0.100/icmp", pick(familyUnder(t), "::/0", "fc00::/7")}, "-+---+"},
 		{[]string{"0.0.0.0/0:7001", "10.99.0.0/24:7001-7005", "10.99.0.100:6000-8000", "10.99.0.100:7000"}, "+-++--"},
 		{[]string{"10.99.0.101", "10.99.0.101:7001", "10.99.0.102/31", "255.255.255.255"}, "---++-"},
 		{[]string{"10.99.0.100/31", "10.99.0.101", "0.0.0.0/0:7000"}, "++++++"},
@@ -89,7 +94,7 @@ func TestEgressList(t *testing.T) {
 			want := map[byte]string{'+': outsider, '-': refused}[c.want[i]]
 			got := refused
 			if call.protocol != "icmp" {
-				got = ask(l.at["b1"], call.protocol, call.to, patience)
+				got, want = ask(l.at["b1"], call.protocol, twinOf(t, call.to), patience), twinOf(t, want)
 			} else if l.pings("b1", call.to) {
 				got = outsider
 			}
@@ -139,7 +144,7 @@ func TestEgressListCutsConnections(t *testing.T) {
 	cut := l.talk(1, "b1", "10.99.0.100:7000")
 	var flow net.Conn
 	within(t, l.at["b1"], func() (err error) {
-		flow, err = net.Dial("udp4", "10.99.0.100:7001")
+		flow, err = net.Dial("udp", twinOf(t, "10.99.0.100:7001"))
 		return err
 	})
 	defer flow.Close()
@@ -157,7 +162,7 @@ func TestEgressListCutsConnections(t *testing.T) {
 	if err := <-cut.broken; !errors.Is(err, unix.ECONNRESET) {
 		t.Errorf("the forbidden connection ends with %v, want a reset", err)
 	}
-	testcluster.Until(t, "the UDP flow is refused", func() bool { return errors.Is(send(), unix.EHOSTUNREACH) })
+	testcluster.Until(t, "the UDP flow is refused", func() bool { return errors.Is(send(), pick(familyUnder(t), unix.EHOSTUNREACH, unix.EACCES)) })
 	l.hosts["b"].cutter.wait()
 	for _, talks := range kept {
 		talks.goOn(l, "after the list has changed")
@@ -178,7 +183,7 @@ func TestPeersOpenNoWayOut(t *testing.T) {
 		l.try("b3", both, to, refused)
 	}
 	for _, to := range []string{"10.99.0.100:80", "10.99.0.101:80"} {
-		if got := ask(l.at["b3"], "tcp", to, 300*time.Millisecond); got == outsider {
+		if got := ask(l.at["b3"], "tcp", twinOf(t, to), 300*time.Millisecond); got == twinOf(t, outsider) {
 			t.Errorf("the published port at %s leads out of the cluster", to)
 		}
 	}

@@ -64,7 +64,7 @@ func TestClientUsesAPortAgain(t *testing.T) {
 			cuts, _, err := sweep{gone: map[uint32]bool{task: true}}.read()
 			err = errors.Join(err, connections(func(c connection) {
 				// a late packet may create another, unanswered entry
-				if c.to == task && c.answered {
+				if of4(c.to) == task && c.answered {
 					n++
 				}
 			}), send(cuts))

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -17,6 +18,11 @@ import (
 
 // usualPriority is the priority of Warden's first rule if no other rule is in the way.
 const usualPriority = 7090
+
+// lastPriority is the priority of the rule for packets of tasks that have no route. It follows the
+// kernel's own rules. The kernel would answer such packets with about one ICMP error per second, and
+// most callers would wait. The rule leads them to the filter instead, which sends resets.
+const lastPriority = 32768
 
 // These are the priorities of Warden's rules, counted from the first one.
 const (
@@ -62,31 +68,54 @@ func firstPriority(all []netlink.Rule) int {
 }
 
 // policyRules returns Warden's rules in the order of their priorities, which begin at first.
-func (h *Host) policyRules(first int) (rules []*netlink.Rule) {
+func (h *Host) policyRules(v family, first int) (rules []*netlink.Rule) {
 	if !h.filter.isBlind {
-		rules = append(rules, latchRule(first+rankLatch), rule4(first+rankBack, tableBack, markPassed, markMask, nil))
+		rules = append(rules, v.latchRule(first+rankLatch), v.policyRule(first+rankBack, tableBack, markPassed, markMask, nil))
 	} else {
 		for _, number := range h.routes.passers {
-			rules = append(rules, rule4(first+rankBack, tableBackTo|int(number), passMark(number), ^uint32(0), nil))
+			rules = append(rules, v.policyRule(first+rankBack, tableBackTo|int(number), passMark(number), ^uint32(0), nil))
 		}
 	}
-	for _, p := range h.routes.pools {
-		rules = append(rules, rule4(first+rankPass, tablePass, markPass, markMask, ipNet(p)), rule4(first+rankPool, tableNodes, 0, 0, ipNet(p)))
+	for _, p := range h.routes.poolsOf(v) {
+		last := v.policyRule(lastPriority, tableLast, 0, 0, nil)
+		last.Src = ipNet(p)
+		rules = append(rules, last,
+			v.policyRule(first+rankPass, tablePass, markPass, markMask, ipNet(p)),
+			v.policyRule(first+rankPool, tableNodes, 0, 0, ipNet(p)))
 	}
 	slices.SortStableFunc(rules, func(a, b *netlink.Rule) int { return a.Priority - b.Priority })
 	return rules
 }
 
-// policy gives the kernel exactly the rules of policyRules. It adds rules from the front, and then
-// deletes rules from the back, so that every packet keeps its route while the rules move.
-func (h *Host) policy() error {
-	all, err := h.rt.RuleList(netlink.FAMILY_V4)
-	if err != nil {
+// policy gives the kernel exactly the rules of policyRules, in the families that tasks have.
+func (h *Host) policy() (err error) {
+	for _, v := range bothFamilies {
+		err = errors.Join(err, h.setPolicy(v, func(all []netlink.Rule) []*netlink.Rule {
+			if !slices.Contains(h.filter.families(), v) {
+				return nil
+			}
+			h.priority[v] = firstPriority(all)
+			return h.policyRules(v, h.priority[v])
+		}))
+	}
+	return err
+}
+
+// setPolicy makes Warden's rules in a family equal to those that wanted returns for the kernel's
+// present rules. It adds rules from the front, and then deletes rules from the back, so that every
+// packet keeps its route while the rules move.
+func (h *Host) setPolicy(v family, wanted func(all []netlink.Rule) []*netlink.Rule) error {
+	all, err := h.rt.RuleList(v.number())
+	if err != nil && !(v == v6 && errors.Is(err, unix.EAFNOSUPPORT)) {
 		return fmt.Errorf("listing policy rules: %w", err)
 	}
-	h.priority = firstPriority(all)
-	want := h.policyRules(h.priority)
-	key := func(r *netlink.Rule) string { return fmt.Sprint(r.Priority, r.Table, r.Mark, r.Dst) }
+	want := wanted(all)
+	if v == v6 {
+		if err := h.latchInput(all, want); err != nil {
+			return err
+		}
+	}
+	key := func(r *netlink.Rule) string { return fmt.Sprint(r.Priority, r.Table, r.Mark, r.Dst, r.Src) }
 	missing := map[string]bool{}
 	for _, r := range want {
 		missing[key(r)] = true
@@ -114,9 +143,9 @@ func (h *Host) policy() error {
 	return nil
 }
 
-func rule4(priority, table int, mark, mask uint32, to *net.IPNet) *netlink.Rule {
+func (v family) policyRule(priority, table int, mark, mask uint32, to *net.IPNet) *netlink.Rule {
 	r := netlink.NewRule()
-	r.Family, r.Priority, r.Table, r.Protocol, r.Dst = netlink.FAMILY_V4, priority, table, protocolOurs, to
+	r.Family, r.Priority, r.Table, r.Protocol, r.Dst = v.number(), priority, table, protocolOurs, to
 	if mask != 0 {
 		r.Mark, r.Mask = mark, &mask
 	}

@@ -32,7 +32,7 @@ func (l *lab) awaitPriorities(node string, want ...int) {
 			all, err := netlink.RuleList(netlink.FAMILY_V4)
 			var got []int
 			for _, r := range all {
-				if r.Protocol == protocolOurs {
+				if r.Protocol == protocolOurs && r.Priority != lastPriority {
 					got = append(got, r.Priority)
 				}
 			}

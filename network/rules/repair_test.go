@@ -35,7 +35,7 @@ func (l *lab) talk(n int, from, to string) *talks {
 	for range n {
 		var c net.Conn
 		within(l, l.at[from], func() (err error) {
-			c, err = net.DialTimeout("tcp4", to, patience)
+			c, err = net.DialTimeout("tcp", twinOf(l, to), patience)
 			return err
 		})
 		hello := make([]byte, 64)
@@ -124,13 +124,8 @@ func TestOpenConnectionsSurvive(t *testing.T) {
 		},
 		"policy rules and routes are deleted": func(node string) {
 			within(t, l.at[node], func() error {
-				rules, err := netlink.RuleList(netlink.FAMILY_V4)
-				for _, r := range rules {
-					if r.Protocol == protocolOurs {
-						err = errors.Join(err, netlink.RuleDel(&r))
-					}
-				}
-				routes, listed := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: protocolOurs}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
+				err := deleteOwnRules()
+				routes, listed := l.hosts[node].ownRoutes(bothFamilies...)
 				for _, r := range routes {
 					err = errors.Join(err, netlink.RouteDel(&r))
 				}
@@ -207,15 +202,7 @@ func TestOpenConnectionsWaitForTheirRoute(t *testing.T) {
 // guard must restore them without a call of Mend.
 func TestPolicyRulesComeBack(t *testing.T) {
 	l := newLab(t, Config{})
-	within(t, l.at["b"], func() error {
-		rules, err := netlink.RuleList(netlink.FAMILY_V4)
-		for _, r := range rules {
-			if r.Protocol == protocolOurs {
-				err = errors.Join(err, netlink.RuleDel(&r))
-			}
-		}
-		return err
-	})
+	within(t, l.at["b"], deleteOwnRules)
 	l.try("a1", both, "10.192.2.2:8080", "b1 sees 10.192.1.2")
 	l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
 }

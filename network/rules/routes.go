@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+	"warden/internal/network/ipv6"
 	"warden/network"
 )
 
@@ -21,6 +23,7 @@ const (
 	tableNodes   = 7099 // routes to local tasks, and to other nodes' blocks through tunnels
 	tablePass    = 7100 // routes to other nodes' blocks through the VXLAN device
 	tableBack    = 7101 // a default route through VXLAN, for replies to passed-on clients
+	tableLast    = 7103 // a default route into the VXLAN device, where the filter refuses packets
 	// tableBackTo plus a node's number is a table with a default route back to that node. These
 	// tables replace tableBack if the kernel cannot run egressProgram.
 	tableBackTo = 0x77000000
@@ -52,24 +55,76 @@ type routes struct {
 	changed map[route]bool
 	passers map[uint32]uint32 // the number of each other node, by its address in the pools
 	moved   map[uint32]bool   // the keys of passers that were added, changed or removed
+	hasIPv6 bool              // has also holds the IPv6 routes that mirror derives
 }
 
 func newRoutes() *routes {
 	return &routes{has: map[route]hop{}, changed: map[route]bool{}, passers: map[uint32]uint32{}, moved: map[uint32]bool{}}
 }
 
+// put and del change an IPv4 route, and the IPv6 route that follows from it.
 func (r *routes) put(at route, h hop) {
+	r.set(at, h)
+	r.mirror(at)
+}
+
+func (r *routes) del(at route) {
+	r.unset(at)
+	r.mirror(at)
+}
+
+func (r *routes) set(at route, h hop) {
 	if old, ok := r.has[at]; !ok || old != h {
 		r.has[at] = h
 		r.changed[at] = true
 	}
 }
 
-func (r *routes) del(at route) {
+func (r *routes) unset(at route) {
 	if _, ok := r.has[at]; ok {
 		delete(r.has, at)
 		r.changed[at] = true
 	}
+}
+
+// mirror derives an IPv6 route from an IPv4 route. Of tableNodes, IPv6 needs only the routes to
+// local tasks, because the tunnels do not carry it.
+func (r *routes) mirror(at route) {
+	if !r.hasIPv6 {
+		return
+	}
+	twin := route{at.table, v6.everywhere()}
+	if at.prefix != everywhere {
+		twin.prefix = ipv6.Embed(ipv6.Tasks, at.prefix)
+	}
+	h, ok := r.has[at]
+	if !ok || (at.table == tableNodes && !isTaskDevice(h.device)) {
+		r.unset(twin)
+		return
+	}
+	r.set(twin, hop{device: h.device, via: v6.nextHop(h.via)})
+}
+
+// switchIPv6 adds or forgets all IPv6 routes. The kernel deletes them when a device loses IPv6.
+func (r *routes) switchIPv6(isOn bool) {
+	if r.hasIPv6 == isOn {
+		return
+	}
+	r.hasIPv6 = isOn
+	maps.DeleteFunc(r.has, func(at route, _ hop) bool { return at.prefix.Addr().Is6() })
+	maps.DeleteFunc(r.changed, func(at route, _ bool) bool { return at.prefix.Addr().Is6() })
+	if !isOn {
+		return
+	}
+	for _, at := range slices.Collect(maps.Keys(r.has)) {
+		r.mirror(at)
+	}
+	r.set(route{tableNodes, ipv6.Tasks}, hop{device: passing}) // see the function nowhere
+}
+
+// poolsOf returns the prefixes that hold the addresses of tasks in a family.
+func (r *routes) poolsOf(v family) []netip.Prefix {
+	return pick(v, r.pools, []netip.Prefix{ipv6.Tasks})
 }
 
 // peer is the last applied state of a node, which may be this node.
@@ -77,7 +132,7 @@ type peer struct {
 	number  uint32
 	address uint32
 	blocks  []netip.Prefix
-	ips     []uint32 // the node's addresses as managers know them
+	ips     []uint32 // the node's IPv4 addresses as managers know them
 	said    []uint32 // further source addresses that only the node itself reports
 	device  string
 	mtu     int // see SetPathMTU
@@ -103,7 +158,6 @@ func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
 			p.mtu = max(p.mtu, h.inherited[b])
 		}
 		p.address, _ = parse4(in.GetAddress())
-		// Only tunnel traffic uses IPv6, so the peer's IPv4 addresses are enough here.
 		p.ips, p.said = addresses4(in.GetIps()), addresses4(in.GetSaidIps())
 		if p.number != h.own.number && p.address != 0 && ways != nil {
 			p.device = ways(e.ID)
@@ -268,7 +322,10 @@ func (h *Host) write(links *links, at route) error {
 		return nil
 	}
 	index, err := links.index(want.device)
-	if err == nil {
+	if err == nil && at.prefix.Addr().Is6() {
+		r.LinkIndex, r.Gw = index, want.via.AsSlice()
+		err = h.writeIPv6(r, links.found[want.device])
+	} else if err == nil {
 		r.LinkIndex, r.Src, r.Scope = index, to4(h.own.address).AsSlice(), netlink.SCOPE_LINK
 		r.MTU = h.routeMTU(want)
 		if want.via.IsValid() {
@@ -280,6 +337,25 @@ func (h *Host) write(links *links, at route) error {
 		return fmt.Errorf("setting the route to %s: %w", at.prefix, err)
 	}
 	return nil
+}
+
+// writeIPv6 writes an IPv6 route. A route to a task also gets the task's neighbour entry, because
+// the kernel deletes both together. A device with a small MTU has no IPv6, and gets neither.
+func (h *Host) writeIPv6(r *netlink.Route, link netlink.Link) error {
+	if link.Attrs().MTU < ipv6.MinMTU {
+		return nil
+	}
+	if isTaskDevice(link.Attrs().Name) {
+		if err := h.rt.NeighSet(permanent(r.LinkIndex, destinationOf(*r).Addr(), taskMAC(of4(plainAddress(r.Dst.IP))))); err != nil {
+			return err
+		}
+	}
+	return h.rt.RouteReplace(r)
+}
+
+// permanent returns a neighbour entry that needs neither ARP nor neighbour discovery.
+func permanent(index int, a netip.Addr, mac net.HardwareAddr) *netlink.Neigh {
+	return &netlink.Neigh{LinkIndex: index, State: netlink.NUD_PERMANENT, IP: a.AsSlice(), HardwareAddr: mac}
 }
 
 // neighbour adds or removes the neighbour and forwarding entries of a node on the VXLAN device.
@@ -297,10 +373,15 @@ func (h *Host) neighbour(links *links, address uint32) error {
 				err = errors.Join(err, h.forget(index, n))
 			}
 		}
+		if h.filter.hasIPv6 {
+			err = errors.Join(err, ignore(h.rt.NeighDel(permanent(index, v6.nextHop(to4(address)), nil)), unix.ENOENT))
+		}
 		return err
 	}
-	if err := h.rt.NeighSet(&netlink.Neigh{LinkIndex: index, State: netlink.NUD_PERMANENT, IP: ip, HardwareAddr: passMAC(number)}); err != nil {
-		return fmt.Errorf("setting the neighbour %s: %w", ip, err)
+	for _, v := range h.filter.families() {
+		if err := h.rt.NeighSet(permanent(index, v.nextHop(to4(address)), passMAC(number))); err != nil {
+			return fmt.Errorf("setting the neighbour %s: %w", v.nextHop(to4(address)), err)
+		}
 	}
 	err = h.rt.NeighSet(&netlink.Neigh{LinkIndex: index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_SELF, State: netlink.NUD_PERMANENT | netlink.NUD_NOARP, IP: ip, HardwareAddr: passMAC(number)})
 	if err != nil {
@@ -320,11 +401,14 @@ func (h *Host) forget(index int, n netlink.Neigh) error {
 }
 
 func ipNet(p netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
+	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-// destinationOf returns the prefix that an IPv4 route covers.
+// destinationOf returns the prefix that a route covers.
 func destinationOf(r netlink.Route) netip.Prefix {
+	if r.Dst == nil && r.Family == netlink.FAMILY_V6 {
+		return v6.everywhere()
+	}
 	if r.Dst == nil {
 		return everywhere
 	}
@@ -355,7 +439,7 @@ func (h *Host) sync() error {
 			names[want.device], _ = links.index(want.device)
 		}
 	}
-	old, err := h.rt.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: protocolOurs, Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
+	old, err := h.ownRoutes(h.filter.families()...)
 	if err != nil {
 		return fmt.Errorf("listing routes: %w", err)
 	}
@@ -363,8 +447,8 @@ func (h *Host) sync() error {
 		at := route{o.Table, destinationOf(o)}
 		want, ok := r.has[at]
 		via, _ := netip.AddrFromSlice(o.Gw)
-		if ok && names[want.device] == o.LinkIndex && want.via == via.Unmap() && o.MTU == h.routeMTU(want) &&
-			(want.device == "" || o.Src.Equal(to4(h.own.address).AsSlice())) {
+		hasRightSource := want.device == "" || at.prefix.Addr().Is6() || o.Src.Equal(to4(h.own.address).AsSlice())
+		if ok && names[want.device] == o.LinkIndex && want.via == via.Unmap() && o.MTU == h.routeMTU(want) && hasRightSource {
 			there[at] = true
 		} else if !ok {
 			r.changed[at] = true
@@ -375,23 +459,9 @@ func (h *Host) sync() error {
 			r.changed[at] = true
 		}
 	}
-	neighbours, err := h.rt.NeighList(pass, netlink.FAMILY_V4)
-	if err != nil {
-		return fmt.Errorf("listing neighbours: %w", err)
-	}
-	known := map[uint32]bool{}
-	for _, n := range neighbours {
-		a, _ := netip.AddrFromSlice(n.IP)
-		address := of4(a.Unmap())
-		if number, ok := r.passers[address]; ok && slices.Equal(n.HardwareAddr, passMAC(number)) {
-			known[address] = true
-		} else if a.Unmap() != backAddress {
-			r.moved[address] = true
-		}
-	}
-	for address := range r.passers {
-		if !known[address] {
-			r.moved[address] = true
+	for _, v := range h.filter.families() {
+		if err := h.compareNeighbours(v, pass); err != nil {
+			return fmt.Errorf("listing neighbours: %w", err)
 		}
 	}
 	if !h.filter.isBlind { // otherwise update calls policy
@@ -400,18 +470,53 @@ func (h *Host) sync() error {
 	return errors.Join(err, h.update())
 }
 
-// removeRoutes deletes all of Warden's routes and policy rules.
+// compareNeighbours marks the neighbours on the VXLAN device that are missing or wrong in a family.
+func (h *Host) compareNeighbours(v family, pass int) error {
+	r := h.routes
+	neighbours, err := h.rt.NeighList(pass, v.number())
+	if err != nil {
+		return err
+	}
+	known := map[uint32]bool{}
+	for _, n := range neighbours {
+		a, _ := netip.AddrFromSlice(n.IP)
+		if v == v6 && !nextHops.Contains(a) {
+			continue
+		}
+		address := of4(ipv6.Embedded(a))
+		if number, ok := r.passers[address]; ok && slices.Equal(n.HardwareAddr, passMAC(number)) {
+			known[address] = true
+		} else if to4(address) != backAddress {
+			r.moved[address] = true
+		}
+	}
+	for address := range r.passers {
+		if !known[address] {
+			r.moved[address] = true
+		}
+	}
+	return nil
+}
+
+// ownRoutes returns Warden's routes in the kernel.
+func (h *Host) ownRoutes(of ...family) (all []netlink.Route, err error) {
+	anyTable := &netlink.Route{Protocol: protocolOurs, Table: unix.RT_TABLE_UNSPEC}
+	for _, v := range of {
+		routes, failed := h.rt.RouteListFiltered(v.number(), anyTable, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
+		all, err = append(all, routes...), errors.Join(err, failed)
+	}
+	return all, err
+}
+
+// removeRoutes deletes all of Warden's routes and policy rules. The IPv6 routes have gone with their
+// devices.
 func (h *Host) removeRoutes() error {
-	all, err := h.rt.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: protocolOurs, Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
+	all, err := h.ownRoutes(v4)
 	for _, r := range all {
 		err = errors.Join(err, ignore(h.rt.RouteDel(&r), unix.ESRCH))
 	}
-	rules, listed := h.rt.RuleList(netlink.FAMILY_V4)
-	err = errors.Join(err, listed)
-	for _, r := range rules {
-		if r.Protocol == protocolOurs {
-			err = errors.Join(err, ignore(h.rt.RuleDel(&r), unix.ENOENT))
-		}
+	for _, v := range bothFamilies {
+		err = errors.Join(err, h.setPolicy(v, func([]netlink.Rule) []*netlink.Rule { return nil }))
 	}
 	return err
 }

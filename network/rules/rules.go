@@ -11,6 +11,9 @@
 // port to a task on another node. WireGuard accepts from each node only packets of that node's
 // tasks. Passed packets therefore travel in VXLAN inside the tunnel, and keep the client's address.
 //
+// If the zone allows it, tasks also have IPv6 towards the outside. Its rules, sets and routes are
+// derived from those of IPv4 (family.go).
+//
 //	h, err := rules.New(rules.Config{}) // keeps the setup of an earlier process
 //	h.Apply(state, delta, ways)         // after State.Take, and when ways changes
 //	h.Attach(local, "/proc/PID/ns/net") // for each task; Detach undoes it
@@ -26,7 +29,6 @@ package rules
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"net/netip"
 	"slices"
@@ -38,6 +40,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/network/egress"
+	"warden/internal/network/ipv6"
 	"warden/network"
 )
 
@@ -64,7 +67,8 @@ type Config struct {
 	NoEgress bool   // behave as if the kernel could not run BPF programs on outgoing packets
 	Signed   bool   // the node is in a guarded zone; see signedRuleset
 
-	unwatched bool // disables watch, for tests that break rules on purpose
+	unwatched   bool // disables watch, for tests that break rules on purpose
+	cannotForce bool // behave like Linux before 6.17; see forward_ipv6.go
 }
 
 // Host manages the network of one host. A network namespace can have only one. Safe for concurrent
@@ -79,8 +83,8 @@ type Host struct {
 	cluster  *cluster
 	routes   *routes
 	isLoaded bool
-	egress   *egress.List // nil if the zone is open
-	obstacle api.IPv6Obstacle
+	egress   [2]*egress.List // by family; nil allows everything
+	ipv6     ipv6State
 
 	peers  map[string]peer
 	nodes  map[key]int // reference counts of physical addresses, keyed by address and set
@@ -92,7 +96,7 @@ type Host struct {
 
 	inherited map[netip.Prefix]int // path MTUs from the kernel's routes, until the peers are known
 
-	priority int            // of the first policy rule
+	priority [2]int         // of the first policy rule, by family
 	foreign  []netip.Prefix // the parts of the pools that the host's own routes cover
 	nextLook time.Time      // when foreign is next refreshed
 }
@@ -104,6 +108,7 @@ type settings struct {
 	number  uint32
 	zone    string
 	pools   string
+	ipv6    bool // the zone allows IPv6
 }
 
 // New returns a Host for a network namespace. It changes nothing in the namespace, and finds the
@@ -158,6 +163,7 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	defer h.mu.Unlock()
 	own := settings{number: s.Settings.GetNumber(), zone: s.Settings.GetZone(), pools: fmt.Sprint(s.Settings.GetPools())}
 	own.address, _ = parse4(s.Settings.GetAddress())
+	own.ipv6 = s.Settings.GetIpv6Allowed()
 	if own.address == 0 && h.cfg.Signed { // managers must not be able to freeze the rules
 		own.address = h.own.address
 	}
@@ -173,13 +179,16 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	h.cluster.ports = network.PortsScope(s.Settings.GetZone())
 	if d.Settings {
 		h.setPorts(setHostPorts, s.Settings.GetHostPorts())
-		h.limitEgress(s.Settings.EgressList())
+		h.limitEgress(s.Settings)
 		h.blocks(prefixes(s.Settings.GetBlocks()))
 	}
 	if isFirst {
 		h.cutLeftovers()
 	}
 	h.applyPeers(s, d, ways)
+	if own.ipv6 && h.cluster.nodes.movesAddresses(s, d.Peers) {
+		h.applyNodesIPv6(s)
+	}
 	h.cluster.apply(s, d)
 	if begins {
 		h.adoptConnections()
@@ -190,15 +199,13 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 // begin resets the desired state for new settings. It keeps the local tasks, setClosed,
 // setBridges, setTaken and setTakenAt.
 func (h *Host) begin(own settings, s *api.NetworkSettings) {
-	locals, had := h.cluster.locals, h.elements.has
+	locals, had := h.cluster.locals, h.elements
 	h.clear()
 	h.own = own
-	for _, set := range []int{setClosed, setBridges, setTaken, setTakenAt} {
-		h.elements.has[set] = had[set]
-	}
+	h.elements.keep(had, setClosed, setBridges, setTaken, setTakenAt)
 	h.pools(s.GetPools())
 	for _, l := range locals {
-		h.add(&local{Local: l.Local, netns: l.netns, address: l.address})
+		h.add(&local{Local: l.Local, netns: l.netns, address: l.address, hasIPv6: l.hasIPv6})
 	}
 }
 
@@ -245,29 +252,8 @@ func (h *Host) inBlocks(address uint32) bool {
 // pools sets the cluster's address pools.
 func (h *Host) pools(pools []string) {
 	h.routes.pools = prefixes(pools)
-	for first, behind := range ranges(h.routes.pools) {
-		h.elements.put(setPools, key{first, 0}, value{})
-		if behind != 0 {
-			h.elements.put(setPools, key{behind, 1}, value{})
-		}
-	}
-}
-
-// ranges merges the prefixes into contiguous ranges. For each range, it yields the first address
-// and the address after the last. The second value is 0 if the range ends at 255.255.255.255.
-func ranges(prefixes []netip.Prefix) iter.Seq2[uint32, uint32] {
-	return func(yield func(uint32, uint32) bool) {
-		sorted := slices.SortedFunc(slices.Values(prefixes), func(p, q netip.Prefix) int { return p.Addr().Compare(q.Addr()) })
-		for i := 0; i < len(sorted); {
-			first, behind := of4(sorted[i].Addr()), uint64(0)
-			for ; i < len(sorted) && (behind == 0 || uint64(of4(sorted[i].Addr())) <= behind); i++ {
-				behind = max(behind, uint64(of4(sorted[i].Addr()))+1<<(32-sorted[i].Bits()))
-			}
-			if !yield(first, uint32(behind)) {
-				return
-			}
-		}
-	}
+	h.elements.replace(setPools, rangeElements(h.routes.pools))
+	h.elements.replaceWide(setPools, wideRanges([]netip.Prefix{ipv6.Tasks}))
 }
 
 // prefixes parses IPv4 prefixes, and skips all other strings.
@@ -287,7 +273,7 @@ func (h *Host) commit() error {
 	var err error
 	redirects := h.elements.redirects() || h.cluster.recheck
 	h.cluster.recheck = false
-	if !h.isLoaded {
+	if !h.isLoaded || h.missesIPv6Change() {
 		err = h.load()
 	} else {
 		// The update fails if another program has deleted the table or a part of it.
@@ -317,6 +303,12 @@ func (h *Host) load() error {
 		return err
 	}
 	if err := h.loadFilter(); err != nil {
+		return err
+	}
+	if err := h.switchTasks(); err != nil {
+		return err
+	}
+	if err := h.forwardIPv6(); err != nil {
 		return err
 	}
 	h.nextLook = time.Time{}

@@ -3,6 +3,7 @@ package rules
 import (
 	"fmt"
 	"math/bits"
+	"net/netip"
 	"slices"
 
 	"github.com/google/nftables"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/network/ipv6"
 )
 
 // These constants describe Warden's devices. The kernel limits device names to 15 characters.
@@ -23,7 +25,6 @@ const (
 	passPort   = warden.PassPort
 	passID     = 7001   // the VXLAN network identifier
 	passPrefix = 0x0277 // the first two bytes of VXLAN MAC addresses; passMark is the rest
-	linkLocal  = 0xa9fe0000
 )
 
 // Warden stores these values in the lowest byte of a connection's or a packet's mark.
@@ -35,6 +36,10 @@ const (
 	markPass       = 0xd8 // the packet must leave through the VXLAN device
 	markMask       = 0xff
 )
+
+// priorityPassed is the priority of a packet that a program of the host sends through the VXLAN
+// device. VXLAN's outer packet keeps it. Only privileged programs can set a priority above 6.
+const priorityPassed = 0x7777<<16 | markPass
 
 // These are bits of a connection's conntrack status.
 const (
@@ -65,29 +70,35 @@ type chain struct {
 
 // ruleset returns the chains for a node whose address in the pools is own. The chains never change;
 // only the elements of the sets do. The comment beside each rule shows the rule in the syntax of
-// nft. judge.go mirrors the rules that admit a connection.
-func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
-	chains := slices.Concat(trackingChains(isZoneless), destinationChains(), hostChains(), forwardChains(),
-		accessChains(), refusalChains(), sourceChains(own))
+// nft, for IPv4. judge.go mirrors the rules that admit a connection.
+//
+// In IPv6, tasks reach only the outside and published ports, and the tunnels carry only VXLAN. So
+// that family has no networks, virtual IPs or gateways, and prune removes their rules.
+func (v family) ruleset(own netip.Addr, isBlind, isZoneless bool) []chain {
+	chains := slices.Concat(v.trackingChains(isZoneless), v.destinationChains(), v.hostChains(), v.forwardChains(),
+		v.accessChains(), v.refusalChains(), v.sourceChains(own))
 	if isBlind { // otherwise egressProgram reads the mark and then clears it
 		// nft: oifname "wdx0" meta mark set 0
 		chains = append(chains, chain{hook("unmark", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, atMangle),
 			[]exprs{rule(oif(passing), number(0), setMark())}})
 	}
 	for k := range spreads {
-		chains = append(chains, virtualChain(k), portChain(k))
+		if v == v4 {
+			chains = append(chains, virtualChain(k))
+		}
+		chains = append(chains, v.portChain(k))
 	}
-	return chains
+	return v.prune(chains)
 }
 
 // trackingChains drop forged packets, and decide how conntrack sees and marks the others.
-func trackingChains(isZoneless bool) []chain {
+func (v family) trackingChains(isZoneless bool) []chain {
 	chains := []chain{
 		{hook("raw", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, atRaw), []exprs{
 			// nft: iifname "wd*" ip daddr 127.0.0.0/8 drop
-			rule(iif(ours), loopback(), drop()),
+			v.only(v4, rule(iif(ours), toLoopback(), drop())),
 			// nft: iifname != { "wd*", "lo" } fib saddr oifname "wd*" drop
-			rule(notIif(ours), notIif("lo"), isOursBack(), drop()),
+			rule(notIif(ours), notIif("lo"), v.isOursBack(), drop()),
 			// nft: iifname "wdf*" udp dport 7790 notrack
 			rule(iif(tunnels), udpPort(passPort), untracked()),
 		}},
@@ -97,12 +108,16 @@ func trackingChains(isZoneless bool) []chain {
 			// nft: meta mark 0xd5 meta mark set 0
 			rule(packetMark(markUnfiltered), number(0), setMark()),
 			// nft: iifname "wdt*" iifname . ip saddr != @tasks drop
-			rule(iif(tasks), deviceAndSource(), notIn(setTasks), drop()),
+			rule(iif(tasks), v.deviceAndSource(), notIn(setTasks), drop()),
 			// A source route hides the destination from these rules, if the host accepts such
 			// routes.
 			//
 			// nft: iifname "wdt*" ip hdrlength != 5 drop
-			rule(iif(tasks), hasOptions(), drop()),
+			v.only(v4, rule(iif(tasks), hasOptions(), drop())),
+			// nft: iifname "wdt*" exthdr rt exists drop
+			v.only(v6, rule(iif(tasks), hasExtension(unix.IPPROTO_ROUTING), drop())),
+			// nft: iifname "wdt*" exthdr hbh exists drop
+			v.only(v6, rule(iif(tasks), hasExtension(unix.IPPROTO_HOPOPTS), drop())),
 		}},
 		// Do not track VXLAN packets. The kernel picks a source port for each encapsulated flow,
 		// and a new one when TCP retransmits. Each port would occupy a conntrack entry for 30 s. On
@@ -136,18 +151,23 @@ func trackingChains(isZoneless bool) []chain {
 }
 
 // destinationChains send the connections to virtual IPs and published ports on to tasks.
-func destinationChains() []chain {
-	return []chain{
+func (v family) destinationChains() []chain {
+	// The kernel forwards no packet of a client that calls such an address.
+	leaveLinkLocal := v.only(v6, rule(v.toPrefix(ipv6.LinkLocal), back()))
+	// In IPv4, tasks and nodes reach a published port's task through the plain tunnel.
+	isPassed := pick(v, rule(v.notFrom(setPools), v.notFrom(setSources)), nil)
+	chains := []chain{
 		// The priority puts this chain before Docker's rules for the same port.
 		{hook("services", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, atDNAT-1), []exprs{
 			// nft: ip daddr vmap @virtual
-			rule(exprs{daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),
+			rule(exprs{v.daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),
+			leaveLinkLocal, // nft: ip6 daddr fe80::/10 return
 			// nft: ip saddr @internal return
-			rule(from(setInternal), back()),
+			rule(v.from(setInternal), back()),
 			// nft: iifname != "wdt*" meta l4proto . th dport @taken return
 			rule(notIif(tasks), called(), in(setTaken), back()),
 			// nft: iifname != "wdt*" ip daddr . meta l4proto . th dport @taken_at return
-			rule(notIif(tasks), target(), in(setTakenAt), back()),
+			rule(notIif(tasks), v.target(), in(setTakenAt), back()),
 			// A program also keeps the calls that the zone lets tasks make to it:
 			//
 			//	fib daddr type local meta l4proto . th dport @taken
@@ -162,43 +182,53 @@ func destinationChains() []chain {
 			// nft: fib daddr type local return
 			rule(isHost(false), back()),
 			// nft: ip daddr @own_ips meta l4proto . th dport vmap @ports
-			rule(to(setOwnIPs), called(), find(setPorts, unix.NFT_REG_VERDICT)),
+			rule(v.to(setOwnIPs), called(), find(setPorts, unix.NFT_REG_VERDICT)),
 			// nft: ip daddr @zone_nodes meta l4proto . th dport != @host_mode meta l4proto . th
 			// dport vmap @ports
-			rule(to(setZoneNodes), called(), notIn(setHostMode), called(), find(setPorts, unix.NFT_REG_VERDICT)),
+			rule(v.to(setZoneNodes), called(), notIn(setHostMode), called(), find(setPorts, unix.NFT_REG_VERDICT)),
 			// nft: meta l4proto { tcp, udp } dnat to ip daddr map @node_gateways
-			rule(protocol(unix.IPPROTO_TCP), toGateway()),
-			rule(protocol(unix.IPPROTO_UDP), toGateway()),
+			rule(protocol(unix.IPPROTO_TCP), v.toGateway()),
+			rule(protocol(unix.IPPROTO_UDP), v.toGateway()),
 		}},
 		{hook("services_host", nftables.ChainTypeNAT, nftables.ChainHookOutput, atDNAT-1), []exprs{
-			rule(exprs{daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),
+			rule(exprs{v.daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),
 			rule(called(), in(setTaken), back()), // nft: meta l4proto . th dport @taken return
 			// nft: ip daddr . meta l4proto . th dport @taken_at return
-			rule(target(), in(setTakenAt), back()),
+			rule(v.target(), in(setTakenAt), back()),
 			// Leave other loopback addresses alone, such as systemd's resolver at 127.0.0.53:
 			//
 			//	ip daddr 127.0.0.0/8 ip daddr != 127.0.0.1 return
-			rule(loopback(), exprs{daddr(r0), notEqualTo([]byte{127, 0, 0, 1})}, back()),
+			v.only(v4, rule(toLoopback(), exprs{v.daddr(r0), notEqualTo([]byte{127, 0, 0, 1})}, back())),
+			// IPv6 has no route_localnet, so the replies could not reach ::1.
+			v.only(v6, rule(exprs{v.daddr(r0), equalTo(netip.IPv6Loopback().AsSlice())}, back())),
+			leaveLinkLocal,
 			rule(isHost(false), called(), find(setPorts, unix.NFT_REG_VERDICT)),
 		}},
 		{hook("way", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, atDNAT+1), []exprs{
 			// nft: ct mark 0xd6 ct direction original ip saddr != @pools ip saddr != @sources meta
 			// mark set 0xd8
-			rule(ctMark(markPort), direction(original), notFrom(setPools), notFrom(setSources), number(markPass), setMark()),
+			rule(ctMark(markPort), direction(original), isPassed, number(markPass), setMark()),
 		}},
 	}
+	if v == v4 {
+		return chains
+	}
+	return append(chains, chain{hook("way_host", nftables.ChainTypeRoute, nftables.ChainHookOutput, atDNAT+1), []exprs{
+		// nft: ct mark 0xd6 ct direction original meta mark set 0xd8 meta priority set 7777:d8
+		rule(ctMark(markPort), direction(original), number(markPass), setMark(), number(priorityPassed), exprs{priority(true, r0)}),
+	}})
 }
 
 // hostChains filter the packets to and from the host itself.
-func hostChains() []chain {
+func (v family) hostChains() []chain {
 	return []chain{
 		{hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, atFilter), []exprs{
 			// nft: iifname "wdf*" udp dport 7790 ip saddr . @th,192,32 @passers accept
-			rule(iif(tunnels), udpPort(passPort), outerAndInner(), in(setPassers), accept()),
+			rule(iif(tunnels), udpPort(passPort), v.outerAndInner(), in(setPassers), accept()),
 			// nft: udp dport 7790 drop
-			rule(udpPort(passPort), drop()),
+			v.only(v4, rule(udpPort(passPort), drop())),
 			// nft: iifname "wdf*" meta l4proto icmp ip saddr @gateways accept
-			rule(iif(tunnels), protocol(unix.IPPROTO_ICMP), from(setGateways), accept()),
+			rule(iif(tunnels), protocol(unix.IPPROTO_ICMP), v.from(setGateways), accept()),
 			// nft: iifname "wdt*" meta l4proto . th dport @host_ports accept
 			rule(iif(tasks), called(), in(setHostPorts), accept()),
 			// nft: iifname "wd*" ct mark 0xd4 goto refuse
@@ -209,13 +239,15 @@ func hostChains() []chain {
 			//
 			//	iifname "wdf*" ip saddr != @gateways
 			//	  ct state != { established, related } goto refuse
-			rule(iif(tunnels), notFrom(setGateways), notOpen(), goTo("refuse")),
+			rule(iif(tunnels), v.notFrom(setGateways), notOpen(), goTo("refuse")),
 			// nft: iifname "wd*" ct state != { established, related } drop
 			rule(iif(ours), notOpen(), drop()),
 		}},
 		{hook("output", nftables.ChainTypeFilter, nftables.ChainHookOutput, atFilter), []exprs{
-			// nft: oifname "wdf*" udp dport 7790 meta skuid != 4294967295 drop
-			rule(oif(tunnels), udpPort(passPort), fromProgram(), drop()),
+			// Only the VXLAN device may pass clients on:
+			//
+			//	oifname "wdf*" udp dport 7790 meta skuid != 4294967295 meta priority != 7777:d8 drop
+			v.only(v4, rule(oif(tunnels), udpPort(passPort), fromProgram(), drop())),
 			// nft: oifname "wd*" ct mark 0xd4 ct state established goto refuse
 			rule(oif(ours), ctMark(markBarred), state(expr.CtStateBitESTABLISHED), goTo("refuse")),
 			// Skip packets after DNAT, because their oifname is still the device of the old route:
@@ -228,7 +260,7 @@ func hostChains() []chain {
 }
 
 // forwardChains filter the packets that pass through the host.
-func forwardChains() []chain {
+func (v family) forwardChains() []chain {
 	return []chain{
 		{hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, atFilter), []exprs{
 			// nft: iif @closed oif @closed drop
@@ -248,17 +280,17 @@ func forwardChains() []chain {
 			rule(state(open), accept()), // nft: ct state established,related accept
 			// nft: iifname "wdx0" oifname "wdt*" ip saddr != @pools ip saddr != @sources ip daddr .
 			// meta l4proto . th dport @published accept
-			rule(iif(passing), oif(tasks), notFrom(setPools), notFrom(setSources), target(), in(setPublished), accept()),
+			rule(iif(passing), oif(tasks), v.notFrom(setPools), v.notFrom(setSources), v.target(), in(setPublished), accept()),
 			rule(iif(passing), drop()),       // nft: iifname "wdx0" drop
 			rule(ctMark(markPort), accept()), // nft: ct mark 0xd6 accept
 			// nft: iifname "wdf*" oifname "wdt*" ip saddr @gateways ip daddr . meta l4proto . th
 			// dport @published accept
-			rule(iif(tunnels), oif(tasks), from(setGateways), target(), in(setPublished), accept()),
+			rule(iif(tunnels), oif(tasks), v.from(setGateways), v.target(), in(setPublished), accept()),
 			// Allow a task to connect to a port of another node:
 			//
 			//	iifname "wdt*" oifname "wdf*" ct status dnat ip daddr @gateways
 			//	  ip saddr != @internal accept
-			rule(iif(tasks), oif(tunnels), translated(), to(setGateways), notFrom(setInternal), accept()),
+			rule(iif(tasks), oif(tunnels), translated(), v.to(setGateways), v.notFrom(setInternal), accept()),
 			rule(iif(tasks), jump("sender")),         // nft: iifname "wdt*" jump sender
 			rule(oif(tasks), goTo("receiver")),       // nft: oifname "wdt*" goto receiver
 			rule(iif(tasks), oif(tunnels), accept()), // nft: iifname "wdt*" oifname "wdf*" accept
@@ -271,50 +303,53 @@ func forwardChains() []chain {
 			// Programs on hosts lack the tasks' TCP fallback, so their segments stay small:
 			//
 			//	ip daddr @gateways tcp option maxseg size set 1380
-			rule(to(setGateways), usualSegment(), clampSegment()),
+			rule(v.to(setGateways), usualSegment(), clampSegment()),
 		}},
 	}
 }
 
 // accessChains decide which new connections a local task may open and accept.
-func accessChains() []chain {
+func (v family) accessChains() []chain {
+	// These prefixes hold the metadata services of clouds:
+	//
+	//	ip daddr 169.254.0.0/16 goto refuse
+	var closed []exprs
+	for _, p := range v.closedPrefixes() {
+		closed = append(closed, rule(v.toPrefix(p), goTo("refuse")))
+	}
 	return []chain{
 		// The chain sender decides which destinations a local task may connect to.
 		{&nftables.Chain{Name: "sender"}, append(append([]exprs{
 			rule(notOif(ours), goTo("outside")), // nft: oifname != "wd*" goto outside
-		}, shared(true)...), goTo("refuse"))},
+		}, v.shared(true)...), goTo("refuse"))},
 		// The chain outside decides which destinations outside the cluster a task may reach.
-		{&nftables.Chain{Name: "outside"}, []exprs{
-			rule(to(setNodes), goTo("refuse")), // nft: ip daddr @nodes goto refuse
-			// Link-local addresses include the metadata services of clouds:
-			//
-			//	ip daddr 169.254.0.0/16 goto refuse
-			rule(to16(linkLocal), goTo("refuse")),
-			rule(from(setInternal), goTo("refuse")), // nft: ip saddr @internal goto refuse
+		{&nftables.Chain{Name: "outside"}, append(closed,
+			rule(v.to(setNodes), goTo("refuse")),      // nft: ip daddr @nodes goto refuse
+			rule(v.from(setInternal), goTo("refuse")), // nft: ip saddr @internal goto refuse
 			// A route of the host may lead pool addresses out of the cluster:
 			//
 			//	ip daddr @pools goto refuse
-			rule(to(setPools), goTo("refuse")),
+			rule(v.to(setPools), goTo("refuse")),
 			// The zone's egress list decides the rest; see limitEgress. A negated lookup would let
 			// a packet pass that is too short to have a port.
 			//
 			// nft: ip daddr @outside_hosts return
-			rule(to(setOutsideHosts), back()),
+			rule(v.to(setOutsideHosts), back()),
 			// This rule reads the protocol from the header. With `meta l4proto` before an interval
 			// set, nft 1.0.6 adds a byte swap that newer kernels refuse, and a saved ruleset would
 			// not load.
 			//
 			// nft: ip daddr . ip protocol . th dport @outside_ports return
-			rule(exprs{daddr(r0), ipProtocol(r1), dport(r2)}, in(setOutsidePorts), back()),
+			rule(exprs{v.daddr(r0), v.ipProtocol(v.past(r0)), dport(v.past(r0) + 1)}, in(setOutsidePorts), back()),
 			goTo("refuse"),
-		}},
+		)},
 		// The chain receiver decides which sources may connect to a local task.
-		{&nftables.Chain{Name: "receiver"}, append(shared(false), drop())},
+		{&nftables.Chain{Name: "receiver"}, append(v.shared(false), drop())},
 	}
 }
 
 // refusalChains end the packets that other chains have turned down.
-func refusalChains() []chain {
+func (v family) refusalChains() []chain {
 	return []chain{
 		// The chain nowhere handles packets for unused pool addresses. It silently drops those of
 		// open connections, because their route may come back. If the task is really gone, the
@@ -329,13 +364,17 @@ func refusalChains() []chain {
 			// nft: meta l4proto tcp reject with tcp reset
 			rule(protocol(unix.IPPROTO_TCP), exprs{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}}),
 			// nft: reject with icmp admin-prohibited
-			{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: 13}},
+			{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: pick[uint8](v, 13, 1)}},
 		}},
 	}
 }
 
 // sourceChains translate source addresses, so that replies come back through this node.
-func sourceChains(own [4]byte) []chain {
+// Callers from the cluster get the node's address in IPv4, and one fixed address in IPv6.
+func (v family) sourceChains(address netip.Addr) []chain {
+	own := pick(v, address, ipv6.Hidden)
+	self := pick(v, netip.AddrFrom4(gateway), ipv6.Hidden)
+	toPeers := oif(pick(v, tunnels, passing))
 	return []chain{
 		{hook("source", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, atSNAT-1), []exprs{
 			// Tailscale masquerades the packets that have its mark. The task would not see the
@@ -349,19 +388,19 @@ func sourceChains(own [4]byte) []chain {
 			// Handle a task that connects to itself through its service:
 			//
 			//	ct status dnat ip saddr . ip daddr @self snat to 169.254.1.1
-			rule(translated(), exprs{saddr(r0), daddr(r1)}, in(setSelf), snat(gateway[:])),
+			rule(translated(), exprs{v.saddr(r0), v.daddr(v.past(r0))}, in(setSelf), v.snat(self)),
 			// nft: oifname { "wdf*", "wdt*" } ip saddr != own fib saddr type local snat to own
-			rule(oif(tunnels), notOwn(own), isHost(true), snat(own[:])),
-			rule(oif(tasks), notOwn(own), isHost(true), snat(own[:])),
+			rule(toPeers, v.notOwn(own), isHost(true), v.snat(own)),
+			rule(oif(tasks), v.notOwn(own), isHost(true), v.snat(own)),
 			// nft: oifname { "wdf*", "wdt*" } ip saddr @sources snat to own
-			rule(oif(tunnels), from(setSources), snat(own[:])),
-			rule(oif(tasks), from(setSources), snat(own[:])),
+			rule(toPeers, v.from(setSources), v.snat(own)),
+			rule(oif(tasks), v.from(setSources), v.snat(own)),
 			// Handle a task that connects to a published port:
 			//
 			//	ct mark 0xd6 ip saddr @pools snat to own
-			rule(ctMark(markPort), from(setPools), snat(own[:])),
+			rule(ctMark(markPort), v.from(setPools), v.snat(own)),
 			// nft: oifname != { "wd*", "lo" } ip saddr . ip saddr @self masquerade
-			rule(notOif(ours), notOif("lo"), exprs{saddr(r0), saddr(r1)}, in(setSelf), exprs{&expr.Masq{}}),
+			rule(notOif(ours), notOif("lo"), exprs{v.saddr(r0), v.saddr(v.past(r0))}, in(setSelf), exprs{&expr.Masq{}}),
 		}},
 	}
 }
@@ -382,8 +421,7 @@ func sizeOf(n int) int { return min(bits.Len(uint(n-1)), spreads-1) }
 func virtualChain(k int) chain {
 	c := chain{Chain: &nftables.Chain{Name: virtualName(k)}}
 	for _, n := range draws(k) {
-		c.rules = append(c.rules, rule(exprs{daddr(r0), draw(r1, n)}, find(setVirtualTasks, r4),
-			exprs{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: r4}}))
+		c.rules = append(c.rules, rule(exprs{v4.daddr(r0), draw(r1, n)}, find(setVirtualTasks, r4), exprs{v4.dnat()}))
 	}
 	return c
 }
@@ -391,19 +429,20 @@ func virtualChain(k int) chain {
 // portChain returns the chain that balances connections to a published port over up to 2^k tasks:
 //
 //	dnat to meta l4proto . th dport . numgen random mod 2^k map @port_tasks
-func portChain(k int) chain {
+func (v family) portChain(k int) chain {
 	c := chain{Chain: &nftables.Chain{Name: portName(k)}, rules: []exprs{rule(number(markPort), setCtMark())}}
+	toTask := v.dnat()
+	toTask.RegProtoMin = v.past(r4)
 	for _, n := range draws(k) {
-		c.rules = append(c.rules, rule(called(), exprs{draw(r2, n)}, find(setPortTasks, r4),
-			exprs{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: r4, RegProtoMin: r5}}))
+		c.rules = append(c.rules, rule(called(), exprs{draw(r2, n)}, find(setPortTasks, r4), exprs{toTask}))
 	}
 	return c
 }
 
 // toGateway translates a destination that is another node's physical address into that node's
 // address in the pools.
-func toGateway() exprs {
-	return rule(exprs{daddr(r0)}, find(setNodeGateways, r4), exprs{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: r4}})
+func (v family) toGateway() exprs {
+	return rule(exprs{v.daddr(r0)}, find(setNodeGateways, r4), exprs{v.dnat()})
 }
 
 // draws returns the modulus of the random index for each rule of a chain of size class k. If a rule
@@ -431,10 +470,10 @@ func draw(register, n uint32) expr.Any {
 // version 1.0.6. nft fails an assertion when it prints a rule that uses the result of a map
 // directly as a lookup key, and firewalls and operators do print all rules. Only the first packet
 // of a connection reaches these rules.
-func shared(isSender bool) []exprs {
-	own, other, verdict := saddr, daddr, back()
+func (v family) shared(isSender bool) []exprs {
+	own, other, verdict := v.saddr, v.daddr, back()
 	if !isSender {
-		own, other, verdict = daddr, saddr, accept()
+		own, other, verdict = v.daddr, v.saddr, accept()
 	}
 	var rules []exprs
 	for i := range uint32(attachments) {
@@ -453,31 +492,27 @@ func priority(isWritten bool, register uint32) expr.Any {
 
 func index(key expr.MetaKey) exprs { return exprs{&expr.Meta{Key: key, Register: r0}} }
 
-func loopback() exprs {
-	return exprs{ipHeader(r0, 16, 1), equalTo([]byte{127})}
-}
+// toLoopback matches packets for the loopback addresses of IPv4.
+func toLoopback() exprs { return v4.toPrefix(netip.MustParsePrefix("127.0.0.0/8")) }
 
-func to16(prefix uint32) exprs {
-	return exprs{ipHeader(r0, 16, 2), equalTo([]byte{byte(prefix >> 24), byte(prefix >> 16)})}
-}
-
-// isOursBack matches packets whose reply would leave through one of Warden's devices.
-func isOursBack() exprs {
+// isOursBack matches packets whose reply would leave through one of Warden's devices. In IPv6, no
+// host outside has an address of the cluster, so the address alone tells.
+func (v family) isOursBack() exprs {
+	if v == v6 {
+		return inPrefix(v.sourceAt(), ipv6.Cluster)
+	}
 	return exprs{&expr.Fib{Register: r0, ResultOIFNAME: true, FlagSADDR: true}, equalTo([]byte(ours[:2]))}
 }
 
-func notOwn(own [4]byte) exprs {
-	return exprs{saddr(r0), notEqualTo(own[:])}
+func (v family) notOwn(own netip.Addr) exprs {
+	return exprs{v.saddr(r0), notEqualTo(own.AsSlice())}
 }
 
 // deviceAndSource loads the name of the input device, which takes four registers, and the source
 // address.
-func deviceAndSource() exprs {
-	return exprs{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: r0}, saddr(r4)}
+func (v family) deviceAndSource() exprs {
+	return exprs{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: r0}, v.saddr(r4)}
 }
-
-// target loads the destination address, the protocol and the destination port.
-func target() exprs { return exprs{daddr(r0), proto(r1), dport(r2)} }
 
 // senderMAC matches frames whose source MAC address does not have the prefix of a node's VXLAN
 // device.
@@ -495,16 +530,19 @@ func frame(register, offset, size uint32) expr.Any {
 
 // outerAndInner loads the outer source address of a VXLAN packet, and the last four bytes of its
 // inner source MAC address. Both must identify the same node.
-func outerAndInner() exprs { return exprs{saddr(r0), transport(r1, 8+8+6+2, 4)} }
+func (v family) outerAndInner() exprs { return exprs{v.saddr(r0), transport(r1, 8+8+6+2, 4)} }
 
 func passed() exprs {
 	return rule(ct(expr.CtKeyMARK), masked(expr.CmpOpEq, markMask, markPassed), ct(expr.CtKeyMARK))
 }
 
 // fromProgram matches packets that a user-space socket sends. The kernel's own sockets have no
-// owner.
+// owner. VXLAN's outer packet keeps the owner of the inner one, so priorityPassed exempts it.
 func fromProgram() exprs {
-	return exprs{&expr.Meta{Key: expr.MetaKeySKUID, Register: r0}, notEqualTo(native(^uint32(0)))}
+	return exprs{
+		&expr.Meta{Key: expr.MetaKeySKUID, Register: r0}, notEqualTo(native(^uint32(0))),
+		priority(false, r0), notEqualTo(native(priorityPassed)),
+	}
 }
 
 // nowhere matches packets for an unused address in the pools, such as a virtual IP without a ready

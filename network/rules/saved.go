@@ -39,7 +39,7 @@ func (s *savedRules) haveTable() bool {
 		s.stamp = string(stamp)
 		s.found = slices.ContainsFunc(paths, func(path string) bool {
 			text, _ := os.ReadFile(path)
-			return bytes.Contains(text, []byte("table ip "+table.Name+" {"))
+			return bytes.Contains(text, []byte("table ip "+table.Name+" {")) || bytes.Contains(text, []byte("table ip6 "+table.Name+" {"))
 		})
 	}
 	return s.found

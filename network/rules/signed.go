@@ -24,27 +24,27 @@ import (
 var hidden = netip.AddrFrom4([4]byte{169, 254, 3, 1})
 
 // signedRuleset adds the rules of a guarded node to the result of ruleset.
-func signedRuleset(chains []chain) []chain {
+func (v family) signedRuleset(chains []chain) []chain {
 	const afterFilter = 1
 	added := map[string]exprs{
 		// nft: ct mark 0xd6 ct direction original ip saddr != @pools meta mark set 0xd8
-		"way": rule(ctMark(markPort), direction(original), notFrom(setPools), number(markPass), setMark()),
+		"way": rule(ctMark(markPort), direction(original), v.notFrom(setPools), number(markPass), setMark()),
 		// nft: oifname "wdx0" ip saddr @sources snat to 169.254.3.1
-		"source": rule(oif(passing), from(setSources), snat(hidden.AsSlice())),
+		"source": rule(oif(passing), v.from(setSources), v.snat(hidden)),
 	}
 	for i, c := range chains {
-		if r := added[c.Name]; r != nil {
+		if r := added[c.Name]; r != nil && v == v4 { // in IPv6, every node passes such clients on
 			chains[i].rules = append(c.rules, r)
 		}
 	}
 	// A route of the host may lead addresses of the pools out of the cluster.
-	escapes := rule(notOif(ours), notOif("lo"), to(setPools))
+	escapes := rule(notOif(ours), notOif("lo"), v.to(setPools))
 	return append(chains,
 		chain{hook("signed_forward", nftables.ChainTypeFilter, nftables.ChainHookForward, afterFilter), []exprs{
 			// nft: iifname "wd*" oifname != { "wd*", "lo" } ip daddr @pools drop
 			rule(iif(ours), escapes, drop()),
 			// nft: iifname != "wd*" oifname "wd*" ip saddr @pools drop
-			rule(notIif(ours), oif(ours), from(setPools), drop()),
+			rule(notIif(ours), oif(ours), v.from(setPools), drop()),
 			// nft: iifname != "wd*" oifname "wdf*" drop
 			rule(notIif(ours), oif(tunnels), drop()),
 			// nft: iifname "wdx0" oifname "wdt*" goto signed_ports
@@ -69,7 +69,7 @@ func signedRuleset(chains []chain) []chain {
 		// address of one task to another.
 		chain{&nftables.Chain{Name: "signed_ports"}, []exprs{
 			// nft: ip daddr . meta l4proto . th dport @published accept
-			rule(target(), in(setPublished), accept()),
+			rule(v.target(), in(setPublished), accept()),
 			rule(state(expr.CtStateBitRELATED), accept()), // nft: ct state related accept
 			drop(),
 		}})
@@ -96,7 +96,7 @@ func (h *Host) SetPorts(ports map[string][]*api.PortConfig) error {
 // keep an outdated filter. The next commit or Mend tries the desired filter again.
 func (h *Host) shut() error {
 	bare := newElements()
-	bare.has[setClosed], bare.has[setPools] = h.elements.has[setClosed], h.elements.has[setPools]
+	bare.keep(h.elements, setClosed, setPools)
 	h.isLoaded, h.elements.isNew = false, true
 	return h.filter.load(h.own.bytes(), bare)
 }

@@ -22,7 +22,7 @@ type cluster struct {
 	services  map[network.Entry]*backends // services with a virtual IP, ports or ready tasks
 	tasks     map[string]map[string]task  // by scope and ID
 	known     map[uint32]knownTask        // by address
-	answering map[key]*port               // the published ports that lead to a task
+	answering map[key]*port               // the published ports that lead to a task; see family.port
 	virtuals  map[uint32]string           // the service of each virtual IP
 	nodes     *nodeCalls
 	gone      map[uint32]bool   // addresses of removed tasks, which may still have connections
@@ -38,13 +38,15 @@ type task struct {
 	service string
 	address uint32
 	ready   bool
+	hasIPv6 bool // the task's node takes IPv6 clients for it
 	// silent lists the target ports on which the task does not listen, or from which it is
-	// excluded. Published ports do not lead to them.
+	// excluded. Published ports do not lead to them. See family.port for the keys.
 	silent []key
 }
 
 func (t task) equal(o task) bool {
-	return t.service == o.service && t.address == o.address && t.ready == o.ready && slices.Equal(t.silent, o.silent)
+	isSameTask := t.service == o.service && t.address == o.address
+	return isSameTask && t.ready == o.ready && t.hasIPv6 == o.hasIPv6 && slices.Equal(t.silent, o.silent)
 }
 
 // knownTask is the most recent entry of a task in any scope.
@@ -126,15 +128,26 @@ func taskOf(s *network.State, e network.Entry) (task, bool) {
 	in := scope.Tasks[e.ID]
 	a, ok := parse4(in.GetAddress())
 	t := task{service: in.GetServiceId(), address: a, ready: in.GetReady()}
-	if closed := in.GetExcludedPorts(); !isNetwork(e.Scope) {
-		if !in.GetChecked() {
-			closed = slices.Concat(closed, in.GetSilent())
-		}
-		for _, p := range closed {
-			t.silent = append(t.silent, key{protocolNumber(p.GetProtocol()), p.GetPort()})
-		}
+	if isNetwork(e.Scope) {
+		return t, ok
+	}
+	t.silent = closedPorts(v4, in, in.GetSilent())
+	t.hasIPv6 = s.Settings.GetIpv6Allowed() && in.GetIpv6() != nil
+	if t.hasIPv6 {
+		t.silent = append(t.silent, closedPorts(v6, in, in.GetIpv6().GetSilent())...)
 	}
 	return t, ok
+}
+
+// closedPorts returns the target ports of a task to which no published port leads in a family.
+func closedPorts(v family, t *api.TaskEndpoint, silent []*api.HostPort) (closed []key) {
+	if t.GetChecked() {
+		silent = nil
+	}
+	for _, p := range slices.Concat(t.GetExcludedPorts(), silent) {
+		closed = append(closed, v.port(key{protocolNumber(p.GetProtocol()), p.GetPort()}))
+	}
+	return closed
 }
 
 // callsOf returns how clients reach a service in a scope: by its virtual IP if the scope is a
@@ -395,7 +408,11 @@ func parse4(s string) (uint32, bool) {
 	return of4(a.Unmap()), true
 }
 
+// of4 returns the number of an IPv4 address. For any other address it returns 0, which no task has.
 func of4(a netip.Addr) uint32 {
+	if !a.Is4() {
+		return 0
+	}
 	b := a.As4()
 	return binary.BigEndian.Uint32(b[:])
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -15,7 +16,8 @@ import (
 // table is Warden's nftables table. Only neighbours.go changes the tables of other firewalls.
 var table = &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "warden"}
 
-// ipv6Table drops the IPv6 packets of Warden's devices on a kernel that cannot run latchProgram.
+// ipv6Table is the table for IPv6. If tasks have no IPv6, only a kernel that cannot run
+// latchProgram has this table, and it drops the IPv6 packets of Warden's devices.
 var ipv6Table = &nftables.Table{Family: nftables.TableFamilyIPv6, Name: "warden"}
 
 // egressTable is the table that older releases use instead of egressProgram. Loading the filter
@@ -80,7 +82,7 @@ func (f *filter) close() {
 	}
 }
 
-// load replaces Warden's table completely. If the kernel rejects it, load retries without the table
+// load replaces Warden's tables completely. If the kernel rejects them, load retries without the table
 // flags and without conntrack zones.
 func (f *filter) load(own [4]byte, e *elements) error {
 	if !f.isBlind {
@@ -97,9 +99,9 @@ func (f *filter) load(own [4]byte, e *elements) error {
 		err := f.loadAs(own, e)
 		switch {
 		case err == nil:
-			clear(e.changed)
+			e.settle()
 			e.isNew = false
-			if err := f.loadIPv6(); err != nil {
+			if err := f.dropIPv6(); err != nil {
 				return fmt.Errorf("loading the packet filter for IPv6: %w", err)
 			}
 			return f.remember()
@@ -116,33 +118,33 @@ func (f *filter) load(own [4]byte, e *elements) error {
 	}
 }
 
+// families returns the families that tasks have.
+func (f *filter) families() []family {
+	if f.hasIPv6 {
+		return bothFamilies
+	}
+	return bothFamilies[:1]
+}
+
 func (f *filter) loadAs(own [4]byte, e *elements) error {
 	t := newBatch()
 	flags := f.wantedFlags()
-	t.replace(table, flags)
-	chains := ruleset(own, f.isBlind, f.isZoneless)
-	if f.isSigned {
-		chains = signedRuleset(chains)
-	}
-	for _, c := range chains {
-		t.chain(table, c.Chain)
-	}
-	for i := range sets {
-		t.set(&sets[i], i+1)
-	}
 	f.rules = 0
-	for _, c := range chains {
-		for _, r := range c.rules {
-			if err := t.rule(table, c.Name, r); err != nil {
-				return err
-			}
-			f.rules++
+	for _, v := range f.families() {
+		chains := v.ruleset(netip.AddrFrom4(own), f.isBlind, f.isZoneless)
+		if f.isSigned {
+			chains = v.signedRuleset(chains)
 		}
+		rules, err := t.table(v, flags, chains, e)
+		if err != nil {
+			return err
+		}
+		f.rules += rules
 	}
-	// Add the elements after the rules, because the kernel walks all elements of a map for each new
-	// rule that uses the map.
-	for i := range sets {
-		t.all(&sets[i], e.has[i])
+	if !f.hasIPv6 && !f.isBlind {
+		if err := f.delete(t, ipv6Table); err != nil {
+			return err
+		}
 	}
 	if err := f.delete(t, egressTable); err != nil {
 		return err
@@ -154,10 +156,35 @@ func (f *filter) loadAs(own [4]byte, e *elements) error {
 	return nil
 }
 
-// loadIPv6 loads ipv6Table on a kernel without BPF programs. It ignores a kernel that cannot filter
-// IPv6.
-func (f *filter) loadIPv6() error {
-	if !f.isBlind {
+// table replaces the table of a family, and returns the number of its rules.
+func (t *batch) table(v family, flags uint32, chains []chain, e *elements) (rules int, err error) {
+	t.replace(v.table(), flags)
+	for _, c := range chains {
+		t.chain(v.table(), c.Chain)
+	}
+	for _, s := range v.sets() {
+		t.set(&s)
+	}
+	for _, c := range chains {
+		for _, r := range c.rules {
+			if err := t.rule(v.table(), c.Name, r); err != nil {
+				return 0, err
+			}
+			rules++
+		}
+	}
+	// Add the elements after the rules, because the kernel walks all elements of a map for each new
+	// rule that uses the map.
+	for _, s := range v.sets() {
+		t.all(&s, e)
+	}
+	return rules, nil
+}
+
+// dropIPv6 loads ipv6Table for tasks without IPv6 on a kernel without BPF programs. It ignores a
+// kernel that cannot filter IPv6.
+func (f *filter) dropIPv6() error {
+	if !f.isBlind || f.hasIPv6 {
 		return nil
 	}
 	t := newBatch()
@@ -173,14 +200,6 @@ func (f *filter) loadIPv6() error {
 	}
 	f.rules++
 	return nil
-}
-
-// tables returns the tables that load fills.
-func (f *filter) tables() []*nftables.Table {
-	if f.isBlind {
-		return []*nftables.Table{table, ipv6Table}
-	}
-	return []*nftables.Table{table}
 }
 
 // find returns nil if the kernel has the table, and ENOENT if it does not.
@@ -201,7 +220,12 @@ func (f *filter) delete(t *batch, of *nftables.Table) error {
 }
 
 // all adds all elements of a set.
-func (t *batch) all(s *set, has map[key]value) {
+func (t *batch) all(s *set, e *elements) {
+	if s.isWide() {
+		t.allWide(s, e.wide[s.id])
+		return
+	}
+	has := e.has[s.content()]
 	part := make([]element, 0, min(len(has), perMessage))
 	for k, v := range has {
 		if part = append(part, element{k, v}); len(part) == perMessage && !s.isRanges {
@@ -219,28 +243,43 @@ func (t *batch) all(s *set, has map[key]value) {
 
 // update writes the changed elements to the kernel in one transaction.
 func (f *filter) update(e *elements) error {
-	gone, come := e.diff()
-	if gone == nil && come == nil {
-		clear(e.changed)
+	if len(e.changed)+len(e.changedWide) == 0 {
 		return nil
 	}
+	gone, come := e.diff()
 	t := newBatch()
-	for i := range sets {
-		// A new range may overlap an old one, so an interval set is written as a whole.
-		if s := &sets[i]; (s.isRanges || s.hasEnds) && len(gone[i])+len(come[i]) > 0 {
-			t.flush(s)
-			t.all(s, e.has[i])
-			continue
+	empty := len(t.b)
+	for _, v := range f.families() {
+		for i := range v.sets() {
+			s := &v.sets()[i]
+			t.change(s, e, gone[s.content()], come[s.content()])
 		}
-		t.elements(unix.NFT_MSG_DELSETELEM, &sets[i], gone[i])
-		t.elements(unix.NFT_MSG_NEWSETELEM, &sets[i], come[i])
 	}
-	if err := f.send(t); err != nil {
-		return fmt.Errorf("changing the packet filter: %w", err)
+	if len(t.b) > empty {
+		if err := f.send(t); err != nil {
+			return fmt.Errorf("changing the packet filter: %w", err)
+		}
+		f.generation++
 	}
-	f.generation++
-	clear(e.changed)
+	e.settle()
 	return nil
+}
+
+// change deletes and adds the changed elements of one set.
+func (t *batch) change(s *set, e *elements, gone, come []element) {
+	isChanged := len(gone)+len(come) > 0
+	if s.isWide() {
+		isChanged = e.changedWide[s.id]
+	}
+	switch {
+	case !isChanged:
+	case s.isWide(), s.isRanges, s.hasEnds: // a new range may overlap an old one
+		t.flush(s)
+		t.all(s, e)
+	default:
+		t.elements(unix.NFT_MSG_DELSETELEM, s, gone)
+		t.elements(unix.NFT_MSG_NEWSETELEM, s, come)
+	}
 }
 
 // remove deletes Warden's tables.

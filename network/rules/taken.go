@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"errors"
 	"maps"
 	"net/netip"
 
@@ -24,26 +25,31 @@ func (h *Host) Taken(ports []*api.HostPort) error { return h.Withhold(ports, nil
 func (h *Host) Withhold(ports []*api.HostPort, places []Place) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	want := map[int]map[key]value{setTaken: {}, setTakenAt: {}}
+	whole, single := map[key]value{}, map[key]value{}
 	for _, p := range ports {
-		want[setTaken][key{protocolNumber(p.GetProtocol()), p.GetPort()}] = value{}
+		whole[key{protocolNumber(p.GetProtocol()), p.GetPort()}] = value{}
 	}
+	whole6, single6 := maps.Clone(whole), wideSet{}
 	for _, p := range places {
-		want[setTakenAt][key{of4(p.Address), protocolNumber(p.Port.GetProtocol()), p.Port.GetPort()}] = value{}
-	}
-	changed := false
-	for set, keys := range want {
-		if maps.Equal(h.elements.has[set], keys) {
-			continue
-		}
-		changed = true
-		h.setPorts(set, nil)
-		for k := range keys {
-			h.elements.put(set, k, value{})
+		protocol, port := protocolNumber(p.Port.GetProtocol()), p.Port.GetPort()
+		switch {
+		case p.Address.Is4():
+			single[key{of4(p.Address), protocol, port}] = value{}
+		case p.Address.IsUnspecified():
+			whole6[key{protocol, port}] = value{}
+		default:
+			single6.add(p.Address, protocol, port)
 		}
 	}
+	e := h.elements
+	isSame := maps.Equal(e.has[setTaken], whole) && maps.Equal(e.has[setTakenAt], single) &&
+		maps.Equal(e.has[v6.content(setTaken)], whole6) && maps.Equal(e.wide[setTakenAt], single6)
+	e.replace(setTaken, whole)
+	e.replace(setTakenAt, single)
+	e.replace(v6.content(setTaken), whole6)
+	e.replaceWide(setTakenAt, single6)
 	switch {
-	case !changed:
+	case isSame:
 		return nil
 	case h.isLoaded:
 		return h.commit()
@@ -52,12 +58,16 @@ func (h *Host) Withhold(ports []*api.HostPort, places []Place) error {
 	}
 	// The table of an earlier process or of a saved ruleset stays until a manager sends the network
 	// state. If that table led the manager's own port to a task, the state would never arrive.
-	t := newBatch()
-	t.all(&sets[setTaken], h.elements.has[setTaken])
-	return ignore(h.filter.send(t), unix.ENOENT)
+	var err error
+	for _, v := range bothFamilies {
+		t := newBatch()
+		t.all(v.set(setTaken), e)
+		err = errors.Join(err, ignore(h.filter.send(t), unix.ENOENT))
+	}
+	return err
 }
 
 // isTaken reports whether a program keeps a port at an address of the host.
-func (h *Host) isTaken(address uint32, port key) bool {
-	return h.has(setTaken, port) || h.has(setTakenAt, key{address, port[0], port[1]})
+func (h *Host) isTaken(address netip.Addr, port key) bool {
+	return h.has(familyOf(address).content(setTaken), port) || h.hasHost(setTakenAt, address, port[0], port[1])
 }

@@ -14,10 +14,10 @@ func TestProgramKeepsItsPort(t *testing.T) {
 	l := newLab(t, Config{})
 	address(t, l.at["a"], "eth0", "10.99.0.11/24")
 	serve(t, l.at["a"], "host-a", "10.99.0.11:80")
-	second := netip.MustParseAddr("10.99.0.11")
+	second := netip.MustParseAddr(twinOf(t, "10.99.0.11"))
 	must(t, l.hosts["a"].Withhold(nil, []Place{{second, port80[0]}, {second, port80[1]}}))
 	l.try("client", both, "10.99.0.11:80", "host-a sees 10.99.0.100")
-	l.try("a", both, "10.99.0.11:80", "host-a sees 10.99.0.1")
+	l.try("a", both, "10.99.0.11:80", pick(familyUnder(t), "host-a sees 10.99.0.1", "host-a sees 10.99.0.11"))
 	l.try("client", both, "10.99.0.1:80", "b1 sees 10.99.0.100")
 
 	// Tasks reach the program only if their zone allows that port of the host.

@@ -18,6 +18,7 @@ const (
 	nftPayload, nftMeta, nftConcat, nftNumgen = 7, 9, 13, 23 // kinds of expressions
 	nftTransport, nftIP                       = 11, 12       // headers
 	nftDport, nftDaddr                        = 2, 12        // their fields
+	nftIP6, nftDaddr6                         = 13, 9
 	nftHostOrder, nftNetworkOrder             = 1, 2
 )
 
@@ -25,6 +26,7 @@ const (
 // expression, followed by its arguments.
 var samples = map[kind][]uint32{
 	kindAddress:  {nftPayload, nftIP, nftDaddr},        // ip daddr
+	kindAddress6: {nftPayload, nftIP6, nftDaddr6},      // ip6 daddr
 	kindProtocol: {nftMeta, unix.NFT_META_L4PROTO},     // meta l4proto
 	kindPort:     {nftPayload, nftTransport, nftDport}, // th dport
 	// numgen random mod 1

@@ -13,6 +13,8 @@ import (
 const MinMTU = 1280
 
 var (
+	// Cluster holds all IPv6 addresses that Warden gives out.
+	Cluster = netip.MustParsePrefix("fd77:6172:6465::/48")
 	// Tasks holds the IPv6 addresses of all tasks.
 	Tasks = netip.MustParsePrefix("fd77:6172:6465:6e00::/96")
 	// Hidden is the source that a task sees when a task or a node calls a published port.
@@ -22,6 +24,8 @@ var (
 	Global = netip.MustParsePrefix("2000::/3")
 	// Private holds the unique local addresses (RFC 4193).
 	Private = netip.MustParsePrefix("fc00::/7")
+	// LinkLocal holds the addresses that no router forwards (RFC 4291).
+	LinkLocal = netip.MustParsePrefix("fe80::/10")
 	// NAT64 holds the addresses at which a translator offers the IPv4 internet (RFC 6052).
 	NAT64 = netip.MustParsePrefix("64:ff9b::/96")
 	// LocalNAT64 holds the prefixes that a site may choose for its own translators (RFC 8215).
@@ -29,7 +33,8 @@ var (
 
 	// Closed lists the destinations that no egress list opens.
 	Closed = []netip.Prefix{
-		netip.MustParsePrefix("fe80::/10"),
+		Cluster,
+		LinkLocal,
 		Embed(NAT64, netip.MustParsePrefix("169.254.0.0/16")),
 		Embed(NAT64, netip.MustParsePrefix("127.0.0.0/8")), // a translator may run on the host
 		// Clouds keep their metadata services at private addresses.
