@@ -21,6 +21,7 @@ func TestEngineBridges(t *testing.T) {
 			l := newLab(t, Config{unwatched: true})
 			run := func(commands string) {
 				for command := range strings.SplitSeq(commands, ";") {
+					command = strings.ReplaceAll(twinOf(t, command), "iptables", pick(familyUnder(t), "iptables", "ip6tables"))
 					program(t, l.at["b"], strings.Fields(command)...)
 				}
 			}

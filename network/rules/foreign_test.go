@@ -226,7 +226,9 @@ func TestOperatorsRulesHold(t *testing.T) {
 	l := newLab(t, Config{unwatched: true}, func(l *lab) { program(t, l.at["b"], "nft", strictFirewall) })
 	l.try("b1", both, "10.99.0.100:7000", "client sees 10.99.0.2")
 	l.try("client", both, "10.99.0.2:80", "b1 sees 10.99.0.100")
-	program(t, l.at["b"], "nft", "add rule inet filter forward ip daddr 10.99.0.100 drop; add rule inet filter forward ip saddr 10.99.0.100 drop")
+	for _, side := range []string{"daddr", "saddr"} {
+		program(t, l.at["b"], "nft", "add rule inet filter forward", pick(familyUnder(t), "ip", "ip6"), side, twinOf(t, "10.99.0.100"), "drop")
+	}
 	l.hosts["b"].glance(0)
 	l.try("b1", both, "10.99.0.100:7000", silence)
 	l.try("client", both, "10.99.0.2:80", silence)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"warden/api"
 	"warden/test/testcluster"
 )
 
@@ -28,6 +29,11 @@ func program(t testing.TB, netns string, argv ...string) string {
 	return string(out)
 }
 
+// iptablesOf returns the programs for the families that a test's lab uses.
+func iptablesOf(t *testing.T) []string {
+	return pick(familyUnder(t), []string{"iptables-nft"}, []string{"iptables-nft", "ip6tables-nft"})
+}
+
 // TestDocker checks that tasks work behind the rules of dockerd, which drop forwarded packets by
 // default. It also simulates a restart of dockerd.
 func TestDocker(t *testing.T) {
@@ -35,13 +41,17 @@ func TestDocker(t *testing.T) {
 	b := l.at["b"]
 	start := func() {
 		for _, rule := range []string{
-			"-P FORWARD DROP", "-N DOCKER-USER", "-A DOCKER-USER -s 192.0.2.7 -j DROP", "-A DOCKER-USER -j RETURN", "-A FORWARD -j DOCKER-USER", "-A INPUT -j DROP -i nowhere",
+			"-F", "-X", "-P FORWARD DROP", "-N DOCKER-USER", "-A DOCKER-USER -i other -j DROP", "-A DOCKER-USER -j RETURN",
+			"-A FORWARD -j DOCKER-USER", "-A INPUT -j DROP -i nowhere",
 		} {
-			program(t, b, append([]string{"iptables-nft"}, strings.Fields(rule)...)...)
+			for _, tables := range iptablesOf(t) {
+				program(t, b, strings.Fields(tables+" "+rule)...)
+			}
 		}
 	}
 	start()
 	l.try("a1", both, "10.192.2.2:8080", silence)
+	l.try("client", both, "10.99.0.2:80", silence)
 	mend := func() {
 		t.Helper()
 		found, err := l.hosts["b"].Mend(t.Context())
@@ -52,20 +62,47 @@ func TestDocker(t *testing.T) {
 	mend()
 	paths(l)
 	want := "-P FORWARD DROP\n-A FORWARD -j DOCKER-USER\n-A FORWARD -i wd+ -m comment --comment warden -j ACCEPT\n-A FORWARD -o wd+ -m comment --comment warden -j ACCEPT\n"
-	if got := program(t, b, "iptables-nft", "-S", "FORWARD"); got != want {
-		t.Errorf("FORWARD = %s, want %s", got, want)
+	for _, tables := range iptablesOf(t) {
+		if got := program(t, b, tables, "-S", "FORWARD"); got != want {
+			t.Errorf("%s: FORWARD = %s, want %s", tables, got, want)
+		}
 	}
-	program(t, b, "iptables-nft", "-F")
-	program(t, b, "iptables-nft", "-X")
 	start()
 	mend()
 	l.try("a1", both, "10.192.2.2:8080", "b1 sees 10.192.1.2")
+	l.try("client", both, "10.99.0.2:80", "b1 sees 10.99.0.100")
 	if err := l.hosts["b"].Remove(); err != nil {
 		t.Fatal(err)
 	}
-	if got := program(t, b, "iptables-nft", "-S"); strings.Contains(got, "wd+") {
+	if got := program(t, b, "nft", "list", "ruleset"); strings.Contains(got, "wd*") {
 		t.Errorf("after Remove there is still %s", got)
 	}
+}
+
+// TestOpeningsFollowTheSwitchOverIPv6 turns a zone's IPv6 off and on behind a drop policy.
+func TestOpeningsFollowTheSwitchOverIPv6(t *testing.T) {
+	l := newLab(t, Config{unwatched: true}, func(l *lab) { program(t, l.at["b"], "ip6tables-nft", "-P", "FORWARD", "DROP") })
+	l.isVerbatim = true
+	for _, isAllowed := range []bool{false, true} {
+		settings := api.Clone(l.states["b"].Settings)
+		settings.Ipv6Allowed = isAllowed
+		l.take("b", &api.NetworkSet{Settings: settings})
+		if got := program(t, l.at["b"], "ip6tables-nft", "-S"); strings.Contains(got, "wd+") != isAllowed {
+			t.Errorf("with ipv6_allowed = %t, ip6tables has\n%s", isAllowed, got)
+		}
+	}
+	l.try("client", both, "10.99.0.2:80", "b1 sees 10.99.0.100")
+}
+
+// TestBanHoldsOverIPv6 checks that an operator's rule keeps IPv6 from the tasks of a host.
+func TestBanHoldsOverIPv6(t *testing.T) {
+	l := newLab(t, Config{}, func(l *lab) {
+		program(t, l.at["b"], "nft", strictFirewall)
+		program(t, l.at["b"], "nft", "add rule inet filter forward meta nfproto ipv6 drop")
+	})
+	l.try("client", both, "10.99.0.2:80", silence)
+	l.try("b1", both, "10.99.0.100:7000", silence)
+	l.try("a1", both, "10.200.0.5:8080", "b1 sees 10.192.1.2")
 }
 
 // TestNftCanList checks that nft can print Warden's rules, because firewalls and operators list the
@@ -108,13 +145,34 @@ func TestLegacyIptables(t *testing.T) {
 
 // TestFirewall checks all paths on hosts whose own firewall refuses unknown traffic.
 func TestFirewall(t *testing.T) {
+	// Each node has another kind of catch-all.
 	l := newLab(t, Config{}, func(l *lab) {
-		for _, node := range []string{"a", "b"} {
+		for node, catchAll := range map[string]string{
+			"a": "reject with icmpx admin-prohibited",
+			"b": "reject with tcp reset; reject with icmp admin-prohibited; reject with icmpv6 admin-prohibited",
+			"c": "meta nfproto ipv6 drop; ip daddr 192.0.2.7 drop; meta nfproto ipv4 drop",
+		} {
 			program(t, l.at[node], "nft", `table inet filter {
 				chain input { type filter hook input priority 0; policy drop; ct state established,related accept; iifname { "lo", "eth0" } accept; }
-				chain forward { type filter hook forward priority 10; policy accept; ct state established,related accept; reject with icmpx admin-prohibited; }
+				chain forward { type filter hook forward priority 10; policy accept; ct state established,related accept; `+catchAll+`; }
 			}`)
 		}
 	})
 	paths(l)
+}
+
+// TestReversePathFilterOverIPv6 checks all paths behind the rule with which firewalld, by default,
+// makes up for the lack of rp_filter in IPv6.
+func TestReversePathFilterOverIPv6(t *testing.T) {
+	paths(newLab(t, Config{}, func(l *lab) {
+		for _, node := range []string{"a", "b", "c"} {
+			program(t, l.at[node], "nft", `table inet filter {
+				chain prerouting {
+					type filter hook prerouting priority filter + 10;
+					icmpv6 type { nd-router-advert, nd-neighbor-solicit } accept;
+					meta nfproto ipv6 fib saddr . mark . iif oif missing drop;
+				}
+			}`)
+		}
+	}))
 }

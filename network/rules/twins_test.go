@@ -28,6 +28,8 @@ var inBothFamilies = []func(*testing.T){
 	TestEgressList, TestEgressListCutsConnections, TestLongestEgressList, TestPeersOpenNoWayOut, TestNoHostBecomesARouter,
 	TestNothingPassesWithoutTheTable, TestForbiddenConnectionsEndWithTheReload, TestOutdatedTableLeavesNoConnection,
 	TestGuardedPaths,
+	// other firewalls
+	TestDocker, TestFirewall, TestOperatorsRulesHold, TestOwnedTables, TestEngineBridges,
 	// repairs
 	TestMendLeavesWhatIsRight, TestOpenConnectionsSurvive, TestPolicyRulesComeBack, TestRemove,
 	TestSavedRulesetLoadsAtBoot, TestSavedRulesetLoadsAgain,
