@@ -36,6 +36,20 @@ func TestTheReportSumsUpTheChangesOfAnEgressList(t *testing.T) {
 	}
 }
 
+// The backup opens the zone's ports to IPv6 clients again, so the report must say that.
+func TestTheReportNamesAZoneThatHasForbiddenIPv6(t *testing.T) {
+	c, zone := newCluster(t), storetest.Zone("prod")
+	zone.TaskPolicy = &api.TaskPolicy{Ipv6Allowed: true}
+	c.do(store.Put(zone, 0))
+	file := c.backUp()
+	edit(c, zone, func(z *api.Zone) { z.TaskPolicy = nil })
+	v, report := prepare(t, input(file, c.export(1)))
+	wantLines(t, report.Lost, "zone prod was changed: ipv6_allowed=none")
+	if p := v.Zone("prod").GetTaskPolicy(); !p.GetIpv6Allowed() {
+		t.Errorf("the restored zone has the policy %v, want that of the backup", p)
+	}
+}
+
 func TestTheReportOffersNoRemovedBinding(t *testing.T) {
 	c := newCluster(t)
 	setIssuers := func(issuers ...string) {

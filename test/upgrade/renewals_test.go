@@ -71,8 +71,17 @@ func TestUpgradeWithRenewals(t *testing.T) {
 	testcluster.AwaitOutput(t, m[0], `Pending.*--job-timeout: its warden is older`, "service", "ps", "--no-trunc", "limited")
 	m[0].Ctl("service", "rm", "limited")
 	c.work("new") // The old worker and the old wardenctl follow the new rules.
+	m[0].Tool = ""
+	if _, stderr, code := m[0].Try("zone", "update", "--ipv6", "allow", "default"); code != 0 || !strings.Contains(stderr, "are upgraded: w1") {
+		t.Errorf("zone update --ipv6 allow = exit %d, %s, want a warning of the old worker", code, stderr)
+	}
+	signer := c.clientAt(m[0], "WARDEN_GUARD_DIR="+c.path("charters"), "WARDEN_SIGN_KEY="+c.path("signer"))
+	signer.refuses("zone update --ipv6 allow pci", "node g1 is too old")
+	m[0].Tool = c.old
 	upgrade(c.w, c.g)
+	signer.Ctl("zone", "update", "--yes", "--ipv6", "allow", "pci")
 	c.dana.bin = ""
+	testcluster.AwaitSuccess(t, &c.dana, "zone", "verify", "--hosts", "g1", "pci")
 	c.rotate("by the new wardenctl")
 	testcluster.AwaitSuccess(t, &c.dana, "audit", "verify")
 	awaitStatus(t, &c.dana)
