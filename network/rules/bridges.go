@@ -30,7 +30,7 @@ func (all foreignChains) engineBridges() (names []string) {
 	return names
 }
 
-// findBridges sets the desired content of setBridges.
+// findBridges sets the desired content of setBridges and setSwitches.
 func (h *Host) findBridges() error {
 	all, err := h.rt.LinkList()
 	if err != nil {
@@ -41,15 +41,20 @@ func (h *Host) findBridges() error {
 		old, _ := k.read(h.cfg.Netns) // findings reports the error
 		named = append(named, old.engineBridges()...)
 	}
-	bridges := map[key]value{}
+	bridges, switches := map[key]value{}, wideSet{}
 	for _, link := range all {
 		name, index := link.Attrs().Name, key{uint32(link.Attrs().Index)}
+		if link.Type() != "bridge" {
+			continue
+		}
+		switches[wideElement{key: padded(name) + padded(name)}] = true
 		isEngines := engineBridge().MatchString(name) || slices.Contains(named, name) || h.has(setBridges, index)
-		if link.Type() == "bridge" && isEngines && !leadsOutside(link, all) {
+		if isEngines && !leadsOutside(link, all) {
 			bridges[index] = value{}
 		}
 	}
 	h.elements.replace(setBridges, bridges)
+	h.elements.replaceWide(setSwitches, switches)
 	return nil
 }
 

@@ -230,11 +230,15 @@ func (h *Host) recoverClosed(v family, devices []netlink.Link) error {
 	for k := range closed {
 		// A table that was loaded from a saved ruleset can hold indexes of devices that do not
 		// exist.
-		if slices.ContainsFunc(devices, func(l netlink.Link) bool { return uint32(l.Attrs().Index) == k[0] }) {
+		if hasIndex(devices, k[0]) {
 			h.elements.put(v.content(setClosed), k, value{})
 		}
 	}
 	return ignore(err, unix.ENOENT)
+}
+
+func hasIndex(devices []netlink.Link, index uint32) bool {
+	return slices.ContainsFunc(devices, func(l netlink.Link) bool { return uint32(l.Attrs().Index) == index })
 }
 
 // Attach connects a task to the host's network. netns is the path of the task's network namespace.

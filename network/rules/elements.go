@@ -44,6 +44,7 @@ const (
 	setOutsideHosts // the outside addresses that tasks may reach on all ports, as ranges
 	setOutsidePorts // outside address . protocol . port that tasks may reach, as ranges
 	setBridges      // the bridges of the host's plain containers
+	setSwitches     // the name of any bridge of the host . the same name
 	setsCount
 )
 
@@ -76,8 +77,9 @@ type set struct {
 	isRanges   bool // an interval set; key[1] is 1 for the first address after a range
 	// hasEnds marks an interval set of address . protocol . port. The key of an element is the
 	// start of its ranges, and the value has the last address and the last port.
-	hasEnds bool
-	inIPv6  twin
+	hasEnds  bool
+	hasNames bool // the keys are names of the host's devices; see wide.go
+	inIPv6   twin
 
 	// family.sets fills in these fields.
 	family family
@@ -120,6 +122,7 @@ var sets = [setsCount]set{
 	setTakenAt:      {name: "taken_at", key: []kind{kindAddress, kindProtocol, kindPort}, inIPv6: twinWide},
 	setOutsideHosts: {name: "outside_hosts", key: []kind{kindAddress}, isRanges: true, inIPv6: twinWide},
 	setOutsidePorts: {name: "outside_ports", key: []kind{kindAddress, kindProtocol, kindPort}, hasEnds: true, inIPv6: twinWide},
+	setSwitches:     {name: "switches", key: []kind{kindDevice, kindDevice}, hasNames: true, inIPv6: twinSame},
 	setBridges:      {name: "bridges", key: []kind{kindIndex}, inIPv6: twinSame},
 }
 
@@ -161,7 +164,7 @@ func (v family) content(set int) int {
 }
 
 func (s *set) content() int { return s.family.content(s.id) }
-func (s *set) isWide() bool { return s.family == v6 && s.inIPv6 == twinWide }
+func (s *set) isWide() bool { return s.hasNames || (s.family == v6 && s.inIPv6 == twinWide) }
 
 // A key or value uses as many parts as its set declares. The remaining parts are 0.
 type (
@@ -274,8 +277,7 @@ func encode(b []byte, kinds []kind, parts []uint32) []byte {
 			address := ipv6.OfTask(to4(v)).As16()
 			b = append(b, address[:]...)
 		case kindDevice:
-			name := taskDevice(v)
-			b = append(append(b, name...), make([]byte, unix.IFNAMSIZ-len(name))...)
+			b = append(b, padded(taskDevice(v))...)
 		default:
 			b = binary.BigEndian.AppendUint32(b, v)
 		}
@@ -285,6 +287,9 @@ func encode(b []byte, kinds []kind, parts []uint32) []byte {
 
 // taskDevice returns the name of the device of a task of this node.
 func taskDevice(address uint32) string { return fmt.Sprintf("wdt%08x", address) }
+
+// padded returns the name of a device as the kernel stores it.
+func padded(name string) string { return name + strings.Repeat("\x00", unix.IFNAMSIZ-len(name)) }
 
 func isTaskDevice(name string) bool { return strings.HasPrefix(name, tasks[:3]) }
 

@@ -42,7 +42,7 @@ func deviceIs(key expr.MetaKey, op expr.CmpOp, name string) exprs {
 	if n := len(name) - 1; name[n] == '*' {
 		data = data[:n]
 	} else {
-		data = append(data, make([]byte, unix.IFNAMSIZ-len(name))...)
+		data = []byte(padded(name))
 	}
 	return exprs{&expr.Meta{Key: key, Register: r0}, &expr.Cmp{Op: op, Register: r0, Data: data}}
 }

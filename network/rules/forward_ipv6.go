@@ -102,6 +102,11 @@ func (h *Host) forceDevices() error {
 	if err != nil {
 		return err
 	}
+	for k := range h.elements.has[v6.content(setClosed)] {
+		if !hasIndex(devices, k[0]) {
+			h.elements.del(v6.content(setClosed), k)
+		}
+	}
 	devices = slices.DeleteFunc(devices, func(link netlink.Link) bool {
 		isForced, _ := conf6(link.Attrs().Name, "force_forwarding", 1).isSet()
 		return isForced || link.Attrs().MasterIndex != 0

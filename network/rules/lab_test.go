@@ -32,8 +32,6 @@ type lab struct {
 	states  map[string]*network.State
 	tunnels tunnelNet
 	ways    Ways
-	// If isVerbatim is set, take adds nothing to a set in a test over IPv6.
-	isVerbatim bool
 }
 
 const (
@@ -136,9 +134,15 @@ func labScopes() []*api.NetworkScope {
 // take applies a set to one node.
 func (l *lab) take(node string, set *api.NetworkSet) {
 	l.Helper()
-	if familyUnder(l) == v6 && !l.isVerbatim {
+	if familyUnder(l) == v6 {
 		set = withIPv6(l, set)
 	}
+	l.takeVerbatim(node, set)
+}
+
+// takeVerbatim is like take, but adds nothing to the set in a test over IPv6.
+func (l *lab) takeVerbatim(node string, set *api.NetworkSet) {
+	l.Helper()
 	d, err := l.states[node].Take(set)
 	if err == nil {
 		err = l.hosts[node].Apply(l.states[node], d, l.ways)
@@ -544,13 +548,7 @@ func TestLostCallParts(t *testing.T) {
 // traffic of tasks.
 func TestNoHostBecomesARouter(t *testing.T) {
 	l := newLab(t, Config{}, func(l *lab) {
-		l.at["lan"] = namespace(t)
-		cable(t, l.at["b"], "eth1", l.at["lan"], "eth0")
-		address(t, l.at["b"], "eth1", "10.98.0.1/24")
-		address(t, l.at["lan"], "eth0", "10.98.0.9/24")
-		gate(t, l.at["lan"], "10.98.0.1")
-		serve(t, l.at["lan"], "lan", ":22")
-		within(t, l.at["client"], func() error { return routeTo(twinOf(t, "10.98.0.0/24"), twinOf(t, "10.99.0.2")) })
+		l.addLAN()
 		within(t, l.at["b"], sysctl{"ipv4/ip_forward", 0}.set)
 	})
 	l.try("client", both, "10.98.0.9:22", silence)

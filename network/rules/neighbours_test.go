@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"warden/api"
 	"warden/test/testcluster"
 )
 
@@ -82,11 +81,8 @@ func TestDocker(t *testing.T) {
 // TestOpeningsFollowTheSwitchOverIPv6 turns a zone's IPv6 off and on behind a drop policy.
 func TestOpeningsFollowTheSwitchOverIPv6(t *testing.T) {
 	l := newLab(t, Config{unwatched: true}, func(l *lab) { program(t, l.at["b"], "ip6tables-nft", "-P", "FORWARD", "DROP") })
-	l.isVerbatim = true
 	for _, isAllowed := range []bool{false, true} {
-		settings := api.Clone(l.states["b"].Settings)
-		settings.Ipv6Allowed = isAllowed
-		l.take("b", &api.NetworkSet{Settings: settings})
+		l.allowIPv6("b", isAllowed)
 		if got := program(t, l.at["b"], "ip6tables-nft", "-S"); strings.Contains(got, "wd+") != isAllowed {
 			t.Errorf("with ipv6_allowed = %t, ip6tables has\n%s", isAllowed, got)
 		}

@@ -263,8 +263,11 @@ func (v family) hostChains() []chain {
 func (v family) forwardChains() []chain {
 	return []chain{
 		{hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, atFilter), []exprs{
-			// nft: iif @closed oif @closed drop
-			rule(index(expr.MetaKeyIIF), in(setClosed), index(expr.MetaKeyOIF), in(setClosed), drop()),
+			// With the module br_netfilter, this chain also sees the packets that a bridge switches
+			// between its ports, such as those of virtual machines:
+			//
+			//	iif @closed oif @closed iifname . oifname != @switches drop
+			rule(index(expr.MetaKeyIIF), in(setClosed), index(expr.MetaKeyOIF), in(setClosed), bothDevices(), notIn(setSwitches), drop()),
 			// nft: iifname != "wd*" oifname != "wd*" accept
 			rule(notIif(ours), notOif(ours), accept()),
 			rule(syn(), jump("segments")),               // nft: tcp flags syn jump segments
@@ -512,6 +515,11 @@ func (v family) notOwn(own netip.Addr) exprs {
 // address.
 func (v family) deviceAndSource() exprs {
 	return exprs{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: r0}, v.saddr(r4)}
+}
+
+// bothDevices loads the names of the input device and the output device.
+func bothDevices() exprs {
+	return exprs{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: r0}, &expr.Meta{Key: expr.MetaKeyOIFNAME, Register: r4}}
 }
 
 // senderMAC matches frames whose source MAC address does not have the prefix of a node's VXLAN

@@ -96,7 +96,7 @@ func (h *Host) SetPorts(ports map[string][]*api.PortConfig) error {
 // keep an outdated filter. The next commit or Mend tries the desired filter again.
 func (h *Host) shut() error {
 	bare := newElements()
-	bare.keep(h.elements, setClosed, setPools)
+	bare.keep(h.elements, setClosed, setSwitches, setPools)
 	h.isLoaded, h.elements.isNew = false, true
 	return h.filter.load(h.own.bytes(), bare)
 }

@@ -27,7 +27,7 @@ var inBothFamilies = []func(*testing.T){
 	// isolation
 	TestEgressList, TestEgressListCutsConnections, TestLongestEgressList, TestPeersOpenNoWayOut, TestNoHostBecomesARouter,
 	TestNothingPassesWithoutTheTable, TestForbiddenConnectionsEndWithTheReload, TestOutdatedTableLeavesNoConnection,
-	TestGuardedPaths,
+	TestGuardedPaths, TestBridgesKeepSwitching, TestCallsWithoutARouteAreReset,
 	// other firewalls
 	TestDocker, TestFirewall, TestOperatorsRulesHold, TestOwnedTables, TestEngineBridges,
 	// repairs

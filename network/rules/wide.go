@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An IPv6 address of a host does not fit into a key, and larger keys would cost memory for every
-// task. The few sets with such addresses are therefore kept in the kernel's format. They are small
-// and seldom change, so each change rewrites the whole set.
+// A host's IPv6 address or the name of its device does not fit into a key, and larger keys would
+// cost memory for every task. The few sets with such keys are therefore kept in the kernel's format.
+// They are small and seldom change, so each change rewrites the whole set.
 
 // wideElement is an element of such a set.
 type wideElement struct {
@@ -45,7 +45,7 @@ func wideRanges(prefixes []netip.Prefix) wideSet {
 	return s
 }
 
-// replaceWide sets the whole content that a set has in IPv6.
+// replaceWide sets the whole content of such a set.
 func (e *elements) replaceWide(set int, next wideSet) {
 	if !maps.Equal(e.wide[set], next) {
 		e.wide[set] = next
