@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,15 +17,34 @@ const limit = time.Minute
 
 // networkBed is a cluster of three hosts, the first of them the manager, that all run tasks, and a
 // client outside.
-func networkBed(t *testing.T) (b *bed.Bed, hosts []*bed.Host, client *bed.Host) {
+func networkBed(t *testing.T, options ...bed.Option) (b *bed.Bed, hosts []*bed.Host, client *bed.Host) {
 	t.Helper()
 	b = bed.New(t)
 	client = b.Client("client")
-	m, w := b.Cluster(1, 2)
+	m, w := b.Cluster(1, 2, options...)
 	m[0].Ctl("node", "update", "--availability", "active", m[0].Name)
 	hosts = append(m, w...)
 	b.Echo(append(slices.Clone(hosts), client)...)
 	return b, hosts, client
+}
+
+// dualBed is a networkBed whose hosts have both families, and whose zone allows IPv6.
+func dualBed(t *testing.T) (b *bed.Bed, hosts []*bed.Host, client *bed.Host) {
+	t.Helper()
+	b, hosts, client = networkBed(t, bed.WithIPv6())
+	hosts[0].Ctl("zone", "update", "--ipv6", "allow", "default")
+	return b, hosts, client
+}
+
+// inBothFamilies waits until n tasks have answered a client at a port of each host, in each family.
+// The tasks must see the client's address.
+func inBothFamilies(t *testing.T, client *bed.Host, network string, hosts []*bed.Host, port, n int) {
+	t.Helper()
+	for _, f := range bed.Families {
+		for _, h := range hosts {
+			callers(t, client, network, h.At(f, port), n, client.IPOf(f))
+		}
+	}
 }
 
 // serve creates a service of echo.
@@ -73,28 +93,29 @@ func awaitNoProblems(t *testing.T, at *bed.Host, services ...string) string {
 // tasks see the client.
 func TestPublishedPort(t *testing.T) {
 	t.Parallel()
-	_, hosts, client := networkBed(t)
+	_, hosts, client := dualBed(t)
 	serve(hosts[0], "web", 3, "-p", "80:80", "-p", "80:80/udp")
-	for _, h := range hosts {
-		for _, network := range []string{"tcp", "udp"} {
-			callers(t, client, network, h.IP+":80", 3, client.IP)
-		}
-	}
+	inBothFamilies(t, client, "tcp", hosts, 80, 3)
+	inBothFamilies(t, client, "udp", hosts, 80, 3)
 	hosts[0].Ctl("service", "scale", "--detach=false", "web=1")
+	inBothFamilies(t, client, "tcp", hosts, 80, 1)
+	var addresses []string
 	for _, h := range hosts {
-		callers(t, client, "tcp", h.IP+":80", 1, client.IP)
+		addresses = append(addresses, h.At(bed.IPv4, 80), h.At(bed.IPv6, 80))
+	}
+	for _, address := range addresses {
 		// more than a packet holds, in both directions
 		for _, from := range append(slices.Clone(hosts), client) {
-			if out, err := from.Run(bed.EchoPath, "pour", h.IP+":80", "1000000"); err != nil {
-				t.Errorf("%s pours into %s: %v: %s", from.Name, h.Name, err, out)
+			if out, err := from.Run(bed.EchoPath, "pour", address, "1000000"); err != nil {
+				t.Errorf("%s pours into %s: %v: %s", from.Name, address, err, out)
 			}
 		}
 	}
 	hosts[0].Ctl("service", "rm", "web")
 	testcluster.Await(t, limit, func() error {
-		for _, h := range hosts {
-			if a, err := client.Call("tcp", h.IP+":80"); err == nil {
-				return fmt.Errorf("%s still answers: %+v", h.Name, a)
+		for _, address := range addresses {
+			if a, err := client.Call("tcp", address); err == nil {
+				return fmt.Errorf("%s still answers: %+v", address, a)
 			}
 		}
 		return nil
@@ -192,7 +213,7 @@ func TestRollingUpdateUnderLoad(t *testing.T) {
 // nodes cannot reach each other.
 func TestEvictedNodeIsCutOff(t *testing.T) {
 	t.Parallel()
-	_, hosts, client := networkBed(t)
+	_, hosts, client := dualBed(t)
 	m, victim := hosts[0], hosts[2]
 	m.Ctl("network", "create", "inner")
 	serve(m, "web", 3, "--network", "inner", "-p", "80:80")
@@ -228,9 +249,7 @@ func TestEvictedNodeIsCutOff(t *testing.T) {
 		}
 		return nil
 	})
-	for _, h := range hosts[:2] {
-		callers(t, client, "tcp", h.IP+":80", 2, client.IP)
-	}
+	inBothFamilies(t, client, "tcp", hosts[:2], 80, 2)
 	victim.Resume()
 }
 
@@ -241,8 +260,8 @@ func TestNetworkSurvivesRestarts(t *testing.T) {
 	bed.NeedEngine(t)
 	b := bed.New(t)
 	client := b.Client("client")
-	m := b.Hosts([]string{"m1"})
-	w := b.Hosts([]string{"w1", "w2"}, bed.WithEngine())
+	m := b.Hosts([]string{"m1"}, bed.WithIPv6())
+	w := b.Hosts([]string{"w1", "w2"}, bed.WithIPv6(), bed.WithEngine())
 	b.SwitchMTU(9000, w...) // the manager keeps an ordinary link
 	b.MTU(9000, w...)
 	hosts := append(slices.Clone(m), w...)
@@ -251,25 +270,29 @@ func TestNetworkSurvivesRestarts(t *testing.T) {
 		h.Import("127.0.0.1:5999/warden-bed-echo:1", program)
 	}
 	b.Form(m, w)
+	m[0].Ctl("zone", "update", "--ipv6", "allow", "default")
 	m[0].Ctl("service", "create", "--detach=false", "--name", "web", "--replicas", "2", "-p", "80:80", "127.0.0.1:5999/warden-bed-echo:1", "/echo", "serve", "web", "80")
 	// A held connection has to outlast the repair of the rules and TCP's backoff.
 	client.Patience(limit)
-	var held []func() error
-	for _, h := range hosts {
-		callers(t, client, "tcp", h.IP+":80", 2, client.IP)
-		held = append(held, client.Hold(h.IP+":80"))
-	}
 	answer := func(when string) {
 		t.Helper()
-		for _, h := range hosts {
-			callers(t, client, "tcp", h.IP+":80", 2, client.IP)
-		}
+		inBothFamilies(t, client, "tcp", hosts, 80, 2)
 		t.Log(when)
 	}
-	client.Patience(5 * time.Second)
-	var loads []func() bed.Load
+	answer("at first")
+	var addresses []string
 	for _, h := range hosts {
-		loads = append(loads, client.Load(h.IP+":80"))
+		addresses = append(addresses, h.At(bed.IPv4, 80), h.At(bed.IPv6, 80))
+	}
+	var held []func() error
+	for _, address := range addresses {
+		held = append(held, client.Hold(address))
+	}
+	client.Patience(5 * time.Second)
+	client.Pace(50 * time.Millisecond)
+	var loads []func() bed.Load
+	for _, address := range addresses {
+		loads = append(loads, client.Load(address))
 	}
 	for _, h := range hosts {
 		h.Kill()
@@ -292,7 +315,7 @@ func TestNetworkSurvivesRestarts(t *testing.T) {
 	})
 	for i, end := range loads {
 		if l := end(); l.Failures > 0 || len(l.Answers) != 2 {
-			t.Errorf("load on %s: %d failures, answers %v\n%s", hosts[i].Name, l.Failures, l.Answers, strings.Join(l.Failed, "\n"))
+			t.Errorf("load on %s: %d failures, answers %v\n%s", addresses[i], l.Failures, l.Answers, strings.Join(l.Failed, "\n"))
 		}
 	}
 	for _, h := range hosts {
@@ -301,7 +324,7 @@ func TestNetworkSurvivesRestarts(t *testing.T) {
 	answer("after a flush of all rules")
 	for i, end := range held {
 		if err := end(); err != nil {
-			t.Errorf("a connection by way of %s: %v", hosts[i].Name, err)
+			t.Errorf("a connection by way of %s: %v", addresses[i], err)
 		}
 	}
 }
@@ -310,7 +333,7 @@ func TestNetworkSurvivesRestarts(t *testing.T) {
 // internal network does not reach the outside.
 func TestNetworkBesideTheHost(t *testing.T) {
 	t.Parallel()
-	_, hosts, client := networkBed(t)
+	_, hosts, client := dualBed(t)
 	m := hosts[0]
 	client.Serve("far", "81")
 	for _, h := range hosts {
@@ -319,22 +342,25 @@ func TestNetworkBesideTheHost(t *testing.T) {
 	m.Ctl("network", "create", "--internal", "back")
 	serve(m, "out", 3, "--network", "bridge")
 	serve(m, "in", 3, "--network", "back")
-	for _, s := range servers(t, hosts, "out", 3) {
-		testcluster.Await(t, limit, func() error {
-			if a, err := s.Call("tcp", client.IP+":81"); err != nil || !slices.ContainsFunc(hosts, func(h *bed.Host) bool { return h.IP == a.Caller }) {
-				return fmt.Errorf("a task calls outside: %+v, %v", a, err)
-			}
-			return nil
-		})
-		for _, h := range hosts {
-			if a, err := s.Call("tcp", h.IP+":82"); err == nil || strings.Contains(err.Error(), "timeout") {
-				t.Errorf("a task calls a service of host %s: %+v, %v, want a refusal", h.Name, a, err)
+	for _, f := range bed.Families {
+		for _, s := range servers(t, hosts, "out", 3) {
+			testcluster.Await(t, limit, func() error {
+				a, err := s.Call("tcp", client.At(f, 81))
+				if err != nil || !slices.ContainsFunc(hosts, func(h *bed.Host) bool { return h.IPOf(f) == a.Caller }) {
+					return fmt.Errorf("a task calls outside over %s: %+v, %v", f, a, err)
+				}
+				return nil
+			})
+			for _, h := range hosts {
+				if a, err := s.Call("tcp", h.At(f, 82)); err == nil || strings.Contains(err.Error(), "timeout") {
+					t.Errorf("a task calls a service of host %s over %s: %+v, %v, want a refusal", h.Name, f, a, err)
+				}
 			}
 		}
-	}
-	for _, s := range servers(t, hosts, "in", 3) {
-		if a, err := s.Call("tcp", client.IP+":81"); err == nil {
-			t.Errorf("a task of an internal network reaches the outside: %+v", a)
+		for _, s := range servers(t, hosts, "in", 3) {
+			if a, err := s.Call("tcp", client.At(f, 81)); err == nil {
+				t.Errorf("a task of an internal network reaches the outside: %+v", a)
+			}
 		}
 	}
 
@@ -350,14 +376,21 @@ func TestNetworkBesideTheHost(t *testing.T) {
 		}
 		return nil
 	})
-	if a, err := task.Call("tcp", h.IP+":82"); err == nil {
-		t.Errorf("a task reaches its host while the table is missing: %+v", a)
+	var calls sync.WaitGroup // each call waits for its timeout
+	for _, f := range bed.Families {
+		for _, address := range []string{h.At(f, 82), client.At(f, 81)} {
+			calls.Go(func() {
+				if a, err := task.Call("tcp", address); err == nil {
+					t.Errorf("a task reaches %s while the tables are missing: %+v", address, a)
+				}
+			})
+		}
 	}
+	calls.Wait()
 	h.Start()
-	testcluster.Await(t, limit, func() error {
-		_, err := task.Call("tcp", client.IP+":81")
-		return err
-	})
+	for _, f := range bed.Families {
+		awaitReach(t, task, client.At(f, 81), h.At(f, 82))
+	}
 }
 
 // Tunnels recover from four faults: their process is killed, the network process is replaced, a
@@ -408,7 +441,7 @@ func TestNetworkUnderFaults(t *testing.T) {
 // answer at the published ports of their own zone.
 func TestZones(t *testing.T) {
 	t.Parallel()
-	_, hosts, client := networkBed(t)
+	_, hosts, client := dualBed(t)
 	m := hosts[0]
 	m.Ctl("zone", "create", "pci")
 	m.Ctl("node", "update", "--zone", "pci", hosts[2].Name)
@@ -443,11 +476,19 @@ func TestZones(t *testing.T) {
 	if _, err := vault.Call("tcp", "web:80"); err == nil {
 		t.Error("vault reaches web")
 	}
+	inBothFamilies(t, client, "tcp", hosts[:1], 80, 2)
 	callers(t, client, "tcp", hosts[2].IP+":81", 1, client.IP)
-	callers(t, client, "tcp", hosts[0].IP+":80", 2, client.IP)
-	for address, why := range map[string]string{hosts[0].IP + ":81": "a node of zone default answers for pci", hosts[2].IP + ":80": "a node of zone pci answers for default"} {
-		if a, err := client.Call("tcp", address); err == nil {
-			t.Errorf("%s: %+v", why, a)
+	// The node has left a zone that allows IPv6, and its new zone needs a switch of its own.
+	if a, err := client.Call("tcp", hosts[2].At(bed.IPv6, 81)); err == nil {
+		t.Errorf("zone pci answers an IPv6 client without the switch: %+v", a)
+	}
+	m.Ctl("zone", "update", "--ipv6", "allow", "pci")
+	inBothFamilies(t, client, "tcp", hosts[2:], 81, 1)
+	for _, f := range bed.Families {
+		for _, address := range []string{hosts[0].At(f, 81), hosts[2].At(f, 80)} {
+			if a, err := client.Call("tcp", address); err == nil {
+				t.Errorf("a node answers for another zone at %s: %+v", address, a)
+			}
 		}
 	}
 }
