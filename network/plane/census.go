@@ -94,7 +94,7 @@ func (c *census) isDone() bool { return chans.IsClosed(c.done) }
 // count sets the result. before has the sockets of the previous census. count searches the tasks
 // only if the owner of a listener is still unknown.
 func (c *census) count(before map[uint64]sighting, isIgnored func(l ready.Listener, age time.Duration) bool) {
-	all, err := ready.Listeners()
+	all, err := ready.AllListeners()
 	now := time.Now()
 	c.sockets, c.err = map[uint64]sighting{}, err
 	for _, l := range all {
@@ -122,7 +122,7 @@ func (c *census) findOwners() {
 		for s := range taskSockets() {
 			assign(s.Inode, ownerTask)
 		}
-		still, _ := ready.Listeners()
+		still, _ := ready.AllListeners()
 		unclaimed = slices.DeleteFunc(still, func(l ready.Listener) bool {
 			seen, ok := c.sockets[l.Inode]
 			return !ok || seen.owner != ownerUnknown

@@ -24,8 +24,9 @@ import (
 // restarts. For example, a service that publishes port 22 cannot lock the operator out of SSH. All
 // other ports go to their services, and ports binds them so that no program can open them later.
 type ports struct {
-	held  map[port][]int    // the sockets that reserve each port; they receive nothing
-	taken map[port]withheld // the ports that services do not get
+	held     map[port][]int       // the sockets that reserve each port; they receive nothing
+	taken    map[port]withheld    // the ports that services do not get
+	heldIPv6 map[port]reservation // like held; nil while the zone forbids IPv6
 	// single addresses at which programs keep a port, with the service's ID
 	beside   map[place]string
 	programs programs
@@ -39,6 +40,8 @@ type ports struct {
 	published map[port]bool
 	addresses []netip.Addr // the addresses at which ports are reserved
 	path      api.DataPath
+	// The zone's switch, because a port must be withheld before the rules have IPv6.
+	allowsIPv6 bool
 }
 
 // withheld says which service does not get a port, and who has the port instead.
@@ -97,6 +100,7 @@ func rangeSocketsMax() int {
 // learn reads the published ports and the node's addresses from the network state.
 func (p *ports) learn(s *network.State) {
 	p.names, p.published, p.path = map[string]string{}, map[port]bool{}, api.DataPathOf(s.Settings.GetDataPathPort())
+	p.allowsIPv6 = s.Settings.GetIpv6Allowed()
 	for id, service := range s.Ports().Services {
 		p.names[id] = service.GetName()
 		for _, c := range service.GetPorts() {
@@ -128,7 +132,7 @@ func (p *ports) isOwn(at port) bool {
 // isWhole reports whether a program at this place keeps the port on all addresses of the host. At
 // any other place, such as the bridge of virtual machines, the program keeps only that address.
 func (p *ports) isWhole(at place) bool {
-	return at.address.IsUnspecified() || slices.Contains(p.addresses, at.address)
+	return at.address == netip.IPv4Unspecified() || slices.Contains(p.addresses, at.address)
 }
 
 // watch notes the ports on which the programs of the host listen. It waits at most censusWait for a
@@ -162,13 +166,17 @@ func (p *ports) note(c *census) {
 		_, isHeld := p.held[at.port]
 		switch {
 		case p.isOwn(at.port):
+		case at.address.Is6():
+			if !p.isLateOverIPv6(l) {
+				present = append(present, l)
+			}
 		case p.isWhole(at) && isHeld: // the service was first
 		case p.isWhole(at) || !at.address.IsLoopback():
 			// no service answers on other loopback addresses
 			present = append(present, l)
 		}
 	}
-	p.programs.note(present, func(at place) bool { return p.published[at.port] }, time.Now())
+	p.programs.note(present, func(at place) bool { return p.published[at.port] && p.isOffered(at.address) }, time.Now())
 }
 
 // kept returns the ports that programs keep on all addresses.
@@ -199,7 +207,7 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 			}
 		}
 	}
-	if isNew { // a program may have opened the port since the last look
+	if isNew || (p.allowsIPv6 && p.heldIPv6 == nil) { // a program may have opened the port since the last look
 		p.watch()
 	}
 	p.taken, p.beside = map[port]withheld{}, map[place]string{}
@@ -212,9 +220,11 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 		}
 	}
 	maps.DeleteFunc(want, func(at port, _ string) bool { return p.taken[at].service != "" })
-	p.bind(s, want)
+	hasRanges := func(id string) bool { return len(s.Ports().Services[id].GetPorts()) > warden.FewPortsMax }
+	p.bind(want, hasRanges)
+	p.holdIPv6(want, hasRanges)
 	for at := range p.programs.had {
-		if id := want[at.port]; id != "" {
+		if id := want[at.port]; id != "" && p.isOffered(at.address) {
 			p.beside[at] = id
 		}
 	}
@@ -223,8 +233,7 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 
 // bind makes p.held match want, which has the ID of the service for each port. It adds the ports
 // that turn out to be in use to p.taken.
-func (p *ports) bind(s *network.State, want map[port]string) {
-	hasRanges := func(id string) bool { return len(s.Ports().Services[id].GetPorts()) > warden.FewPortsMax }
+func (p *ports) bind(want map[port]string, hasRanges func(id string) bool) {
 	room := map[bool]int{false: socketsMax, true: rangeSocketsMax()} // by hasRanges
 	for at, sockets := range p.held {
 		if want[at] == "" {
@@ -256,23 +265,14 @@ func (p *ports) bind(s *network.State, want map[port]string) {
 // claim binds a port at each of the addresses. isFree is false if another program uses the port at
 // any of them. Other errors are ignored.
 func claim(at port, addresses []netip.Addr) (sockets []int, isFree bool) {
-	kind := unix.SOCK_STREAM
-	if at.protocol == api.Protocol_PROTOCOL_UDP {
-		kind = unix.SOCK_DGRAM
-	}
+	kind := at.socketType()
 	for _, a := range addresses {
 		s, err := unix.Socket(unix.AF_INET, kind|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			continue
 		}
 		sockets = append(sockets, s)
-		own := &unix.SockaddrInet4{Port: int(at.number), Addr: a.As4()}
-		err = unix.Bind(s, own)
-		// The port may be in use only by closed connections in TIME_WAIT.
-		if errors.Is(err, unix.EADDRINUSE) && kind == unix.SOCK_STREAM {
-			_ = unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
-			err = unix.Bind(s, own)
-		}
+		err = at.bind(s, &unix.SockaddrInet4{Port: int(at.number), Addr: a.As4()})
 		if errors.Is(err, unix.EADDRINUSE) {
 			return sockets, false
 		}
@@ -283,6 +283,23 @@ func claim(at port, addresses []netip.Addr) (sockets []int, isFree bool) {
 		}
 	}
 	return sockets, true
+}
+
+func (p port) socketType() int {
+	if p.protocol == api.Protocol_PROTOCOL_UDP {
+		return unix.SOCK_DGRAM
+	}
+	return unix.SOCK_STREAM
+}
+
+// bind binds a socket for the port, even if closed connections in TIME_WAIT still use the port.
+func (p port) bind(socket int, own unix.Sockaddr) error {
+	err := unix.Bind(socket, own)
+	if errors.Is(err, unix.EADDRINUSE) && p.socketType() == unix.SOCK_STREAM {
+		_ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
+		err = unix.Bind(socket, own)
+	}
+	return err
 }
 
 func closeAll(sockets []int) {
@@ -296,6 +313,10 @@ func (p *ports) close() {
 		closeAll(sockets)
 	}
 	clear(p.held)
+	for _, r := range p.heldIPv6 {
+		closeAll(r.sockets)
+	}
+	p.heldIPv6 = nil
 }
 
 // list returns the ports that must not lead to services: on all addresses, and on single ones. The
@@ -351,8 +372,12 @@ func (p *ports) findings() (all []*api.NetworkFinding) {
 func (p *ports) notes() (all []*api.NetworkFinding) {
 	const shown = 8
 	for at, id := range p.beside {
-		all = append(all, &api.NetworkFinding{Class: "port", Hint: api.PortHolder_PORT_HOLDER_PROGRAM.Hint([]*api.HostPort{at.message()}),
-			Text: fmt.Sprintf("another program keeps port %s at %s, so service %s answers only at other addresses", at.port, at.address, p.names[id])})
+		text := fmt.Sprintf("another program keeps port %s at %s, so service %s answers only at other addresses", at.port, at.address, p.names[id])
+		if at.address == netip.IPv6Unspecified() {
+			text = fmt.Sprintf("another program keeps port %s at all IPv6 addresses, so service %s answers only over IPv4", at.port, p.names[id])
+		}
+		hint := api.PortHolder_PORT_HOLDER_PROGRAM.Hint([]*api.HostPort{at.message()})
+		all = append(all, &api.NetworkFinding{Class: "port", Text: text, Hint: hint})
 	}
 	return byText(all)[:min(len(all), shown)]
 }

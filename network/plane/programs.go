@@ -39,7 +39,8 @@ type programs struct {
 	unsaved error // why the file could not be written
 }
 
-// place is a port at one IPv4 address of the host, or at 0.0.0.0 for all of them.
+// place is a port at one address of the host. 0.0.0.0 stands for all of them, and :: for all IPv6
+// addresses.
 type place struct {
 	port
 	address netip.Addr
@@ -79,7 +80,7 @@ func (p *programs) load(file string, now time.Time) error {
 		err = json.Unmarshal(content, &stored)
 	}
 	for _, s := range stored {
-		if at := (port{s.Protocol, s.Port}); s.Address.Is4() {
+		if at := (port{s.Protocol, s.Port}); s.Address.IsValid() {
 			p.had[place{at, s.Address}] = &program{seen: now, isContested: s.Contested}
 		} else {
 			p.daemon[at] = true

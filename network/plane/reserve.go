@@ -95,8 +95,10 @@ func (rc *reconciler) handOver(ctx context.Context, given map[port]bool) error {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "Warden itself uses port %s", at), "publish another port")
 		}
 	}
-	for at, holder := range rc.ports.kept() {
-		if given[at] && holder == api.PortHolder_PORT_HOLDER_PROGRAM {
+	kept := rc.ports.kept()
+	for at := range given {
+		holder, isWhole := kept[at]
+		if holder == api.PortHolder_PORT_HOLDER_PROGRAM || (!isWhole && rc.ports.isKeptOverIPv6(at)) {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "a program still listens on port %s", at),
 				"stop the program first, and keep it from starting at the next boot; `ss -tulpn` names it")
 		}

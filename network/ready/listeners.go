@@ -4,19 +4,22 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"warden/api"
 )
 
-// Listener is a socket that IPv4 clients can call: a listening TCP socket, or a UDP socket that is
-// bound but not connected.
+// Listener is a socket that clients can call: a listening TCP socket, or a UDP socket that is bound
+// but not connected.
 type Listener struct {
 	Protocol api.Protocol
-	At       netip.AddrPort // an IPv4 address; 0.0.0.0 stands for all addresses
-	Inode    uint64         // 0 for a socket of the kernel
-	UID      uint32         // the user who opened the socket
+	// At has an IPv6 address only if the socket takes no IPv4 clients. 0.0.0.0 stands for all
+	// addresses, and :: for all IPv6 addresses.
+	At    netip.AddrPort
+	Inode uint64 // 0 for a socket of the kernel
+	UID   uint32 // the user who opened the socket
 }
 
 const (
@@ -39,9 +42,15 @@ func (l Listener) IsSystem() bool {
 	return l.At.Port() < openPorts || l.UID < firstUser && !(l.IsClient() && l.At.Port() >= clientPorts)
 }
 
-// Listeners returns the listeners of the calling thread's network namespace. Its cost does not
-// depend on the number of TCP connections.
+// Listeners returns those of AllListeners that IPv4 clients can call.
 func Listeners() (all []Listener, err error) {
+	all, err = AllListeners()
+	return slices.DeleteFunc(all, func(l Listener) bool { return l.At.Addr().Is6() }), err
+}
+
+// AllListeners returns the listeners of the calling thread's network namespace. Its cost does not
+// depend on the number of TCP connections.
+func AllListeners() (all []Listener, err error) {
 	var t tables
 	if t.fd, err = unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG); err != nil {
 		return nil, fmt.Errorf("reading which ports are open: %w", err)
@@ -54,9 +63,7 @@ func Listeners() (all []Listener, err error) {
 			if at == netip.IPv6Unspecified() && !s.isIPv6Only {
 				at = netip.IPv4Unspecified()
 			}
-			if at.Is4() {
-				all = append(all, Listener{p, netip.AddrPortFrom(at, s.local.Port()), uint64(s.inode), s.uid})
-			}
+			all = append(all, Listener{p, netip.AddrPortFrom(at, s.local.Port()), uint64(s.inode), s.uid})
 			return true
 		}
 	}
