@@ -108,8 +108,11 @@ func (h *Host) forceDevices() error {
 		}
 	}
 	devices = slices.DeleteFunc(devices, func(link netlink.Link) bool {
+		if link.Attrs().MasterIndex != 0 {
+			return true
+		}
 		isForced, _ := conf6(link.Attrs().Name, "force_forwarding", 1).isSet()
-		return isForced || link.Attrs().MasterIndex != 0
+		return isForced
 	})
 	if err := h.closeDevices(devices); err != nil {
 		return err

@@ -368,3 +368,17 @@ func TestRepairsOverIPv6(t *testing.T) {
 		t.Errorf("Diverted() = %v, want the rule for private addresses", f)
 	}
 }
+
+// A node without BPF programs keeps a table that drops IPv6, but nothing else.
+func TestSwitchWithoutBPFOverIPv6(t *testing.T) {
+	l := newLab(t, Config{NoEgress: true, unwatched: true})
+	l.allowIPv6("b", false)
+	l.try("client", both, "10.99.0.2:80", refused)
+	if left := program(t, l.at["b"], "sh", "-c", "ip -6 rule; ip xfrm policy"); strings.Contains(left, "proto 119") || strings.Contains(left, "block") {
+		t.Errorf("the host still has:\n%s", left)
+	}
+	l.allowIPv6("b", true)
+	within(t, l.at["b"], deleteOwnRules)
+	l.mend("b")
+	paths(l)
+}

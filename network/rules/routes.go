@@ -464,10 +464,7 @@ func (h *Host) sync() error {
 			return fmt.Errorf("listing neighbours: %w", err)
 		}
 	}
-	if !h.filter.isBlind { // otherwise update calls policy
-		err = h.policy()
-	}
-	return errors.Join(err, h.update())
+	return errors.Join(h.policy(), h.update())
 }
 
 // compareNeighbours marks the neighbours on the VXLAN device that are missing or wrong in a family.

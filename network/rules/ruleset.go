@@ -152,7 +152,8 @@ func (v family) trackingChains(isZoneless bool) []chain {
 
 // destinationChains send the connections to virtual IPs and published ports on to tasks.
 func (v family) destinationChains() []chain {
-	// The kernel forwards no packet of a client that calls such an address.
+	// A client that calls a link-local address has such an address itself, and the kernel would not
+	// forward its packets.
 	leaveLinkLocal := v.only(v6, rule(v.toPrefix(ipv6.LinkLocal), back()))
 	// In IPv4, tasks and nodes reach a published port's task through the plain tunnel.
 	isPassed := pick(v, rule(v.notFrom(setPools), v.notFrom(setSources)), nil)
@@ -372,8 +373,8 @@ func (v family) refusalChains() []chain {
 	}
 }
 
-// sourceChains translate source addresses, so that replies come back through this node.
-// Callers from the cluster get the node's address in IPv4, and one fixed address in IPv6.
+// sourceChains translate source addresses, so that replies come back through this node. Callers
+// from the cluster get the node's address in IPv4, and one fixed address in IPv6.
 func (v family) sourceChains(address netip.Addr) []chain {
 	own := pick(v, address, ipv6.Hidden)
 	self := pick(v, netip.AddrFrom4(gateway), ipv6.Hidden)
