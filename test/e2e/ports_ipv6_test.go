@@ -72,7 +72,9 @@ func TestPortsOfTheHostOverIPv6(t *testing.T) {
 
 	// Restarts take the place from no program, and IPv6 from no task.
 	sshd.Close()
-	version := func() string { return m.Ctl("task", "inspect", "--format", "{{.Version.Index}} {{json .IPv6}}", "web.1") }
+	version := func() string {
+		return m.Ctl("task", "inspect", "--format", "{{.Version.Index}} {{json .IPv6}}", "web.1")
+	}
 	before := version()
 	m.Stop()
 	m.Start()
