@@ -43,7 +43,8 @@ func (t *foreignTable) gaps(base *foreignChain) (all []gap) {
 			continue
 		}
 		at.chain = t.chains[at.chain.name]
-		if !t.hasIPv6 || slices.Contains(all, gap{at, forIPv4}) {
+		// Without IPv6, Warden's own table drops that family, so the rules need not name one.
+		if isShared := slices.Contains(all, gap{at, forIPv4}); isShared || !t.hasIPv6 {
 			return []gap{{at, t.Family}}
 		}
 		all = append(all, gap{at, family})
