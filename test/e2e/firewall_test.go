@@ -44,7 +44,7 @@ firewall-cmd --permanent --add-port=2377/tcp --add-port=51820-51821/udp && firew
 func TestBesideFirewalls(t *testing.T) {
 	t.Parallel()
 	files := needFirewalls(t)
-	_, hosts, client := networkBed(t)
+	_, hosts, client := dualBed(t)
 	m := hosts[0]
 	reloads := map[*bed.Host]string{}
 	for i, f := range firewalls {
@@ -58,23 +58,23 @@ func TestBesideFirewalls(t *testing.T) {
 	// TCP sends again what a firewall drops while it is loaded: see docs/operate/install.md
 	client.Patience(time.Minute)
 	var held []func() error
+	inBothFamilies(t, client, "tcp", hosts, 80, 3)
 	for _, h := range hosts {
-		callers(t, client, "tcp", h.IP+":80", 3, client.IP)
-		held = append(held, client.Hold(h.IP+":80"))
+		held = append(held, client.Hold(h.At(bed.IPv4, 80)), client.Hold(h.At(bed.IPv6, 80)))
 	}
 	for h, reload := range reloads {
 		end := client.Load(h.IP + ":80")
 		if out, err := h.Run("sh", "-c", reload); err != nil {
 			t.Errorf("%s: %v\n%s", reload, err, out)
 		}
-		callers(t, client, "tcp", h.IP+":80", 3, client.IP)
+		inBothFamilies(t, client, "tcp", []*bed.Host{h}, 80, 3)
 		if l := end(); l.Failures > 0 {
 			t.Errorf("load during %s: %d failures, answers %v\n%s", reload, l.Failures, l.Answers, strings.Join(l.Failed, "\n"))
 		}
 	}
 	for i, end := range held {
 		if err := end(); err != nil {
-			t.Errorf("a connection by way of %s: %v", hosts[i].Name, err)
+			t.Errorf("a connection by way of %s: %v", hosts[i/2].Name, err)
 		}
 	}
 	awaitNoProblems(t, m)
@@ -85,11 +85,13 @@ func TestBesideFirewalls(t *testing.T) {
 			t.Errorf("firewall-cmd %s: the zone trusted lacks Warden's devices: %v\n%s", settings, err, out)
 		}
 	}
-	if out, err := hosts[1].Run("sh", "-c", "ufw route reject from "+client.IP); err != nil {
-		t.Fatalf("ufw route reject: %v\n%s", err, out)
-	}
 	client.Patience(time.Second)
-	if a, err := client.Call("tcp", hosts[1].IP+":80"); err == nil {
-		t.Errorf("a client that ufw rejects got the answer %v", a)
+	for _, f := range bed.Families {
+		if out, err := hosts[1].Run("sh", "-c", "ufw route reject from "+client.IPOf(f)); err != nil {
+			t.Fatalf("ufw route reject: %v\n%s", err, out)
+		}
+		if a, err := client.Call("tcp", hosts[1].At(f, 80)); err == nil {
+			t.Errorf("an %s client that ufw rejects got the answer %v", f, a)
+		}
 	}
 }
