@@ -7,6 +7,7 @@ import (
 	"net/netip"
 
 	"warden/api"
+	"warden/internal/network/ipv6"
 )
 
 // IPsMax is the maximum length of HostFamilies.ipv6_ips.
@@ -29,11 +30,8 @@ func IPs(f *api.HostFamilies) (ips []netip.Addr) {
 // IsHostIP reports whether a is an IPv6 address at which hosts on other links could call a host.
 func IsHostIP(a netip.Addr) bool {
 	isPlain := a.Is6() && !a.Is4In6() && a.Zone() == ""
-	return isPlain && a.IsGlobalUnicast() && !inner.Contains(a)
+	return isPlain && a.IsGlobalUnicast() && !ipv6.Cluster.Contains(a)
 }
-
-// inner holds the addresses of tasks and of Warden's devices.
-var inner = netip.MustParsePrefix("fd77:6172:6465::/48")
 
 // Texts returns the addresses as strings. The result is never nil.
 func Texts(ips []netip.Addr) []string {
