@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -134,20 +132,7 @@ func (h *Host) addHostIPv6(link netlink.Link) error {
 
 // givesIPv6 reports whether a task is meant to have an IPv6 address.
 func (h *Host) givesIPv6(l *local) bool {
-	return h.filter.hasIPv6 && h.taskMTU(l) >= ipv6.MinMTU && !l.disablesIPv6()
-}
-
-// disablesIPv6 reports whether the task's spec turns IPv6 off for its device.
-func (l *local) disablesIPv6() bool {
-	for name, value := range l.Sysctls {
-		isNamed := func(device string) bool {
-			return strings.ReplaceAll(name, ".", "/") == "net/"+conf6(device, "disable_ipv6", 0).name
-		}
-		if strings.TrimSpace(value) != "0" && slices.ContainsFunc([]string{"all", "default", taskEnd}, isNamed) {
-			return true
-		}
-	}
-	return false
+	return h.filter.hasIPv6 && h.taskMTU(l) >= ipv6.MinMTU && ipv6.DisabledBy(l.Sysctls) == ""
 }
 
 // switchTaskEnd turns IPv6 on or off at the task's end of its veth pair. The calling thread and rt

@@ -2,13 +2,11 @@ package networks
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"warden/api"
-	"warden/internal/lazy"
 	"warden/internal/network/families"
 	"warden/internal/network/ipv6"
 )
@@ -30,16 +28,11 @@ func (d *diagnosis) whyNoIPv6(s *api.Service) (why, hint string) {
 				"use a network with a larger MTU"
 		}
 	}
-	sysctls := t.GetContainer().GetSysctls()
-	for _, key := range slices.Sorted(maps.Keys(sysctls)) {
-		if disablesIPv6().MatchString(key) && strings.TrimSpace(sysctls[key]) != "0" {
-			return "its tasks have no IPv6, because it sets " + key, "`wardenctl service update --sysctl-rm " + key + " " + name + "`"
-		}
+	if key := ipv6.DisabledBy(t.GetContainer().GetSysctls()); key != "" {
+		return "its tasks have no IPv6, because it sets " + key, "`wardenctl service update --sysctl-rm " + key + " " + name + "`"
 	}
 	return "", ""
 }
-
-var disablesIPv6 = lazy.Regexp(`^net.ipv6.conf.(all|default|eth0).disable_ipv6$`)
 
 // reporterOf returns a node that reports the IPv6 address, if one of the callers believes it.
 func (d *diagnosis) reporterOf(a netip.Addr, callers []*api.Task) *api.Node {

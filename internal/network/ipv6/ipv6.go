@@ -5,8 +5,10 @@
 package ipv6
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // MinMTU is the smallest MTU at which a device has IPv6 (RFC 8200, section 5).
@@ -74,4 +76,18 @@ func Embedded(a netip.Addr) netip.Addr {
 // has seen it. Elsewhere, a false report could cut the tasks off from any host of the internet.
 func SharesLink(a netip.Addr, own []netip.Addr) bool {
 	return a.Is6() && slices.ContainsFunc(own, netip.PrefixFrom(a, 64).Contains)
+}
+
+// DisabledBy returns the name of a sysctl among those of a task that turns IPv6 off for the task's
+// device, or "". As for sysctl(8), dots or slashes separate the parts of a name.
+func DisabledBy(sysctls map[string]string) string {
+	for _, name := range slices.Sorted(maps.Keys(sysctls)) {
+		switch strings.ReplaceAll(name, "/", ".") {
+		case "net.ipv6.conf.all.disable_ipv6", "net.ipv6.conf.default.disable_ipv6", "net.ipv6.conf.eth0.disable_ipv6":
+			if strings.TrimSpace(sysctls[name]) != "0" {
+				return name
+			}
+		}
+	}
+	return ""
 }

@@ -3,9 +3,6 @@ package services
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
@@ -34,14 +31,8 @@ func sayWithoutIPv6(ctx context.Context, c *cli.Run, d *cli.Daemon, s *api.Servi
 }
 
 func sysctlAgainstIPv6(spec *api.TaskSpec) (why string) {
-	sysctls := spec.GetContainer().GetSysctls()
-	for _, name := range slices.Sorted(maps.Keys(sysctls)) {
-		switch strings.ReplaceAll(name, "/", ".") {
-		case "net.ipv6.conf.all.disable_ipv6", "net.ipv6.conf.default.disable_ipv6", "net.ipv6.conf.eth0.disable_ipv6":
-			if strings.TrimSpace(sysctls[name]) != "0" {
-				return "the service sets the sysctl " + name
-			}
-		}
+	if name := ipv6.DisabledBy(spec.GetContainer().GetSysctls()); name != "" {
+		return "the service sets the sysctl " + name
 	}
 	return ""
 }
