@@ -114,7 +114,9 @@ func New(t testing.TB) *Bed {
 	if b.wire, err = newNamespace(unix.CLONE_NEWNET); err != nil {
 		t.Skipf("needs network namespaces: %v", err)
 	}
-	if _, err := b.wire.run("link add bridge0 type bridge\nlink set bridge0 up\n", "ip", "-batch", "-"); err != nil {
+	// A bridge without a MAC address of its own changes it with its ports, and hosts would keep the
+	// old one for their IPv6 router.
+	if _, err := b.wire.run("link add bridge0 address 02:00:0a:42:00:fe type bridge\nlink set bridge0 up\n", "ip", "-batch", "-"); err != nil {
 		t.Skipf("needs bridges: %v", err)
 	}
 	if out, err := b.wire.run(table([]string{dropLost("ip saddr 192.0.2.1", 50), dropBeyond("ip saddr 192.0.2.1", 1)}), "nft", "-f", "-"); err != nil {

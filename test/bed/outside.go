@@ -75,7 +75,8 @@ func (b *Bed) newClient(name string) (*Host, error) {
 
 // makeRouter makes the clients' network and joins it to the hosts'.
 func (b *Bed) makeRouter() error {
-	const lines = "link add bridge1 type bridge\nlink set bridge1 up\naddr add 10.67.0.254/24 dev bridge1\naddr add 10.66.0.254/24 dev bridge0\n" +
+	const lines = "link add bridge1 address 02:00:0a:43:00:fe type bridge\nlink set bridge1 up\n" +
+		"addr add 10.67.0.254/24 dev bridge1\naddr add 10.66.0.254/24 dev bridge0\n" +
 		"addr add " + clientsIPv6 + "fe/64 dev bridge1 nodad\naddr add " + routerLinkLocal + "/64 dev bridge1 nodad\n" +
 		"addr add " + hostsIPv6 + "fe/64 dev bridge0 nodad\naddr add " + routerLinkLocal + "/64 dev bridge0 nodad\n"
 	_, err := b.wire.run(lines, "ip", "-batch", "-")
