@@ -5,7 +5,8 @@
 // The cluster is built with the last release (cluster_test.go), and its first episode is the
 // upgrade. From then on, two secrets renew themselves every few seconds (rounds_test.go), tasks
 // print lines for a syslog receiver (logs_test.go), and the managers are asked for the usage of
-// tasks (usage_test.go). An episode has up to three overlapping events (events_test.go,
+// tasks (usage_test.go). The client also calls over IPv6, and tasks try a forbidden IPv6 address
+// (ipv6_test.go). An episode has up to three overlapping events (events_test.go,
 // application_test.go, egress_test.go, keys_test.go, passwords_test.go, removal_test.go,
 // restore_test.go and volumes_test.go). When the events are over, an operator does what `status`
 // and the manual say (operator_test.go). Once the cluster has settled, the verdicts

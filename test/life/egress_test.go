@@ -17,7 +17,8 @@ import (
 )
 
 // The ordinary zone has an egress list. The tasks of probe keep calling a port of the client that
-// the list lacks. While a firewall reloads, they also call a program on their own node.
+// the list lacks, in both families. While a firewall reloads, they also call a program on their own
+// node.
 const (
 	forbiddenPort = "7000"
 	// quietTime is the silence after which a connection counts as cut. A task sends ten lines a
@@ -30,14 +31,17 @@ type bait struct {
 	address string
 	ctx     context.Context // ends the server and the connections to it
 	stop    context.CancelFunc
+	// forbiddenSince is when the egress list last stopped allowing the server. Only the test's
+	// goroutine uses it.
+	forbiddenSince time.Time
 
 	mu    sync.Mutex // guards heard
 	heard time.Time  // when a task last sent a line
 }
 
 // serveBait starts a server that answers like test/bed/echo. It ends with stop, or with the test.
-func (s *story) serveBait(at *bed.Host) *bait {
-	b := &bait{address: at.IP + ":" + forbiddenPort}
+func (s *story) serveBait(at *bed.Host, f bed.Family) *bait {
+	b := &bait{address: net.JoinHostPort(at.IPOf(f), forbiddenPort)}
 	b.ctx, b.stop = context.WithCancel(s.t.Context())
 	l, err := at.Listen(b.address)
 	s.must("", err)
@@ -60,11 +64,14 @@ func (s *story) serveBait(at *bed.Host) *bait {
 func (s *story) echo(b *bait, c net.Conn) {
 	defer c.Close()
 	from, _, _ := net.SplitHostPort(c.RemoteAddr().String())
-	fmt.Fprintln(c, "bait bait", from, strings.ReplaceAll(b.address, ":", " "))
+	ip, port, _ := net.SplitHostPort(b.address)
+	fmt.Fprintln(c, "bait bait", from, ip, port)
 	for lines := bufio.NewScanner(c); lines.Scan(); fmt.Fprintln(c, lines.Text()) {
 		var isRemoved bool
 		s.seen.change(func() {
-			isRemoved = slices.ContainsFunc(s.workers, func(m *machine) bool { return m.IP == from && !s.seen.isInside(m) })
+			isRemoved = slices.ContainsFunc(s.workers, func(m *machine) bool {
+				return (m.IP == from || m.IP6 == from) && !s.seen.isInside(m)
+			})
 		})
 		if isRemoved {
 			return
@@ -102,27 +109,34 @@ func (b *bait) call(from *bed.Server) {
 // watchEgress starts the calls to the client's forbidden port.
 func (s *story) watchEgress() {
 	s.t.Cleanup(s.baiting.Wait)
-	s.bait = s.serveBait(s.client)
-	for _, m := range s.members(shop) {
-		s.every(2*time.Second, func() {
-			for _, from := range m.Servers(probe.name) {
-				s.bait.call(from)
-			}
-		})
+	s.baits = map[bed.Family]*bait{}
+	for _, f := range bed.Families {
+		b := s.serveBait(s.client, f)
+		s.baits[f] = b
+		for _, m := range s.members(shop) {
+			s.every(2*time.Second, func() {
+				for _, from := range m.Servers(probe.name) {
+					b.call(from)
+				}
+			})
+		}
 	}
 }
 
-// widenEgress allows the forbidden port for a while. The end of the event must cut the connections.
+// widenEgress allows the forbidden port for a while, in each family by turns. The end of the event
+// must cut the connections.
 func widenEgress(s *story, _ *rand.Rand) (end func()) {
-	if s.excuses.egress {
+	if s.excuses.egress != nil {
 		return nil
 	}
-	s.note("event: the egress list of %s allows %s", shop, s.bait.address)
-	s.excuses.egress = true
-	s.do(s.replaceEgress(s.spareEgress(), s.bait.address))
+	b := s.baits[bed.Families[s.widenings%len(bed.Families)]]
+	s.widenings++
+	s.note("event: the egress list of %s allows %s", shop, b.address)
+	s.excuses.egress = b
+	s.do(s.replaceEgress(s.spareEgress(), b.address))
 	return func() {
-		s.note("event: the egress list of %s forbids %s", shop, s.bait.address)
-		s.do(s.replaceEgress(s.bait.address, s.spareEgress()))
+		s.note("event: the egress list of %s forbids %s", shop, b.address)
+		s.do(s.replaceEgress(b.address, s.spareEgress()))
 	}
 }
 
@@ -135,13 +149,17 @@ func (s *story) replaceEgress(old, next string) chore {
 }
 
 func (s *story) judgeEgress(facts) error {
-	if s.excuses.egress {
-		if err := within(callTime, s.bait.isQuiet); err != nil {
+	return errors.Join(s.judgeBait(s.baits[bed.IPv4]), s.judgeBait(s.baits[bed.IPv6]))
+}
+
+func (s *story) judgeBait(b *bait) error {
+	if s.excuses.egress == b {
+		if err := within(callTime, b.isQuiet); err != nil {
 			return err
 		}
-		s.forbiddenSince = time.Now()
+		b.forbiddenSince = time.Now()
 	}
-	return s.bait.quietSince(s.forbiddenSince)
+	return b.quietSince(b.forbiddenSince)
 }
 
 // hostFirewall tracks connections while Warden's table is missing, as most firewalls do.
@@ -173,12 +191,12 @@ func reloadFirewall(s *story, r *rand.Rand) (end func()) {
 	}
 	s.must("", within(time.Minute, hasNoOwner))
 
-	b, probes := s.serveBait(m.Host), m.Servers(probe.name)
-	for i := range 40 {
+	baits, probes := []*bait{s.serveBait(m.Host, bed.IPv4), s.serveBait(m.Host, bed.IPv6)}, m.Servers(probe.name)
+	for i := range 80 {
 		for _, from := range probes {
 			s.baiting.Go(func() {
-				<-time.After(time.Duration(i) * 25 * time.Millisecond)
-				b.call(from)
+				<-time.After(time.Duration(i) * 12 * time.Millisecond)
+				baits[i%len(baits)].call(from)
 			})
 		}
 	}
@@ -186,10 +204,12 @@ func reloadFirewall(s *story, r *rand.Rand) (end func()) {
 	s.must("", within(time.Minute, hasNoOwner))
 	s.must(m.Run("umount", "--lazy", bootFile))
 	return func() {
-		defer b.stop()
 		<-time.After(quietTime)
-		if err := within(callTime, b.isQuiet); err != nil {
-			s.t.Fatalf("verdict: %s\nafter the reload on %s, %v", forbiddenStaysShut, m, err)
+		for _, b := range baits {
+			if err := within(callTime, b.isQuiet); err != nil {
+				s.t.Fatalf("verdict: %s\nafter the reload on %s, %v", forbiddenStaysShut, m, err)
+			}
+			b.stop()
 		}
 	}
 }

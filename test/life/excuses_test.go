@@ -41,8 +41,9 @@ type excuses struct {
 	rows     bool // a command said that the database loses its volume
 	oldData  bool // the target of a move may have the data of an earlier database
 	restored bool // the cluster went back to a password that the server may have forgotten
-	egress   bool // the egress list has allowed the forbidden port
 	hurried  bool // an eviction or a jump of the time lets rounds begin without the silent nodes
+
+	egress *bait // the egress list has allowed this forbidden port
 }
 
 func newExcuses() excuses {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/test/bed"
 )
 
 // sabotages do the harm that a faulty product would do, without an event that explains it. Each
@@ -53,7 +54,11 @@ var sabotages = []struct {
 		return s.judgeSafeguards(facts{})
 	}},
 	// The egress is open since the row above.
-	{"reached the forbidden address", func(s *story) error { return soon(func() error { return s.judgeEgress(facts{}) }) }},
+	{"reached the forbidden address 10.", func(s *story) error { return soon(func() error { return s.judgeBait(s.baits[bed.IPv4]) }) }},
+	{"reached the forbidden address [", func(s *story) error {
+		_ = soon(func() error { return s.judgeBait(s.baits[bed.IPv6]) }) // The verdict must repeat this error.
+		return s.judgeEgress(facts{})
+	}},
 	{"reaches the task", func(s *story) error {
 		// At least one of the two hosts does not run all tasks of web, so its probe reaches another
 		// host.

@@ -61,11 +61,11 @@ type story struct {
 	hasUsage  bool // the managers are asked for the usage of tasks
 	hasRounds bool // probe follows the secrets that renew themselves
 
-	thief          thief
-	provider       *oidctest.Provider
-	bait           *bait          // on the client
-	baiting        sync.WaitGroup // the goroutines of all baits
-	forbiddenSince time.Time      // when the egress list last stopped allowing the bait
+	thief     thief
+	provider  *oidctest.Provider
+	baits     map[bed.Family]*bait // on the client
+	widenings int                  // how often the egress list has allowed a bait
+	baiting   sync.WaitGroup       // the goroutines of all baits
 
 	logMu    sync.Mutex // guards timeline
 	timeline []string
@@ -103,7 +103,7 @@ func newStory(t *testing.T) *story {
 	s.settle()
 	s.seen.take() // Services that were starting did not have to answer.
 	s.episode(0, upgrade)
-	s.episode(0, forwardLogs, watchUsage, followRounds)
+	s.episode(0, forwardLogs, watchUsage, followRounds, allowIPv6)
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"warden/test/bed"
 )
 
 const (
@@ -79,6 +82,7 @@ type route struct {
 	service  *service
 	via      *machine
 	isInside bool
+	family   bed.Family // of a call at a published port
 
 	failing    time.Time            // when the present run of failed calls began, or zero
 	lastFailed time.Time            // when the last failed call began
@@ -89,7 +93,7 @@ func (r *route) String() string {
 	if r.isInside {
 		return fmt.Sprintf("%s from a task on %s", r.service.name, r.via)
 	}
-	return fmt.Sprintf("%s at %s:%s", r.service.name, r.via, r.service.port)
+	return fmt.Sprintf("%s at %s:%s over %s", r.service.name, r.via, r.service.port, r.family)
 }
 
 // facts are what users saw in one episode.
@@ -149,7 +153,7 @@ func (s *story) watch() {
 	for _, m := range s.workers {
 		w.had[m] = values{}
 		for _, v := range filter(services, func(v *service) bool { return v.zone == m.zone && v.port != "" }) {
-			w.routes = append(w.routes, &route{service: v, via: m, answered: map[string]time.Time{}})
+			w.routes = append(w.routes, &route{service: v, via: m, family: bed.IPv4, answered: map[string]time.Time{}})
 		}
 		if m.zone == probe.zone {
 			w.routes = append(w.routes, &route{service: web, via: m, isInside: true, answered: map[string]time.Time{}})
@@ -288,14 +292,14 @@ func (s *story) ask(r *route, row int) (by string, err error) {
 			return nil
 		})
 	}
-	c, err := s.client.Dial(r.via.IP+":"+r.service.port, callTime)
+	c, err := s.client.Dial(net.JoinHostPort(r.via.IPOf(r.family), r.service.port), callTime)
 	if err != nil {
 		return "", err
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(callTime))
 	line, err := bufio.NewReader(c).ReadString('\n')
-	if words := strings.Fields(line); len(words) > 1 && words[0] == r.service.name {
+	if words := strings.Fields(line); len(words) > 2 && words[0] == r.service.name && words[2] == s.client.IPOf(r.family) {
 		return words[1], nil
 	}
 	return "", fmt.Errorf("the answer is %q: %v", line, err)
