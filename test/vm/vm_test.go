@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -59,8 +60,10 @@ func boot(t *testing.T, kernel string, env ...string) {
 	t.Helper()
 	g := newGuest(t, kernel)
 	build(t, "test", "-c", "-vet=off", "-o", g.programs+"/readme.test", "warden")
+	build(t, "test", "-c", "-vet=off", "-o", g.programs+"/ipv6.test", "warden/test/ipv6")
 	build(t, "build", "-o", g.programs+"/echo", "warden/test/bed/echo")
-	g.run(append(env, bed.EchoVar+"="+g.programs+"/echo"), "TestFirstScreen", "TestUnderAppArmor", "TestThreeNodes", "TestShares")
+	g.run(append(env, bed.EchoVar+"="+g.programs+"/echo"), "TestFirstScreen", "TestUnderAppArmor", "TestThreeNodes", "TestShares",
+		"TestOnlyIPv6")
 }
 
 // guest is a virtual machine that has not booted yet.
@@ -94,7 +97,8 @@ func (g *guest) run(env []string, tests ...string) {
 	t := g.t
 	t.Helper()
 	env = append(env, "WARDEN_TEST_BIN="+testcluster.Bin(t))
-	script := `uname -r; for tests in "$0"/*.test; do "$tests" -test.v -test.run '^(` + strings.Join(tests, "|") + `)$' || exit; done`
+	flags := fmt.Sprintf("-test.v -test.short=%t -test.run '^(%s)$'", !slices.Contains(env, longVar+"=1"), strings.Join(tests, "|"))
+	script := `uname -r; for tests in "$0"/*.test; do "$tests" ` + flags + ` || exit; done`
 
 	ctx, cancel := context.WithTimeout(t.Context(), guestLimit)
 	defer cancel()
