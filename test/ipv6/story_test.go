@@ -1,6 +1,7 @@
 package ipv6
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"regexp"
@@ -170,28 +171,38 @@ func (s *story) open(task *bed.Server, address string) (end func() error) {
 	return end
 }
 
-// awaitCut waits until the task has no open connection to a remote SSH port.
-func (s *story) awaitCut(h *bed.Host, task *bed.Server, end func() error) {
+// openSSH lets a task of the worker hold a connection to the client's SSH port. awaitCut waits
+// until the task's kernel has given that connection up.
+func (s *story) openSSH(task *bed.Server) (awaitCut func()) {
 	s.t.Helper()
-	s.await(func() error {
-		if sockets := s.run(h, "cat", fmt.Sprintf("/proc/%d/net/tcp6", task.PID)); strings.Contains(sockets, ":0016 01 ") {
-			return fmt.Errorf("a forbidden connection stays open:\n%s", sockets)
-		}
-		return nil
-	})
-	if end() == nil {
-		s.t.Error("a forbidden connection has worked until its end")
+	end := s.open(task, at(s.client.IP6, sshPort))
+	isOpen := func() bool {
+		const established = ":0016 01 " // the remote port and the state
+		return strings.Contains(s.run(s.w, "cat", fmt.Sprintf("/proc/%d/net/tcp6", task.PID)), established)
+	}
+	if !isOpen() {
+		s.t.Fatal("the task's kernel does not list its connection")
+	}
+	return func() {
+		s.t.Helper()
+		s.await(func() error {
+			if isOpen() {
+				return errors.New("a forbidden connection stays open")
+			}
+			return nil
+		})
+		_ = end() // The program may not have noticed the cut yet.
 	}
 }
 
 func (s *story) theEgressListDecides() {
 	web := s.task(s.w, "web")
 	allowed, forbidden := at(s.client.IP6, httpsPort), at(s.client.IP6, sshPort)
-	endAllowed, endForbidden := s.open(web, allowed), s.open(web, forbidden)
+	endAllowed, awaitCut := s.open(web, allowed), s.openSSH(web)
 	s.do(fmt.Sprintf("zone update --egress listed --egress-add %s --egress-add %s/udp --egress-add %s default",
 		allowed, at(s.client.IP6, 53), at(legacyIPv4, httpsPort)))
 	s.awaitRefusal(web, forbidden)
-	s.awaitCut(s.w, web, endForbidden)
+	awaitCut()
 	if err := endAllowed(); err != nil {
 		s.t.Errorf("a connection that the list allows has broken: %v", err)
 	}
@@ -243,14 +254,13 @@ func (s *story) underLoad(what string, isGood func(bed.Load) bool, change func()
 }
 
 func (s *story) forbiddingClosesAll() {
-	web := s.task(s.w, "web")
-	end := s.open(web, at(s.client.IP6, sshPort))
+	awaitCut := s.openSSH(s.task(s.w, "web"))
 	s.do("zone update --ipv6 forbid default")
 	for _, h := range s.hosts {
 		s.awaitRefusal(s.client, at(h.IP6, webPort))
 		s.awaitRefusal(s.task(h, "web"), at(s.client.IP6, httpsPort))
 	}
-	s.awaitCut(s.w, web, end)
+	awaitCut()
 	s.nothingGetsInOrOut()
 	s.routesAreKept()
 	s.routesAreRenewed()
